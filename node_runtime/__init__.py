@@ -1,6 +1,6 @@
 """The node of a votesync cluster: N nodes vote on the order of messages and write them to one shared file.
 
-The main terms (docs/ARCHITECTURE.md has a diagram):
+The main terms (docs/internals/architecture.md has a diagram):
 
 - A client's `Message` has a session and a sequence number, which make it unique, and a time.
 - A `Round` is one entry of the replicated log: sorted messages that are voted on together.

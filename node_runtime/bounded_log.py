@@ -1,7 +1,7 @@
 """Limits the disk usage of a log that another process appends to, by replacing old lines with a hole in the file.
 
 No byte moves, so a reader can continue from the offset that it has reached. The lines that record which nodes existed are kept
-(`_KEPT_EVENTS`). A `thinned` event marks each range of dropped lines (docs/VOTELOG.md).
+(`_KEPT_EVENTS`). A `thinned` event marks each range of dropped lines (docs/reference/vote-log.md).
 """
 
 from __future__ import annotations

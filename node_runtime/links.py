@@ -158,7 +158,7 @@ class Desk:
             self._log_event(node, "heal", fault=rule["kind"])
 
     def _log_event(self, node: NodeId, event: str, **fields: object) -> None:
-        """Add an event of a node to the vote log (docs/VOTELOG.md). Its term is unknown."""
+        """Add an event of a node to the vote log (docs/reference/vote-log.md). Its term is unknown."""
         self._log(encode({"ts": round(self._clock.wall(), 6), "mono": steady_ticks(), "node": node, "event": event, **fields}))
 
     async def _health(self) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Renders the response to /metrics: the values worth alerting on, as OpenMetrics text (docs/MONITORING.md)."""
+"""Renders the response to /metrics: the values worth alerting on, as OpenMetrics text (docs/guides/monitoring.md)."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ _MAX_WAITING_WRITERS = 16  # listed in the status
 
 
 def status_of(core: CoreState, connected: Mapping[NodeId, bool]) -> dict[str, Any]:
-    """Return the fields of the response to `{"op":"status"}` that come from the core (docs/PROTOCOL.md)."""
+    """Return the fields of the response to `{"op":"status"}` that come from the core (docs/reference/protocols.md)."""
     healthy, why = health_of(core)
     return {
         "node": core.me,
@@ -111,7 +111,7 @@ def _peer_fields(core: CoreState, peer: NodeId, connected: bool) -> dict[str, An
 
 
 def members_of(core: CoreState) -> dict[str, Any]:
-    """Return the response to `{"op":"members"}` (docs/PROTOCOL.md)."""
+    """Return the response to `{"op":"members"}` (docs/reference/protocols.md)."""
     role = core.role
     joining = None
     silent = []

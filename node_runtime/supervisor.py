@@ -1,7 +1,7 @@
 """`python -m node_runtime supervise COMMAND…`: the parent process of a service on another host.
 
 It starts the command and writes its output to a file. For the operator, it does what Docker Swarm cannot do on another host:
-send signals, read the log, transfer files, and run commands next to the service (docs/PROTOCOL.md, operator port). It keeps
+send signals, read the log, transfer files, and run commands next to the service (docs/reference/protocols.md, operator port). It keeps
 answering while the service is paused or has exited.
 
 Everything is stored under `STATE_DIR`, the service's only volume: the directories for the journal and the file, and

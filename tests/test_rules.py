@@ -1,4 +1,4 @@
-"""docs/RULES.md is correct: it lists tests for every rule, and the code cites only existing rules."""
+"""docs/internals/invariants.md is correct: it lists tests for every rule, and the code cites only existing rules."""
 
 import ast
 import os
@@ -7,7 +7,7 @@ from collections import Counter
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-PAGE = ROOT / "docs" / "RULES.md"
+PAGE = ROOT / "docs/internals/invariants.md"
 ROW = re.compile(r"^\| (\d+) \| (.*) \|(.*)\|$", re.MULTILINE)
 TEST = re.compile(r"def test_rules?_((?:\d+_(?:and_)?)+)")
 CITED = re.compile(r"\brules? (\d+(?:(?:, | and | to )\d+)*)")

@@ -10,7 +10,7 @@ for entry in log.read():                   # the entries of all writers, in log 
 logging.getLogger().addHandler(votesync.LogHandler())
 
 `open_async` is the same for asyncio. A failed append raises `NotWritten`, or `Unknown` if the message may be in the file.
-The manual is docs/CLIENT.md. Only the standard library is needed, and nothing is imported before it is used.
+The manual is docs/guides/client.md. Only the standard library is needed, and nothing is imported before it is used.
 """
 
 from __future__ import annotations

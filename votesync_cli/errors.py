@@ -1,6 +1,6 @@
 """The errors of the command line. Each has a description of the problem, a hint at the solution, and an exit code.
 
-The exit codes are explained in docs/EXIT_CODES.md.
+The exit codes are explained in docs/reference/exit-codes.md.
 """
 
 from __future__ import annotations

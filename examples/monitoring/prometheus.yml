@@ -1,5 +1,5 @@
 # In this directory: prometheus --config.file=prometheus.yml
-# Each node of the cluster is a target; `votesync ps` shows their addresses. For nodes with TLS, see docs/MONITORING.md.
+# Each node of the cluster is a target; `votesync ps` shows their addresses. For nodes with TLS, see docs/guides/monitoring.md.
 rule_files:
   - alerts.yml
 scrape_configs:

@@ -1,1 +1,1 @@
-"""Background tasks for checkpoints and repairs, run in small parts between the steps of the core (docs/CHECKPOINTS.md)."""
+"""Background tasks for checkpoints and repairs, run in small parts between the steps of the core (docs/guides/checkpoints.md)."""

@@ -165,7 +165,7 @@ def look_after(core: CoreState) -> None:
         core.out.compare.append(Compare(file.scrubbed, core.upto.copied, reopen=False, scrub=True))
 
 
-# --- a copy of the file on every node (docs/decisions/0010) ---
+# --- a copy of the file on every node (docs/internals/decisions/0010) ---
 
 
 def follow(core: CoreState) -> None:

@@ -394,7 +394,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         gateway = self._gateway
         if start == PREFIX and gateway.token is not None:
             gateway.port.on_refused("client", "no_token")
-            self.refuse("error: this node requires a token; use the JSON protocol, see docs/PROTOCOL.md\n")
+            self.refuse("error: this node requires a token; use the JSON protocol, see docs/reference/protocols.md\n")
         elif start == PREFIX:
             self._handler = TextTalk(gateway.text_name(), gateway.node, gateway.port, self)
         elif is_http(self._inbox):

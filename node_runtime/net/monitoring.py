@@ -1,4 +1,4 @@
-"""The HTTP handler for monitoring tools, which serves /health and /metrics (docs/MONITORING.md).
+"""The HTTP handler for monitoring tools, which serves /health and /metrics (docs/guides/monitoring.md).
 
 Each connection serves one request. As in the other protocols, an incomplete request has a deadline.
 """
@@ -126,7 +126,7 @@ class MonitoringTalk:
         has_body = method != b"HEAD"
         bearer = _TOKEN.search(head)
         if self._tokens and not (bearer and any(hmac.compare_digest(bearer[1], token) for token in self._tokens)):
-            why = "this node requires a token; use the one in `.votesync/tls/monitoring`, see docs/SECURITY.md"
+            why = "this node requires a token; use the one in `.votesync/tls/monitoring`, see docs/guides/security.md"
             code = "wrong_token" if bearer else "no_token"
             self._refuse(401, code, why, "WWW-Authenticate: Bearer\r\n", has_body=has_body)
         elif path not in _PATHS:

@@ -132,7 +132,7 @@ class Readers:
             why = "this is not the cluster's read token, which a new file of `votesync access` has"
         else:
             return
-        raise ClientProtocolError("read_denied", f"{why}; see docs/SECURITY.md", close=True)
+        raise ClientProtocolError("read_denied", f"{why}; see docs/guides/security.md", close=True)
 
     # --- confirmation by a majority ---
 

@@ -1,4 +1,4 @@
-"""The memory budget of a node: how many bytes each of its queues may hold (docs/RELIABILITY.md, "Memory").
+"""The memory budget of a node: how many bytes each of its queues may hold (docs/reference/limits.md, "Memory").
 
 When a queue is full, TCP's backpressure keeps further data at the sender, or the client is told to try again.
 """

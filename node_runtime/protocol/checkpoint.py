@@ -1,4 +1,4 @@
-"""The format of a checkpoint: everything that a node needs to know about the log up to one decided round (docs/CHECKPOINTS.md).
+"""The format of a checkpoint: everything that a node needs to know about the log up to one decided round (docs/reference/file-formats.md).
 
 A checkpoint consists of a head, the sessions, and a seal (a hash of both). It depends only on the log, so every node writes the
 same bytes (invariant 90).

@@ -95,7 +95,7 @@ def read_single(data: bytes, node: NodeId) -> Message | None:
 
 def garbage(why: str, code: str = "garbage") -> ClientProtocolError:
     """Return the error for input that does not come from a client of this protocol. It closes the connection."""
-    return ClientProtocolError(code, f"{why}; send one JSON object per line, see docs/PROTOCOL.md", close=True)
+    return ClientProtocolError(code, f"{why}; send one JSON object per line, see docs/reference/protocols.md", close=True)
 
 
 def read_session(request: dict[str, Any]) -> str:

@@ -1,4 +1,4 @@
-"""Encodes and decodes the frames that nodes send each other (docs/PROTOCOL.md). `round_codec` handles the rounds inside them.
+"""Encodes and decodes the frames that nodes send each other (docs/reference/protocols.md). `round_codec` handles the rounds inside them.
 
 Integers are little-endian. Every length is checked before memory is allocated (invariant 51).
 """

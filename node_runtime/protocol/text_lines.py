@@ -1,4 +1,4 @@
-"""The client's side of the legacy text protocol (docs/PROTOCOL.md): its request and its replies."""
+"""The client's side of the legacy text protocol (docs/reference/protocols.md): its request and its replies."""
 
 from __future__ import annotations
 

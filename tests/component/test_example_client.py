@@ -1,4 +1,4 @@
-"""examples/client.py, which people copy, has to follow docs/PROTOCOL.md."""
+"""examples/client.py, which people copy, has to follow docs/reference/protocols.md."""
 
 import asyncio
 import sys

@@ -1,4 +1,4 @@
-"""`votesync up` upgrades clusters that released versions have started, while their clients write (docs/UPGRADES.md)."""
+"""`votesync up` upgrades clusters that released versions have started, while their clients write (docs/guides/upgrades.md)."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""Two of three hosts are gone for good, and the cluster goes on with the third (docs/RECOVERY.md)."""
+"""Two of three hosts are gone for good, and the cluster goes on with the third (docs/guides/recovery.md)."""
 
 import pytest
 

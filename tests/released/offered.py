@@ -1,4 +1,4 @@
-"""What a version offers to programs in Python: the names that docs/PYTHON.md and CLIENT.md lead to, with their parameters.
+"""What a version offers to programs in Python: the names that docs/guides/pytest.md and CLIENT.md lead to, with their parameters.
 
 Run as a program, with a release first in PYTHONPATH, it prints the `python-names.json` of that release.
 """

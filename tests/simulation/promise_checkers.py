@@ -34,7 +34,7 @@ class AckedIsWritten(Checker):
 
 
 class RepliesInOrder(Checker):
-    """On one connection the answers to a session come in the order of its numbers, each once (docs/PROTOCOL.md)."""
+    """On one connection the answers to a session come in the order of its numbers, each once (docs/reference/protocols.md)."""
 
     def on_ack(self, world: World, connection: Line, session: str, seq: int, round_: int | None, offset: int | None) -> None:
         before = connection.answered.get(session, 0)

@@ -1,4 +1,4 @@
-"""Bit rot: flips one bit of a stopped node's journal, only where the journal can detect it (docs/decisions/0004)."""
+"""Bit rot: flips one bit of a stopped node's journal, only where the journal can detect it (docs/internals/decisions/0004)."""
 
 from __future__ import annotations
 

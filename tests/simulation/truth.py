@@ -1,6 +1,6 @@
 """What was decided, collected from all nodes: the log, the file that follows from it, and the position of each message.
 
-The file is rendered independently from the format in docs/PROTOCOL.md, so that a wrong rendering in the nodes is noticed.
+The file is rendered independently from the format in docs/reference/file-formats.md, so that a wrong rendering in the nodes is noticed.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class Placed(NamedTuple):
 
 
 def block_of(node: int, session: str, time: int, text: str) -> bytes:
-    """Return the two lines of a native message, as docs/PROTOCOL.md describes them."""
+    """Return the two lines of a native message, as docs/reference/file-formats.md describes them."""
     return f"Container {node} \nMensagem: client {session} time: {time} - message: {text}\n".encode()
 
 

@@ -57,7 +57,7 @@ def test_the_commands_in_the_docs_exist_with_their_options(page):
 
 
 def test_the_page_of_commands_has_each_one_with_an_example():
-    page = (ROOT / "docs" / "COMMANDS.md").read_text("utf-8")
+    page = (ROOT / "docs/reference/commands.md").read_text("utf-8")
     rows = re.findall(r"(?m)^\| `([a-z ]+)` \|.*\| `votesync ([^`]+)` \|$", page)
     parts = {f"{group} {verb}" for group in ("fault", "runs") for verb in load_verb(group).commands}
     assert sorted(verb for verb, _ in rows) == sorted({*VERBS, *parts} - {"runs list"}), "`runs` alone lists them"

@@ -10,7 +10,7 @@ from tests.unit.votes_reading import labels, read, rounds
 from votesync_cli.votes.events import Gathered, Happening
 from votesync_cli.votes.stream import Selection
 
-DOCS = (Path(__file__).parents[2] / "docs" / "VOTELOG.md").read_text("utf-8")
+DOCS = (Path(__file__).parents[2] / "docs/reference/vote-log.md").read_text("utf-8")
 
 # --- what one round tells ---
 
@@ -192,4 +192,4 @@ def test_a_selection_keeps_the_named_events():
 def test_the_documentation_names_every_event_and_every_field():
     for event, fields in EVENTS.items():
         missing = [name for name in (event, *fields) if f"`{name}`" not in DOCS]
-        assert not missing, f"docs/VOTELOG.md does not name {missing} of {event}"
+        assert not missing, f"docs/reference/vote-log.md does not name {missing} of {event}"

@@ -46,7 +46,7 @@ def reading_survivors(project: ComposeProject) -> Iterator[None]:
     except NodeError as error:
         kind = EnvironmentFault if error.exit_code == EnvironmentFault.exit_code else CheckFailed
         message = f"Cannot recover the cluster: {str(error).removesuffix('.')}."
-        raise kind(message, "Fix that, or restore a backup (docs/BACKUP.md), and run the command again.") from None
+        raise kind(message, "Fix that, or restore a backup (docs/guides/backup.md), and run the command again.") from None
     except OSError as error:
         raise unusable(Path(error.filename or project.state_dir), error) from None
 

@@ -198,7 +198,7 @@ def nodes_with(engine: Engine, project: ComposeProject, role: str) -> list[int]:
     matching = having(role, nodes)
     all_answer_without_role = all(node.status and "role" not in node.status for node in nodes)
     if not matching and all_answer_without_role:
-        hint = "Name a node instead, or let the nodes answer `status` (docs/NODES.md)."
+        hint = "Name a node instead, or let the nodes answer `status` (docs/reference/node-contract.md)."
         raise CommandFailed(f"The nodes do not report which of them is the {role}.", hint)
     if not matching:
         raise CommandFailed(f"The cluster has no {role} right now.", "Name a node instead, or see `votesync status`.")

@@ -81,7 +81,7 @@ def _check_python() -> Check:
 
 
 def _check_platform() -> Check:
-    """Report which engines can run here. docs/PLATFORMS.md says how each was tested."""
+    """Report which engines can run here. docs/reference/platforms.md says how each was tested."""
     engines = "containers and local processes" if platform.IS_POSIX else "containers; local processes need WSL"
     return Check("platform", True, f"{platform.name()}: {engines}", needed=False)
 
@@ -151,7 +151,7 @@ def _check_hosts() -> list[Check]:
         from votesync_cli.engines.swarm.examine import examine
 
     image = os.environ.get("VOTESYNC_BASE_IMAGE") or DEFAULT_BASE_IMAGE
-    fix = "Open the port in the firewalls between these hosts: docs/HOSTS.md lists all that are needed."
+    fix = "Open the port in the firewalls between these hosts: docs/guides/hosts.md lists all that are needed."
     try:
         hosts = examine(image)
     except VotesyncError as error:

@@ -36,7 +36,7 @@ def recover(common: Common, yes: YesOption = False) -> Answer:
     """Continue the file with a new cluster when a majority of the nodes is permanently lost.
 
     Shows what survived and what may be lost. With --yes, it removes the old services and prepares the same number of new
-    nodes, which `votesync up` starts. No journal or file is deleted. See docs/RECOVERY.md.
+    nodes, which `votesync up` starts. No journal or file is deleted. See docs/guides/recovery.md.
 
     Examples:
       votesync recover          only show what survived

@@ -41,7 +41,7 @@ def listing(project: str, nodes: Sequence[NodeStatus], warning: str = "") -> Ans
     healthy = sum(1 for node in nodes if node.get("healthy"))
     has_majority = 2 * healthy > len(nodes)
     if any(node.status is not None and "role" not in node.status for node in nodes):
-        notes.append("These nodes report no details. To see their roles and progress, implement `status` (docs/NODES.md).")
+        notes.append("These nodes report no details. To see their roles and progress, implement `status` (docs/reference/node-contract.md).")
     if not has_majority and all(node.get("leader") is None for node in nodes):
         notes.append(RECOVER_HINT)
     if warning:

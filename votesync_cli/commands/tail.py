@@ -206,7 +206,7 @@ def _add_current_voters(voters: VoterHistory, engine: Engine, project: ComposePr
 def _print_raw_logs(common: Common, lines: Iterable[LogLine]) -> int:
     """Print the output of custom nodes unchanged, and events about their links as sentences. Return the exit code."""
     reader = LogReader()
-    say("These nodes print no vote-log events (docs/VOTELOG.md). This is what they print:")
+    say("These nodes print no vote-log events (docs/reference/vote-log.md). This is what they print:")
     with contextlib.suppress(KeyboardInterrupt):
         for line in while_output_is_open(iter(lines)):
             if common.json:

@@ -45,7 +45,7 @@ def up(
     Examples:
       votesync up --nodes 3 --rate 5
       votesync up --engine local    processes instead of containers
-      votesync up --engine swarm    on several hosts (docs/HOSTS.md)
+      votesync up --engine swarm    on several hosts (docs/guides/hosts.md)
       votesync up --nodes 7         adds or removes nodes of a running cluster
       votesync up                   upgrades running nodes, one at a time
       votesync up --dry-run         only show what would change, and why

@@ -199,7 +199,7 @@ class Engine(Protocol):
         """Run a command with the environment of a running service. `<service>:<port>` in it reaches that service."""
 
     def admin(self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0) -> dict[str, object]:
-        """Send a request to a node's admin socket (docs/PROTOCOL.md), and return its answer."""
+        """Send a request to a node's admin socket (docs/reference/protocols.md), and return its answer."""
 
 
 def no_such_service(project: ComposeProject, name: str) -> CommandFailed:

@@ -1,6 +1,6 @@
 """Changes the members of a running cluster to match its compose file, one node at a time, while clients keep writing.
 
-The cluster itself decides who is a member (docs/decisions/0009). This module only asks the leader for the next change.
+The cluster itself decides who is a member (docs/internals/decisions/0009). This module only asks the leader for the next change.
 """
 
 from __future__ import annotations

@@ -74,7 +74,7 @@ def _wait_for_members(run: Rollout, *, wait: bool) -> Sequence[NodeStatus]:
     reason = lagging[0].problem or lagging[0].get("why") or "it is still catching up"
     raise TimedOut(
         f"{lagging[0].service} has not rejoined the cluster: {reason.rstrip('.')}.",
-        "Run `votesync up` again to continue, or add --no-wait to recreate the others anyway (docs/UPGRADES.md).",
+        "Run `votesync up` again to continue, or add --no-wait to recreate the others anyway (docs/guides/upgrades.md).",
     )
 
 

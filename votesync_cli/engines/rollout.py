@@ -100,7 +100,7 @@ class Rollout:
                 raise CheckFailed(
                     f"The journals of {', '.join(damaged)} are incomplete, which takes a majority of others to repair."
                     " Perhaps they were copied while the nodes were writing (a backup, `git stash`).",
-                    "Restore a copy that was made while all nodes were paused or stopped (docs/BACKUP.md), continue with"
+                    "Restore a copy that was made while all nodes were paused or stopped (docs/guides/backup.md), continue with"
                     " what is left (`votesync recover`), or start over (`votesync up --fresh`). Neither deletes anything.",
                 )
             if progress != str(unmet[0]):

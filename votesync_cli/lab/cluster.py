@@ -65,7 +65,7 @@ class _TerminalBuffer(io.StringIO):
 class Cluster:
     """A cluster that starts with the `with` block and is removed at its end. Errors are those of `votesync_cli.errors`.
 
-    `node` is the command of a custom node (docs/NODES.md). `options` are other options of `votesync up`, such as
+    `node` is the command of a custom node (docs/reference/node-contract.md). `options` are other options of `votesync up`, such as
     `writer="winner"` or `election_min_ms=200`. The shared file and the evidence are kept in `directory`. Without
     one, they are in a temporary directory, which is kept only if the block raises an exception.
     """
@@ -239,7 +239,7 @@ class Cluster:
 
     @property
     def history(self) -> Path:
-        """The directory for the histories of clients (docs/PROTOCOL.md), which `verify` reads."""
+        """The directory for the histories of clients (docs/reference/file-formats.md), which `verify` reads."""
         return read_project(self._common).shared_dir / HISTORY
 
     def status(self) -> list[Mapping[str, Any]]:

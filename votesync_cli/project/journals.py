@@ -19,7 +19,7 @@ from votesync_cli.project.project_files import HISTORY, MARKS, MEMBERS, make_dir
 from votesync_cli.project.recovery import RecoveryDir
 from votesync_cli.project.services import JOURNAL_DIR, OUTPUT, ComposeProject, Service
 
-REPLACED = b"replaced\n"  # the content of a node's marker file if a new journal may replace the old (docs/decisions/0005)
+REPLACED = b"replaced\n"  # the content of a node's marker file if a new journal may replace the old (docs/internals/decisions/0005)
 LOCK = "lock"  # in the data directory; a running node holds a lock on it
 
 

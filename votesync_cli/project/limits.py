@@ -1,6 +1,6 @@
 """Limits on compose files and env files, so that a few lines cannot expand to gigabytes.
 
-The largest file that votesync generates uses less than a fifth of each. docs/COMPOSE.md lists them.
+The largest file that votesync generates uses less than a fifth of each. docs/reference/compose.md lists them.
 """
 
 MAX_FILE_BYTES = 2 * 1024 * 1024

@@ -271,7 +271,7 @@ class Case:
                 cluster.take_snapshot()
             votes = load_votes(chain(self._earlier_lines(), self.logs.by_node()))
             if cluster and cluster.has_links and not votes.events:
-                notes.append("These nodes print no vote-log events (docs/VOTELOG.md), so their votes cannot be checked.")
+                notes.append("These nodes print no vote-log events (docs/reference/vote-log.md), so their votes cannot be checked.")
                 return votes
             if not (cluster and cluster.is_growing) or votes.position >= self.size or time.monotonic() > deadline:
                 return votes

@@ -1,4 +1,4 @@
-"""Reads the evidence of nodes that log no votes (docs/NODES.md) into a recording."""
+"""Reads the evidence of nodes that log no votes (docs/reference/node-contract.md) into a recording."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Clients' histories as compact columns: what each session sent, when, through which nodes, and what was acknowledged.
 
-Any client may have written them (docs/PROTOCOL.md), and any part may be missing or be read twice. So each message has a
+Any client may have written them (docs/reference/file-formats.md), and any part may be missing or be read twice. So each message has a
 `Proof`, which says how much its history proves. Memory: 30 bytes per message. If the texts of a session are not simply the
 sequence numbers, each message also takes its text and 8 more bytes.
 """

@@ -1,4 +1,4 @@
-"""The nodes' vote logs as evidence: who proposed, who voted, who was granted a turn and who wrote (docs/VOTELOG.md).
+"""The nodes' vote logs as evidence: who proposed, who voted, who was granted a turn and who wrote (docs/reference/vote-log.md).
 
 Any line may be missing or be read twice, so the index holds only what lines say, each fact once. What follows from the order
 or the absence of lines is left to `log_order`. Memory: one to two kilobytes per round.

@@ -64,7 +64,7 @@ def peak(pid: int) -> int:
 @pytest.mark.long
 @pytest.mark.parametrize("count", [3, 7])
 def test_rule_65_large_messages_poured_into_every_node_end_none(tmp_path, count):
-    """It prints how much the nodes took, for docs/RELIABILITY.md."""
+    """It prints how much the nodes took, for docs/reference/limits.md."""
     with Nodes(tmp_path, count) as nodes:
         for node in range(count):
             process = nodes.start(node)

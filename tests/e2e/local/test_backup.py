@@ -1,10 +1,10 @@
-"""docs/BACKUP.md is correct: its commands work in their order on a cluster that clients write to."""
+"""docs/guides/backup.md is correct: its commands work in their order on a cluster that clients write to."""
 
 import pytest
 
 from tests.e2e.local.tour import ROOT, Shell, blocks, form
 
-PAGE = (ROOT / "docs" / "BACKUP.md").read_text("utf-8")
+PAGE = (ROOT / "docs/guides/backup.md").read_text("utf-8")
 NOWHERE = "unix:///nowhere/docker.sock"
 
 

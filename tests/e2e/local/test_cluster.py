@@ -55,7 +55,7 @@ def test_clients_of_loads_at_the_same_time_have_sessions_of_their_own():
 
 @pytest.mark.long
 def test_the_example_of_the_docs_runs(capsys):
-    page = (ROOT / "docs" / "PYTHON.md").read_text("utf-8")
+    page = (ROOT / "docs/guides/pytest.md").read_text("utf-8")
     exec(page.partition("```python\n")[2].partition("```")[0], {})
     assert "output.txt passes " in capsys.readouterr().out
 

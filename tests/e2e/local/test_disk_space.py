@@ -1,4 +1,4 @@
-"""What a cluster keeps beside its file stays within limits (docs/DISK.md)."""
+"""What a cluster keeps beside its file stays within limits (docs/guides/disk-space.md)."""
 
 import json
 import secrets

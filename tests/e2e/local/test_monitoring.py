@@ -1,4 +1,4 @@
-"""docs/MONITORING.md and examples/monitoring are correct: real nodes export what they name."""
+"""docs/guides/monitoring.md and examples/monitoring are correct: real nodes export what they name."""
 
 import http.client
 import re
@@ -8,7 +8,7 @@ import yaml
 from tests.cli import ROOT
 from tests.waiting import until
 
-PAGE = (ROOT / "docs" / "MONITORING.md").read_text("utf-8")
+PAGE = (ROOT / "docs/guides/monitoring.md").read_text("utf-8")
 EXAMPLES = ROOT / "examples" / "monitoring"
 NAME = re.compile(r"votesync_[a-z_]+")
 FAMILY = re.compile(

@@ -1,4 +1,4 @@
-"""docs/TOUR.md is correct: its commands print what it shows, and its links and lessons exist."""
+"""docs/guides/tour.md is correct: its commands print what it shows, and its links and lessons exist."""
 
 import os
 import re

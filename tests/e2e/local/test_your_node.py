@@ -1,4 +1,4 @@
-"""docs/YOUR_NODE.md is correct: its node, changed step by step, gets the grades that the page shows."""
+"""docs/guides/your-node.md is correct: its node, changed step by step, gets the grades that the page shows."""
 
 import ast
 import json
@@ -14,7 +14,7 @@ from tests.e2e.local.tour import ROOT, replay
 from tests.ports import free_port
 from tests.waiting import LIMIT, until
 
-PAGE = ROOT / "docs" / "YOUR_NODE.md"
+PAGE = ROOT / "docs/guides/your-node.md"
 PYTHON = re.compile(r"```python\n(.*?)```", re.DOTALL)
 
 

@@ -1,4 +1,4 @@
-"""docs/TOUR.md as a program: its commands, run in one shell in one directory on a terminal of 100 columns.
+"""docs/guides/tour.md as a program: its commands, run in one shell in one directory on a terminal of 100 columns.
 
 A lesson is pairs of fenced blocks: `sh` to be run, `text` with what was printed. `form` is what of it is the same in each run.
 """
@@ -21,7 +21,7 @@ from tests.cli import ROOT, with_program
 from tests.waiting import LIMIT
 from votesync_cli.lab.demo.scenarios import DEMOS
 
-TOUR = ROOT / "docs" / "TOUR.md"
+TOUR = ROOT / "docs/guides/tour.md"
 COLUMNS = 100
 
 _PAIR = re.compile(r"```sh\n(?P<commands>.*?)```\n\n```text\n(?P<shown>.*?)```", re.DOTALL)

@@ -36,7 +36,7 @@ def test_exit_code_1_for_a_violation(tmp_path):
 
 
 def test_the_help_and_the_docs_explain_every_rule_in_the_same_words(tmp_path):
-    docs, help_ = (Path(__file__).parents[3] / "docs/PROMISES.md").read_text("utf-8"), run(tmp_path, "--help").stdout
+    docs, help_ = (Path(__file__).parents[3] / "docs/reference/promises.md").read_text("utf-8"), run(tmp_path, "--help").stdout
     assert re.findall(r"(?m)^\d+\. \*\*(.*?)\*\*", docs) == list(PROMISES.values())
     for name, rule in RULES.items():
         assert f"| `{name}` | {list(PROMISES).index(rule.promise) + 1} | {rule.checks} |" in docs

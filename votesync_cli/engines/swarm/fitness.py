@@ -32,7 +32,7 @@ def check_fitness(manager: Manager, supervisors: Supervisors, project: ComposePr
             f"A project named {project.name} already runs in this swarm, started from another directory.",
             "Give this one another name (-p NAME), or remove the other one: `votesync down --engine swarm`.",
         )
-    has_run = (project.state_dir / "data" / MEMBERS).exists()  # then only the keys were lost (docs/HOSTS.md)
+    has_run = (project.state_dir / "data" / MEMBERS).exists()  # then only the keys were lost (docs/guides/hosts.md)
     if not has_run and manager.owners(project) - {fingerprint}:
         raise EnvironmentFault(
             f"A project named {project.name} has its journals in this swarm, started from another directory.",

@@ -1,4 +1,4 @@
-"""The operator's connection to the supervisor of a service on another host (docs/PROTOCOL.md, operator port)."""
+"""The operator's connection to the supervisor of a service on another host (docs/reference/protocols.md, operator port)."""
 
 from __future__ import annotations
 

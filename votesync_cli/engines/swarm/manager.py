@@ -97,7 +97,7 @@ class Manager:
             if 0 < period < _RECOMMENDED_HEARTBEAT * SECOND and not self.deployed(project):
                 say(
                     f"The swarm replaces the containers of a host that is silent for {3 * period // SECOND} s."
-                    f" {HEARTBEAT_VARIABLE}={_RECOMMENDED_HEARTBEAT} gives it more time (docs/HOSTS.md)."
+                    f" {HEARTBEAT_VARIABLE}={_RECOMMENDED_HEARTBEAT} gives it more time (docs/guides/hosts.md)."
                 )
             return
         if not asked.isdecimal() or not 1 <= int(asked) <= 3600:

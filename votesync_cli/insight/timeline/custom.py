@@ -19,7 +19,7 @@ from votesync_cli.votes.sections import Section, find_overlaps
 
 OVERLAP_RULE = "one-writer"
 MAX_OVERLAPS = 50  # further overlaps are not drawn
-NO_SECTIONS = "These nodes log no votes. To see their critical sections, let them print ENTER and LEAVE (docs/NODES.md)."
+NO_SECTIONS = "These nodes log no votes. To see their critical sections, let them print ENTER and LEAVE (docs/reference/node-contract.md)."
 
 
 def draw_custom_run(recording: Recording, run: CustomRun, scope: DiagramScope) -> Timeline:

@@ -1,7 +1,7 @@
 """A run as a space-time diagram: the events of each node, and the messages between them. Pure.
 
 Each node and each client session has a lane. Messages are not logged, so arrows connect events that belong together
-(docs/TIMELINE.md). Times are in microseconds after `origin`.
+(docs/guides/timeline.md). Times are in microseconds after `origin`.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The scenarios of `votesync demo`: narration, commands and expected output. Data only.
 
-docs/TOUR.md has the same steps in the same words; a test compares them.
+docs/guides/tour.md has the same steps in the same words; a test compares them.
 """
 
 from __future__ import annotations

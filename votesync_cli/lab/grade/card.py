@@ -150,7 +150,7 @@ class Card:
         if names:
             return f"in {plural(len(names), 'scenario')}"
         if row.promise == WRITER and self.setup.command is not None:
-            return "needs ENTER and LEAVE lines of two nodes (docs/NODES.md)"
+            return "needs ENTER and LEAVE lines of two nodes (docs/reference/node-contract.md)"
         if row.promise in (DOUBLE, TIME) and self.setup.protocol == "text":
             return "the text protocol cannot show it"
         if row.promise == MINORITY and self.are_nodes_silent:
@@ -192,7 +192,7 @@ class Card:
         """The result in one sentence."""
         name = "votesync's own node" if self.setup.command is None else f"`{self.setup.command}`"
         if self.is_unplayable:
-            return f"{name} does not keep the contract (docs/NODES.md), so no scenario was played."
+            return f"{name} does not keep the contract (docs/reference/node-contract.md), so no scenario was played."
         grades = [row.grade for row in self.rows]
         kept = plural(grades.count(Grade.KEPT), "promise")
         clauses = [f"{name} keeps {kept} and breaks {grades.count(Grade.BROKEN) or 'none'}"]

@@ -1,4 +1,4 @@
-"""The check before the scenarios: whether a node keeps the contract of docs/NODES.md, in which protocol, and how fast."""
+"""The check before the scenarios: whether a node keeps the contract of docs/reference/node-contract.md, in which protocol, and how fast."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Checks a node's answers and file against the contract of docs/NODES.md, with a hint for each breach. No I/O."""
+"""Checks a node's answers and file against the contract of docs/reference/node-contract.md, with a hint for each breach. No I/O."""
 
 from __future__ import annotations
 
