@@ -46,7 +46,7 @@ def _join(cluster: BareCluster) -> float:
     leader, began = cluster.leader(), time.monotonic()
     cluster.start(NEW)
     request = {"op": "members", "add": {"node": NEW, "address": str(cluster.configs[NEW].peer_address)}}
-    control.ask(cluster.configs[leader].data_dir, request, 10.0)
+    control.send_request(cluster.configs[leader].data_dir, request, 10.0)
 
     def has_joined() -> bool:
         status = cluster.status(NEW)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import struct
 
-from node_runtime.client.bench_lanes import WireError
+from node_runtime.client.bench_lanes import BenchProtocolError
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 _DATA, _HEADERS, _RESET, _SETTINGS, _PING, _GOAWAY, _WINDOW = 0, 1, 3, 4, 6, 7, 8
@@ -53,7 +53,7 @@ def fields(data: bytes) -> dict[int, int | bytes]:
             length, place = _varint_at(data, place)
             values[key >> 3], place = data[place : place + length], place + length
         else:
-            raise WireError("a field of an unknown kind")
+            raise BenchProtocolError("a field of an unknown kind")
     return values
 
 
@@ -158,7 +158,7 @@ class Http2:
         """The answer of a call: one without a body is an error, told in its headers."""
         body = self._bodies.pop(stream, b"")
         if len(body) < 5:
-            raise WireError("the call was refused")
+            raise BenchProtocolError("the call was refused")
         return body[5:]
 
     def _control(self, kind: int, flags: int, stream: int, payload: bytes) -> bytes:
@@ -168,9 +168,9 @@ class Http2:
         elif kind in (_SETTINGS, _PING) and not flags & _ACK:
             return frame(kind, _ACK, 0, payload if kind == _PING else b"")
         elif kind == _GOAWAY:
-            raise WireError("the server is closing the connection")
+            raise BenchProtocolError("the server is closing the connection")
         elif kind == _RESET:
-            raise WireError("the call was reset")
+            raise BenchProtocolError("the call was reset")
         return b""
 
     def _released(self) -> bytes:
@@ -196,11 +196,11 @@ class PutWire:
         self._acked = 0
         self._link = Http2(authority)
 
-    def greet(self) -> bytes:
+    def greeting(self) -> bytes:
         """The preface and the settings."""
         return greeting()
 
-    def again(self) -> bytes:
+    def reconnect_greeting(self) -> bytes:
         """A new connection; puts without an answer are made once more."""
         self._link, self._next = Http2(self._authority), self._acked + 1
         return greeting()

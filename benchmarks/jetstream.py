@@ -30,7 +30,7 @@ import votesync
 from benchmarks.procs import BenchmarkError, answers, free_ports, processes
 from benchmarks.store import Result, say
 from node_runtime.client.places import locate
-from node_runtime.client.writer import own_node
+from node_runtime.client.writer import home_node_index
 from votesync_cli import Cluster
 
 SERVERS = 3
@@ -85,7 +85,7 @@ def _open_log(order: Order) -> votesync.Log:
     """Open the log with a session whose own node is that of the order."""
     while True:
         name = f"bench-{os.urandom(4).hex()}"
-        if own_node(name, SERVERS) == order.server:
+        if home_node_index(name, SERVERS) == order.server:
             return votesync.open(order.directory, session=name)
 
 

@@ -7,7 +7,7 @@ import json
 import sys
 
 from benchmarks.grpc_wire import PutWire
-from node_runtime.client.bench_lanes import Lane, Load, Plan, report
+from node_runtime.client.bench_lanes import BenchClient, BenchPlan, BenchRunner, summarize
 from node_runtime.protocol.blocks import native_block
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import NodeId
@@ -23,15 +23,15 @@ def main() -> int:
     parser.add_argument("--warm_up", type=float, required=True)
     parser.add_argument("--size", type=int, required=True)
     options = parser.parse_args()
-    plan = Plan(len(options.port), options.in_flight, options.size, options.seconds, options.warm_up)
+    plan = BenchPlan(len(options.port), options.in_flight, options.size, options.seconds, options.warm_up)
     block = len(native_block(NodeId(0), "bench.0", 1_700_000_000_000_000, "x" * options.size))
     lanes = []
     for client, port in enumerate(options.port):
         wire = PutWire(f"{options.name}/{client}", f"127.0.0.1:{port}", block)
-        lanes.append(lambda tally, wire=wire, port=port: Lane(wire, [Address("127.0.0.1", port)], plan.in_flight, tally))
-    load = Load(plan, lanes, endure=False)
+        lanes.append(lambda tally, wire=wire, port=port: BenchClient(wire, [Address("127.0.0.1", port)], plan.in_flight, tally))
+    load = BenchRunner(plan, lanes, failover=False)
     load.run()
-    sys.stdout.write(json.dumps(report(plan, load)) + "\n")
+    sys.stdout.write(json.dumps(summarize(plan, load)) + "\n")
     return 0
 
 

@@ -16,7 +16,7 @@ import threading
 import time
 from typing import Any
 
-from node_runtime.client.bench_lanes import Tally
+from node_runtime.client.bench_lanes import BenchStats
 
 DRAIN_S = 5.0
 pysyncobj: Any = importlib.import_module("pysyncobj")  # it has no types, and is there for benchmarks only
@@ -64,7 +64,7 @@ class SharedLog(pysyncobj.SyncObj):
 class Load:
     """Keeps appends under way until `tally.end`. Callbacks come from the library's own thread."""
 
-    def __init__(self, log: SharedLog, in_flight: int, text: str, tally: Tally) -> None:
+    def __init__(self, log: SharedLog, in_flight: int, text: str, tally: BenchStats) -> None:
         self._log = log
         self._text = text
         self._in_flight = in_flight
@@ -108,7 +108,7 @@ def main(argument: str) -> int:
     sys.stdout.flush()
     for line in sys.stdin:
         wanted = json.loads(line)
-        tally = Tally(wanted["begin"], wanted["begin"] + int(wanted["seconds"] * 1e9))
+        tally = BenchStats(wanted["begin"], wanted["begin"] + int(wanted["seconds"] * 1e9))
         Load(log, wanted["in_flight"], settings["text"], tally).run()
         rate = tally.latencies.total / wanted["seconds"]
         answer = {"acked": tally.acked, "rate": rate, "cpu_s": 0.0, "histogram": tally.latencies.rows(), "errors": tally.errors}

@@ -22,13 +22,13 @@ from benchmarks.stats import table
 from benchmarks.virtual_loop import Loop, World
 from node_runtime.clock import Clock
 from node_runtime.disk.storage import Buffer, FileInfo, OsStorage
-from node_runtime.net.secured import Secured
+from node_runtime.net.secured import TlsTransport
 from node_runtime.node import Node
 from node_runtime.protocol.config import Address, NodeConfig, Tunables
 from node_runtime.protocol.messages import Policy
 from node_runtime.startup import open_node
 from node_runtime.tls import client_context
-from votesync_cli.project.authority import Authority, open_authority
+from votesync_cli.project.authority import CertificateAuthority, open_authority
 
 NODES = 5
 WARM_UP = 10
@@ -116,10 +116,10 @@ class CountingDisk(OsStorage):
         self._loop.counts["write"] += 1
         return OsStorage.pwrite(handle, data, offset)
 
-    def info_at(self, path: str) -> FileInfo | None:
+    def stat(self, path: str) -> FileInfo | None:
         """Count it."""
         self._loop.counts["stat"] += 1
-        return OsStorage.info_at(self, path)
+        return OsStorage.stat(self, path)
 
     def fdatasync(self, handle: int) -> None:
         """Count it, and let the node wait."""
@@ -160,7 +160,7 @@ class VirtualCluster:
     With an `authority`, all speak TLS.
     """
 
-    def __init__(self, policy: Policy, directory: Path, sessions: int, authority: Authority | None = None) -> None:
+    def __init__(self, policy: Policy, directory: Path, sessions: int, authority: CertificateAuthority | None = None) -> None:
         self._authority = authority
         self.world = World(NODES + 1)
         *self.loops, outside = self.world.loops
@@ -191,7 +191,7 @@ class VirtualCluster:
     async def _connect(self, loop: Loop, number: int) -> None:
         end: asyncio.Protocol = self.clients[number]
         if self._authority is not None:
-            end = Secured(end, client_context(str(self._authority.ca)), sys.exit, is_server=False)
+            end = TlsTransport(end, client_context(str(self._authority.ca_file)), sys.exit, is_server=False)
         await loop.create_connection(lambda: end, port=_client_port(number % NODES))
 
     def _node(self, number: int, policy: Policy, directory: Path) -> Node:
@@ -208,7 +208,7 @@ class VirtualCluster:
             policy,
             seed=number,
             tunables=Tunables(segment_bytes=1 << 20),
-            tls=None if self._authority is None else self._authority.node(number),
+            tls=None if self._authority is None else self._authority.node_certificate(number),
         )
         clock = Clock(lambda: loop.now)
 

@@ -118,7 +118,7 @@ def _gaps(directory: Path, repetitions: int, fsync_ms: int = 0) -> list[float]:
     gaps = []
     with formed(directory, MEMBERS, "turns", faults=fsync_ms > 0) as cluster:
         for config in cluster.configs.values() if fsync_ms else ():
-            control.ask(config.data_dir, {"op": "fault", "kind": "fsync", "amount": fsync_ms}, 10.0)
+            control.send_request(config.data_dir, {"op": "fault", "kind": "fsync", "amount": fsync_ms}, 10.0)
         for turn in range(repetitions):
             cluster.form()
             gaps.append(_kill_leader(cluster, turn))

@@ -22,7 +22,7 @@ from benchmarks.procs import BenchmarkError, child_environment, python
 from benchmarks.store import Result, fact
 from benchmarks.systems.base import MEMBERS
 from node_runtime.client.bench import run
-from node_runtime.client.bench_lanes import Plan
+from node_runtime.client.bench_lanes import BenchPlan
 from node_runtime.protocol.config import Address
 from votesync_cli import Cluster
 
@@ -110,7 +110,7 @@ def _cpu_with_children(pid: int) -> float:
 
 
 def _rate(nodes: list[Address], seconds: float) -> float:
-    done = run(Plan(len(nodes), 1, 16, seconds, 1.0), nodes, f"watched-{random.getrandbits(48):x}")
+    done = run(BenchPlan(len(nodes), 1, 16, seconds, 1.0), nodes, f"watched-{random.getrandbits(48):x}")
     return float(done["rate"])
 
 

@@ -20,7 +20,7 @@ from typing import Any
 from benchmarks.blocking import Caller, Redis
 from benchmarks.grpc_wire import field_bytes, field_int, fields
 from benchmarks.procs import written_by
-from node_runtime.client.bench_lanes import Tally
+from node_runtime.client.bench_lanes import BenchStats
 from node_runtime.protocol.blocks import native_block
 from node_runtime.protocol.messages import NodeId
 
@@ -141,7 +141,7 @@ def work(step: Step, arguments: Arguments) -> Arguments:
     group = arguments.get("group", 1)
     begin, seconds = arguments["begin"], arguments["seconds"]
     cpu, written = time.process_time(), written_by(os.getpid()) or 0
-    tally = Tally(begin, begin + int(seconds * 1e9))
+    tally = BenchStats(begin, begin + int(seconds * 1e9))
     now = time.monotonic_ns()
     while now < tally.end:
         sent = now

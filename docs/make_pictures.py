@@ -32,7 +32,7 @@ from rich.terminal_theme import TerminalTheme
 from rich.text import Text
 
 from votesync_cli.actions.watch import ClusterControls
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.context import open_project
 from votesync_cli.views.live.cluster import Nodes, TopApp
 
@@ -128,17 +128,17 @@ def save(name: str, svg: str) -> None:
 async def top() -> None:
     """`votesync top`, in which a key has just killed the leader."""
     quietly("up", "--engine", "local", "--nodes", "5", "--messages", "100000", "--rate", "4")
-    common = Common()
+    common = GlobalOptions()
     with open_project(common) as (engine, project):
         app = TopApp(ClusterControls(common, engine, project, 0.5))
         app.ansi_theme_dark = THEME
         async with app.run_test(size=(100, 30), notifications=True) as pilot:
-            while (board := app.board) is None or board.leader is None or len(board.rounds) < 100:
+            while (board := app.snapshot) is None or board.leader is None or len(board.rounds) < 100:
                 await pilot.pause(0.1)
-            elected = [each for each in board.happenings if each.kind == "leader"]
+            elected = [each for each in board.cluster_events if each.kind == "leader"]
             app.query_one(Nodes).move_cursor(row=board.leader)
             await pilot.press("ctrl+k")
-            while not any(each.kind == "leader" and each not in elected for each in (app.board or board).happenings):
+            while not any(each.kind == "leader" and each not in elected for each in (app.snapshot or board).event_lines):
                 await pilot.pause(0.1)
             await pilot.pause()
             save("top", app.export_screenshot(title="votesync top"))
@@ -148,8 +148,8 @@ def session(console: Console) -> None:
     """What the picture shows."""
 
     def show(command: str, written: str) -> None:
-        console.print(Text(f"$ {command}", style="bold"))
-        console.print(Text.from_ansi(written.rstrip()), end="\n\n")
+        console.print_selected(Text(f"$ {command}", style="bold"))
+        console.print_selected(Text.from_ansi(written.rstrip()), end="\n\n")
 
     text = Screen("up", "--engine", "local", "--nodes", "5").text()
     show("votesync up --nodes 5", text.split("\n")[0])

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from node_runtime.errors import ConfigError
-from node_runtime.platform import SHORTAGES
+from node_runtime.platform import RESOURCE_ERRORS
 from node_runtime.protocol import votelog
 
 LOG_BYTES = 256 * 1024 * 1024
@@ -66,7 +66,7 @@ class BoundedLog:
             self.thinned = end if gap.is_worth_a_hole else gap.start  # a small gap is dropped with the next one
 
 
-def log_bytes(env: Mapping[str, str]) -> int:
+def read_log_limit(env: Mapping[str, str]) -> int:
     """Return how much disk space a log may use.
 
     Raises: ConfigError.
@@ -83,7 +83,7 @@ def bound_logs_in_background(env: Mapping[str, str]) -> None:
     Raises: ConfigError.
     """
     if env.get("LOG_DIR") and env.get("LOG_PATTERN"):
-        arguments = (Path(env["LOG_DIR"]), env["LOG_PATTERN"], log_bytes(env))
+        arguments = (Path(env["LOG_DIR"]), env["LOG_PATTERN"], read_log_limit(env))
         threading.Thread(target=_bound_logs, args=arguments, name="log limit", daemon=True).start()
 
 
@@ -100,7 +100,7 @@ def _bound_logs(directory: Path, pattern: str, limit: int) -> None:
         except FileNotFoundError:
             continue  # its service was removed just now
         except OSError as error:
-            if error.errno not in SHORTAGES:
+            if error.errno not in RESOURCE_ERRORS:
                 sys.stderr.write(f"votesync: cannot limit the size of this log: {error}\n")
                 return
 
@@ -142,7 +142,7 @@ class _Gap:
         os.pwrite(stream.fileno(), trailer, self.end - len(trailer))
 
 
-def next_data(stream: BinaryIO, start: int) -> int:
+def seek_to_data(stream: BinaryIO, start: int) -> int:
     """Seek to `start`, or to the end of the hole there, and return the offset. A hole at the end of the file is not skipped."""
     try:
         return stream.seek(start, os.SEEK_DATA)
@@ -159,7 +159,7 @@ def _find_last_hole_end(path: Path) -> int:
         with path.open("rb") as stream:
             size = os.fstat(stream.fileno()).st_size
             while size and (hole := stream.seek(end, os.SEEK_HOLE)) < size:
-                end = next_data(stream, hole)
+                end = seek_to_data(stream, hole)
                 if end == hole:
                     break
     return end

@@ -1,4 +1,4 @@
-"""A node's clocks. No other module reads a clock (invariant 48), so the `skew` fault is applied here.
+"""A node's clocks. No other module reads a clock (invariant 48), so the `set_skew` fault is applied here.
 
 Ticks are integer microseconds of the monotonic clock. They never decrease: after a skew into the past, they pause for the
 length of the skew, but for at most two seconds, and then continue from the same value.
@@ -9,7 +9,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-MOST_STANDING = 2_000_000  # ticks; without a limit, healing a skew of one hour would stop the node for an hour
+MAX_PAUSE_TICKS = 2_000_000  # ticks; without a limit, healing a skew of one hour would stop the node for an hour
 
 
 def steady_ticks() -> int:
@@ -17,7 +17,7 @@ def steady_ticks() -> int:
     return time.monotonic_ns() // 1000
 
 
-def busy_ticks() -> int:
+def cpu_ticks() -> int:
     """Return the CPU time that this thread has used, in ticks."""
     return time.thread_time_ns() // 1000
 
@@ -36,15 +36,15 @@ class Clock:
         now = self.steady() + self._tick_offset
         if now > self._last_ticks:
             self._last_ticks = now
-        elif now < self._last_ticks - MOST_STANDING:
-            self._tick_offset += self._last_ticks - MOST_STANDING - now
+        elif now < self._last_ticks - MAX_PAUSE_TICKS:
+            self._tick_offset += self._last_ticks - MAX_PAUSE_TICKS - now
         return self._last_ticks
 
     def wall(self) -> float:
         """Return the skewed Unix time in seconds."""
         return time.time() + self._skew / 1_000_000
 
-    def skew(self, microseconds: int) -> None:
+    def set_skew(self, microseconds: int) -> None:
         """Set the offset of both clocks from the correct time. 0 removes the skew."""
         self._tick_offset += microseconds - self._skew
         self._skew = microseconds

@@ -16,9 +16,9 @@ from concurrent.futures import ThreadPoolExecutor
 from node_runtime import platform
 from node_runtime.bounded_log import bound_logs_in_background
 from node_runtime.clock import Clock
-from node_runtime.core.members import is_outside
-from node_runtime.disk.faulty import Disks
-from node_runtime.ending import end_of_service
+from node_runtime.core.members import is_uninvited
+from node_runtime.disk.faulty import FaultyDisks
+from node_runtime.ending import watch_for_shutdown
 from node_runtime.errors import NodeError
 from node_runtime.log_writer import LogWriter
 from node_runtime.node import Node
@@ -27,12 +27,12 @@ from node_runtime.startup import open_node
 
 STDOUT = 1
 STDERR = 2
-DESCRIPTORS = 8192  # enough for all clients that a node accepts; the default limit is often 1,024
+OPEN_FILE_LIMIT = 8192  # enough for all clients that a node accepts; the default limit is often 1,024
 # Queued messages are not garbage. Running the collector 70 times less often makes a message a sixth cheaper.
 GC_THRESHOLDS = 50_000, 20, 50
 
 
-class PortTaken(NodeError):
+class PortUnavailableError(NodeError):
     """A port of this node is not available."""
 
     exit_code = 4
@@ -61,12 +61,12 @@ def _write_stderr(text: str) -> None:
 
 def run(config: NodeConfig) -> int:
     """Open the journal and the shared file, then run the event loop until the node stops."""
-    platform.allow_descriptors(DESCRIPTORS)
+    platform.raise_open_file_limit(OPEN_FILE_LIMIT)
     clock = Clock()
-    disks = Disks()
+    disks = FaultyDisks()
     core, journal, file = open_node(config, disks.journal, clock.ticks, shared=disks.shared)
     vote_log = LogWriter(STDOUT)
-    if config.node not in config.peers and core.state.seat.is_new and is_outside(core.state):
+    if config.node not in config.peers and core.state.identity.is_new and is_uninvited(core.state):
         _write_stderr(
             f"votesync node: PEERS does not list node {config.node}, so it waits until the cluster adds it. If it is one of the"
             " first nodes, stop it and list it in PEERS.\n"
@@ -82,7 +82,7 @@ def run(config: NodeConfig) -> int:
 
 
 async def _serve(config: NodeConfig, node: Node) -> int:
-    shutdown = end_of_service()
+    shutdown = watch_for_shutdown()
     reason = "stopped by a signal"
     loop = asyncio.get_running_loop()
     loop.set_default_executor(ThreadPoolExecutor(1))
@@ -102,7 +102,7 @@ async def _open_ports(config: NodeConfig, node: Node) -> None:
     try:
         await node.start()
     except OSError as error:
-        raise PortTaken(_describe_port_error(config, error)) from error
+        raise PortUnavailableError(_describe_port_error(config, error)) from error
 
 
 def _describe_port_error(config: NodeConfig, error: OSError) -> str:

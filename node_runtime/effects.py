@@ -9,8 +9,8 @@ from collections.abc import Iterable
 from functools import partial
 from typing import Any, Protocol
 
-from node_runtime.checkpoints.chores import Chores
-from node_runtime.checkpoints.job import Workplace
+from node_runtime.checkpoints.chores import TaskScheduler
+from node_runtime.checkpoints.job import TaskContext
 from node_runtime.core.answers import Accepted, Answer, Refused
 from node_runtime.core.consensus import Core
 from node_runtime.core.health import NO_QUORUM, explain_timeout
@@ -35,12 +35,12 @@ from node_runtime.disk.journal import Journal
 from node_runtime.disk.shared_file import SharedFile
 from node_runtime.errors import FileDiskError, SharedFileError
 from node_runtime.protocol.messages import HardState, Member, NodeId, PeerMessage, Round
-from node_runtime.protocol.round_codec import rendered
+from node_runtime.protocol.round_codec import file_bytes_of
 from node_runtime.state_log import StateLog, watched_fields
 
 COMPARE_BYTES = 4 * 1024 * 1024  # compared with the log in one step of a repair
 SCRUB_BYTES = 256 * 1024  # the same for a scrub, the routine check in the background
-REASONS = {  # by error code
+REFUSAL_MESSAGES = {  # by error code
     "gap": "seq {seq} leaves a gap; expected {expected}",
     "conflict": "seq {seq} of session {session} is already used by another message; send this one in a new session",
     "damaged": "this node cannot compare seq {seq} with the first copy, which is damaged on its disk; use another node",
@@ -48,7 +48,7 @@ REASONS = {  # by error code
 }
 
 
-class Outside(Protocol):
+class Driver(Protocol):
     """What the `Executor` needs from its driver: the network, the inbox, the vote log and a clock."""
 
     def connect(self, members: Iterable[Member]) -> None:
@@ -60,13 +60,13 @@ class Outside(Protocol):
     def flush(self) -> None:
         """Send all queued messages now."""
 
-    def later(self, item: Input) -> None:
+    def enqueue_input(self, item: Input) -> None:
         """Append an input to the inbox, and schedule a step of the core."""
 
-    def with_next(self, item: Input) -> None:
+    def defer_input(self, item: Input) -> None:
         """Feed an input to the core at the start of its next step, without scheduling one."""
 
-    def sync(self, index: int) -> None:
+    def start_file_sync(self, index: int) -> None:
         """Call `Executor.sync_file(index)` soon, in a thread if possible, and feed its result to the core."""
 
     def trace(self, event: dict[str, Any]) -> None:
@@ -76,20 +76,20 @@ class Outside(Protocol):
         """Return the time in microseconds, for measuring fsyncs."""
 
 
-class Duties:
+class Executor:
     """Executes the output of each step of the core."""
 
-    def __init__(self, core: Core, journal: Journal, file: SharedFile, driver: Outside) -> None:
+    def __init__(self, core: Core, journal: Journal, file: SharedFile, driver: Driver) -> None:
         self._core = core
         self._journal = journal
         self._file = file
         self._driver = driver
         broadcast_bulk = partial(driver.broadcast, bulk=True)
-        self._task_context = Workplace(core.state, journal, file, driver.later, broadcast_bulk, driver.trace)
-        self.chores = Chores(self._task_context)
+        self._task_context = TaskContext(core.state, journal, file, driver.enqueue_input, broadcast_bulk, driver.trace)
+        self.tasks = TaskScheduler(self._task_context)
         self._state_log = StateLog(driver.trace)
 
-    def obey(self, output: Output) -> list[Input]:
+    def execute(self, output: Output) -> list[Input]:
         """Execute an output in the order of its fields. Return the results that the core must be fed immediately.
 
         Raises: JournalFull before `rounds` are stored; the remaining fields may be executed again later. After any other
@@ -97,15 +97,15 @@ class Duties:
         """
         if output.contacts:
             self._driver.connect(output.contacts)
-        state_us = self._save_state(output.state[-1]) if output.state else 0
+        state_us = self._save_state(output.hard_states[-1]) if output.hard_states else 0
         if output.early:
             self._send(output.early)
         if output.bulk:
             self._send(output.bulk, bulk=True)
         if output.install:
-            self.chores.install(output.install[0])
+            self.tasks.install_checkpoint(output.install[0])
             output.install.clear()  # so that a retry after JournalFull does not install it again
-        results = self._store(output, state_us) if output.state or output.rounds else []
+        results = self._store(output, state_us) if output.hard_states or output.rounds else []
         if output.replies:
             self._send(output.replies)
         for copy in output.copies:
@@ -115,23 +115,23 @@ class Duties:
         for compare in output.compare:
             self._compare(compare)
         if output.answers:
-            self.answer_all(output.answers)
+            self.send_answers(output.answers)
         if output.sync:
-            self._driver.sync(output.sync[-1])
-        if output.check:
-            self._check_size(output.check[-1])
+            self._driver.start_file_sync(output.sync[-1])
+        if output.size_checks:
+            self._check_size(output.size_checks[-1])
         if output.compact:
             self._journal.compact(output.compact[0])
         for event in output.trace:
             self._driver.trace(event)
         state = self._core.state
         state_log = self._state_log
-        if watched_fields(state) != state_log.seen or output.contacts or state.log.decided >= state_log.awaited:
+        if watched_fields(state) != state_log.last_fields or output.contacts or state.log.decided >= state_log.awaited_round:
             state_log.update(state)
-        if output.chores:
-            self.chores.work(output.chores)
-        if output.foreign:
-            raise _foreign_data_error(self._file.path, output.foreign[0])
+        if output.tasks:
+            self.tasks.run_once(output.tasks)
+        if output.foreign_writes:
+            raise _foreign_data_error(self._file.path, output.foreign_writes[0])
         return results
 
     def sync_file(self, index: int) -> Input:
@@ -139,7 +139,7 @@ class Duties:
         try:
             self._file.sync()
         except FileDiskError as error:
-            return FileFailed(error.fact)
+            return FileFailed(error.reason)
         return FileSynced(index)
 
     def _write_turn(self, write: WriteTurn) -> TurnDone:
@@ -147,14 +147,14 @@ class Duties:
             truncated_size = self._file.write(write.start, write.data)
             return TurnDone(write, short=truncated_size is not None)
         except FileDiskError as error:
-            return TurnDone(write, error=error.fact)
+            return TurnDone(write, error=error.reason)
 
     def _write_copy(self, copy: Copy) -> Copied:
         try:
             truncated_size = self._file.write(copy.start, copy.data)
             return Copied(copy, short=truncated_size is not None)
         except FileDiskError as error:
-            return Copied(copy, error=error.fact)
+            return Copied(copy, error=error.reason)
 
     def _check_size(self, min_size: int) -> None:
         """Report a file that is too short or was replaced.
@@ -164,13 +164,13 @@ class Duties:
         state = self._core.state
         try:
             size = self._file.size()
-            if size < min_size or self._file.is_another():
-                self._driver.later(FileShort())
+            if size < min_size or self._file.was_replaced():
+                self._driver.enqueue_input(FileShort())
             elif state.has_copy and size > state.log.last.end and _log_covers_copy(state):
-                self._file.cut(state.log.last.end)
+                self._file.truncate(state.log.last.end)
                 self._task_context.report_repair(Damage(FILE, state.log.last.end, size))
         except FileDiskError as error:
-            self._driver.later(FileFailed(error.fact))
+            self._driver.enqueue_input(FileFailed(error.reason))
 
     def _save_state(self, state: HardState) -> int:
         """Save the term and the vote. Return how many microseconds that took."""
@@ -193,7 +193,7 @@ class Duties:
         if output.rounds and (isinstance(state.role, Leader) or state.recovering):
             return [persisted]
         # A follower's vote is sent with this same output. Nothing else depends on the fsync, so no extra step is needed.
-        self._driver.with_next(persisted)
+        self._driver.defer_input(persisted)
         return []
 
     def _persist(self, rounds: list[Round]) -> int:
@@ -217,19 +217,19 @@ class Duties:
         if previous is not None:
             self._driver.broadcast(recipients, previous, bulk=bulk)
 
-    def answer_all(self, answers: Iterable[Answer]) -> None:
+    def send_answers(self, answers: Iterable[Answer]) -> None:
         """Send answers to clients. For a message that timed out, include the cause that `explain_timeout` finds."""
         problem = None
         for answer in answers:
             if isinstance(answer, Accepted):
-                answer.client.committed(answer.session, answer.rows, again=answer.again)
+                answer.client.committed(answer.session, answer.rows, is_duplicate=answer.is_duplicate)
             elif not isinstance(answer, Refused):  # the answer to a query, whose `client` is a callback
                 answer.client(answer.last)
             elif answer.code == NO_QUORUM:
                 problem = problem or explain_timeout(self._core.state)
                 answer.client.failed(answer.session, answer.seq, problem.code, f"{problem.why}; send it again", True, None)
             else:
-                text = REASONS[answer.code].format(**answer._asdict())
+                text = REFUSAL_MESSAGES[answer.code].format(**answer._asdict())
                 retry = answer.code != "conflict"
                 answer.client.failed(answer.session, answer.seq, answer.code, text, retry, answer.expected)
 
@@ -240,9 +240,9 @@ class Duties:
                 self._file.reopen()
             result = self._compare_part(request)
             if result is not None:
-                self._driver.later(result)
+                self._driver.enqueue_input(result)
         except FileDiskError as error:
-            self._driver.later(FileFailed(error.fact))
+            self._driver.enqueue_input(FileFailed(error.reason))
 
     def _compare_part(self, request: Compare) -> Compared | FileFailed | None:
         """Compare and repair one part of the file.
@@ -253,30 +253,30 @@ class Duties:
         size = self._file.size()
         after = min(request.after, request.upto)
         max_bytes = SCRUB_BYTES if request.scrub else COMPARE_BYTES
-        if self._file.is_another() and not request.scrub:  # nothing in a replaced file can be trusted
-            self._file.accept()
-            self.chores.fetcher.suspect(0, size)
+        if self._file.was_replaced() and not request.scrub:  # nothing in a replaced file can be trusted
+            self._file.accept_replacement()
+            self.tasks.fetcher.mark_suspect(0, size)
             after = 0
         if size < log.base.end:  # the journal is compacted, so it cannot supply the missing bytes
-            self.chores.fetcher.suspect(size, log.base.end)
+            self.tasks.fetcher.mark_suspect(size, log.base.end)
             return FileFailed(
                 f"{self._file.path} lacks bytes {size} to {log.base.end}, which only the other nodes' copies have"
             )
         after = max(after, log.base.index)
-        previous = log.round_if_sound(after)
+        previous = log.round_if_intact(after)
         if previous is not None and previous.end > size:
             after = log.find_offset(size)  # the file is too short: start with the last round that it has in full
-        rounds = [round_ for round_ in log.batch_if_sound(after + 1, max_bytes) if round_.index <= request.upto]
+        rounds = [round_ for round_ in log.batch_if_intact(after + 1, max_bytes) if round_.index <= request.upto]
         if previous is None or (not rounds and after < request.upto):
             if request.scrub:
                 return None
             return FileFailed(f"the journal is damaged near round {after + 1}, which the file needs")
         index = rounds[-1].index if rounds else request.upto
         start = log.round(after).end
-        expected = [rendered(round_) for round_ in rounds]
+        expected = [file_bytes_of(round_) for round_ in rounds]
         repair = self._file.repair(start, expected, rewrite=not request.scrub)
-        if repair.short is not None:  # the file was truncated meanwhile: start again at its new end
-            return self._compare_part(Compare(log.find_offset(repair.short), request.upto, reopen=False))
+        if repair.truncated_size is not None:  # the file was truncated meanwhile: start again at its new end
+            return self._compare_part(Compare(log.find_offset(repair.truncated_size), request.upto, reopen=False))
         return Compared(after, index, repair.changed, self._file.size())
 
 
@@ -285,7 +285,7 @@ def _log_covers_copy(state: CoreState) -> bool:
 
     That is not so at first on a replacement node, which inherits the copy of its predecessor.
     """
-    return not state.recovering and (state.leads or state.seen_written) and state.upto.written <= state.log.decided
+    return not state.recovering and (state.is_ready_leader or state.seen_written) and state.upto.written <= state.log.decided
 
 
 def _foreign_data_error(path: str, start: int) -> SharedFileError:

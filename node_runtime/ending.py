@@ -7,7 +7,7 @@ import signal
 from typing import Any
 
 
-def end_of_service() -> asyncio.Future[None]:
+def watch_for_shutdown() -> asyncio.Future[None]:
     """Return a future that completes on SIGTERM or SIGINT, or fails with the first uncaught exception in the event loop."""
     loop = asyncio.get_running_loop()
     shutdown: asyncio.Future[None] = loop.create_future()

@@ -80,9 +80,9 @@ class DiskError(NodeError):
 
     exit_code = 4
 
-    def __init__(self, fact: str, hint: str) -> None:
-        super().__init__(f"{fact}. {hint}")
-        self.fact = fact
+    def __init__(self, reason: str, hint: str) -> None:
+        super().__init__(f"{reason}. {hint}")
+        self.reason = reason
 
 
 class JournalFull(DiskError):

@@ -18,14 +18,14 @@ from typing import Any
 
 from node_runtime.bounded_log import bound_logs_in_background
 from node_runtime.clock import Clock, steady_ticks
-from node_runtime.ending import end_of_service
+from node_runtime.ending import watch_for_shutdown
 from node_runtime.errors import NodeError
 from node_runtime.log_writer import LogWriter
 from node_runtime.net.admin import MAX_LINE, bind_sockets, remove_socket
-from node_runtime.net.faults import INNER_KINDS, FaultPanel
-from node_runtime.net.kept_faults import FAULTS, keep, kept
+from node_runtime.net.faults import LOCAL_KINDS, FaultController
+from node_runtime.net.kept_faults import FAULTS_FILE, load_faults, save_faults
 from node_runtime.net.listener import Listener
-from node_runtime.net.relay import Relay, is_in_socket_table, listens
+from node_runtime.net.relay import Relay, is_in_socket_table, is_listening
 from node_runtime.protocol.client_lines import hello_request
 from node_runtime.protocol.config import Address, LinksConfig
 from node_runtime.protocol.messages import NodeId
@@ -51,9 +51,9 @@ def main(env: Mapping[str, str]) -> int:
 
 
 async def _serve(config: LinksConfig, *, probes: bool) -> None:
-    ended = end_of_service()
+    ended = watch_for_shutdown()
     log = LogWriter(STDOUT)
-    handler = Desk(config, Relay(config.peers, config.links), log.write, probes=probes)
+    handler = AdminHandler(config, Relay(config.peers, config.links), log.write, probes=probes)
     server = Listener(lambda: StreamReaderProtocol(StreamReader(MAX_LINE), handler.serve), bind_sockets(config.data_dir))
     handler.start()
     try:
@@ -65,7 +65,7 @@ async def _serve(config: LinksConfig, *, probes: bool) -> None:
         log.close()
 
 
-class Desk:
+class AdminHandler:
     """Answers admin requests about custom nodes, and logs their faults as votesync's own nodes do."""
 
     def __init__(self, config: LinksConfig, relay: Relay, log: Callable[[bytes], object], *, probes: bool = True) -> None:
@@ -75,12 +75,12 @@ class Desk:
         self._clock = Clock()
         self._nodes = config.nodes
         self._controllers = {
-            node: FaultPanel(relay.faults[node], config.nodes, allowed=config.faults_allowed, disturb=lambda _: None)
+            node: FaultController(relay.faults[node], config.nodes, allowed=config.faults_allowed, on_change=lambda _: None)
             for node in config.nodes
         }
-        self._fault_files = {node: f"{config.data_dir}/{FAULTS}_{node}" for node in config.nodes}
+        self._fault_files = {node: f"{config.data_dir}/{FAULTS_FILE}_{node}" for node in config.nodes}
         for node, controller in self._controllers.items():
-            controller.restore(kept(self._fault_files[node], steady_ticks()), steady_ticks())
+            controller.restore(load_faults(self._fault_files[node], steady_ticks()), steady_ticks())
         self._ready = set[NodeId]()  # nodes that have answered a client
         self._without_status = dict[NodeId, int]()  # node -> its count of starts when it failed to answer `status`
         self._text_nodes = set[NodeId]()  # nodes that have answered a JSON request in the text protocol
@@ -108,7 +108,7 @@ class Desk:
         if op == "health" and node is None:
             return await self._health()
         if op == "open":
-            return {"ok": True, "nodes": await self.relay.open_nodes()}
+            return {"ok": True, "nodes": await self.relay.wait_for_open_links()}
         if op == "traffic":
             links = [
                 {"from": source, "to": target, "messages": traffic.messages, "bytes": traffic.bytes}
@@ -122,18 +122,18 @@ class Desk:
         status = await self._status(node)
         faults = self._controllers[node].handle({"op": "faults"}, steady_ticks())["faults"]
         is_ok = status["healthy"] if op == "health" else True
-        return {"ok": is_ok, **status, "faults": faults, "sent": self.relay.sent(node)}
+        return {"ok": is_ok, **status, "faults": faults, "sent": self.relay.messages_sent_by(node)}
 
     def _handle_fault_request(self, node: NodeId, request: dict[str, Any]) -> dict[str, Any]:
-        if request.get("kind") in INNER_KINDS:
+        if request.get("kind") in LOCAL_KINDS:
             return {"ok": False, "error": NO_ACCESS}
         reply = self._controllers[node].handle(request, steady_ticks())
         if reply.get("applied"):
             self._log_event(node, "fault", fault=reply["fault"]["kind"], detail=reply["fault"])
         self._log_healed(node, reply.get("healed", ()))
         if reply.get("applied") or reply.get("healed"):
-            keep(self._fault_files[node], self._controllers[node].requests(steady_ticks()), steady_ticks())
-        self.relay.disturb()
+            save_faults(self._fault_files[node], self._controllers[node].requests(steady_ticks()), steady_ticks())
+        self.relay.resume_streams()
         self._start_ticking()
         return reply
 
@@ -148,7 +148,7 @@ class Desk:
             await asyncio.sleep(TICK_S)
             ended = {node: controller.poll(steady_ticks()) for node, controller in self._controllers.items()}
             if any(ended.values()):
-                self.relay.disturb()
+                self.relay.resume_streams()
             for node, rules in ended.items():
                 self._log_healed(node, rules)
         self._is_ticking = False
@@ -182,7 +182,7 @@ class Desk:
         starts = self.relay.starts[node]
         reported: dict[str, Any] = {}
         if self._without_status.get(node) != starts and node not in self._text_nodes:
-            reply = await ask(address, b'{"op":"status"}\n')
+            reply = await query_node(address, b'{"op":"status"}\n')
             if reply.get("error") == SPEAKS_TEXT:
                 self._text_nodes.add(node)
             if reply.get("ok") is True:
@@ -193,7 +193,7 @@ class Desk:
             return {"healthy": False, "why": SPEAKS_TEXT}
         if "healthy" in reported:
             return {"why": "", **reported}
-        reply = await ask(address, hello_request("votesync"))
+        reply = await query_node(address, hello_request("votesync"))
         if isinstance(reply.get("last_seq"), int):
             return {**reported, "healthy": True, "why": ""}
         why = reply.get("error") or f"hello was answered with {json.dumps(reply)[:200]}"
@@ -202,12 +202,12 @@ class Desk:
     async def _passive_status(self, node: NodeId) -> dict[str, Any]:
         """Report a node healthy once it listens for clients, or immediately if that cannot be checked without connecting."""
         address = self._nodes[node]
-        if node in self._ready or not is_in_socket_table(address) or await listens(address):
+        if node in self._ready or not is_in_socket_table(address) or await is_listening(address):
             return {"healthy": True, "why": ""}
         return {"healthy": False, "why": f"it does not listen on PORT ({address.port}) yet"}
 
 
-async def ask(address: Address, request: bytes) -> dict[str, Any]:
+async def query_node(address: Address, request: bytes) -> dict[str, Any]:
     """Send a request to a node's client port. Return its reply, or an object with `error` if there is no valid one."""
     try:
         async with asyncio.timeout(ANSWER_S):

@@ -12,7 +12,7 @@ from queue import SimpleQueue
 
 MAX_BUFFERED = 8 * 1024 * 1024
 RETRY_SECONDS = 0.5
-PATIENCE_SECONDS = 2.0
+CLOSE_TIMEOUT_SECONDS = 2.0
 
 
 class LogWriter:
@@ -25,46 +25,46 @@ class LogWriter:
     The direct write exists because waking the thread costs more than the write itself.
     """
 
-    def __init__(self, descriptor: int, most: int = MAX_BUFFERED, retry_seconds: float = RETRY_SECONDS) -> None:
+    def __init__(self, descriptor: int, max_buffered: int = MAX_BUFFERED, retry_seconds: float = RETRY_SECONDS) -> None:
         self._descriptor = descriptor
-        self._most = most
+        self._max_buffered = max_buffered
         self._retry_seconds = retry_seconds
         self._chunks: SimpleQueue[bytes] = SimpleQueue()
-        self._ready = _open_nonblocking(descriptor)
-        self._taken = 0  # bytes accepted for the thread so far; only the caller's thread changes it
+        self._direct_descriptor = _open_nonblocking(descriptor)
+        self._accepted = 0  # bytes accepted for the thread so far; only the caller's thread changes it
         self._written = 0  # bytes written so far; only the writing thread changes it
         threading.Thread(target=self._run, name="log writer", daemon=True).start()
 
     @property
     def buffered(self) -> int:
         """The number of bytes that were accepted but are not written yet."""
-        return self._taken - self._written
+        return self._accepted - self._written
 
     def write(self, data: bytes) -> bool:
         """Write or buffer complete lines. If the buffer is full, write nothing and return False."""
-        if self._ready >= 0 and not self.buffered:
+        if self._direct_descriptor >= 0 and not self.buffered:
             with suppress(OSError):  # the output is full or broken: leave the data to the thread
-                data = data[os.write(self._ready, data) :]
+                data = data[os.write(self._direct_descriptor, data) :]
             if not data:
                 return True
-        if self.buffered and self.buffered + len(data) > self._most:
+        if self.buffered and self.buffered + len(data) > self._max_buffered:
             return False
-        self._taken += len(data)
+        self._accepted += len(data)
         self._chunks.put(data)
         return True
 
-    def close(self, patience: float = PATIENCE_SECONDS) -> None:
+    def close(self, timeout: float = CLOSE_TIMEOUT_SECONDS) -> None:
         """Wait until everything is written. Give up after `timeout` seconds without progress."""
         written = self._written
-        deadline = time.monotonic() + patience
+        deadline = time.monotonic() + timeout
         while self.buffered and time.monotonic() < deadline:
             time.sleep(0.001)
             if self._written != written:
                 written = self._written
-                deadline = time.monotonic() + patience
-        if self._ready not in (-1, self._descriptor):
-            os.close(self._ready)
-        self._ready = -1
+                deadline = time.monotonic() + timeout
+        if self._direct_descriptor not in (-1, self._descriptor):
+            os.close(self._direct_descriptor)
+        self._direct_descriptor = -1
 
     def _run(self) -> None:
         while True:

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from node_runtime import platform
 from node_runtime.core.state import CoreState, Leader
 from node_runtime.core.steps import PARTS
-from node_runtime.core.waits import LIMITS, Waits
+from node_runtime.core.waits import BUCKET_BOUNDS, LatencyHistogram
 from node_runtime.protocol.messages import NodeId
 
 _SECOND = 1_000_000  # ticks
@@ -19,7 +19,7 @@ _UNITS = "seconds", "bytes", "rounds"
 _ESCAPES = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
 
 
-class Facts(NamedTuple):
+class NodeStats(NamedTuple):
     """The values for the metrics that are not part of the core's state."""
 
     cluster: str
@@ -32,16 +32,16 @@ class Facts(NamedTuple):
     disks: Mapping[str, str]  # a directory on each disk, by label
 
 
-def metrics_of(core: CoreState, stats: Facts) -> str:
+def render_metrics(core: CoreState, stats: NodeStats) -> str:
     """Return all metrics of a node."""
     role = core.role
     counters = core.counters
     cluster_round = max(core.upto.written, core.progress.leader_decided)
-    own_round = min(core.log.decided, core.in_file)
+    own_round = min(core.log.decided, core.last_in_file)
     lag = max(0, cluster_round - own_round)
     peer_lag = {}
     if isinstance(role, Leader):
-        peer_lag = {peer: core.log.last.index - progress.match for peer, progress in role.peers.items()}
+        peer_lag = {peer: core.log.last.index - progress.match_index for peer, progress in role.peers.items()}
     free = {disk: platform.free_space(path) for disk, path in stats.disks.items()}
     refused_clients = {reason: count for (port, reason), count in stats.refused.items() if port == "client"}
     refused_peers = sum([count for (port, _), count in stats.refused.items() if port != "client"])
@@ -55,7 +55,7 @@ def metrics_of(core: CoreState, stats: Facts) -> str:
         _scalar("rounds", "Rounds that the node has seen decided.", stats.rounds, "counter"),
         _scalar("messages", "Messages that clients have sent to the node, repeated ones too.", counters["messages"], "counter"),
         _scalar("waiting", "Messages of the node's clients that are not in the file yet.", core.intake.count),
-        _histogram("latency_seconds", "From a message's proposal until it is in the file, timed by the leader.", core.waits),
+        _histogram("latency_seconds", "From a message's proposal until it is in the file, timed by the leader.", core.latency),
         _labeled("free_bytes", "Free space on the disks of the journal and of the file.", "disk", free),
         _scalar("file_errors", "Failed operations on the file.", counters["file_errors"], "counter"),
         _scalar("repairs", "Repairs of the file.", counters["repairs"], "counter"),
@@ -98,11 +98,11 @@ def _labeled(
     return _family(name, kind, help_text, [f"{_labels(**{label: key})} {value:d}" for key, value in values.items()])
 
 
-def _histogram(name: str, help_text: str, latencies: Waits) -> str:
-    limits = [str(limit / _SECOND) for limit in LIMITS] + ["+Inf"]
-    counts = list(accumulate(latencies.messages))
+def _histogram(name: str, help_text: str, latencies: LatencyHistogram) -> str:
+    limits = [str(limit / _SECOND) for limit in BUCKET_BOUNDS] + ["+Inf"]
+    counts = list(accumulate(latencies.counts))
     rows = [f"_bucket{_labels(le=limit)} {count}" for limit, count in zip(limits, counts, strict=True)]
-    return _family(name, "histogram", help_text, [*rows, f"_count {counts[-1]}", f"_sum {latencies.ticks / _SECOND}"])
+    return _family(name, "histogram", help_text, [*rows, f"_count {counts[-1]}", f"_sum {latencies.total_ticks / _SECOND}"])
 
 
 def _family(name: str, kind: str, help_text: str, samples: Iterable[str]) -> str:

@@ -17,47 +17,47 @@ from typing import Any
 from node_runtime.clock import Clock
 from node_runtime.core.consensus import Core
 from node_runtime.core.health import UNAVAILABLE, explain_timeout
-from node_runtime.core.members import expelled, objection
-from node_runtime.core.reads import LOG_END, give_up_late, readable_end
+from node_runtime.core.members import rejection_reason, revoked_keys_in_effect
+from node_runtime.core.reads import LOG_END, expire_reads, readable_end
 from node_runtime.core.steps import (
     FILE,
     AddMember,
-    Asked,
     FileFailed,
     HandOver,
     Input,
     LinkBusy,
     LinkChanged,
     Output,
+    ReadRequested,
     Received,
     RemoveMember,
     Submitted,
     new_received,
 )
-from node_runtime.disk.faulty import Disks
+from node_runtime.disk.faulty import FaultyDisks
 from node_runtime.disk.journal import Journal
 from node_runtime.disk.shared_file import SharedFile
-from node_runtime.effects import Duties
+from node_runtime.effects import Executor
 from node_runtime.errors import FileDiskError, JournalFull
-from node_runtime.metrics import Facts, metrics_of
-from node_runtime.net.admin import Admin
+from node_runtime.metrics import NodeStats, render_metrics
+from node_runtime.net.admin import AdminServer
 from node_runtime.net.client_port import Replies
-from node_runtime.net.faults import FaultPanel, Handicap, LinkFaults
-from node_runtime.net.faulty_transport import transport_for
+from node_runtime.net.faults import FaultController, LinkFaults, NodeFaults
+from node_runtime.net.faulty_transport import create_transport
 from node_runtime.net.gateway import Gateway
-from node_runtime.net.kept_faults import FAULTS, keep, kept
+from node_runtime.net.kept_faults import FAULTS_FILE, load_faults, save_faults
 from node_runtime.protocol import votelog
 from node_runtime.protocol.client_lines import ok_line
 from node_runtime.protocol.config import Address, NodeConfig
 from node_runtime.protocol.messages import KEY_SIZE, MAX_NODES, Member, Message, NodeId, PeerMessage
-from node_runtime.status import QUORUM_ADVICE, has_current_leader, has_lost_quorum, health_of, members_of, status_of
+from node_runtime.status import QUORUM_ADVICE, build_status, check_health, describe_members, has_current_leader, has_lost_quorum
 
-Wish = AddMember | RemoveMember | HandOver
+MembershipRequest = AddMember | RemoveMember | HandOver
 
-PAUSED_TICKS = 100_000  # a longer delay means that the process was paused or waited for its disk
-REFUSED_EVERY = 1_000_000  # minimum ticks between two `refused` events for the same port
-LOOK_S = 1.0  # how often to check that the journal still exists
-ROOM_S = 0.25  # how often to retry while the journal's disk is full
+PAUSE_THRESHOLD_TICKS = 100_000  # a longer delay means that the process was paused or waited for its disk
+REFUSAL_LOG_INTERVAL = 1_000_000  # minimum ticks between two `refused` events for the same port
+JOURNAL_CHECK_SECONDS = 1.0  # how often to check that the journal still exists
+DISK_FULL_RETRY_SECONDS = 0.25  # how often to retry while the journal's disk is full
 
 _block_of = attrgetter("block")
 
@@ -75,7 +75,7 @@ class Node:
         file: SharedFile,
         clock: Clock,
         log: Callable[[bytes], bool],
-        disks: Disks | None = None,
+        disks: FaultyDisks | None = None,
     ) -> None:
         """`log` writes lines to the vote log and returns False if it is full. Disk faults are injected into `disks`."""
         self._config = config
@@ -85,14 +85,16 @@ class Node:
         self._clock = clock
         self._log = log
         self._faults = LinkFaults(config.node, config.peers, config.seed)
-        self._panel = FaultPanel(self._faults, config.peers, allowed=config.faults_allowed, disturb=self._apply_node_faults)
-        self._faults_path = f"{config.data_dir}/{FAULTS}"
+        self._panel = FaultController(
+            self._faults, config.peers, allowed=config.faults_allowed, on_change=self._apply_node_faults
+        )
+        self._faults_path = f"{config.data_dir}/{FAULTS_FILE}"
         self._disks = disks
-        self.transport = transport_for(config, self, self._faults, core.state.seat.journal)
+        self.transport = create_transport(config, self, self._faults, core.state.identity.journal)
         self.gateway = Gateway(config, self)
-        self.admin = Admin(config, self)
+        self.admin = AdminServer(config, self)
         self._inbox: list[Input] = []
-        self._held: list[Input] = []  # goes to the core in its next step, but does not trigger one
+        self._deferred: list[Input] = []  # goes to the core in its next step, but does not trigger one
         self._events: list[dict[str, Any]] = []  # not yet written to the vote log
         self._dropped = 0  # events that did not fit into the vote log
         self._dropped_reported = 0  # how many of them a `dropped` event has reported
@@ -113,7 +115,7 @@ class Node:
         self.broadcast = self.transport.broadcast
         self.flush = self.transport.flush
         self.ticks = clock.steady
-        self._duties = Duties(core, journal, file, self)
+        self._executor = Executor(core, journal, file, self)
 
     async def start(self) -> None:
         """Open the peer port, the client port and the admin socket.
@@ -126,32 +128,32 @@ class Node:
             "start",
             version=votelog.VERSION,
             cluster=self._config.cluster,
-            nodes=len(state.nodes),
+            nodes=len(state.voters),
             pid=os.getpid(),
             last=state.log.last.index,
             writer=state.policy.name.lower(),
             decided=state.log.decided,
             synced=state.upto.synced,
             recovering=state.recovering,
-            joins=state.seat.is_new,
+            joins=state.identity.is_new,
         )
         now = self._clock.steady()
-        for rule in self._panel.restore(kept(self._faults_path, now), now):
+        for rule in self._panel.restore(load_faults(self._faults_path, now), now):
             self._trace("fault", fault=rule["kind"], detail=rule)
         self.admin.start()
-        self.transport.expel(expelled(state))
+        self.transport.revoke_keys(revoked_keys_in_effect(state))
         await self.transport.start()
         self.connect(state.log.members)
         await self.gateway.start()
         self._watch_journal()
-        self._pump()
+        self._process_inbox()
 
     def connect(self, members: Iterable[Member]) -> None:
         """Connect to members that are new, and to those that have moved."""
-        self._panel.meet([member.seat for member in members])
+        self._panel.add_nodes([member.node_id for member in members])
         self.transport.connect(
-            {member.seat: Address.parse(member.address) for member in members if member.address},
-            {member.seat: member.journal for member in members},
+            {member.node_id: Address.parse(member.address) for member in members if member.address},
+            {member.node_id: member.journal for member in members},
         )
 
     async def close(self, reason: str) -> None:
@@ -162,7 +164,7 @@ class Node:
         self._closed = True
         if self._timer is not None:
             self._timer.cancel()
-        outcome = await self._loop.run_in_executor(None, self._duties.sync_file, 0)
+        outcome = await self._loop.run_in_executor(None, self._executor.sync_file, 0)
         if isinstance(outcome, FileFailed):
             self._trace("file_error", error=outcome.error, retry_us=0)
         self._trace("stop", reason=reason)
@@ -178,7 +180,7 @@ class Node:
     def on_message(self, sender: NodeId, message: PeerMessage) -> None:
         """Queue a peer's message for the core."""
         if not self._inbox:  # `enqueue_input`, inlined for speed: this runs thousands of times a second
-            self._loop.call_soon(self._pump)
+            self._loop.call_soon(self._process_inbox)
         self._inbox.append(new_received((sender, message)))
 
     def on_link(self, peer: NodeId, up: bool) -> None:
@@ -187,35 +189,35 @@ class Node:
             self._trace("peer_up", peer=peer)
         else:
             self._trace("peer_down", peer=peer, reason="connection lost")
-        self.later(LinkChanged(peer, up, self.transport.level_of(peer)))
+        self.enqueue_input(LinkChanged(peer, up, self.transport.level_of(peer)))
 
     def on_link_busy(self, peer: NodeId, busy: bool) -> None:
         """Tell the core whether the link to a peer is too busy for more bulk data."""
-        self.later(LinkBusy(peer, busy))
+        self.enqueue_input(LinkBusy(peer, busy))
 
     def on_refused(self, port: str, reason: str) -> None:
         """Count refused input, and log at most one event per second and port."""
         self._refused[port, reason] += 1
         now = self._clock.steady()
-        if now - self._refusal_logged_at.get(port, -REFUSED_EVERY) >= REFUSED_EVERY:
+        if now - self._refusal_logged_at.get(port, -REFUSAL_LOG_INTERVAL) >= REFUSAL_LOG_INTERVAL:
             self._refusal_logged_at[port] = now
             self._trace("refused", port=port, reason=reason, count=self._refused.total())
-            self._loop.call_soon(self._pump)
+            self._loop.call_soon(self._process_inbox)
 
     def submit(self, messages: list[Message], client: Replies) -> None:
         """Queue a client's messages for the core."""
         # The first branch is a shortcut for the most common case.
         size = len(messages[0].block) if len(messages) == 1 else sum(map(len, map(_block_of, messages)))
-        self._core.state.intake.coming += size
-        self.later(Submitted(messages, client))
+        self._core.state.intake.incoming_bytes += size
+        self.enqueue_input(Submitted(messages, client))
 
     def ask_last_seq(self, session: str, answer: Callable[[int | None], None]) -> None:
         """Call `answer` with the session's highest sequence number that is decided and in the file."""
-        self.later(Asked(session, answer))
+        self.enqueue_input(ReadRequested(session, answer))
 
     def ask_log_end(self, answer: Callable[[int | None], None]) -> None:
         """Call `answer` with a file offset that lies after every message acknowledged so far by any node."""
-        self.later(Asked(LOG_END, answer))
+        self.enqueue_input(ReadRequested(LOG_END, answer))
 
     def log_end(self) -> int:
         """Return the offset up to which this node knows that its file is written."""
@@ -225,7 +227,7 @@ class Node:
         """Return `size` bytes of the file, or fewer if they are missing, known to be damaged, or cannot be read."""
         end = start + size
         damaged = [damage for damage in self._core.state.damage.values() if damage.part == FILE]
-        suspects = self._duties.chores.fetcher.suspects
+        suspects = self._executor.tasks.fetcher.suspect_ranges
         is_damaged = any(part.start < end and start < part.end for part in suspects)
         is_damaged |= any(damage.start < end and start < damage.end for damage in damaged)
         if is_damaged or end > self.log_end():
@@ -235,7 +237,7 @@ class Node:
         except FileDiskError:  # the caller sends the reader an error and counts it
             return b""
 
-    def waiting(self) -> int:
+    def queue_length(self) -> int:
         """Return the number of client messages in the queue."""
         return self._core.state.intake.count + self._core.state.intake.held
 
@@ -249,7 +251,7 @@ class Node:
         links = self.transport.links()
         healthy, why = self.health()
         return {
-            **status_of(self._core.state, {peer: link.connected for peer, link in links.items()}),
+            **build_status(self._core.state, {peer: link.connected for peer, link in links.items()}),
             "healthy": healthy,
             "why": why,
             "sent": sum(link.sent for link in links.values()),
@@ -273,7 +275,7 @@ class Node:
         """Return the node's metrics in the OpenMetrics text format."""
         connected = {peer: link.connected for peer, link in self.transport.links().items()}
         healthy, _ = self.health()
-        facts = Facts(
+        facts = NodeStats(
             cluster=self._config.cluster,
             is_healthy=healthy,
             uptime=self._clock.steady() - self._started,
@@ -283,7 +285,7 @@ class Node:
             connected=connected,
             disks={"journal": self._config.data_dir, "file": self._config.shared_dir},
         )
-        return metrics_of(self._core.state, facts)
+        return render_metrics(self._core.state, facts)
 
     @property
     def cluster(self) -> str:
@@ -294,17 +296,17 @@ class Node:
         """Return whether a message sent to this node would be written, and the reason if not (invariant 55)."""
         if self._disk_full_reason:
             return False, self._disk_full_reason
-        healthy, why = health_of(self._core.state)
+        healthy, why = check_health(self._core.state)
         if healthy:
             return True, why
         reasons = [why]
-        for peer, problem in self.transport.unspoken.items():
+        for peer, problem in self.transport.incompatible_peers.items():
             reasons.append(f"node {peer} {problem}")
-        if not self.transport.unspoken and has_lost_quorum(self._core.state, self._core_started_at):
+        if not self.transport.incompatible_peers and has_lost_quorum(self._core.state, self._core_started_at):
             reasons.append(QUORUM_ADVICE)
         return False, "; ".join(reasons)
 
-    def outage(self) -> str:
+    def outage_reason(self) -> str:
         """Return why requests time out if the cause is not a missing majority, else an empty string."""
         problem = explain_timeout(self._core.state)
         return problem.why if problem.code == UNAVAILABLE else ""
@@ -312,16 +314,16 @@ class Node:
     def members(self, request: dict[str, Any]) -> dict[str, Any]:
         """Handle `{"op":"members"}` or `{"op":"lead"}`. The leader starts a requested change and responds at once."""
         try:
-            change = read_wish(request)
+            change = parse_membership_request(request)
         except ValueError as error:
             return {"ok": False, "error": str(error)}
         state = self._core.state
         if change is not None:
-            problem = objection(state, change)
+            problem = rejection_reason(state, change)
             if problem:
                 return {"ok": False, "error": f"{problem}.", "leader": state.role.leader}
-            self.later(change)
-        return {"ok": True, **members_of(state)}
+            self.enqueue_input(change)
+        return {"ok": True, **describe_members(state)}
 
     def fault(self, request: dict[str, Any]) -> dict[str, Any]:
         """Handle a request to inject, heal or list faults, if the cluster allows faults."""
@@ -331,34 +333,34 @@ class Node:
         for rule in answer.get("healed", ()):
             self._trace("heal", fault=rule.get("kind"))
         if answer.get("applied") or answer.get("healed"):
-            keep(self._faults_path, self._panel.requests(self._clock.steady()), self._clock.steady())
-        self._loop.call_soon(self._pump)
+            save_faults(self._faults_path, self._panel.requests(self._clock.steady()), self._clock.steady())
+        self._loop.call_soon(self._process_inbox)
         return answer
 
-    def _apply_node_faults(self, faults: Handicap) -> None:
+    def _apply_node_faults(self, faults: NodeFaults) -> None:
         """Apply the faults that affect this node itself: its clock, its disks and its clients."""
-        self._clock.skew(faults.skew)
+        self._clock.set_skew(faults.skew)
         if self._disks is not None:
-            self._disks.disturb(faults.fsync, fails=faults.eio)
-        self.gateway.turn_away(faults.move)
+            self._disks.set_faults(faults.fsync, fails=faults.eio)
+        self.gateway.reject_clients(faults.move)
 
     # --- calls from the executor (`Driver`) ---
 
-    def later(self, item: Input) -> None:
+    def enqueue_input(self, item: Input) -> None:
         """Append an input to the inbox, and schedule a step of the core."""
         if not self._inbox:
-            self._loop.call_soon(self._pump)
+            self._loop.call_soon(self._process_inbox)
         self._inbox.append(item)
 
-    def with_next(self, item: Input) -> None:
+    def defer_input(self, item: Input) -> None:
         """Keep an input for the next step of the core, without scheduling one."""
-        self._held.append(item)
+        self._deferred.append(item)
 
-    def sync(self, index: int) -> None:
+    def start_file_sync(self, index: int) -> None:
         """Fsync the shared file in a thread. Acknowledgements do not wait for it: the journals can rebuild the file."""
         if not self._syncing:
             self._syncing = True
-            future = self._loop.run_in_executor(None, self._duties.sync_file, index)
+            future = self._loop.run_in_executor(None, self._executor.sync_file, index)
             future.add_done_callback(self._on_file_synced)
 
     def trace(self, event: dict[str, Any]) -> None:
@@ -371,7 +373,7 @@ class Node:
 
     # --- the main loop ---
 
-    def _pump(self) -> None:
+    def _process_inbox(self) -> None:
         """Feed the inbox to the core and execute its output. Repeat with the disk's results until there are none.
 
         This is the hot path. It tests each condition before making a call, and is not split up, to save function calls.
@@ -388,16 +390,16 @@ class Node:
         # (invariant 24). So it counts as closed until the loop has finished.
         self._closed = True
         while True:
-            if self._held:
-                inputs = self._held + inputs
-                self._held = []
+            if self._deferred:
+                inputs = self._deferred + inputs
+                self._deferred = []
             output = self._core.step(now, inputs)
             if output.trace:  # events get the time of the step, not the time after the fsync
                 self._step_time = (self._clock.wall(), self._clock.steady())
-            if self._core.state.log.expelled:
-                self.transport.expel(expelled(self._core.state))
+            if self._core.state.log.revoked_keys:
+                self.transport.revoke_keys(revoked_keys_in_effect(self._core.state))
             try:
-                inputs = self._duties.obey(output)
+                inputs = self._executor.execute(output)
             except JournalFull as error:
                 self._wait_for_disk_space(output, error)
                 break
@@ -405,8 +407,8 @@ class Node:
                 break
             step_started = now
             now = self._clock.ticks()
-            if now - step_started > PAUSED_TICKS:
-                self._held += inputs
+            if now - step_started > PAUSE_THRESHOLD_TICKS:
+                self._deferred += inputs
                 self._drain_sockets_first()
                 break
         self._closed = False
@@ -439,11 +441,11 @@ class Node:
         The core already has rounds that the journal lacks, so it has to wait, just as for a slow disk (invariant 25).
         """
         # These parts were executed before the error, and must not be repeated.
-        output.state.clear()
+        output.hard_states.clear()
         output.early.clear()
         output.bulk.clear()
-        self._disk_full_reason = f"no room for the journal: {error.fact}"
-        self._loop.call_later(ROOM_S, self._retry_output, output)
+        self._disk_full_reason = f"no room for the journal: {error.reason}"
+        self._loop.call_later(DISK_FULL_RETRY_SECONDS, self._retry_output, output)
 
     def _retry_output(self, output: Output) -> None:
         """Retry the rest of an output. If the disk is still full, answer the clients whose requests have timed out."""
@@ -451,16 +453,16 @@ class Node:
             return
         self._closed = True  # stays set if an exception escapes, as in `_process_inbox`
         try:
-            self._held = self._duties.obey(output) + self._held
+            self._deferred = self._executor.execute(output) + self._deferred
             self._disk_full_reason = ""
             self._drain_sockets_first()
         except JournalFull as error:
             self._wait_for_disk_space(output, error)
             intake = self._core.state.intake
             now = self._clock.ticks()
-            intake.tend(now)
-            give_up_late(self._core.state, now)
-            self._duties.answer_all(intake.take_answers(now))
+            intake.check_timeouts(now)
+            expire_reads(self._core.state, now)
+            self._executor.send_answers(intake.take_answers(now))
             self.gateway.flush()
         self._closed = False
 
@@ -468,28 +470,28 @@ class Node:
         """Empty the inbox while the disk is full: tell clients to retry, and drop peers' messages like a broken link."""
         inputs = self._inbox
         self._inbox = []
-        self._core.state.intake.coming = 0
+        self._core.state.intake.incoming_bytes = 0
         for item in inputs:
             if isinstance(item, Submitted):
                 reason = f"{self._disk_full_reason}; send it again"
                 for message in item.messages:
                     item.client.failed(message.session, message.seq, "no_quorum", reason, True)
-            elif isinstance(item, Asked):
+            elif isinstance(item, ReadRequested):
                 item.client(None)
             elif not isinstance(item, Received):
-                self._held.append(item)
+                self._deferred.append(item)
         self.gateway.flush()
 
     def _watch_journal(self) -> None:
         """Check periodically that the journal exists. A node that has lost it must exit, even if it is idle."""
         if not self._closed:
-            self._journal.check_in_place()
-            self._loop.call_later(LOOK_S, self._watch_journal)
+            self._journal.check_not_replaced()
+            self._loop.call_later(JOURNAL_CHECK_SECONDS, self._watch_journal)
 
     def _on_file_synced(self, future: asyncio.Future[Input]) -> None:
         self._syncing = False
         if not self._closed:
-            self.later(future.result())
+            self.enqueue_input(future.result())
 
     def _set_timer(self, deadline: int) -> None:
         """Replace the timer. Callers need not do so when the deadline moves later, since firing early is harmless."""
@@ -501,10 +503,10 @@ class Node:
 
     def _on_timer(self) -> None:
         self._timer = None
-        if self._clock.ticks() - self._timer_deadline > PAUSED_TICKS:
+        if self._clock.ticks() - self._timer_deadline > PAUSE_THRESHOLD_TICKS:
             self._drain_sockets_first()
         else:
-            self._pump()
+            self._process_inbox()
 
     def _drain_sockets_first(self) -> None:
         """Schedule the next step for after the event loop has read the sockets.
@@ -512,7 +514,7 @@ class Node:
         After a pause or a slow fsync, the core must see the messages that arrived meanwhile before it acts on a timeout
         (invariant 49).
         """
-        self._loop.call_later(0.001, self._loop.call_soon, self._pump)
+        self._loop.call_later(0.001, self._loop.call_soon, self._process_inbox)
 
     def _trace(self, event: str, **fields: Any) -> None:
         self.trace({"event": event, **fields})
@@ -531,7 +533,7 @@ class Node:
         self._events.clear()
 
 
-def read_wish(request: dict[str, Any]) -> Wish | None:
+def parse_membership_request(request: dict[str, Any]) -> MembershipRequest | None:
     """Return the change that an admin request asks for, or None if it only lists the members.
 
     Raises: ValueError with a message for the user.

@@ -16,14 +16,14 @@ from typing import TextIO
 
 # Running nodes as local processes needs POSIX: fork, UNIX sockets and SIGSTOP. Containers run on any system.
 IS_POSIX = os.name == "posix"
-BINARY = getattr(os, "O_BINARY", 0)  # for `os.open`: without it, Windows translates line ends
-NO_LINKS = getattr(os, "O_NOFOLLOW", 0)
-ENDINGS = tuple(getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SIGHUP", "SIGBREAK") if hasattr(signal, name))
+O_BINARY = getattr(os, "O_BINARY", 0)  # for `os.open`: without it, Windows translates line ends
+O_NOFOLLOW = getattr(os, "O_NOFOLLOW", 0)
+STOP_SIGNALS = tuple(getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SIGHUP", "SIGBREAK") if hasattr(signal, name))
 
-END_OF_INPUT = "Ctrl-D" if IS_POSIX else "Ctrl-Z and Enter"  # the keys that end input on a terminal
+EOF_KEYS = "Ctrl-D" if IS_POSIX else "Ctrl-Z and Enter"  # the keys that end input on a terminal
 
-FULL = {errno.ENOSPC, errno.EDQUOT}
-SHORTAGES = {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}  # temporary, so worth a retry
+DISK_FULL_ERRORS = {errno.ENOSPC, errno.EDQUOT}
+RESOURCE_ERRORS = {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}  # temporary, so worth a retry
 _UNSUPPORTED_ERRORS = {
     errno.EINVAL,
     errno.ENOTSUP,
@@ -41,7 +41,7 @@ _ENABLE_VIRTUAL_TERMINAL_PROCESSING = 4
 # --- files ---
 
 
-def lock(handle: int, *, shared: bool = False) -> bool:
+def try_lock(handle: int, *, shared: bool = False) -> bool:
     """Lock an open file without waiting. Return False if another process holds the lock. Closing the file releases it.
 
     Windows has no shared locks, so two processes that probe at the same moment may each conclude that a third one holds it.
@@ -94,7 +94,7 @@ def remove_lock_file(path: str | os.PathLike[str], *, is_held: bool) -> None:
             os.unlink(path)
 
 
-def disk_space(status: os.stat_result) -> int:
+def disk_usage(status: os.stat_result) -> int:
     """Return the bytes that a file occupies on disk, or its size if the system does not report that."""
     blocks = getattr(status, "st_blocks", None)
     return status.st_size if blocks is None else int(blocks) * 512
@@ -117,7 +117,7 @@ def sync_data(handle: int) -> None:
         _full_fsync(handle)
 
 
-def sync_names(handle: int) -> None:
+def sync_directory(handle: int) -> None:
     """Flush the entries of an open directory to disk. Mounts that do not support this persist them on their own."""
     try:
         _full_fsync(handle)
@@ -132,7 +132,7 @@ def sync_path(path: os.PathLike[str]) -> None:
         return
     handle = os.open(path, os.O_RDONLY if IS_POSIX else os.O_RDWR)
     try:
-        sync_names(handle)
+        sync_directory(handle)
     finally:
         os.close(handle)
 
@@ -153,7 +153,7 @@ def _full_fsync(handle: int) -> None:
     os.fsync(handle)
 
 
-def reserve(handle: int, size: int) -> None:
+def preallocate(handle: int, size: int) -> None:
     """Extend a file to at least `size` bytes and allocate the space, so that a full disk is detected now."""
     if hasattr(os, "posix_fallocate"):
         try:
@@ -186,7 +186,7 @@ def boot_id() -> str | None:
 # --- users and processes ---
 
 
-def name() -> str:
+def system_name() -> str:
     """Return "Linux", "WSL", "macOS" or "Windows"."""
     if sys.platform == "linux" and "microsoft" in os.uname().release.lower():
         return "WSL"
@@ -203,12 +203,12 @@ def change_owner(path: str | os.PathLike[str], uid: int, gid: int) -> None:
     os.chown(path, uid, gid, follow_symlinks=False)
 
 
-def user() -> tuple[int, int]:
+def current_user_ids() -> tuple[int, int]:
     """Return the (uid, gid) of this process. On Windows return root's, since any container user may write to its drives."""
     return (os.getuid(), os.getgid()) if hasattr(os, "getuid") else (0, 0)
 
 
-def allow_descriptors(count: int) -> None:
+def raise_open_file_limit(count: int) -> None:
     """Raise the soft limit on open files to `count`, or to the hard limit if that is lower."""
     if not IS_POSIX:
         return  # there is no such limit
@@ -218,7 +218,7 @@ def allow_descriptors(count: int) -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, count)), hard))
 
 
-def most_descriptors() -> int:
+def open_file_limit() -> int:
     """Return the limit on open files of this process."""
     try:
         import resource
@@ -227,23 +227,23 @@ def most_descriptors() -> int:
     return resource.getrlimit(resource.RLIMIT_NOFILE)[0]
 
 
-def let_others_go_first(by: int) -> None:
+def lower_priority(increment: int) -> None:
     """Lower the scheduling priority of this process, if the system allows it."""
     if hasattr(os, "nice"):
         with contextlib.suppress(OSError):
-            os.nice(by)
+            os.nice(increment)
 
 
 # --- pipes, terminals and shells ---
 
 
-def is_readable(handle: int, wait: float) -> bool:
+def is_readable(handle: int, timeout: float) -> bool:
     """Wait for input or end of file. Return False if there is neither before the timeout."""
     if sys.platform == "win32":
-        return _is_readable_on_windows(handle, wait)
+        return _is_readable_on_windows(handle, timeout)
     import select
 
-    return bool(select.select([handle], [], [], wait)[0])
+    return bool(select.select([handle], [], [], timeout)[0])
 
 
 def _is_readable_on_windows(handle: int, timeout: float) -> bool:
@@ -275,7 +275,7 @@ def read_input(handle: int, size: int) -> bytes:
     return sys.stdin.readline().encode()
 
 
-def input_as_file() -> str:
+def stdin_path() -> str:
     """Return a path from which stdin can be read. On Windows this is a temporary copy, deleted at exit."""
     if IS_POSIX:
         return "/dev/stdin"
@@ -290,7 +290,7 @@ def input_as_file() -> str:
     return copy.name
 
 
-def understands_escapes(stream: TextIO) -> bool:
+def enable_ansi_escapes(stream: TextIO) -> bool:
     """Return whether a terminal supports ANSI escape sequences. On Windows, enable them first."""
     if sys.platform == "win32":
         import ctypes
@@ -304,12 +304,12 @@ def understands_escapes(stream: TextIO) -> bool:
     return True
 
 
-def is_reader_gone(error: OSError) -> bool:
+def is_broken_pipe(error: OSError) -> bool:
     """Return whether a write failed because the reader has closed the pipe."""
     return isinstance(error, BrokenPipeError) or (not IS_POSIX and error.errno == errno.EINVAL and error.filename is None)
 
 
-def quoted(text: str) -> str:
+def shell_quote(text: str) -> str:
     """Quote an argument for this system's shell."""
     if IS_POSIX:
         import shlex

@@ -7,15 +7,15 @@ from collections.abc import Callable, Iterable, Sequence
 
 from node_runtime.core.consensus import Core
 from node_runtime.core.log import KEPT_BYTES, ORIGIN, Log
-from node_runtime.core.state import Compaction, Limits, Seat, Timing
+from node_runtime.core.state import Compaction, Identity, Limits, Timing
 from node_runtime.disk.journal import Journal
-from node_runtime.disk.shared_file import MARK_DIR, PrefixCheck, SharedFile, claim
+from node_runtime.disk.shared_file import MARKER_DIR, PrefixCheck, SharedFile, claim_file
 from node_runtime.disk.storage import Storage, disk_errors, make_dir
 from node_runtime.errors import ConfigError, SharedFileError
 from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.config import NodeConfig
 from node_runtime.protocol.messages import HardState, Round
-from node_runtime.protocol.round_codec import rendered
+from node_runtime.protocol.round_codec import file_bytes_of
 
 
 def open_node(
@@ -37,17 +37,17 @@ def open_node(
     log, journal = _replay(config, storage, prefix, kept_bytes)
     if log.base.index and not config.has_copy:
         raise ConfigError("FILE", "shared", "copies, since this journal is compacted and could not repair a shared file")
-    marker_root = config.marks_dir or f"{config.shared_dir}/{MARK_DIR}"
+    marker_root = config.marks_dir or f"{config.shared_dir}/{MARKER_DIR}"
     marker_dir = f"{marker_root}/{config.cluster}"
-    claim(storage, marker_dir, file.path, config.node, journal.fresh, journal.identity, journal.leave_members)
+    claim_file(storage, marker_dir, file.path, config.node, journal.is_fresh, journal.identity, journal.mark_as_replacement)
     synced = max(log.base.index, min(journal.synced_hint, log.decided))
     copied = None
     if config.has_copy:
-        copied = log.find_offset(prefix.good_until)  # the rest of the copy is rewritten from the log (invariant 73)
+        copied = log.find_offset(prefix.matching_bytes)  # the rest of the copy is rewritten from the log (invariant 73)
     else:
         _check_prefix(config, prefix, log, log.round(synced).end)
     core = _make_core(config, log, journal, synced, copied, ticks)
-    damaged = tuple([file_range for file_range in prefix.wrong if file_range.end <= log.base.end])
+    damaged = tuple([file_range for file_range in prefix.bad_ranges if file_range.end <= log.base.end])
     core.state.compaction = Compaction(
         config.tunables.checkpoint_bytes, config.keep == "recent", journal.checkpoints.last_two, damaged
     )
@@ -62,18 +62,18 @@ def _replay(config: NodeConfig, storage: Storage, prefix: PrefixCheck, kept_byte
         return journal.read(first, max_bytes)
 
     def read_if_sound(first: int, max_bytes: int) -> list[Round]:
-        return journal.read_if_sound(first, max_bytes)
+        return journal.read_if_intact(first, max_bytes)
 
     log = Log(read, kept_bytes, read_if_sound)
 
     def on_checkpoint(checkpoint: Checkpoint, sessions: Iterable[bytes], base: Round | None) -> None:
-        log.start_at(checkpoint, sessions, base or ORIGIN)
-        prefix.begin(checkpoint)
+        log.reset_to_checkpoint(checkpoint, sessions, base or ORIGIN)
+        prefix.check_checkpoint(checkpoint)
 
     def on_frame(after: int, rounds: Sequence[Round], decided: int) -> None:
-        log.restore(after, rounds, decided)
+        log.replay_frame(after, rounds, decided)
         for round_ in rounds:
-            prefix.feed(round_.offset, rendered(round_))
+            prefix.feed(round_.offset, file_bytes_of(round_))
 
     segment_bytes = config.tunables.segment_bytes
     journal: Journal = Journal.open(
@@ -92,12 +92,12 @@ def _make_core(
         config.node,
         config.peers,
         config.policy,
-        Timing.of(config),
+        Timing.from_config(config),
         hard_state,
         log,
         random.Random(config.seed).randint,
         ticks(),
-        seat=Seat(journal.identity, journal.is_new),
+        identity=Identity(journal.identity, journal.joined_later),
         limits=Limits(tunables.rounds_in_flight, tunables.round_messages, tunables.writer_turns),
         synced=synced,
         copied=copied,
@@ -122,12 +122,12 @@ def _check_prefix(config: NodeConfig, prefix: PrefixCheck, log: Log, synced_end:
 
     A difference after that part may be a torn write, and is repaired later.
     """
-    if prefix.wrong:  # a hash does not tell which byte differs, so compare the first bad range round by round
-        file_range = prefix.wrong[0]
+    if prefix.bad_ranges:  # a hash does not tell which byte differs, so compare the first bad range round by round
+        file_range = prefix.bad_ranges[0]
         index = log.find_offset(file_range.start)
         while index < file_range.last:
             for round_ in log.batch(index + 1, KEPT_BYTES):
-                prefix.feed(round_.offset, rendered(round_))
+                prefix.feed(round_.offset, file_bytes_of(round_))
                 index = round_.index
     if prefix.mismatch_at is not None and prefix.mismatch_at < synced_end:
         raise SharedFileError(

@@ -14,7 +14,7 @@ from typing import Any
 
 from node_runtime.core.log import Log
 from node_runtime.core.state import CoreState, Follower, Leader, Role
-from node_runtime.status import role_of
+from node_runtime.status import role_name
 
 MAX_TERMS = 8  # the newest terms of the log that an event lists
 
@@ -29,8 +29,8 @@ class StateLog:
     """
 
     def __init__(self, trace: Callable[[dict[str, Any]], None]) -> None:
-        self.seen: tuple[Any, ...] = ()
-        self.awaited = math.inf
+        self.last_fields: tuple[Any, ...] = ()
+        self.awaited_round = math.inf
         self._trace = trace
         self._logged: dict[str, Any] = {}
         self._role: Role | None = None
@@ -42,14 +42,14 @@ class StateLog:
             self._trace(event | self._describe_timer(core))
         self._logged = event
         self._role = core.role
-        self.seen = watched_fields(core)
-        self.awaited = _next_unlogged_decision(core)
+        self.last_fields = watched_fields(core)
+        self.awaited_round = _next_unlogged_decision(core)
 
     def _describe_timer(self, core: CoreState) -> dict[str, int | None]:
         """If a follower has just lost its leader, return how long the leader was silent, and the timeout."""
         had_leader = self._logged.get("leader") is not None
         if isinstance(self._role, Follower) and had_leader and core.role.leader is None:
-            return {"silent_us": core.now - self._role.heard, "timeout_us": core.election.patience + core.election.slack}
+            return {"silent_us": core.now - self._role.heard_at, "timeout_us": core.election.timeout + core.election.slack}
         return {"silent_us": None, "timeout_us": None}
 
 
@@ -57,13 +57,13 @@ def _describe(core: CoreState) -> dict[str, Any]:
     return {
         "event": "state",
         "term": core.term,
-        "role": role_of(core),
+        "role": role_name(core),
         "leader": core.role.leader,
         "last": core.log.last.index,
         "decided": core.log.decided,
         "terms": _list_terms(core.log),
-        "voters": list(core.nodes),
-        "learners": [member.seat for member in core.members if not member.voter],
+        "voters": list(core.voters),
+        "learners": [member.node_id for member in core.members if not member.voter],
     }
 
 
@@ -71,7 +71,7 @@ def _next_unlogged_decision(core: CoreState) -> float:
     """Return the leader's next undecided round without messages: no `decided` event will name it."""
     if not isinstance(core.role, Leader):
         return math.inf
-    undecided = [index for index in (core.role.noop, core.log.listed) if index > core.log.decided]
+    undecided = [index for index in (core.role.noop_index, core.log.members_round) if index > core.log.decided]
     return min(undecided, default=math.inf)
 
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from node_runtime.core.health import diagnose
-from node_runtime.core.members import below_level, is_outside, silent_members
+from node_runtime.core.members import is_uninvited, members_below_level, silent_members
 from node_runtime.core.state import Candidate, CoreState, Leader
 from node_runtime.protocol.messages import ANY_JOURNAL, NodeId
 
@@ -18,19 +18,19 @@ _STARTUP_TICKS = 10_000_000  # how long the nodes of a cluster may take to start
 _MAX_WAITING_WRITERS = 16  # listed in the status
 
 
-def status_of(core: CoreState, connected: Mapping[NodeId, bool]) -> dict[str, Any]:
+def build_status(core: CoreState, connected: Mapping[NodeId, bool]) -> dict[str, Any]:
     """Return the fields of the response to `{"op":"status"}` that come from the core (docs/reference/protocols.md)."""
-    healthy, why = health_of(core)
+    healthy, why = check_health(core)
     return {
         "node": core.me,
-        "role": role_of(core),
+        "role": role_name(core),
         "term": core.term,
         "leader": core.role.leader,
         "decided": core.log.decided,
         "leader_decided": max(core.progress.leader_decided, core.log.decided),
         "last": core.log.last.index,
-        "written_round": core.in_file,
-        "written": core.log.round(min(core.in_file, core.log.last.index)).end,
+        "written_round": core.last_in_file,
+        "written": core.log.round(min(core.last_in_file, core.log.last.index)).end,
         "synced": core.upto.synced,
         "file_error": core.file_error,
         "damage": [damage._asdict() for damage in sorted(core.damage.values())],
@@ -40,14 +40,14 @@ def status_of(core: CoreState, connected: Mapping[NodeId, bool]) -> dict[str, An
         "healthy": healthy,
         "why": why,
         "writer": core.policy.name.lower(),
-        "nodes": len(core.nodes),
+        "nodes": len(core.voters),
         **_turn_fields(core),
         "peers": {str(peer): _peer_fields(core, peer, connected.get(peer, False)) for peer in core.peers},
         "counters": dict(core.counters),
     }
 
 
-def role_of(core: CoreState) -> str:
+def role_name(core: CoreState) -> str:
     """Return "leader", "candidate", "recovering" or "follower"."""
     if core.recovering:
         return "recovering"
@@ -56,7 +56,7 @@ def role_of(core: CoreState) -> str:
     return "candidate" if isinstance(core.role, Candidate) else "follower"
 
 
-def health_of(core: CoreState) -> tuple[bool, str]:
+def check_health(core: CoreState) -> tuple[bool, str]:
     """Return whether a message sent to this node would be written, and the reason if not (invariant 55)."""
     problem = diagnose(core)
     if problem is None:
@@ -71,11 +71,11 @@ def has_lost_quorum(core: CoreState, started_at: int) -> bool:
     """
     if core.role.leader is not None:
         return False
-    if core.me not in core.nodes or core.seat.is_stranger or (core.seat.is_new and is_outside(core)):
+    if core.me not in core.voters or core.identity.has_wrong_journal or (core.identity.is_new and is_uninvited(core)):
         return False  # the cluster may well have a leader, which does not talk to this node
-    if core.progress.led_at < started_at:
+    if core.progress.leader_seen_at < started_at:
         return core.now - started_at >= _STARTUP_TICKS
-    return core.now - core.progress.led_at >= 4 * core.timing.election_max
+    return core.now - core.progress.leader_seen_at >= 4 * core.timing.election_max
 
 
 def has_current_leader(core: CoreState) -> bool:
@@ -87,8 +87,8 @@ def _checkpoint_fields(core: CoreState) -> dict[str, Any]:
     compaction = core.compaction
     log = core.log
     outdated_members = []
-    if compaction.is_wanted and not log.level:
-        outdated_members = below_level(core, core.members)
+    if compaction.is_enabled and not log.level:
+        outdated_members = members_below_level(core, core.members)
     return {
         "checkpoint": compaction.checkpoints[-1].index if compaction.checkpoints else 0,
         "compacted": log.base.index,
@@ -104,25 +104,25 @@ def _peer_fields(core: CoreState, peer: NodeId, connected: bool) -> dict[str, An
     progress = role.peers[peer]
     return {
         "connected": connected,
-        "match": progress.match,
-        "lag": core.log.last.index - progress.match,
-        "heard_ms": (core.now - progress.heard) // 1000,
+        "match": progress.match_index,
+        "lag": core.log.last.index - progress.match_index,
+        "heard_ms": (core.now - progress.heard_at) // 1000,
     }
 
 
-def members_of(core: CoreState) -> dict[str, Any]:
+def describe_members(core: CoreState) -> dict[str, Any]:
     """Return the response to `{"op":"members"}` (docs/reference/protocols.md)."""
     role = core.role
     joining = None
     silent = []
     if isinstance(role, Leader):
         silent = silent_members(core, role)
-        member_ids = [member.seat for member in core.members]
-        if role.change is not None and role.change.seat not in member_ids:
-            joining = role.change.seat
+        member_ids = [member.node_id for member in core.members]
+        if role.change is not None and role.change.node_id not in member_ids:
+            joining = role.change.node_id
     return {
-        "round": core.log.listed,
-        "decided": core.log.listed <= core.log.decided,
+        "round": core.log.members_round,
+        "decided": core.log.members_round <= core.log.decided,
         "leader": role.leader,
         "joining": joining,
         "silent": silent,

@@ -24,17 +24,17 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
-from node_runtime.bounded_log import CHECK_SECONDS, BoundedLog, log_bytes, next_data
-from node_runtime.disk.shared_file import MARK_DIR, REPLACED
-from node_runtime.disk.storage import OsStorage, create_durably, make_dir, opened, write_all
+from node_runtime.bounded_log import CHECK_SECONDS, BoundedLog, read_log_limit, seek_to_data
+from node_runtime.disk.shared_file import MARKER_DIR, REPLACED_MARKER
+from node_runtime.disk.storage import OsStorage, create_durably, make_dir, open_file, write_all
 from node_runtime.errors import ConfigError, NodeError
 from node_runtime.net import control
 from node_runtime.net.operator_port import OperatorPort, Reply
-from node_runtime.platform import SHORTAGES
+from node_runtime.platform import RESOURCE_ERRORS
 from node_runtime.protocol.config import Address, tls_files
 
-PIECE = 4 * 1024 * 1024  # bytes of a file in one reply
-LOG = "log-"
+CHUNK_SIZE = 4 * 1024 * 1024  # bytes of a file in one reply
+LOG_PREFIX = "log-"
 _GRACE_S = 4.0  # seconds between SIGTERM and SIGKILL when the container is stopped; Docker allows a second more
 _POLL_S = 0.02
 _PROGRAMS = ("client", "bench", "ctl")  # what may be run next to the service
@@ -111,7 +111,7 @@ class Child:
             if number in {signal.SIGSTOP, signal.SIGCONT}:
                 self._is_paused = number == signal.SIGSTOP
 
-    def end(self, grace: float) -> None:
+    def stop(self, grace: float) -> None:
         """Send SIGTERM, even to a paused program, then SIGKILL after `grace` seconds. Wait until it has exited."""
         process = self._process
         if process is None:
@@ -147,7 +147,7 @@ class Supervisor:
         self._handlers: dict[str, Callable[[dict[str, object], bytes], Reply]] = {
             "look": self._inspect,
             "start": self._start,
-            "stop": lambda request, _body: self._apply(lambda: child.end(_parse_seconds(request, 10.0))),
+            "stop": lambda request, _body: self._apply(lambda: child.stop(_parse_seconds(request, 10.0))),
             "kill": lambda _request, _body: self._apply(child.kill),
             "pause": lambda _request, _body: self._apply(lambda: child.signal(signal.SIGSTOP)),
             "unpause": lambda _request, _body: self._apply(lambda: child.signal(signal.SIGCONT)),
@@ -179,9 +179,9 @@ class Supervisor:
         if request.get("joins") is True and self._child.state == "created":
             storage = OsStorage()
             env = self._environment
-            marker_dir = f"{env['SHARED_DIR']}/{MARK_DIR}/{env['CLUSTER']}"
+            marker_dir = f"{env['SHARED_DIR']}/{MARKER_DIR}/{env['CLUSTER']}"
             make_dir(storage, marker_dir)
-            storage.close(create_durably(storage, marker_dir, f"node_{env['ID']}", REPLACED))
+            storage.close(create_durably(storage, marker_dir, f"node_{env['ID']}", REPLACED_MARKER))
         return self._apply(self._child.start)
 
     def _inspect(self, _request: dict[str, object], _body: bytes) -> Reply:
@@ -199,7 +199,7 @@ class Supervisor:
             raise ValueError("`request` must be an object")
         return {
             "ok": True,
-            "answer": control.ask(self._environment["DATA_DIR"], admin_request, _parse_seconds(request, 5.0)),
+            "answer": control.send_request(self._environment["DATA_DIR"], admin_request, _parse_seconds(request, 5.0)),
         }, b""
 
     def _list_files(self, _request: dict[str, object], _body: bytes) -> Reply:
@@ -225,8 +225,8 @@ class Supervisor:
         while path.stat().st_size <= start and time.monotonic() < deadline and self._child.state in {"running", "paused"}:
             time.sleep(_POLL_S)
         with path.open("rb") as stream:
-            start = next_data(stream, start)
-            chunk = stream.read(PIECE)
+            start = seek_to_data(stream, start)
+            chunk = stream.read(CHUNK_SIZE)
         return {"ok": True, "start": start, "length": len(chunk)}, chunk.rstrip(b"\0")
 
     def _write(self, request: dict[str, object], body: bytes) -> Reply:
@@ -243,7 +243,7 @@ class Supervisor:
         length = int(str(request.get("length", len(body))))
         storage = OsStorage()
         make_dir(storage, str(path.parent))
-        with opened(storage, f"{path}.tmp", create=True) as handle:
+        with open_file(storage, f"{path}.tmp", create=True) as handle:
             storage.truncate(handle, start)
             if length:
                 storage.allocate(handle, start + length)
@@ -318,11 +318,11 @@ def main(command: Sequence[str], env: Mapping[str, str]) -> int:
         try:
             log.thin()
         except OSError as error:
-            if error.errno in SHORTAGES:
+            if error.errno in RESOURCE_ERRORS:
                 continue
             sys.stderr.write(f"votesync supervisor: cannot limit the size of the log: {error}\n")
             ended.wait()
-    child.end(_GRACE_S)
+    child.stop(_GRACE_S)
     return 0
 
 
@@ -332,13 +332,13 @@ def _set_up(command: Sequence[str], env: Mapping[str, str]) -> tuple[Child, Boun
         raise ConfigError("SUPERVISOR_PORT", port, "a port")
     root = Path(env.get("STATE_DIR") or "/var/lib/votesync")
     run = env.get("RUN") or "0"
-    log = root / f"{LOG}{run}"
+    log = root / f"{LOG_PREFIX}{run}"
     root.mkdir(parents=True, exist_ok=True)
-    for old in root.glob(f"{LOG}*"):
+    for old in root.glob(f"{LOG_PREFIX}*"):
         if old != log:
             old.unlink()  # of a service that was removed
     child = Child(command, log)
-    bounded = BoundedLog(log, log_bytes(env))
+    bounded = BoundedLog(log, read_log_limit(env))
     address = Address(env.get("BIND", "127.0.0.1"), int(port))
     answer = Supervisor(root, child, log, bounded, env).answer
     operator_port = OperatorPort(address, env.get("CLUSTER", "votesync"), tls_files(env), answer)

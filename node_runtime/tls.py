@@ -20,8 +20,8 @@ Role = Literal["node", "client", "operator"]
 
 _URI = re.compile(r"votesync://([a-z0-9][a-z0-9_-]{0,62})/(node|client|operator)/(\d{1,2})\Z")
 NODE_NAME = "votesync"  # the host name in the certificate of every node, for programs that cannot check anything else
-LEAST_TOKEN = 16
-READ_TOKEN = "read_token"  # the name of the file with the token for reading
+MIN_TOKEN_LENGTH = 16
+READ_TOKEN_FILE = "read_token"  # the name of the file with the token for reading
 _PEM_PREFIX = "-----BEGIN "
 _VERSION_TAG = 0xA0  # of the first field in a certificate; X.509 version 1 does not have that field
 _PUBLIC_KEY_INDEX = 6  # its position in a certificate, after version, serial number, algorithm, issuer, validity and subject
@@ -33,7 +33,7 @@ class TlsError(NodeError):
     exit_code = 4
 
 
-class Identity(NamedTuple):
+class CertificateIdentity(NamedTuple):
     """The owner of a certificate.
 
     `id` is that of the node or client, or 0 for the operator. `key` is the SHA-256 of the public key.
@@ -45,18 +45,18 @@ class Identity(NamedTuple):
     key: bytes
 
 
-def uri_of(cluster: str, role: Role, number: int = 0) -> str:
+def identity_uri(cluster: str, role: Role, number: int = 0) -> str:
     """Return the URI that names the owner in a certificate."""
     return f"votesync://{cluster}/{role}/{number}"
 
 
-def server_context(files: TlsFiles, *, guests: bool = False) -> ssl.SSLContext:
+def server_context(files: TlsFiles, *, allow_anonymous: bool = False) -> ssl.SSLContext:
     """Create the context for accepting connections. It requires a certificate, unless `allow_anonymous` is set.
 
     Raises: TlsError if a file is missing or invalid.
     """
     context = _create_context(ssl.PROTOCOL_TLS_SERVER, files.ca, files)
-    context.verify_mode = ssl.CERT_NONE if guests else ssl.CERT_REQUIRED
+    context.verify_mode = ssl.CERT_NONE if allow_anonymous else ssl.CERT_REQUIRED
     context.num_tickets = 0  # a resumed session presents no certificate, so it could outlive a membership
     return context
 
@@ -71,12 +71,12 @@ def client_context(authority: str, files: TlsFiles | None = None) -> ssl.SSLCont
     return _create_context(ssl.PROTOCOL_TLS_CLIENT, authority, files)
 
 
-def key_of(certificate: str) -> bytes:
+def public_key_digest(certificate: str) -> bytes:
     """Return the SHA-256 of the public key in a PEM certificate."""
     return _hash_public_key(ssl.PEM_cert_to_DER_cert(certificate))
 
 
-def read_token(path: str) -> str:
+def load_token(path: str) -> str:
     """Read a client token from a file.
 
     Raises: TlsError if the file is unreadable or the token is too short.
@@ -86,8 +86,8 @@ def read_token(path: str) -> str:
             token = file.read().strip()
     except (OSError, ValueError) as error:
         raise TlsError(f"cannot read the clients' token in {path}: {error}") from None
-    if len(token) < LEAST_TOKEN:
-        raise TlsError(f"the clients' token in {path} is shorter than {LEAST_TOKEN} characters, so it could be guessed")
+    if len(token) < MIN_TOKEN_LENGTH:
+        raise TlsError(f"the clients' token in {path} is shorter than {MIN_TOKEN_LENGTH} characters, so it could be guessed")
     return token
 
 
@@ -96,8 +96,8 @@ def find_read_token(token_file: str) -> str | None:
 
     Raises: TlsError if the file cannot be used.
     """
-    path = os.path.join(os.path.dirname(token_file), READ_TOKEN)
-    return read_token(path) if os.path.exists(path) else None
+    path = os.path.join(os.path.dirname(token_file), READ_TOKEN_FILE)
+    return load_token(path) if os.path.exists(path) else None
 
 
 def monitoring_token(token: str) -> str:
@@ -105,7 +105,7 @@ def monitoring_token(token: str) -> str:
     return hmac.new(token.encode(), b"monitoring", "sha256").hexdigest()
 
 
-def identity(connection: ssl.SSLObject | ssl.SSLSocket) -> Identity:
+def peer_identity(connection: ssl.SSLObject | ssl.SSLSocket) -> CertificateIdentity:
     """Return the identity of the other side. The handshake must be complete.
 
     Raises: TlsError if it presented no certificate, or one that votesync did not issue.
@@ -117,7 +117,7 @@ def identity(connection: ssl.SSLObject | ssl.SSLSocket) -> Identity:
     if len(matches) != 1 or matches[0] is None:
         raise TlsError("the certificate is not of a votesync cluster")
     cluster, role, number = matches[0].groups()
-    return Identity(cluster, cast("Role", role), int(number), _hash_public_key(connection.getpeercert(True) or b""))
+    return CertificateIdentity(cluster, cast("Role", role), int(number), _hash_public_key(connection.getpeercert(True) or b""))
 
 
 def _create_context(protocol: int, authority: str, files: TlsFiles | None) -> ssl.SSLContext:

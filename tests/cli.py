@@ -38,7 +38,7 @@ def votesync(directory, *words, code=0, **environment):
     return done
 
 
-def with_program(directory):
+def install_script(directory):
     """Write a `votesync` script for this checkout into `directory`/bin. Return a PATH that starts there."""
     program = directory / "bin" / "votesync"
     program.parent.mkdir(exist_ok=True)

@@ -14,9 +14,9 @@ from typer.core import TyperCommand
 
 from votesync_cli import completions
 from votesync_cli.chaos.fault_words import FAULT_KINDS
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.choice import ENGINES
-from votesync_cli.verbs import VerbGroup, Verbs
+from votesync_cli.verbs import CommandApp, VotesyncGroup
 
 # The sections of `votesync --help`. Each command has the module that defines it and its summary.
 COMMANDS_BY_TASK = {
@@ -71,7 +71,7 @@ COMMANDS_BY_TASK = {
         "completion": ("commands.completion", "Print a shell completion script"),
     },
 }
-VERBS = {name: entry for commands in COMMANDS_BY_TASK.values() for name, entry in commands.items()}
+COMMANDS = {name: entry for commands in COMMANDS_BY_TASK.values() for name, entry in commands.items()}
 
 # Words that users may try, and the command to suggest instead.
 SYNONYMS = {
@@ -92,28 +92,28 @@ SYNONYMS = {
 }
 
 
-def suggest_verb(word: str) -> str:
+def suggest_command(word: str) -> str:
     """Return the command that `word` probably stands for, or "" if none is similar."""
     word = word.lower()
-    if word in SYNONYMS or word in VERBS:
+    if word in SYNONYMS or word in COMMANDS:
         return SYNONYMS.get(word, word)
-    candidates = [name for name in VERBS if name.startswith(word)]
-    candidates += get_close_matches(word, [*VERBS, *SYNONYMS], n=1)
+    candidates = [name for name in COMMANDS if name.startswith(word)]
+    candidates += get_close_matches(word, [*COMMANDS, *SYNONYMS], n=1)
     if not candidates:
         return ""
     return SYNONYMS.get(candidates[0], candidates[0])
 
 
-class RootGroup(VerbGroup):
+class RootGroup(VotesyncGroup):
     """The top-level group. A command is imported only when it is run, so that --help and TAB completion are fast."""
 
     def __init__(self, **settings: Any) -> None:
         super().__init__(**settings)
-        self.commands = {name: TyperCommand(name, short_help=summary) for name, (_, summary) in VERBS.items()}
+        self.commands = {name: TyperCommand(name, short_help=summary) for name, (_, summary) in COMMANDS.items()}
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
         """List the commands by task, with all summaries in one column."""
-        width = max(map(len, VERBS))
+        width = max(map(len, COMMANDS))
         for task, commands in COMMANDS_BY_TASK.items():
             with formatter.section(task):
                 formatter.write_dl([(name.ljust(width), summary) for name, (_, summary) in commands.items()])
@@ -126,30 +126,32 @@ class RootGroup(VerbGroup):
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         """Import the command that is called, or suggest a similar one."""
-        if args[0] not in VERBS and not args[0].startswith("-") and not ctx.resilient_parsing:
+        if args[0] not in COMMANDS and not args[0].startswith("-") and not ctx.resilient_parsing:
             message = f"{args[0]!r} is not a votesync command."
-            suggestion = suggest_verb(args[0])
+            suggestion = suggest_command(args[0])
             if suggestion:
                 message += f" Did you mean 'votesync {suggestion}'?"
             ctx.fail(message)
         name, command, rest = super().resolve_command(ctx, args)
         if command is None:
             return name, None, rest
-        return name, load_verb(str(name)), rest
+        return name, load_command(str(name)), rest
 
 
-def load_verb(name: str) -> Any:
+def load_command(name: str) -> Any:
     """Import a command's module and return its Click command."""
-    module_name, _ = VERBS[name]
+    module_name, _ = COMMANDS[name]
     definition = getattr(importlib.import_module(f"votesync_cli.{module_name}"), name)
-    if isinstance(definition, Verbs):  # a group of subcommands
+    if isinstance(definition, CommandApp):  # a group of subcommands
         return typer.main.get_command(definition)
-    wrapper = Verbs()
-    wrapper.verb(name)(definition)
+    wrapper = CommandApp()
+    wrapper.register(name)(definition)
     return typer.main.get_command(wrapper)
 
 
-app = Verbs(RootGroup, no_args_is_help=True, context_settings={"help_option_names": ["-h", "--help"], "obj": Common()})
+app = CommandApp(
+    RootGroup, no_args_is_help=True, context_settings={"help_option_names": ["-h", "--help"], "obj": GlobalOptions()}
+)
 
 
 _ENGINES = ("auto", *ENGINES)
@@ -200,7 +202,7 @@ def root(
             parser=_parse_engine,
             metavar=f"[{'|'.join(_ENGINES)}]",
             help="Where to run the services; default: auto.",
-            autocompletion=completions.listed(*_ENGINES),
+            autocompletion=completions.from_choices(*_ENGINES),
         ),
     ] = None,
     json: Annotated[bool | None, _global_option("--json", help="Print JSON Lines.")] = None,

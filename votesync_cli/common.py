@@ -9,7 +9,7 @@ from pathlib import Path
 
 
 @dataclass(frozen=True, slots=True)
-class Common:
+class GlobalOptions:
     """The global options of every command; None if an option was not given. `file` is the compose file."""
 
     project: str | None = None
@@ -20,16 +20,16 @@ class Common:
     plain: bool = False
 
     @property
-    def redraw(self) -> bool:
+    def can_redraw(self) -> bool:
         """Whether lines on the screen may be redrawn."""
         return not self.plain and os.environ.get("TERM") != "dumb"
 
     @property
     def color(self) -> bool:
         """Whether to use colors."""
-        return self.redraw and not self.no_color and not os.environ.get("NO_COLOR")
+        return self.can_redraw and not self.no_color and not os.environ.get("NO_COLOR")
 
     @property
     def interactive(self) -> bool:
         """Whether a full-screen view can run: it needs the terminal and the keyboard."""
-        return self.redraw and not self.json and all(stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr))
+        return self.can_redraw and not self.json and all(stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr))

@@ -14,7 +14,7 @@ import typer
 
 from votesync_cli.chaos.fault_words import ROLES
 from votesync_cli.errors import VotesyncError
-from votesync_cli.project.sources import DEFAULT_FILE, find
+from votesync_cli.project.sources import DEFAULT_FILE, find_sources
 
 _MAX_CHARACTERS = 1024 * 1024  # characters of a compose file that are searched
 _SERVICE = re.compile(r"(?m)^( +|\t)([\w.-]+):[ \t]*(?:#.*)?$")
@@ -22,7 +22,7 @@ _SERVICE = re.compile(r"(?m)^( +|\t)([\w.-]+):[ \t]*(?:#.*)?$")
 Completer = Callable[[typer.Context, str], list[str]]
 
 
-def listed(*choices: str) -> Completer:
+def from_choices(*choices: str) -> Completer:
     """Return a completer for these words. It also completes comma-separated lists: `kill,pa` becomes `kill,pause`."""
 
     def complete(ctx: typer.Context, incomplete: str) -> list[str]:
@@ -68,6 +68,6 @@ def _read_service_names(ctx: typer.Context) -> list[str]:
 
 def _compose_file(ctx: typer.Context) -> Path:
     try:
-        return find(ctx.obj.file, os.environ).main
+        return find_sources(ctx.obj.file, os.environ).main
     except VotesyncError:  # a damaged .env, which the command itself will report
         return Path(DEFAULT_FILE)

@@ -18,11 +18,11 @@ from votesync_cli.durations import parse_duration
 from votesync_cli.errors import UsageError, nearest
 from votesync_cli.project.spec import OPTIONS, ClusterSpec, flag_of
 
-YEAR = 31_536_000
+SECONDS_PER_YEAR = 31_536_000
 _NODE_HELP = "A node's id or service name, a role (leader, follower, writer, minority, majority, all), or clients."
 
 
-def duration_option(text: object) -> float:
+def parse_duration_option(text: object) -> float:
     """Parse `500ms`, `30s`, `5m` or a bare number into seconds."""
     length = parse_duration(str(text), bare="s", signed=True)
     if length is None or not 0.001 <= length <= 86_400:
@@ -30,18 +30,18 @@ def duration_option(text: object) -> float:
     return length
 
 
-def seconds(text: object) -> float:
+def parse_timeout(text: object) -> float:
     """Parse a timeout: a number of seconds, or a duration such as `2m`."""
     with contextlib.suppress(ValueError):
         value = parse_duration(str(text))
         if value is None:
             value = float(str(text))
-        if 0 <= value <= YEAR:
+        if 0 <= value <= SECONDS_PER_YEAR:
             return value
-    raise typer.BadParameter(f"{text} is not a number of seconds between 0 and {YEAR:,}, or a duration such as 2m.")
+    raise typer.BadParameter(f"{text} is not a number of seconds between 0 and {SECONDS_PER_YEAR:,}, or a duration such as 2m.")
 
 
-def point_in_time(text: str, now: float) -> float:
+def parse_point_in_time(text: str, now: float) -> float:
     """Parse an age such as `10m`, a Unix time, or a date and time (local if it has no zone). Return Unix seconds.
 
     Raises: UsageError.
@@ -78,7 +78,7 @@ def check_known(what: str, names: Iterable[str], choices: Collection[str]) -> No
 NodesArgument = Annotated[
     list[str], typer.Argument(metavar="NODE...", help=_NODE_HELP, autocompletion=completions.nodes, show_default=False)
 ]
-TimeoutOption = Annotated[float, typer.Option("--timeout", metavar="SECONDS", help="How long to wait.", parser=seconds)]
+TimeoutOption = Annotated[float, typer.Option("--timeout", metavar="SECONDS", help="How long to wait.", parser=parse_timeout)]
 RunOption = Annotated[
     Path | None,
     typer.Option(

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 
-def json_object(text: str | bytes) -> dict[str, Any]:
+def parse_json_object(text: str | bytes) -> dict[str, Any]:
     """Parse a JSON object. Return an empty dict if the text is anything else."""
     try:
         value = json.loads(text)
@@ -16,11 +16,11 @@ def json_object(text: str | bytes) -> dict[str, Any]:
     return value if isinstance(value, dict) else {}
 
 
-def json_objects(lines: Iterable[str | bytes]) -> Iterator[dict[str, Any]]:
+def parse_json_lines(lines: Iterable[str | bytes]) -> Iterator[dict[str, Any]]:
     """Yield the objects in JSON Lines, and skip all other lines."""
-    return filter(None, map(json_object, lines))
+    return filter(None, map(parse_json_object, lines))
 
 
-def pick(source: object, *names: str) -> dict[str, Any]:
+def pick_attributes(source: object, *names: str) -> dict[str, Any]:
     """Return a dict of the named attributes of `source`."""
     return {name: getattr(source, name) for name in names}

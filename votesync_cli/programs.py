@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 
-def output_of(command: Sequence[str], timeout: float = 5.0, cwd: Path | None = None) -> str:
+def command_output(command: Sequence[str], timeout: float = 5.0, cwd: Path | None = None) -> str:
     """Return what a command prints, or "" if it is missing, fails or takes more than `timeout` seconds."""
     try:
         process = subprocess.run(command, cwd=cwd, stdin=subprocess.DEVNULL, capture_output=True, timeout=timeout, check=True)

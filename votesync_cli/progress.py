@@ -12,7 +12,7 @@ from typing import TypeVar
 
 T = TypeVar("T")
 
-TERMINAL_INTERVAL = 0.5  # seconds between two reports of `track`
+TERMINAL_INTERVAL = 0.5  # seconds between two reports of `track_progress`
 LOG_INTERVAL = 3.0
 
 
@@ -29,7 +29,7 @@ def _write(text: str) -> None:
 _listener: ContextVar[Callable[[str], None]] = ContextVar("listener", default=_print)
 
 
-def say(text: str) -> None:
+def print_progress(text: str) -> None:
     """Print a line of progress to stderr, since stdout is for data. A closed stderr is ignored."""
     _listener.get()(text)
 
@@ -44,7 +44,7 @@ def redirect_progress(listener: Callable[[str], None]) -> Iterator[None]:
         _listener.reset(token)
 
 
-def track(items: Sequence[T], label: str, clock: Callable[[], float] = time.monotonic) -> Iterator[T]:
+def track_progress(items: Sequence[T], label: str, clock: Callable[[], float] = time.monotonic) -> Iterator[T]:
     """Yield items, and report the percentage that is done once the work has taken a while.
 
     A terminal gets one line that is updated and then erased; other listeners get a line now and then.
@@ -60,7 +60,7 @@ def track(items: Sequence[T], label: str, clock: Callable[[], float] = time.mono
             if is_terminal:
                 _write(f"\r{shown}")
             else:
-                say(shown)
+                print_progress(shown)
         yield item
     if is_terminal and shown:
         _write(f"\r{' ' * len(shown)}\r")

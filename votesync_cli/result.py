@@ -34,13 +34,13 @@ class Quote:
 
 
 @dataclass(frozen=True, slots=True)
-class File:
+class FileContent:
     """Content that the user will save to a file. It is never wrapped or colored."""
 
     text: str
 
 
-Part = str | Table | Quote | File
+PagePart = str | Table | Quote | FileContent
 
 
 class Result(Protocol):
@@ -52,7 +52,7 @@ class Result(Protocol):
         ...
 
     @property
-    def page(self) -> Sequence[Part]:
+    def page(self) -> Sequence[PagePart]:
         """Sentences and tables from top to bottom."""
         ...
 
@@ -62,10 +62,10 @@ class Result(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class CommandResult:
     """A result that consists only of its page and its rows. `errors` are lines for stderr."""
 
-    page: Sequence[Part]
+    page: Sequence[PagePart]
     rows: Sequence[Mapping[str, Any]]
     exit_code: int = 0
     errors: Sequence[str] = ()

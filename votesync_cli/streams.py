@@ -10,8 +10,8 @@ import sys
 from typing import TextIO
 
 # Names of codec error handlers.
-SIGNS = "votesync.ascii"
-JSON = "votesync.json"
+ASCII_ERRORS = "votesync.ascii"
+JSON_ERRORS = "votesync.json"
 
 # ASCII replacements for symbols that an output's encoding may lack. They apply to legends too, so those stay
 # correct.
@@ -33,24 +33,24 @@ def _replace_with_json_escapes(error: UnicodeError) -> tuple[str, int]:
     return dumps(error.object[error.start : error.end])[1:-1], error.end
 
 
-codecs.register_error(SIGNS, _replace_with_ascii)
-codecs.register_error(JSON, _replace_with_json_escapes)
+codecs.register_error(ASCII_ERRORS, _replace_with_ascii)
+codecs.register_error(JSON_ERRORS, _replace_with_json_escapes)
 
 
-def settle_streams(*, json: bool = False) -> None:
+def configure_streams(*, json: bool = False) -> None:
     """Make stdout and stderr accept any text. JSON is written in UTF-8, or in ASCII if the output has another encoding."""
     for name, mode in ("stdin", "r"), ("stdout", "w"), ("stderr", "w"):
         if getattr(sys, name) is None:  # closed by the parent process, such as a service manager
             setattr(sys, name, os.fdopen(os.open(os.devnull, os.O_RDWR), mode))
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
-            stream.reconfigure(errors=SIGNS)
+            stream.reconfigure(errors=ASCII_ERRORS)
     if json and isinstance(sys.stdout, io.TextIOWrapper):
         encoding = "utf-8" if codecs.lookup(sys.stdout.encoding).name == "utf-8" else "ascii"
-        sys.stdout.reconfigure(encoding=encoding, errors=JSON)
+        sys.stdout.reconfigure(encoding=encoding, errors=JSON_ERRORS)
 
 
-def reader_is_gone(stream: TextIO) -> bool:
+def is_pipe_closed(stream: TextIO) -> bool:
     """Return whether the reading end of this pipe is closed. A write would detect that only when there is output."""
     try:
         poll = select.poll()
@@ -65,5 +65,5 @@ def stop_if_output_is_closed() -> None:
 
     Raises: BrokenPipeError, which ends every command without a message.
     """
-    if reader_is_gone(sys.stdout):
+    if is_pipe_closed(sys.stdout):
         raise BrokenPipeError

@@ -23,16 +23,16 @@ import typer
 from typer.core import TyperCommand, TyperGroup
 
 from node_runtime import platform
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.errors import EnvironmentFault, VotesyncError
-from votesync_cli.progress import say
-from votesync_cli.streams import settle_streams
+from votesync_cli.progress import print_progress
+from votesync_cli.streams import configure_streams
 
 # A command's function returns a `Result`, an iterator of results, or an exit code.
-Verb = Callable[..., Any]
+CommandFunction = Callable[..., Any]
 
 
-class VerbCommand(TyperCommand):
+class VotesyncCommand(TyperCommand):
     """A Click command that also accepts the global options."""
 
     def get_params(self, ctx: Any) -> list[Any]:
@@ -80,7 +80,7 @@ class VerbCommand(TyperCommand):
         return [(param.metavar, param.help or "") for param in params if param.param_type_name == "argument"]
 
 
-class VerbGroup(TyperGroup):
+class VotesyncGroup(TyperGroup):
     """A command with subcommands, such as `votesync runs show`. With `invoke_without_command`, the first is the default."""
 
     def get_params(self, ctx: Any) -> list[Any]:
@@ -114,7 +114,7 @@ class VerbGroup(TyperGroup):
 
     def main(self, *args: Any, **settings: Any) -> Any:
         """Run a command. This is the only place where errors are caught and printed."""
-        settle_streams()
+        configure_streams()
         try:
             return super().main(*args, **settings)
         except VotesyncError as error:
@@ -123,18 +123,18 @@ class VerbGroup(TyperGroup):
             sys.exit(_report_crash(error))
 
 
-class Verbs(typer.Typer):
+class CommandApp(typer.Typer):
     """A Typer application whose commands are functions of the form described above."""
 
-    def __init__(self, cls: type[VerbGroup] = VerbGroup, **settings: Any) -> None:
+    def __init__(self, cls: type[VotesyncGroup] = VotesyncGroup, **settings: Any) -> None:
         defaults: dict[str, Any] = {"add_completion": False, "rich_markup_mode": None, "pretty_exceptions_enable": False}
         super().__init__(cls=cls, **defaults, **settings)
 
-    def verb(self, name: str | None = None, **settings: Any) -> Callable[[Verb], Verb]:
+    def register(self, name: str | None = None, **settings: Any) -> Callable[[CommandFunction], CommandFunction]:
         """Return a decorator that registers a function as a command; `settings` go to `typer.Typer.command`."""
 
-        def add(function: Verb) -> Verb:
-            self.command(name or function.__name__, cls=VerbCommand, **settings)(_as_callback(function))
+        def add(function: CommandFunction) -> CommandFunction:
+            self.command(name or function.__name__, cls=VotesyncCommand, **settings)(_as_callback(function))
             return function
 
         return add
@@ -154,14 +154,14 @@ def _with_global_options(own: list[Any], ctx: Any) -> list[Any]:
     if root is ctx.command:
         return own
     taken = {name for param in own for name in param.opts}
-    global_names = {field.name for field in fields(Common)}
+    global_names = {field.name for field in fields(GlobalOptions)}
     shared = [copy(option) for option in root.params if option.name in global_names]
     for option in shared:
         option.opts = [name for name in option.opts if name not in taken]
     return [*own[:-1], *shared, own[-1]]  # --help is the last one
 
 
-def _as_callback(function: Verb) -> Callable[..., None]:
+def _as_callback(function: CommandFunction) -> Callable[..., None]:
     """Wrap a command's function for Typer: `common` becomes a context, and each field of a dataclass becomes an option."""
     _, *own = inspect.signature(function, eval_str=True).parameters.values()
     groups = {parameter.name: _group_options(parameter.annotation) for parameter in own}
@@ -190,9 +190,9 @@ def _group_options(annotation: Any) -> list[inspect.Parameter]:
     return []
 
 
-def _run(function: Verb, common: Common, own: dict[str, Any]) -> int:
+def _run(function: CommandFunction, common: GlobalOptions, own: dict[str, Any]) -> int:
     """Call a command's function and print its results as they come. Return the first exit code that is not 0."""
-    settle_streams(json=common.json)
+    configure_streams(json=common.json)
     try:
         outcome = function(common, **own)
         if outcome is None or isinstance(outcome, int):
@@ -201,14 +201,14 @@ def _run(function: Verb, common: Common, own: dict[str, Any]) -> int:
         exit_codes = [_print_result(result, common) for result in results]
         return next((code for code in exit_codes if code), 0)
     except OSError as error:
-        if not platform.is_reader_gone(error):
+        if not platform.is_broken_pipe(error):
             raise
         # The reader closed the pipe: the interpreter's last flush must not fail too.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 0
 
 
-def _print_result(result: Any, common: Common) -> int:
+def _print_result(result: Any, common: GlobalOptions) -> int:
     """Print a result as JSON Lines or as text. Return its exit code."""
     if common.json:
         import json
@@ -221,7 +221,7 @@ def _print_result(result: Any, common: Common) -> int:
         page.show_result(result, common)
     sys.stdout.flush()
     for line in getattr(result, "errors", ()):
-        say(line)
+        print_progress(line)
     return int(result.exit_code)
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from node_runtime import __version__
-from votesync_cli.programs import output_of
+from votesync_cli.programs import command_output
 
 _HERE = Path(__file__).resolve().parent
 _COMMIT = _HERE / "commit.txt"  # written into packages by hatch_build.py
@@ -13,12 +13,12 @@ _COMMIT = _HERE / "commit.txt"  # written into packages by hatch_build.py
 
 def full_version() -> str:
     """Return a version such as `0.2.0 (549f58a)`. The commit comes from git, or in a package from the build."""
-    commit = checked_out() if (_HERE.parent / ".git").exists() else ""
+    commit = git_commit() if (_HERE.parent / ".git").exists() else ""
     if not commit and _COMMIT.is_file():
         commit = _COMMIT.read_text(encoding="ascii").strip()
     return f"{__version__} ({commit})" if commit else __version__
 
 
-def checked_out() -> str:
+def git_commit() -> str:
     """Return the commit of this checkout, followed by `-dirty` if files were changed. Return "" without git."""
-    return output_of(["git", "describe", "--always", "--dirty", "--abbrev=7", "--exclude=*"], cwd=_HERE)
+    return command_output(["git", "describe", "--always", "--dirty", "--abbrev=7", "--exclude=*"], cwd=_HERE)

@@ -19,7 +19,7 @@ from benchmarks.blocking import Caller
 from benchmarks.grpc_wire import field_bytes
 from benchmarks.procs import Processes, free_ports, processes, python
 from benchmarks.systems.base import ALONE, CLOSED, MEMBERS, PIPELINED, Measure, Meter, Mode, Span, collect, measurement, workers
-from node_runtime.client.bench_lanes import WireError
+from node_runtime.client.bench_lanes import BenchProtocolError
 
 _FORMED_S = 30.0
 
@@ -55,7 +55,7 @@ def cluster(directory: Path) -> Iterator[tuple[Processes, list[int]]]:
 
 
 def _takes_puts(port: int) -> bool:
-    with contextlib.suppress(OSError, WireError), contextlib.closing(Caller(port, timeout=2.0)) as caller:
+    with contextlib.suppress(OSError, BenchProtocolError), contextlib.closing(Caller(port, timeout=2.0)) as caller:
         caller.call("/etcdserverpb.KV/Put", field_bytes(1, b"ready") + field_bytes(2, b"1"))
         return True
     return False

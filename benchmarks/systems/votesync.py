@@ -61,7 +61,7 @@ class BareCluster:
     def status(self, node: int) -> dict[str, Any]:
         """What a node says of itself; nothing where it does not answer."""
         with contextlib.suppress(OSError, ValueError):
-            return control.ask(self.configs[node].data_dir, {"op": "status"}, 2.0)
+            return control.send_request(self.configs[node].data_dir, {"op": "status"}, 2.0)
         return {}
 
     def load(self, mode: Mode, span: Span, nodes: Sequence[int] = ()) -> dict[str, Any]:

@@ -7,75 +7,75 @@ from __future__ import annotations
 
 import hashlib
 
-from node_runtime.checkpoints.job import BLOCK, SECOND, Job, Pause, Workplace, blocks
+from node_runtime.checkpoints.job import CHUNK_BYTES, SECOND, Task, TaskContext, TaskState, split_range
 from node_runtime.checkpoints.transfer import Transfers
 from node_runtime.core.steps import FILE, Damage, DamageFound, DamageRepaired, Fetched
-from node_runtime.disk.checkpoint_files import FETCHED, CheckpointFile
-from node_runtime.protocol.checkpoint import Checkpoint, Stretch
-from node_runtime.protocol.messages import THE_FILE, NodeId
-from node_runtime.protocol.round_codec import rendered
+from node_runtime.disk.checkpoint_files import FETCHED_DRAFT, CheckpointFile
+from node_runtime.protocol.checkpoint import Checkpoint, HashedRange
+from node_runtime.protocol.messages import FETCH_FILE, NodeId
+from node_runtime.protocol.round_codec import file_bytes_of
 
 
 class Fetcher:
     """Catches up with a leader whose log starts at `needed_round`, and repairs the `suspect_ranges` of this node's copy."""
 
-    def __init__(self, context: Workplace, transfers: Transfers) -> None:
+    def __init__(self, context: TaskContext, transfers: Transfers) -> None:
         self._context = context
         self._transfers = transfers
-        self.missing = 0
+        self.needed_round = 0
         self.draft: CheckpointFile | None = None  # the checkpoint that was fetched last
-        self.suspects = set(context.core.compaction.damaged)
-        self._unsynced: set[Stretch] = set()  # not fsynced, so they may be correct only in the page cache (invariant 45)
+        self.suspect_ranges = set(context.core.compaction.damaged)
+        self._unsynced: set[HashedRange] = set()  # not fsynced, so they may be correct only in the page cache (invariant 45)
         self._filled_end = 0  # an earlier attempt to catch up has filled the copy up to this offset
         self._last_source: NodeId | None = None  # the peer of the last successful download, which is asked first
 
-    def suspect(self, start: int, end: int) -> None:
+    def mark_suspect(self, start: int, end: int) -> None:
         """Queue bytes [start, end) of the copy for a check, as far as they precede the base of the journal."""
         base = self._context.journal.checkpoints.base
         if base is None:
             return
-        for file_range in base.checkpoint.stretches(start):
+        for file_range in base.checkpoint.hashed_ranges(start):
             if file_range.start >= end:
                 break
-            self.suspects.add(file_range)
+            self.suspect_ranges.add(file_range)
 
-    def fetch(self) -> Job[None]:
+    def fetch(self) -> Task[None]:
         """Try once to repair the suspect ranges and to catch up."""
-        for file_range in sorted(self.suspects):
+        for file_range in sorted(self.suspect_ranges):
             is_restored = yield from self._restore(file_range, is_repair=True)
             if is_restored:
-                self.suspects.remove(file_range)
-        if self.missing > self._context.core.log.decided:
+                self.suspect_ranges.remove(file_range)
+        if self.needed_round > self._context.core.log.decided:
             yield from self._catch_up()
-        self.missing = 0  # if this node is still behind, the leader will say so again
+        self.needed_round = 0  # if this node is still behind, the leader will say so again
 
-    def check_copy(self, checkpoint: Checkpoint) -> Job[bool]:
+    def check_copy(self, checkpoint: Checkpoint) -> Task[bool]:
         """Compare the copy with the hashes from the base up to a checkpoint, and repair it. Return whether it matches."""
-        for file_range in checkpoint.stretches(self._context.core.log.base.end):
+        for file_range in checkpoint.hashed_ranges(self._context.core.log.base.end):
             is_restored = yield from self._restore(file_range, is_repair=True)
             if not is_restored:
-                self.suspects.add(file_range)
+                self.suspect_ranges.add(file_range)
                 return False
         return True
 
-    def scrub(self) -> Job[None]:
+    def scrub(self) -> Task[None]:
         """Compare the copy with the hashes of the base, at one chunk per second."""
         base = self._context.journal.checkpoints.base
-        file_ranges = () if base is None else base.checkpoint.stretches()
+        file_ranges = () if base is None else base.checkpoint.hashed_ranges()
         bytes_since_sleep = 0
         for file_range in file_ranges:
             hasher = hashlib.sha256()
-            for offset, size in blocks(file_range.start, file_range.end):
+            for offset, size in split_range(file_range.start, file_range.end):
                 hasher.update(self._context.file.read(offset, size))
                 bytes_since_sleep += size
-                if bytes_since_sleep >= BLOCK:
+                if bytes_since_sleep >= CHUNK_BYTES:
                     bytes_since_sleep = 0
-                    yield from self._context.rest(SECOND)
+                    yield from self._context.sleep(SECOND)
             if hasher.digest() != file_range.sha256:
-                self.suspects.add(file_range)
-        yield from self._context.rest(SECOND)
+                self.suspect_ranges.add(file_range)
+        yield from self._context.sleep(SECOND)
 
-    def _catch_up(self) -> Job[None]:
+    def _catch_up(self) -> Task[None]:
         """Download a peer's newest checkpoint, fill the copy up to it, and report it to the core."""
         context = self._context
         core = context.core
@@ -91,23 +91,23 @@ class Fetcher:
         durable_end = min(max(synced_end, self._filled_end), context.file.size())
         # Check the copy from the base on: the rounds that could repair that part are about to be deleted (invariant 105).
         checked_end = min(durable_end, max(core.log.base.end, self._filled_end))
-        for file_range in draft.checkpoint.stretches(checked_end):
+        for file_range in draft.checkpoint.hashed_ranges(checked_end):
             if file_range.end > durable_end:
                 self._unsynced.add(file_range)
             is_restored = yield from self._restore(file_range, is_repair=file_range.end <= durable_end)
             if not is_restored:
-                yield from context.rest(SECOND)
+                yield from context.sleep(SECOND)
                 return
             self._filled_end = file_range.end
-        context.report(Fetched(draft.checkpoint, context.journal.sessions_of(draft), source))
+        context.report(Fetched(draft.checkpoint, context.journal.read_sessions(draft), source))
 
-    def _download_checkpoint(self, source: NodeId) -> Job[CheckpointFile | None]:
-        offer = yield from self._transfers.offer_of(source)
-        if offer is None or offer.checkpoint < self.missing or not offer.total:
+    def _download_checkpoint(self, source: NodeId) -> Task[CheckpointFile | None]:
+        offer = yield from self._transfers.ask_newest_checkpoint(source)
+        if offer is None or offer.checkpoint < self.needed_round or not offer.total:
             return None
-        return (yield from self._transfers.download_checkpoint(source, offer.checkpoint, offer.total, FETCHED))
+        return (yield from self._transfers.download_checkpoint(source, offer.checkpoint, offer.total, FETCHED_DRAFT))
 
-    def _restore(self, file_range: Stretch, *, is_repair: bool) -> Job[bool]:
+    def _restore(self, file_range: HashedRange, *, is_repair: bool) -> Task[bool]:
         """Make a range of the copy correct and durable. Return False if no node has it or the copy ends before it."""
         file = self._context.file
         if file.size() < file_range.start:
@@ -127,29 +127,29 @@ class Fetcher:
         if data is None:
             return False
         self._unsynced.add(file_range)
-        for offset, size in blocks(0, len(data), 4 * BLOCK):
+        for offset, size in split_range(0, len(data), 4 * CHUNK_BYTES):
             chunk = bytes(memoryview(data)[offset : offset + size])
             if not file.write_durably(file_range.start + offset, chunk):
                 return False
-            yield Pause.BUSY
+            yield TaskState.BUSY
         self._unsynced.remove(file_range)
         if is_repair:
             self._context.trace({"event": "repair", "start": file_range.start, "end": file_range.end, "changed": len(data)})
             self._context.report(DamageRepaired(damage))
         return True
 
-    def _read_own_copy(self, file_range: Stretch) -> Job[bytearray | None]:
+    def _read_own_copy(self, file_range: HashedRange) -> Task[bytearray | None]:
         """Return a range from this node's own copy, or None if it is incomplete or does not match its hash."""
         if self._context.file.size() < file_range.end:
             return None
         data = bytearray()
-        for offset, size in blocks(file_range.start, file_range.end):
+        for offset, size in split_range(file_range.start, file_range.end):
             data += self._context.file.read(offset, size)
-            yield Pause.BUSY
+            yield TaskState.BUSY
         is_correct = yield from _matches_hash(file_range, data)
         return data if is_correct else None
 
-    def _render_from_journal(self, file_range: Stretch) -> Job[bytearray | None]:
+    def _render_from_journal(self, file_range: HashedRange) -> Task[bytearray | None]:
         """Return a range rendered from this node's journal, or None if the journal lacks some of it."""
         log = self._context.core.log
         if file_range.start < log.base.end or file_range.last > log.decided:
@@ -157,18 +157,18 @@ class Fetcher:
         data = bytearray()
         index = log.find_offset(file_range.start)
         while index < file_range.last:
-            rounds = log.batch_if_sound(index + 1, BLOCK // 16)[: file_range.last - index]
+            rounds = log.batch_if_intact(index + 1, CHUNK_BYTES // 16)[: file_range.last - index]
             if not rounds:
                 return None
-            data += b"".join(map(rendered, rounds))
+            data += b"".join(map(file_bytes_of, rounds))
             index = rounds[-1].index
-            yield Pause.BUSY
+            yield TaskState.BUSY
         is_correct = yield from _matches_hash(file_range, data)
         return data if is_correct else None
 
-    def _download_range(self, file_range: Stretch) -> Job[bytearray | None]:
+    def _download_range(self, file_range: HashedRange) -> Task[bytearray | None]:
         for source in self._sources():
-            data = yield from self._transfers.download(source, THE_FILE, file_range.start, file_range.end)
+            data = yield from self._transfers.download(source, FETCH_FILE, file_range.start, file_range.end)
             if data is None:
                 continue
             is_correct = yield from _matches_hash(file_range, data)
@@ -182,9 +182,9 @@ class Fetcher:
         return sorted(self._transfers.sources(), key=lambda source: source != self._last_source)
 
 
-def _matches_hash(file_range: Stretch, data: bytearray) -> Job[bool]:
+def _matches_hash(file_range: HashedRange, data: bytearray) -> Task[bool]:
     hasher = hashlib.sha256()
-    for offset, size in blocks(0, len(data), 4 * BLOCK):
+    for offset, size in split_range(0, len(data), 4 * CHUNK_BYTES):
         hasher.update(memoryview(data)[offset : offset + size])
-        yield Pause.BUSY
+        yield TaskState.BUSY
     return hasher.digest() == file_range.sha256

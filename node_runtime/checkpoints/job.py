@@ -14,10 +14,10 @@ from node_runtime.disk.shared_file import SharedFile
 from node_runtime.protocol.messages import NodeId, PeerMessage
 
 SECOND = 1_000_000  # ticks
-BLOCK = 1024 * 1024  # bytes that are hashed or written at a time
+CHUNK_BYTES = 1024 * 1024  # bytes that are hashed or written at a time
 
 
-class Pause(Enum):
+class TaskState(Enum):
     """What a task yields. It has no file open at that point, so it can safely be discarded there."""
 
     BUSY = "can continue immediately"
@@ -25,11 +25,11 @@ class Pause(Enum):
 
 
 Result = TypeVar("Result")
-Job = Generator[Pause, None, Result]
+Task = Generator[TaskState, None, Result]
 
 
 @dataclass(frozen=True)
-class Workplace:
+class TaskContext:
     """What background tasks have access to. They never modify `core` directly, but `report` inputs to it."""
 
     core: CoreState
@@ -44,13 +44,13 @@ class Workplace:
         self.report(DamageFound(damage))
         self.report(DamageRepaired(damage))
 
-    def rest(self, ticks: int) -> Job[None]:
+    def sleep(self, ticks: int) -> Task[None]:
         """Yield until `ticks` have passed."""
         deadline = self.core.now + ticks
         while self.core.now < deadline:
-            yield Pause.IDLE
+            yield TaskState.IDLE
 
 
-def blocks(start: int, end: int, size: int = BLOCK) -> Iterator[tuple[int, int]]:
+def split_range(start: int, end: int, size: int = CHUNK_BYTES) -> Iterator[tuple[int, int]]:
     """Split the bytes [start, end) into chunks of at most `size`. Yield the offset and length of each."""
     return ((offset, min(size, end - offset)) for offset in range(start, end, size))

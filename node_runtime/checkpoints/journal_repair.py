@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from node_runtime.checkpoints.job import SECOND, Job, Pause, Workplace
+from node_runtime.checkpoints.job import SECOND, Task, TaskContext, TaskState
 from node_runtime.checkpoints.transfer import Transfers
 from node_runtime.core.steps import JOURNAL, Damage, DamageFound, DamageRepaired
-from node_runtime.disk.index import Resume
-from node_runtime.disk.patches import PATCH_HEADER, Patch
+from node_runtime.disk.index import ResumePosition
+from node_runtime.disk.patches import PATCH_HEADER_BYTES, Patch
 from node_runtime.protocol.messages import Digest, Round
 
 SCRUB_BYTES = 256 * 1024  # checked at a time
@@ -28,22 +28,22 @@ class Gap(NamedTuple):
 
     first: int
     last: int
-    resume: Resume
+    resume: ResumePosition
 
 
 class JournalRepair:
     """Finds and repairs damage in the journal's segments."""
 
-    def __init__(self, context: Workplace, transfers: Transfers) -> None:
+    def __init__(self, context: TaskContext, transfers: Transfers) -> None:
         self._context = context
         self._journal = context.journal
         self._transfers = transfers
         self._reported: dict[int, Damage] = {}  # by first round
 
-    def scrub(self) -> Job[None]:
+    def scrub(self) -> Task[None]:
         """Check the whole journal once. Rounds that cannot be read are queued for repair."""
         context = self._context
-        yield from context.rest(SECOND)
+        yield from context.sleep(SECOND)
         yield from self._scrub_metadata()
         index = 1
         end = self._journal.last_index  # so that a pass ends even if the journal grows faster than it is read
@@ -57,12 +57,12 @@ class JournalRepair:
                 reached = index if gap is None else gap.last
             index = max(reached, index) + 1
             if index <= end:
-                yield from context.rest(SCRUB_PAUSE)
-        yield from context.rest(PASS_PAUSE - SECOND)
+                yield from context.sleep(SCRUB_PAUSE)
+        yield from context.sleep(PASS_PAUSE - SECOND)
 
-    def repair(self) -> Job[None]:
+    def repair(self) -> Task[None]:
         """Try once to repair each round that could not be read."""
-        unreadable = self._journal.suspects
+        unreadable = self._journal.unreadable_rounds
         for index in sorted(unreadable):
             if index not in unreadable:
                 continue
@@ -74,19 +74,19 @@ class JournalRepair:
             if gap is not None:
                 yield from self._repair_gap(gap)
 
-    def _scrub_metadata(self) -> Job[None]:
+    def _scrub_metadata(self) -> Task[None]:
         """Repair what the node can rewrite from memory: term and vote, the watermark, and segment headers."""
-        was_damaged = self._journal.restore_state()
+        was_damaged = self._journal.repair_state()
         for count, segment in enumerate(self._journal.segment_numbers, 1):
-            was_damaged |= self._journal.restore_header(segment)
+            was_damaged |= self._journal.repair_header(segment)
             if count % _HEADERS_PER_STEP == 0:
-                yield Pause.IDLE
+                yield TaskState.IDLE
         if was_damaged:
             self._context.report_repair(Damage(JOURNAL, 0, 0))
 
-    def _repair_gap(self, gap: Gap) -> Job[None]:
+    def _repair_gap(self, gap: Gap) -> Task[None]:
         """Report a gap as one damaged region, represented by its first round, and try to patch it."""
-        unreadable = self._journal.suspects
+        unreadable = self._journal.unreadable_rounds
         unreadable -= {index for index in unreadable if gap.first < index <= gap.last and index not in self._reported}
         unreadable.add(gap.first)
         self._reported[gap.first] = Damage(JOURNAL, gap.first, gap.last)
@@ -109,7 +109,7 @@ class JournalRepair:
         """Return the gap around an unreadable round, or None while undecided rounds are part of it."""
         first = self._find_gap_start(index)
         last = index
-        for patch in self._journal.patches.holding(first):  # the patch itself is damaged, so replace all of it
+        for patch in self._journal.patches.containing(first):  # the patch itself is damaged, so replace all of it
             first = min(first, max(patch.after, self._context.core.log.base.index) + 1)
             last = max(last, patch.last)
         decided = min(self._context.core.log.decided, self._journal.last_index)
@@ -142,12 +142,12 @@ class JournalRepair:
                 index = middle
         return index
 
-    def _write_patch(self, gap: Gap) -> Job[bool]:
+    def _write_patch(self, gap: Gap) -> Task[bool]:
         """Fetch the rounds of a gap and publish them as a patch. Return whether that succeeded."""
         expected = self._digest_of(gap.last)
         if expected is None:
             return False
-        offset = PATCH_HEADER
+        offset = PATCH_HEADER_BYTES
         parent = b""
         previous: Round | None = None
         while previous is None or previous.index < gap.last:
@@ -159,7 +159,7 @@ class JournalRepair:
             offset = self._journal.patches.write_draft(offset, rounds)
             parent = parent or rounds[0].parent
             previous = rounds[-1]
-            yield Pause.BUSY
+            yield TaskState.BUSY
         if previous.digest != expected:
             return False
         self._journal.add_patch(Patch(gap.first - 1, gap.last, parent, gap.resume))
@@ -170,10 +170,10 @@ class JournalRepair:
         log = self._context.core.log
         if index == log.last.index:
             return log.last.digest
-        following = log.round_if_sound(index + 1)
+        following = log.round_if_intact(index + 1)
         return None if following is None else following.parent
 
-    def _fetch_rounds(self, first: int) -> Job[Sequence[Round]]:
+    def _fetch_rounds(self, first: int) -> Task[Sequence[Round]]:
         """Return decided rounds from `first` on, from memory or from the first peer that has them; empty if none does."""
         log = self._context.core.log
         if log.is_in_memory(first):

@@ -9,11 +9,11 @@ import hashlib
 from collections.abc import Iterable, Iterator
 from itertools import repeat
 
-from node_runtime.checkpoints.job import BLOCK, SECOND, Job, Pause, Workplace, blocks
+from node_runtime.checkpoints.job import CHUNK_BYTES, SECOND, Task, TaskContext, TaskState, split_range
 from node_runtime.core.log import ORIGIN
 from node_runtime.core.sessions import IdleSessions
 from node_runtime.core.steps import CHECKPOINT, Checkpointed, Damage, DamageFound
-from node_runtime.disk.checkpoint_files import MADE, REMADE, SESSIONS_CHUNK, CheckpointFile
+from node_runtime.disk.checkpoint_files import CREATED_DRAFT, REPAIR_DRAFT, SESSIONS_CHUNK, CheckpointFile
 from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.checkpoint import Checkpoint, encode_head, seal
 from node_runtime.protocol.messages import Round
@@ -28,12 +28,12 @@ class _DamagedCheckpointError(Exception):
     """The checkpoint that the next one is made from does not match its seal."""
 
 
-class Difference:
+class CheckpointDelta:
     """The changes since a checkpoint. It collects rounds until the file reaches the next multiple of `interval_bytes`."""
 
-    def __init__(self, previous: Checkpoint, every: int) -> None:
+    def __init__(self, previous: Checkpoint, interval_bytes: int) -> None:
         self.last = previous.round
-        self.goal = (previous.round.end // every + 1) * every
+        self.target_offset = (previous.round.end // interval_bytes + 1) * interval_bytes
         self.sessions = IdleSessions()
         self._previous = previous
         self._pending_sessions: dict[str, tuple[int, int]] = {}  # last sequence number and round, by session
@@ -45,54 +45,54 @@ class Difference:
         pending = self._pending_sessions
         hasher = self._hasher
         for round_ in rounds:
-            if round_.index > upto or self.last.end >= self.goal:
+            if round_.index > upto or self.last.end >= self.target_offset:
                 break
             self.last = round_
             # `zip` instead of a loop, for speed: this handles every session of every round.
             positions = zip(round_.sessions.lasts(), repeat(round_.index))
             pending.update(zip(round_.sessions.names, positions, strict=True))
             if round_.size:
-                hasher.update(memoryview(round_.encoded)[round_.body :])
+                hasher.update(memoryview(round_.encoded)[round_.blocks_start :])
                 hasher.update(SEPARATOR)
             elif round_.members:
                 self._member_changes.append(round_)
-        if len(pending) > _BATCH_SIZE or self.last.end >= self.goal:
-            self.pack()
+        if len(pending) > _BATCH_SIZE or self.last.end >= self.target_offset:
+            self.flush_sessions()
 
-    def pack(self) -> None:
+    def flush_sessions(self) -> None:
         """Move the pending session positions into `sessions`, which stores them compactly."""
         for session, (last_seq, round_index) in self._pending_sessions.items():
             self.sessions.store(session, last_seq, round_index)
         self._pending_sessions.clear()
 
-    def checkpoint(self) -> Checkpoint:
+    def build_checkpoint(self) -> Checkpoint:
         """Return the checkpoint, without its sessions, for the last round that was added."""
         return self._previous.followed_by(self.last, self._member_changes, self._hasher.digest())
 
 
-def make_checkpoint(context: Workplace) -> Job[None]:
+def create_checkpoint(context: TaskContext) -> Task[None]:
     """Follow the log until the next checkpoint is due, and write it. Write restart points in between."""
     previous = context.journal.checkpoints.newest
-    delta = Difference(_checkpoint_or_origin(previous), context.core.compaction.every)
-    while delta.last.end < delta.goal:
+    delta = CheckpointDelta(_checkpoint_or_origin(previous), context.core.compaction.checkpoint_bytes)
+    while delta.last.end < delta.target_offset:
         yield from _follow_log(context, delta, _restart_distance(context, previous))
         yield from _create_restart_point(context, delta, previous)
-    draft = yield from _write_merged(context, delta.checkpoint(), delta, previous, MADE)
+    draft = yield from _write_merged(context, delta.build_checkpoint(), delta, previous, CREATED_DRAFT)
     while draft is None or not context.journal.add_checkpoint(draft):  # wait until the reported damage is repaired
-        yield from context.rest(SECOND)
+        yield from context.sleep(SECOND)
         if draft is None:
-            draft = yield from _write_merged(context, delta.checkpoint(), delta, previous, MADE)
+            draft = yield from _write_merged(context, delta.build_checkpoint(), delta, previous, CREATED_DRAFT)
     report_checkpoint(context, draft)
-    yield Pause.BUSY
+    yield TaskState.BUSY
 
 
-def report_checkpoint(context: Workplace, file: CheckpointFile) -> None:
+def report_checkpoint(context: TaskContext, file: CheckpointFile) -> None:
     """Report a new checkpoint to the core and in the vote log."""
     context.report(Checkpointed(context.journal.checkpoints.last_two))
     context.trace({"event": "checkpoint", "last": file.round.index, "position": file.round.end, "digest": file.seal.hex()[:16]})
 
 
-def remake_checkpoint(context: Workplace, damaged: CheckpointFile) -> Job[CheckpointFile | None]:
+def recreate_checkpoint(context: TaskContext, damaged: CheckpointFile) -> Task[CheckpointFile | None]:
     """Recompute a damaged checkpoint from an older one and the journal. Return the draft, or None if that fails."""
     log = context.core.log
     index = damaged.round.index
@@ -101,68 +101,68 @@ def remake_checkpoint(context: Workplace, damaged: CheckpointFile) -> Job[Checkp
     previous = max(intact, key=lambda file: file.round.index, default=None)
     if previous is None and log.base.index:
         return None
-    delta = Difference(_checkpoint_or_origin(previous), damaged.round.end + 1)  # so that its target lies after that round
+    delta = CheckpointDelta(_checkpoint_or_origin(previous), damaged.round.end + 1)  # so that its target lies after that round
     while delta.last.index < index:
-        rounds = log.batch_if_sound(delta.last.index + 1, _READ_BYTES)
+        rounds = log.batch_if_intact(delta.last.index + 1, _READ_BYTES)
         if not rounds:
             return None
         delta.add(rounds, index)
-        yield Pause.BUSY
-    return (yield from _write_merged(context, damaged.checkpoint, delta, previous, REMADE))
+        yield TaskState.BUSY
+    return (yield from _write_merged(context, damaged.checkpoint, delta, previous, REPAIR_DRAFT))
 
 
 def _checkpoint_or_origin(file: CheckpointFile | None) -> Checkpoint:
     return Checkpoint(ORIGIN, (), b"") if file is None else file.checkpoint
 
 
-def _restart_distance(context: Workplace, previous: CheckpointFile | None) -> int:
+def _restart_distance(context: TaskContext, previous: CheckpointFile | None) -> int:
     """Return the number of rounds between two restart points. Each writes all sessions, so many sessions make them rarer."""
-    distance = min(RESTART_ROUNDS, context.core.compaction.every // RESTART_ROUNDS)
+    distance = min(RESTART_ROUNDS, context.core.compaction.checkpoint_bytes // RESTART_ROUNDS)
     previous_size = 0 if previous is None else previous.size
     return max(_MIN_RESTART_ROUNDS, distance, previous_size // RESTART_ROUNDS)
 
 
-def _follow_log(context: Workplace, delta: Difference, distance: int) -> Job[None]:
+def _follow_log(context: TaskContext, delta: CheckpointDelta, distance: int) -> Task[None]:
     """Add decided rounds up to the target offset, or until `distance` more are added and the log is not far ahead."""
     core = context.core
     log = core.log
     log_end = log.last.end
     stop = delta.last.index + distance
-    while delta.last.end < delta.goal:
+    while delta.last.end < delta.target_offset:
         upto = min(core.upto.answered, core.upto.persisted)
         if delta.last.index >= max(stop, upto - distance):
             return
         growth = max(0, log.last.end - log_end)
         log_end = log.last.end
         if delta.last.index < upto:
-            max_bytes = min(_READ_BYTES + 4 * growth, 8 * BLOCK)  # read faster than the log grows, to keep up with it
-            rounds = log.batch_if_sound(delta.last.index + 1, max_bytes)
+            max_bytes = min(_READ_BYTES + 4 * growth, 8 * CHUNK_BYTES)  # read faster than the log grows, to keep up with it
+            rounds = log.batch_if_intact(delta.last.index + 1, max_bytes)
             delta.add(rounds, upto)
             if not rounds:
-                yield from context.rest(SECOND)
-        has_more_work = delta.last.index < upto or delta.last.end >= delta.goal
-        yield Pause.BUSY if has_more_work else Pause.IDLE
+                yield from context.sleep(SECOND)
+        has_more_work = delta.last.index < upto or delta.last.end >= delta.target_offset
+        yield TaskState.BUSY if has_more_work else TaskState.IDLE
 
 
-def _create_restart_point(context: Workplace, delta: Difference, previous: CheckpointFile | None) -> Job[None]:
+def _create_restart_point(context: TaskContext, delta: CheckpointDelta, previous: CheckpointFile | None) -> Task[None]:
     """Write a restart point at the last round that was added, unless the next checkpoint is due first (invariant 107).
 
     It waits until the file is fsynced that far. Otherwise a start after a power failure would have to read the older rounds.
     """
     core = context.core
-    while core.log.last.end < delta.goal and core.upto.synced < delta.last.index:
-        yield Pause.IDLE
-    if core.log.last.end < delta.goal:
-        draft = yield from _write_merged(context, delta.checkpoint(), delta, previous, MADE)
+    while core.log.last.end < delta.target_offset and core.upto.synced < delta.last.index:
+        yield TaskState.IDLE
+    if core.log.last.end < delta.target_offset:
+        draft = yield from _write_merged(context, delta.build_checkpoint(), delta, previous, CREATED_DRAFT)
         if draft is not None:
             context.journal.add_restart_point(draft)
 
 
 def _write_merged(
-    context: Workplace, checkpoint: Checkpoint, delta: Difference, previous: CheckpointFile | None, draft_name: str
-) -> Job[CheckpointFile | None]:
+    context: TaskContext, checkpoint: Checkpoint, delta: CheckpointDelta, previous: CheckpointFile | None, draft_name: str
+) -> Task[CheckpointFile | None]:
     """Write a draft with the sessions of `previous` and `delta`. If `previous` is damaged, report it and return None."""
-    delta.pack()
+    delta.flush_sessions()
     previous_sessions = () if previous is None else _read_verified_sessions(context, previous)
     sessions = delta.sessions.merged_with(previous_sessions)
     try:
@@ -173,11 +173,11 @@ def _write_merged(
         return None
 
 
-def _read_verified_sessions(context: Workplace, file: CheckpointFile) -> Iterator[bytes]:
+def _read_verified_sessions(context: TaskContext, file: CheckpointFile) -> Iterator[bytes]:
     """Yield the sessions of a checkpoint, and verify its seal, so that damage is not copied into the next one."""
     files = context.journal.checkpoints
     hasher = hashlib.sha256(encode_head(file.checkpoint, files.tag))
-    for offset, size in blocks(file.sessions.start, file.sessions.stop, SESSIONS_CHUNK):
+    for offset, size in split_range(file.sessions.start, file.sessions.stop, SESSIONS_CHUNK):
         entries = files.read_if_possible(file, offset, size)
         if len(entries) < size:
             raise _DamagedCheckpointError
@@ -188,8 +188,8 @@ def _read_verified_sessions(context: Workplace, file: CheckpointFile) -> Iterato
 
 
 def _write_draft(
-    context: Workplace, checkpoint: Checkpoint, sessions: Iterable[bytearray], draft_name: str
-) -> Job[CheckpointFile]:
+    context: TaskContext, checkpoint: Checkpoint, sessions: Iterable[bytearray], draft_name: str
+) -> Task[CheckpointFile]:
     """Write a checkpoint to the file `draft_name`, one chunk at a time."""
     files = context.journal.checkpoints
     head = encode_head(checkpoint, files.tag)
@@ -199,13 +199,13 @@ def _write_draft(
     for number, bucket in enumerate(sessions, 1):
         hasher.update(bucket)
         unwritten += bucket
-        if len(unwritten) >= BLOCK:
+        if len(unwritten) >= CHUNK_BYTES:
             files.write_draft(draft_name, offset, bytes(unwritten))
             offset += len(unwritten)
             unwritten.clear()
         if not unwritten or number % _BATCH_SIZE == 0:
-            yield Pause.BUSY
+            yield TaskState.BUSY
     files.write_draft(draft_name, offset, bytes(unwritten) + seal(hasher))
-    yield Pause.BUSY
+    yield TaskState.BUSY
     session_bytes = range(len(head), offset + len(unwritten))
     return CheckpointFile(checkpoint, f"{files.directory}/{draft_name}", session_bytes, seal(hasher))

@@ -7,51 +7,51 @@ from __future__ import annotations
 
 from itertools import islice
 
-from node_runtime.checkpoints.job import BLOCK, SECOND, Job, Pause, Workplace, blocks
+from node_runtime.checkpoints.job import CHUNK_BYTES, SECOND, Task, TaskContext, TaskState, split_range
 from node_runtime.disk.checkpoint_files import CheckpointFile
 from node_runtime.errors import FileDiskError, PeerProtocolError
-from node_runtime.protocol.messages import THE_FILE, THE_ROUNDS, Fetch, NodeId, Piece, Round
+from node_runtime.protocol.messages import FETCH_FILE, FETCH_ROUNDS, Fetch, FetchReply, NodeId, Round
 from node_runtime.protocol.round_codec import pack_rounds, unpack_rounds
 
-PIECE = 64 * 1024
+TRANSFER_CHUNK_BYTES = 64 * 1024
 WINDOW = 32  # chunks in flight: half of what a link may queue
-PATIENCE = (SECOND, 2 * SECOND, 4 * SECOND)  # for each attempt; after the last one, the caller tries another node
+REPLY_TIMEOUTS = (SECOND, 2 * SECOND, 4 * SECOND)  # for each attempt; after the last one, the caller tries another node
 
 
 class Transfers:
     """Serves and downloads chunks. Only one download runs at a time."""
 
-    def __init__(self, context: Workplace) -> None:
+    def __init__(self, context: TaskContext) -> None:
         self._context = context
-        self._chunk_bytes = min(PIECE, context.core.compaction.every // 2)
+        self._chunk_bytes = min(TRANSFER_CHUNK_BYTES, context.core.compaction.checkpoint_bytes // 2)
         self._source: NodeId | None = None
-        self._replies: list[Piece] = []
+        self._replies: list[FetchReply] = []
         self._serving: dict[NodeId, tuple[int, int]] = {}  # by peer: the checkpoint that it reads, and its last request's time
 
     @property
-    def being_read(self) -> set[int]:
+    def checkpoints_being_served(self) -> set[int]:
         """The checkpoints that other nodes are fetching."""
         now = self._context.core.now
-        return {index for index, requested_at in self._serving.values() if now - requested_at < sum(PATIENCE)}
+        return {index for index, requested_at in self._serving.values() if now - requested_at < sum(REPLY_TIMEOUTS)}
 
-    def receive(self, sender: NodeId, message: Fetch | Piece) -> None:
+    def receive(self, sender: NodeId, message: Fetch | FetchReply) -> None:
         """Answer a request, or store a reply for the download that is waiting for it."""
         if isinstance(message, Fetch):
             self._context.broadcast([sender], self._serve(sender, message))
         elif sender == self._source:
             self._replies.append(message)
 
-    def _serve(self, sender: NodeId, request: Fetch) -> Piece:
+    def _serve(self, sender: NodeId, request: Fetch) -> FetchReply:
         """Return the reply to a request. A request of size 0 asks for the round and size of the newest checkpoint."""
         core = self._context.core
         files = self._context.journal.checkpoints
-        size = min(request.size, PIECE)
-        empty_reply = Piece(core.term, request.checkpoint, request.offset, 0, b"")
-        if request.checkpoint == THE_ROUNDS:
+        size = min(request.size, TRANSFER_CHUNK_BYTES)
+        empty_reply = FetchReply(core.term, request.checkpoint, request.offset, 0, b"")
+        if request.checkpoint == FETCH_ROUNDS:
             return self._serve_rounds(request.offset, size)
-        if size and request.checkpoint == THE_FILE:
+        if size and request.checkpoint == FETCH_FILE:
             try:
-                return Piece(core.term, THE_FILE, request.offset, 0, self._context.file.read(request.offset, size))
+                return FetchReply(core.term, FETCH_FILE, request.offset, 0, self._context.file.read(request.offset, size))
             except FileDiskError:
                 return empty_reply  # the peer tries another node; this node's own file checks report the error
         file = files.files.get(request.checkpoint) if size else files.newest
@@ -59,14 +59,14 @@ class Transfers:
             return empty_reply
         self._serving[sender] = file.round.index, core.now
         data = files.read_if_possible(file, request.offset, size)
-        return Piece(core.term, file.round.index, request.offset, file.size, data)
+        return FetchReply(core.term, file.round.index, request.offset, file.size, data)
 
-    def _serve_rounds(self, first: int, size: int) -> Piece:
+    def _serve_rounds(self, first: int, size: int) -> FetchReply:
         core = self._context.core
         rounds = []
         if core.log.base.index < first <= core.log.decided:
-            rounds = [round_ for round_ in core.log.batch_if_sound(first, size) if round_.index <= core.log.decided]
-        return Piece(core.term, THE_ROUNDS, first, len(rounds), b"".join(pack_rounds(rounds)))
+            rounds = [round_ for round_ in core.log.batch_if_intact(first, size) if round_.index <= core.log.decided]
+        return FetchReply(core.term, FETCH_ROUNDS, first, len(rounds), b"".join(pack_rounds(rounds)))
 
     def sources(self) -> list[NodeId]:
         """Return the peers to download from, in order of preference. The leader is last, because it is the busiest."""
@@ -77,41 +77,41 @@ class Transfers:
             peers.append(leader)
         return peers
 
-    def offer_of(self, source: NodeId) -> Job[Piece | None]:
+    def ask_newest_checkpoint(self, source: NodeId) -> Task[FetchReply | None]:
         """Return a reply with the round and size of a node's newest checkpoint, or None if it does not answer."""
-        self._request(source, THE_FILE, 0, 0)
-        replies = yield from self._wait_for_replies(source, PATIENCE[1])
-        return next((chunk for chunk in reversed(replies) if chunk.checkpoint != THE_ROUNDS), None)
+        self._request(source, FETCH_FILE, 0, 0)
+        replies = yield from self._wait_for_replies(source, REPLY_TIMEOUTS[1])
+        return next((chunk for chunk in reversed(replies) if chunk.checkpoint != FETCH_ROUNDS), None)
 
-    def download_rounds(self, source: NodeId, first: int) -> Job[tuple[Round, ...]]:
+    def download_rounds(self, source: NodeId, first: int) -> Task[tuple[Round, ...]]:
         """Return some of a node's decided rounds from `first` on; none if it does not have them or does not answer."""
-        self._request(source, THE_ROUNDS, first, PIECE)
-        replies = yield from self._wait_for_replies(source, PATIENCE[1])
+        self._request(source, FETCH_ROUNDS, first, TRANSFER_CHUNK_BYTES)
+        replies = yield from self._wait_for_replies(source, REPLY_TIMEOUTS[1])
         for chunk in replies:
-            if chunk.checkpoint == THE_ROUNDS and chunk.offset == first:
+            if chunk.checkpoint == FETCH_ROUNDS and chunk.offset == first:
                 try:
                     return unpack_rounds(chunk.data, chunk.total)
                 except PeerProtocolError:
                     break  # the caller tries another node
         return ()
 
-    def download_checkpoint(self, source: NodeId, index: int, total: int, draft: str) -> Job[CheckpointFile | None]:
+    def download_checkpoint(self, source: NodeId, index: int, total: int, draft_name: str) -> Task[CheckpointFile | None]:
         """Download a checkpoint of `total` bytes into a draft. Return None if it is incomplete or damaged."""
         files = self._context.journal.checkpoints
-        for offset, size in blocks(0, total, 4 * BLOCK):
+        for offset, size in split_range(0, total, 4 * CHUNK_BYTES):
             data = yield from self.download(source, index, offset, offset + size)
             if data is None:
                 return None
-            files.write_draft(draft, offset, bytes(data))
-        return files.examine(f"{files.directory}/{draft}")
+            files.write_draft(draft_name, offset, bytes(data))
+        return files.read_and_verify(f"{files.directory}/{draft_name}")
 
-    def download(self, source: NodeId, checkpoint: int, start: int, end: int) -> Job[bytearray | None]:
+    def download(self, source: NodeId, checkpoint: int, start: int, end: int) -> Task[bytearray | None]:
         """Return bytes [start, end) of a node's checkpoint or file, or None if it lacks them or does not answer."""
         data = bytearray(end - start)
-        unrequested = blocks(start, end, self._chunk_bytes)
+        unrequested = split_range(start, end, self._chunk_bytes)
         in_flight: dict[int, int] = {}  # size by offset
         timeouts = 0  # in a row
-        while timeouts < len(PATIENCE):
+        while timeouts < len(REPLY_TIMEOUTS):
             new_requests = dict(islice(unrequested, WINDOW - len(in_flight)))
             in_flight |= new_requests
             if not in_flight:
@@ -119,7 +119,7 @@ class Transfers:
             to_send = in_flight if timeouts else new_requests  # after a timeout, repeat all open requests
             for offset, size in to_send.items():
                 self._request(source, checkpoint, offset, size)
-            replies = yield from self._wait_for_replies(source, PATIENCE[timeouts])
+            replies = yield from self._wait_for_replies(source, REPLY_TIMEOUTS[timeouts])
             timeouts = 0 if replies else timeouts + 1
             for chunk in replies:
                 if chunk.checkpoint == checkpoint and chunk.offset in in_flight:
@@ -133,12 +133,12 @@ class Transfers:
     def _request(self, source: NodeId, checkpoint: int, offset: int, size: int) -> None:
         self._context.broadcast([source], Fetch(self._context.core.term, checkpoint, offset, size))
 
-    def _wait_for_replies(self, source: NodeId, ticks: int) -> Job[list[Piece]]:
+    def _wait_for_replies(self, source: NodeId, ticks: int) -> Task[list[FetchReply]]:
         core = self._context.core
         self._source = source
         self._replies = []
         deadline = core.now + ticks
         while not self._replies and core.now < deadline:
-            yield Pause.IDLE
+            yield TaskState.IDLE
         self._source = None
         return self._replies

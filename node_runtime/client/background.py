@@ -155,7 +155,7 @@ def _call_and_log_errors(callback: Callable[[], object]) -> None:
         logging.getLogger("votesync").exception("a callback failed")
 
 
-class Unfinished(Protocol):
+class Finishable(Protocol):
     """Something that may hold messages when its process ends."""
 
     def finish(self) -> None:
@@ -167,13 +167,13 @@ class ExitHooks:
 
     def __init__(self) -> None:
         self.have_run = False  # nothing waits for later messages
-        self._added: weakref.WeakKeyDictionary[Unfinished, tuple[int, int]] = weakref.WeakKeyDictionary()
+        self._added: weakref.WeakKeyDictionary[Finishable, tuple[int, int]] = weakref.WeakKeyDictionary()
         atexit.register(self._run_last)
         # Workers of `multiprocessing` end without `atexit`, but they do run this hook.
         with contextlib.suppress(RuntimeError):  # the program is ending already
             threading._register_atexit(self._run)  # type: ignore[attr-defined]  # as `concurrent.futures` does
 
-    def add(self, unfinished: Unfinished, order: int) -> None:
+    def add(self, unfinished: Finishable, order: int) -> None:
         """Register an object to be finished when the current process exits. Lower `order` comes first."""
         self._added[unfinished] = (os.getpid(), order)
         # The pool processes of Celery end with `os._exit`, and announce that only with this signal.

@@ -18,9 +18,9 @@ from pathlib import Path
 from typing import Any
 
 from node_runtime.client import bench_history
-from node_runtime.client.bench_history import Notes
-from node_runtime.client.bench_lanes import Lane, Load, Plan, Tally, WireError, report
-from node_runtime.client.credentials import PLAIN, Credentials
+from node_runtime.client.bench_history import SessionRecord
+from node_runtime.client.bench_lanes import BenchClient, BenchPlan, BenchProtocolError, BenchRunner, BenchStats, summarize
+from node_runtime.client.credentials import NO_CREDENTIALS, Credentials
 from node_runtime.client.history import shared_dir
 from node_runtime.errors import ConfigError, NodeError
 from node_runtime.protocol.client_lines import hello_request
@@ -31,14 +31,19 @@ _MAX_REQUEST = 60 * 1024  # bytes of one request, below a node's limit of 64 KiB
 _match_single_ack = re.compile(rb'{"ok":true,"session":"[^"]*","seq":([0-9]+),.*\n').fullmatch
 
 
-class VotesyncWire:
+class VotesyncProtocol:
     """The `BenchProtocol` for votesync's JSON Lines. `nodes` are the ids of the nodes that the client tries, in order."""
 
     def __init__(
-        self, session: str, size: int, token: str | None = None, notes: Notes | None = None, nodes: Sequence[NodeId] = (0,)
+        self,
+        session: str,
+        size: int,
+        token: str | None = None,
+        record: SessionRecord | None = None,
+        nodes: Sequence[NodeId] = (0,),
     ) -> None:
         self._token = token
-        self._record = notes
+        self._record = record
         self._nodes = nodes
         self._reconnects = 0
         self._session = session
@@ -50,13 +55,13 @@ class VotesyncWire:
         self._batch_template = f'{{"op":"append","session":"{session}","seq":%d,"messages":[%s]}}\n'
         self._max_batch = max(1, _MAX_REQUEST // (size + 24))
 
-    def greet(self) -> bytes:
+    def greeting(self) -> bytes:
         """Return a `hello` if the nodes require a token. Otherwise a new session needs no handshake."""
         if self._token is None:
             return b""
         return hello_request(self._session, token=self._token)
 
-    def again(self) -> bytes:
+    def reconnect_greeting(self) -> bytes:
         """Return a `hello`, and rewind to the first unacknowledged message. Reusing the numbers prevents duplicates."""
         self._partial_line = b""
         self._next_seq = self._acked + 1
@@ -72,7 +77,7 @@ class VotesyncWire:
         if self._record is not None:
             if first <= self._record.last:
                 return self._resend(first, count)
-            self._record.sent(first, count, stamp, self._node)
+            self._record.record_sent(first, count, stamp, self._node)
         if count == 1:
             return self._single_template % (first, stamp, first)
         lines = []
@@ -91,7 +96,7 @@ class VotesyncWire:
         assert self._record is not None
         last = first + count - 1
         last_resent = min(last, self._record.last)
-        stamps = self._record.sent_again(first, last_resent, self._node)
+        stamps = self._record.record_resent(first, last_resent, self._node)
         data = b"".join(self._single_template % (seq, stamp, seq) for seq, stamp in enumerate(stamps, first))
         self._next_seq = last_resent + 1
         if last_resent < last:
@@ -109,7 +114,7 @@ class VotesyncWire:
         for line in lines:
             reply: dict[str, Any] = json.loads(line)
             if not reply["ok"]:
-                raise WireError(str(reply.get("code", "refused")))
+                raise BenchProtocolError(str(reply.get("code", "refused")))
             acked = max(acked, reply.get("seq") or reply.get("last_seq") or 0)
         return self._advance_acked(acked)
 
@@ -122,16 +127,16 @@ class VotesyncWire:
         if self._next_seq <= acked:
             self._next_seq = acked + 1
         if self._record is not None:
-            self._record.acked(acked)
+            self._record.record_acked(acked)
         return newly_acked, b""
 
 
 def run(
-    plan: Plan,
+    plan: BenchPlan,
     addresses: Sequence[Address],
     name: str,
     first: int = 0,
-    credentials: Credentials = PLAIN,
+    credentials: Credentials = NO_CREDENTIALS,
     nodes: Sequence[NodeId] = (),
     history: Path | None = None,
 ) -> dict[str, Any]:
@@ -142,29 +147,29 @@ def run(
 
     Raises: OSError if a node cannot be reached at the start.
     """
-    records: list[Notes] = []
+    records: list[SessionRecord] = []
 
-    def make_client_factory(client: int) -> Callable[[Tally], Lane]:
+    def make_client_factory(client: int) -> Callable[[BenchStats], BenchClient]:
         session = f"{name}.{first + client}"
         home = client % len(addresses)
         rotated_addresses = [*addresses[home:], *addresses[:home]]
         rotated_nodes = [*nodes[home:], *nodes[:home]]
         record = None
         if history is not None:
-            record = Notes(session, plan.size, bench_history.room_for(plan.clients, plan.size))
+            record = SessionRecord(session, plan.size, bench_history.messages_per_client(plan.clients, plan.size))
             records.append(record)
-        protocol = VotesyncWire(session, plan.size, credentials.token, record, rotated_nodes)
-        return lambda stats: Lane(protocol, rotated_addresses, plan.in_flight, stats, credentials.tls)
+        protocol = VotesyncProtocol(session, plan.size, credentials.token, record, rotated_nodes)
+        return lambda stats: BenchClient(protocol, rotated_addresses, plan.in_flight, stats, credentials.tls)
 
-    load = Load(plan, [make_client_factory(client) for client in range(plan.clients)], endure=True)
+    load = BenchRunner(plan, [make_client_factory(client) for client in range(plan.clients)], failover=True)
     try:
         load.run()
     finally:
         history_fields = _save_history(history, f"{name}.{first}" if first else name, records)
-    return {**report(plan, load), **history_fields}
+    return {**summarize(plan, load), **history_fields}
 
 
-def _save_history(history: Path | None, name: str, records: Sequence[Notes]) -> dict[str, int]:
+def _save_history(history: Path | None, name: str, records: Sequence[SessionRecord]) -> dict[str, int]:
     """Write the history if one is wanted, and return its fields for the result. A failure does not fail the benchmark."""
     if history is None or not any(records):
         return {}
@@ -192,7 +197,7 @@ def main(argv: Sequence[str]) -> int:
     parser.add_argument("--first", type=int, default=0, help="number of the first client")
     parser.add_argument("--no-history", action="store_true", help="do not write a history for `verify` to the shared directory")
     options = parser.parse_args(argv)
-    plan = Plan(options.clients, options.in_flight, options.size, options.seconds, options.warm_up)
+    plan = BenchPlan(options.clients, options.in_flight, options.size, options.seconds, options.warm_up)
     try:
         named = (text if "=" in text else f"{index}={text}" for index, text in enumerate(options.node))
         nodes = parse_peers("--node", ",".join(named))

@@ -15,18 +15,18 @@ from itertools import pairwise
 from pathlib import Path
 
 from node_runtime.client.history import boot_id, now_mono
-from node_runtime.client.writer import MAX_HISTORY_BYTES, make_room
+from node_runtime.client.writer import MAX_HISTORY_BYTES, prune_histories
 from node_runtime.protocol.messages import NodeId
 
 _BYTES_PER_MESSAGE = 240  # bytes of the `invoke` and `ok` lines of one message, without its text
 
 
-def room_for(clients: int, size: int) -> int:
+def messages_per_client(clients: int, size: int) -> int:
     """Return how many messages of each client fit into the history."""
     return MAX_HISTORY_BYTES // (clients * (_BYTES_PER_MESSAGE + size))
 
 
-class Notes:
+class SessionRecord:
     """Records the requests and acks of one session, up to `capacity` messages. A message's text is its number."""
 
     def __init__(self, session: str, size: int, capacity: int) -> None:
@@ -46,7 +46,7 @@ class Notes:
         self._resent: list[tuple[int, int, NodeId, int]] = []  # (first seq, last seq, node, monotonic time)
         self.last = 0  # the highest number that was sent
 
-    def sent(self, first: int, count: int, stamp: int, node: NodeId) -> None:
+    def record_sent(self, first: int, count: int, stamp: int, node: NodeId) -> None:
         """Record a request with new messages, just before it is sent."""
         self.last = first + count - 1
         if first <= self._capacity:
@@ -55,12 +55,12 @@ class Notes:
             self._sent_monos.append(now_mono())
             self._nodes.append(node)
 
-    def sent_again(self, first: int, last: int, node: NodeId) -> list[int]:
+    def record_resent(self, first: int, last: int, node: NodeId) -> list[int]:
         """Record that messages are about to be resent. Return their original times."""
         self._resent.append((first, last, node, now_mono()))
         return [self._stamps[bisect_right(self._first_seqs, seq) - 1] for seq in range(first, last + 1)]
 
-    def acked(self, last: int) -> None:
+    def record_acked(self, last: int) -> None:
         """Record that all messages up to `last` are acknowledged."""
         if self._acked[-1] < self._capacity:
             self._acked.append(last)
@@ -94,7 +94,7 @@ class Notes:
         return min(self.last, self._capacity)
 
 
-def write(directory: Path, name: str, records: Sequence[Notes]) -> None:
+def write(directory: Path, name: str, records: Sequence[SessionRecord]) -> None:
     """Write the history of all sessions of a benchmark, and remove the oldest benchmark histories to make room.
 
     Raises: OSError.
@@ -103,7 +103,7 @@ def write(directory: Path, name: str, records: Sequence[Notes]) -> None:
     with (directory / f"{name}.bench.jsonl").open("w", encoding="ascii", newline="\n") as stream:
         for record in records:
             stream.writelines(record.lines())
-    make_room(directory, "*.bench.jsonl", spared=0.0)
+    prune_histories(directory, "*.bench.jsonl", in_use_s=0.0)
 
 
 def _format_event(event: str, session: str, **fields: object) -> str:

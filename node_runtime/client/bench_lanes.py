@@ -25,7 +25,7 @@ _SILENCE_S = 5.0  # a client leaves a node that has not answered for this long
 _CHECK_NS = 50_000_000  # between checks for lost and silent nodes
 
 
-class Plan(NamedTuple):
+class BenchPlan(NamedTuple):
     """The requested load, measured for `seconds` after a warm-up of `warm_up` seconds."""
 
     clients: int = 5
@@ -35,14 +35,14 @@ class Plan(NamedTuple):
     warm_up: float = 0.5
 
 
-class WireError(Exception):
+class BenchProtocolError(Exception):
     """The server returned an error or an invalid reply. The message is a short code."""
 
 
-class Wire(Protocol):
+class BenchProtocol(Protocol):
     """The protocol of one client, without its socket."""
 
-    def greet(self) -> bytes:
+    def greeting(self) -> bytes:
         """Return the bytes to send first on the first connection."""
 
     def requests(self, count: int) -> bytes:
@@ -54,12 +54,12 @@ class Wire(Protocol):
         Raises: WireError.
         """
 
-    def again(self) -> bytes:
+    def reconnect_greeting(self) -> bytes:
         """Return the bytes to send first after failing over. Nothing else is sent until they are answered."""
 
 
 @dataclass(slots=True)
-class Tally:
+class BenchStats:
     """The acks between `begin` and `end` (monotonic nanoseconds), and the errors of the whole run."""
 
     begin: int
@@ -98,11 +98,16 @@ class _TlsSocket(ssl.SSLSocket):
             raise BlockingIOError from None
 
 
-class Lane:
+class BenchClient:
     """One client, with its connection and its unacknowledged messages. It tries `addresses` in order."""
 
     def __init__(
-        self, protocol: Wire, addresses: Sequence[Address], in_flight: int, stats: Tally, tls: ssl.SSLContext | None = None
+        self,
+        protocol: BenchProtocol,
+        addresses: Sequence[Address],
+        in_flight: int,
+        stats: BenchStats,
+        tls: ssl.SSLContext | None = None,
     ) -> None:
         self._tls = tls
         if tls is not None:
@@ -118,7 +123,7 @@ class Lane:
         self.unsent = b""  # bytes that the socket has not accepted yet
         self._is_ready = True  # false from a reconnect until the first reply
         self._resend_since: int | None = None  # when the oldest message that has to be resent was first sent
-        self.heard = 0  # when the last reply arrived
+        self.last_reply_at = 0  # when the last reply arrived
         self.socket: socket.socket | None = None
         self.retry_at = 0
 
@@ -139,7 +144,7 @@ class Lane:
             sock = self._tls.wrap_socket(sock)
         sock.setblocking(False)
         self.socket = sock
-        self.heard = time.monotonic_ns()
+        self.last_reply_at = time.monotonic_ns()
         self.unsent = greeting
         self.flush()
 
@@ -148,13 +153,13 @@ class Lane:
 
         Raises: OSError.
         """
-        self.connect(self._protocol.greet())
+        self.connect(self._protocol.greeting())
         self.fill()
 
-    def resume(self) -> bool:
+    def reconnect(self) -> bool:
         """Reconnect after losing a node. Return whether that worked; new messages then wait for the first reply."""
         try:
-            self.connect(self._protocol.again())
+            self.connect(self._protocol.reconnect_greeting())
         except OSError as error:
             self._reset_after_error(type(error).__name__)
             return False
@@ -182,7 +187,7 @@ class Lane:
             except BlockingIOError:
                 return
 
-    def readable(self, keep_sending: bool) -> None:
+    def on_readable(self, keep_sending: bool) -> None:
         """Process the replies that have arrived. With `keep_sending`, send new messages in their place.
 
         Raises: OSError, WireError.
@@ -193,11 +198,11 @@ class Lane:
         except BlockingIOError:
             return  # an incomplete TLS record
         if not data:
-            raise WireError("closed")
+            raise BenchProtocolError("closed")
         newly_acked, response = self._protocol.feed(data)
-        self.heard = time.monotonic_ns()
+        self.last_reply_at = time.monotonic_ns()
         if newly_acked:
-            self._count_acks(newly_acked, self.heard)
+            self._count_acks(newly_acked, self.last_reply_at)
         self._is_ready = True
         if response:
             self.unsent += response
@@ -239,15 +244,17 @@ class Lane:
         self.unsent = b""
 
 
-class Load:
+class BenchRunner:
     """Runs the clients for the planned time, then waits for the last acks."""
 
-    def __init__(self, plan: Plan, client_factories: Sequence[Callable[[Tally], Lane]], *, endure: bool) -> None:
+    def __init__(
+        self, plan: BenchPlan, client_factories: Sequence[Callable[[BenchStats], BenchClient]], *, failover: bool
+    ) -> None:
         begin = time.monotonic_ns() + int(plan.warm_up * 1e9)
-        self.tally = Tally(begin, begin + int(plan.seconds * 1e9))
-        self._clients = [factory(self.tally) for factory in client_factories]
-        self._failover = endure
-        self.cpu = time.process_time()
+        self.stats = BenchStats(begin, begin + int(plan.seconds * 1e9))
+        self._clients = [factory(self.stats) for factory in client_factories]
+        self._failover = failover
+        self.cpu_at_start = time.process_time()
         self._selector = selectors.DefaultSelector()
 
     def run(self) -> None:
@@ -259,7 +266,7 @@ class Load:
             for client in self._clients:
                 client.start()
                 self._register(client)
-            self._poll_until(self.tally.end, keep_sending=True)
+            self._poll_until(self.stats.end, keep_sending=True)
             self._poll_until(time.monotonic_ns() + int(_DRAIN_S * 1e9), keep_sending=False)
         finally:
             for client in self._clients:
@@ -281,15 +288,15 @@ class Load:
                 last_check = now
                 self._check_connections(now)
 
-    def _handle_events(self, client: Lane, events: int, keep_sending: bool) -> None:
+    def _handle_events(self, client: BenchClient, events: int, keep_sending: bool) -> None:
         had_unsent = bool(client.unsent)
         try:
             if events & selectors.EVENT_WRITE:
                 client.flush()
             if events & selectors.EVENT_READ:
-                client.readable(keep_sending)
-        except (OSError, WireError, ValueError, KeyError) as error:
-            code = str(error) if isinstance(error, WireError) else type(error).__name__
+                client.on_readable(keep_sending)
+        except (OSError, BenchProtocolError, ValueError, KeyError) as error:
+            code = str(error) if isinstance(error, BenchProtocolError) else type(error).__name__
             self._drop(client, code)
             return
         if bool(client.unsent) != had_unsent and client.socket is not None:
@@ -300,32 +307,32 @@ class Load:
         silent_since = now - int(_SILENCE_S * 1e9)
         for client in self._clients:
             if client.socket is None:
-                if now >= client.retry_at and client.resume():
+                if now >= client.retry_at and client.reconnect():
                     self._register(client)
-            elif client.heard < silent_since and client.pending:
+            elif client.last_reply_at < silent_since and client.pending:
                 self._drop(client, "silent")
 
-    def _register(self, client: Lane) -> None:
+    def _register(self, client: BenchClient) -> None:
         assert client.socket is not None
         self._selector.register(client.socket, _wanted_events(client), client)
 
-    def _drop(self, client: Lane, code: str) -> None:
+    def _drop(self, client: BenchClient, code: str) -> None:
         assert client.socket is not None
         self._selector.unregister(client.socket)
         client.drop(code)
         if not self._failover:
-            raise WireError(code)
+            raise BenchProtocolError(code)
 
 
-def _wanted_events(client: Lane) -> int:
+def _wanted_events(client: BenchClient) -> int:
     if client.unsent:
         return selectors.EVENT_READ | selectors.EVENT_WRITE
     return selectors.EVENT_READ
 
 
-def report(plan: Plan, load: Load) -> dict[str, Any]:
+def summarize(plan: BenchPlan, load: BenchRunner) -> dict[str, Any]:
     """Return the result of a benchmark as one JSON object."""
-    stats = load.tally
+    stats = load.stats
     latencies = stats.latencies
     quantiles = {"p50_us": 0.5, "p90_us": 0.9, "p99_us": 0.99, "p999_us": 0.999, "max_us": 1.0}
     return {
@@ -338,6 +345,6 @@ def report(plan: Plan, load: Load) -> dict[str, Any]:
         "mean_us": round(latencies.sum_us / latencies.total) if latencies.total else None,
         **{name: latencies.quantile(fraction) for name, fraction in quantiles.items()},
         "by_second": [stats.seconds.get(second, 0) for second in range(int(plan.seconds))],
-        "cpu_s": round(time.process_time() - load.cpu, 3),
+        "cpu_s": round(time.process_time() - load.cpu_at_start, 3),
         "histogram": latencies.rows(),
     }

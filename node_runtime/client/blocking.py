@@ -21,7 +21,7 @@ from node_runtime.client import background
 from node_runtime.client.background import IDLE_S, Callbacks, Worker, exit_hooks
 from node_runtime.client.calls import Call, Close, CloseLater, Flush
 from node_runtime.client.sockets import Sockets, wait
-from node_runtime.client.writer import LOGGER, Settings, Writer
+from node_runtime.client.writer import LOGGER, LogSettings, Writer
 from node_runtime.errors import NodeError
 
 T = TypeVar("T")
@@ -84,7 +84,7 @@ class _Wakeup:
 class BlockingDriver:
     """Drives one writer in one process."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: LogSettings) -> None:
         self.writer = Writer(settings)
         self.callbacks = Callbacks()
         self._locator = settings.locator
@@ -154,7 +154,7 @@ class BlockingDriver:
             return self._failure
         deadline = time.monotonic() + background.EXIT_TIMEOUT_S
         while True:
-            was_located = self._locator.known is not None
+            was_located = self._locator.cached_location is not None
             call = Flush(deadline)
             if not self.writer.session.has_connected:
                 call.deadline = min(deadline, time.monotonic() + _NO_NODE_S)
@@ -222,8 +222,8 @@ class BlockingDriver:
         finally:
             self._stepping_caller = None
             self._caller_lock.release()
-        if self.writer.notes:
-            self._log_notes(LOGGER.log)
+        if self.writer.log_records:
+            self._emit_log_records(LOGGER.log)
 
     def _wait_for_worker(self, call: Call) -> None:
         done = threading.Lock()
@@ -243,10 +243,10 @@ class BlockingDriver:
             if not call.session or message is None or message.seq:
                 call.finish(TimeoutError("another thread of the program blocks the log"))
 
-    def _log_notes(self, log: Callable[[int, str], object]) -> None:
+    def _emit_log_records(self, log: Callable[[int, str], object]) -> None:
         with contextlib.suppress(IndexError):
             while True:
-                level, text = self.writer.notes.popleft()
+                level, text = self.writer.log_records.popleft()
                 if level >= LOGGER.getEffectiveLevel():
                     log(level, text)
 
@@ -275,9 +275,9 @@ class BlockingDriver:
     def _work_until_idle(self, wakeup: _Wakeup) -> None:
         while True:
             seconds = self._step()
-            if self.writer.notes:
+            if self.writer.log_records:
                 # Not in this thread: `logging` holds its lock while it flushes the handlers that wait for this thread.
-                self._log_notes(lambda level, text: self.callbacks.put(partial(LOGGER.log, level, text)))
+                self._emit_log_records(lambda level, text: self.callbacks.put(partial(LOGGER.log, level, text)))
             if not self.writer.is_busy:
                 seconds = min(seconds, self._worker_needed_until - time.monotonic())
                 if time.monotonic() >= self._worker_needed_until or not self.writer.session.name:

@@ -6,7 +6,7 @@ import math
 from collections.abc import Callable, Sequence
 
 from node_runtime.client.session import Message
-from node_runtime.protocol.blocks import text_fault
+from node_runtime.protocol.blocks import find_text_problem
 
 
 class Call:
@@ -31,7 +31,7 @@ class Call:
         if self.on_done is not None:
             self.on_done(self)
 
-    def postdate(self, time: int) -> None:
+    def advance_times_to(self, time: int) -> None:
         """Raise the messages' times to at least `time`. A node needs an extra round whenever a session's times go back."""
         for message in self.messages:
             message.time = max(message.time, time)
@@ -44,16 +44,16 @@ class Call:
 class Append(Call):
     """Appends the texts before the first invalid one; `text_error` says what is wrong with that one."""
 
-    fault: str | None = None
+    text_error: str | None = None
 
     def __init__(self, texts: Sequence[str], stamp: int, deadline: float) -> None:
         self.deadline = deadline
         messages: list[Message] = []
         self.messages = messages
         for text in texts:
-            fault = text_fault(text)
+            fault = find_text_problem(text)
             if fault is not None:
-                self.fault = f"message: {fault}"
+                self.text_error = f"message: {fault}"
                 break
             messages.append(Message(text, stamp))
 

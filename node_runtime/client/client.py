@@ -15,14 +15,14 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-from node_runtime.client.credentials import PLAIN, Access, Credentials
+from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials
 from node_runtime.client.failover import Link
 from node_runtime.client.history import History
 from node_runtime.client.link import AsyncDriver, ask_last_seq
 from node_runtime.client.session import Message, Session
 from node_runtime.client.writer import LOGGER, describe_event
 from node_runtime.errors import ClientProtocolError, NodeError
-from node_runtime.protocol.blocks import is_session, text_fault
+from node_runtime.protocol.blocks import find_text_problem, is_session
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import MAX_TIME, NodeId
 
@@ -69,7 +69,7 @@ class Client(AsyncDriver):
         patience_s: float = 3.0,
         on_ack: Callable[[Ack], None] | None = None,
         cluster: str | None = None,
-        credentials: Credentials = PLAIN,
+        credentials: Credentials = NO_CREDENTIALS,
     ) -> None:
         assert window >= 1
         if not is_session(session):
@@ -119,7 +119,7 @@ class Client(AsyncDriver):
     @property
     def turned_away(self) -> tuple[str, str] | None:
         """The error code and message of the last node that rejected the client, or None once a node accepts it."""
-        return self._session.turned_away
+        return self._session.last_rejection
 
     @property
     def last_seq(self) -> int:
@@ -185,7 +185,7 @@ class Client(AsyncDriver):
 
         Raises: ClientProtocolError for a message that no node will accept; OutcomeUnknownError if the client is closed.
         """
-        fault = text_fault(text)
+        fault = find_text_problem(text)
         if fault is not None:
             raise ClientProtocolError("bad_text", f"message: {fault}")
         if stamp is not None and not 0 <= stamp <= MAX_TIME:
@@ -269,7 +269,7 @@ class Client(AsyncDriver):
     def _outgoing(self, now: float) -> bytes:
         data = self._session.outgoing(now)
         if self._history is not None:
-            self._history.barrier()  # every message must be in the history before it is sent
+            self._history.flush_before_send()  # every message must be in the history before it is sent
         return data
 
     def _wake_at(self, now: float) -> float:

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from node_runtime.errors import ClientProtocolError, ConfigError, NodeError
 from node_runtime.protocol.config import Address, parse_peers
 from node_runtime.protocol.messages import NodeId
-from node_runtime.tls import TlsError, client_context, identity, read_token
+from node_runtime.tls import TlsError, client_context, load_token, peer_identity
 
 
 class AccessError(NodeError):
@@ -36,7 +36,7 @@ class Credentials(NamedTuple):
         authority_file = env.get("TLS_CA")
         token_file = env.get("CLIENT_TOKEN_FILE")
         tls = client_context(authority_file) if authority_file else None
-        token = read_token(token_file) if token_file else None
+        token = load_token(token_file) if token_file else None
         return cls(tls, token)
 
     def check(self, wire: asyncio.BaseTransport | asyncio.StreamWriter) -> None:
@@ -53,14 +53,14 @@ class Credentials(NamedTuple):
         Raises: ClientProtocolError.
         """
         try:
-            role = identity(connection).role
+            role = peer_identity(connection).role
         except TlsError as error:
             raise ClientProtocolError("no_node", str(error)) from None
         if role != "node":
             raise ClientProtocolError("no_node", f"not a node: it has the certificate of a {role}")
 
 
-PLAIN = Credentials()
+NO_CREDENTIALS = Credentials()
 
 
 class Access(NamedTuple):
@@ -78,14 +78,14 @@ def read_access(path: str) -> Access:
     """
     try:
         with open(path, "rb") as file:  # json detects the encoding: PowerShell redirects output as UTF-16
-            return understood(json.load(file))
+            return parse_access(json.load(file))
     except OSError as error:
         raise AccessError(f"cannot read {path}: {error.strerror}") from None
     except (ValueError, KeyError, TypeError, AttributeError, ConfigError, TlsError) as error:
         raise AccessError(f"{path} is not a file of `votesync access` ({type(error).__name__}: {error})") from None
 
 
-def understood(fields: Mapping[str, Any]) -> Access:
+def parse_access(fields: Mapping[str, Any]) -> Access:
     """Parse the JSON object of an access file.
 
     Raises: ValueError, KeyError, TypeError, AttributeError, ConfigError, TlsError.

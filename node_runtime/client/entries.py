@@ -37,7 +37,7 @@ class Entry(NamedTuple):
     seq: int | None = None
 
 
-def moment(microseconds: float) -> datetime:
+def to_datetime(microseconds: float) -> datetime:
     """Convert Unix microseconds to a datetime. Clients can send any number, so an overflow gives `datetime.max`."""
     try:
         return _EPOCH + timedelta(microseconds=microseconds)
@@ -45,7 +45,7 @@ def moment(microseconds: float) -> datetime:
         return datetime.max.replace(tzinfo=UTC)
 
 
-class Parser:
+class EntryParser:
     """Converts the file's bytes to entries. It takes them in order from offset `position`, in chunks of any size."""
 
     def __init__(self, position: int = 0) -> None:
@@ -69,4 +69,4 @@ def _parse_entries(data: bytes, offset: int) -> Iterator[Entry]:
         if body is None:
             yield Entry(text, "", _EPOCH, node, offset + start)
         else:
-            yield Entry(body.text, body.session, moment(float(body.time)), node, offset + start)
+            yield Entry(body.text, body.session, to_datetime(float(body.time)), node, offset + start)

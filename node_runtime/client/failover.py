@@ -10,8 +10,8 @@ from typing import Any
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import NodeId
 
-CONNECT_S = 2.0
-HOME_S = 2.0  # how often the session's home node is probed while another node is in use
+CONNECT_TIMEOUT_S = 2.0
+HOME_PROBE_INTERVAL_S = 2.0  # how often the session's home node is probed while another node is in use
 BACKOFF_S = (0.0, 0.02, 0.05, 0.1, 0.2, 0.5)
 _MAX_REPLY = 1024 * 1024  # bytes; a longer line does not come from a node
 
@@ -84,18 +84,18 @@ class Failover:
             self._patient_until = now + self._patience_s
         self._open_at = math.inf
         if self.link is not None:
-            self._set_links(self.link, Link(*self.nodes[0], now + CONNECT_S))
+            self._set_links(self.link, Link(*self.nodes[0], now + CONNECT_TIMEOUT_S))
             return
         position = self._node_index % len(self.nodes)
-        self._set_links(Link(*self.nodes[position], now + CONNECT_S), None)
+        self._set_links(Link(*self.nodes[position], now + CONNECT_TIMEOUT_S), None)
         if position != 0:
-            self._open_at = now + HOME_S
+            self._open_at = now + HOME_PROBE_INTERVAL_S
 
     def drop(self, link: Link, now: float) -> None:
         """Drop a link or a probe, and schedule the next one."""
         if link is self.probe:
             self._set_links(self.link, None)
-            self._open_at = now + HOME_S
+            self._open_at = now + HOME_PROBE_INTERVAL_S
             return
         self._set_links(None, None)
         if now < (self._patient_until or 0.0):

@@ -67,7 +67,7 @@ class History:
         path.parent.mkdir(parents=True, exist_ok=True)
         self.session = session
         self._path = path
-        self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND | platform.BINARY, 0o644)
+        self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND | platform.O_BINARY, 0o644)
         _drop_torn_line(self._descriptor)
         self.size = os.fstat(self._descriptor).st_size
         self._lines: list[str] = []
@@ -104,7 +104,7 @@ class History:
         self._add_event({"event": "resend", "from": first, "to": last, "node": node}, mono)
         self._must_flush = True
 
-    def barrier(self) -> None:
+    def flush_before_send(self) -> None:
         """Flush if a buffered line is about a message that will be sent next."""
         if self._must_flush:
             self.flush()
@@ -145,7 +145,7 @@ class History:
             try:
                 data = data[os.write(self._descriptor, data) :]
             except OSError as error:
-                if error.errno not in platform.FULL or time.monotonic() >= deadline:
+                if error.errno not in platform.DISK_FULL_ERRORS or time.monotonic() >= deadline:
                     raise OSError(error.errno, error.strerror, str(self._path)) from None
                 time.sleep(_DISK_FULL_RETRY_S)
         if self.size > self._trim_at:
@@ -157,10 +157,10 @@ class History:
         try:
             trim_history(self._path, self.session)
         except OSError as error:
-            if error.errno not in platform.FULL:  # `flush` waits for a full disk
+            if error.errno not in platform.DISK_FULL_ERRORS:  # `flush` waits for a full disk
                 raise
         finally:
-            self._descriptor = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_APPEND | platform.BINARY, 0o644)
+            self._descriptor = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_APPEND | platform.O_BINARY, 0o644)
         self.size = os.fstat(self._descriptor).st_size
         self._trim_at = max(self.max_bytes, self.size + self.max_bytes // 10)
 
@@ -177,7 +177,7 @@ class History:
 
 
 @dataclass(slots=True)
-class Progress:
+class SessionProgress:
     """A session's progress according to its history. `pending` maps each unacknowledged seq to (time, text)."""
 
     first: int = 1
@@ -188,9 +188,9 @@ class Progress:
     pending: dict[int, tuple[int, str]] = field(default_factory=dict)
 
 
-def read_progress(lines: Iterable[bytes], session: str) -> Progress:
+def read_progress(lines: Iterable[bytes], session: str) -> SessionProgress:
     """Read a session's progress from a history. Lines of other sessions and incomplete lines are ignored."""
-    progress = Progress()
+    progress = SessionProgress()
     for event in read_events(lines):
         if event.get("session") != session:
             continue

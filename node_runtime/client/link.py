@@ -9,15 +9,15 @@ import time
 from collections.abc import Sequence
 from typing import Any, cast
 
-from node_runtime.client.credentials import PLAIN, Credentials
-from node_runtime.client.failover import CONNECT_S, Link, backoff
+from node_runtime.client.credentials import NO_CREDENTIALS, Credentials
+from node_runtime.client.failover import CONNECT_TIMEOUT_S, Link, backoff
 from node_runtime.client.session import Session
 from node_runtime.errors import ClientProtocolError
 from node_runtime.protocol.config import Address
 
-__all__ = ["CONNECT_S", "NOT_LET_IN", "AsyncDriver", "ask_last_seq", "backoff"]
+__all__ = ["AUTH_ERROR_CODES", "CONNECT_TIMEOUT_S", "AsyncDriver", "ask_last_seq", "backoff"]
 
-NOT_LET_IN = frozenset({"no_token", "wrong_token"})  # the error codes for missing or wrong credentials
+AUTH_ERROR_CODES = frozenset({"no_token", "wrong_token"})  # the error codes for missing or wrong credentials
 
 
 class _Connection(asyncio.Protocol):
@@ -208,7 +208,7 @@ class _LastSeqQuery(AsyncDriver):
 
 
 async def ask_last_seq(
-    addresses: Sequence[Address], session: str, cluster: str | None = None, credentials: Credentials = PLAIN
+    addresses: Sequence[Address], session: str, cluster: str | None = None, credentials: Credentials = NO_CREDENTIALS
 ) -> int:
     """Return the highest decided number of a session, from the first node that answers.
 
@@ -217,6 +217,6 @@ async def ask_last_seq(
     Raises: ClientProtocolError if a node rejects the credentials.
     """
     assert addresses, "no addresses given"
-    query = Session(session, None, silence_s=CONNECT_S)
+    query = Session(session, None, silence_s=CONNECT_TIMEOUT_S)
     query.set_cluster([*enumerate(addresses)], cluster, credentials.token)
     return await _LastSeqQuery(query, credentials).ask()

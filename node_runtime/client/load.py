@@ -17,9 +17,9 @@ from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
 from node_runtime.client.client import Ack, Client, OutcomeUnknownError
-from node_runtime.client.credentials import PLAIN, Credentials
+from node_runtime.client.credentials import NO_CREDENTIALS, Credentials
 from node_runtime.client.histogram import Histogram
-from node_runtime.client.history import History, Progress, now_mono, read_events, read_progress
+from node_runtime.client.history import History, SessionProgress, now_mono, read_events, read_progress
 from node_runtime.client.link import ask_last_seq
 from node_runtime.client.text_load import run_text_batch
 from node_runtime.errors import ClientProtocolError, ConfigError, NodeError
@@ -28,7 +28,7 @@ from node_runtime.protocol.messages import MAX_SEQ
 
 T = TypeVar("T")
 
-CATCH_UP = 1.0  # seconds; see `Pace`
+CATCH_UP_S = 1.0  # seconds; see `SendSchedule`
 FULL_SPEED = "full-speed"  # the argument with which `votesync wait` ends the default rate of a running client
 _SIGNAL_EXIT_CODES = {signal.SIGTERM: 143, signal.SIGINT: 130}
 
@@ -57,17 +57,17 @@ class Latencies:
 
 
 @dataclass(slots=True)
-class Pace:
+class SendSchedule:
     """Schedules messages at `rate` per second (0: no limit). `due` is the time of the next one, in seconds.
 
-    After an outage there is no long burst: only the messages missed in the last `CATCH_UP` seconds are made up for.
+    After an outage there is no long burst: only the messages missed in the last `CATCH_UP_S` seconds are made up for.
     """
 
     rate: float
     due: float
 
     @classmethod
-    def in_step(cls, rate: float, now: float) -> Pace:
+    def aligned(cls, rate: float, now: float) -> SendSchedule:
         """Return a schedule that starts immediately and is aligned to the clock.
 
         Clients on one machine with the same rate then send at the same moments. So a round has messages of several clients,
@@ -78,12 +78,12 @@ class Pace:
         interval = 1 / rate
         return cls(rate, now - now % interval)
 
-    def wait(self, now: float) -> float:
+    def next_delay(self, now: float) -> float:
         """Advance the schedule, and return the seconds until the next message is due; not positive if it is due already."""
         if not self.rate:
             return 0.0
         interval = 1 / self.rate
-        missed_seconds = now - CATCH_UP - self.due
+        missed_seconds = now - CATCH_UP_S - self.due
         if missed_seconds > 0:
             skipped_messages = missed_seconds // interval
             self.due += skipped_messages / self.rate
@@ -97,9 +97,9 @@ async def run_batch(
     stop: asyncio.Event,
     report: Callable[[dict[str, object]], None],
     *,
-    enough: asyncio.Event | None = None,
+    end_early: asyncio.Event | None = None,
     latencies: Latencies | None = None,
-    credentials: Credentials = PLAIN,
+    credentials: Credentials = NO_CREDENTIALS,
 ) -> bool:
     """Send the rest of the current batch, or a new one. Return True if all of it was acknowledged.
 
@@ -112,25 +112,25 @@ async def run_batch(
     try:
         with config.history.open("rb") as lines:
             progress = read_progress(lines, config.session)
-        decided = await until(stop, _fetch_last_seq(config, progress.acked, credentials))
+        decided = await run_until_stopped(stop, _fetch_last_seq(config, progress.acked, credentials))
         if decided is None:
             return False
         progress = _plan_batch(progress, decided, config)
         history.begin(progress.first, None if config.messages is None else progress.last)
         return await _send_batch(
-            config, history, progress, latencies or Latencies(), enough or asyncio.Event(), stop, report, credentials
+            config, history, progress, latencies or Latencies(), end_early or asyncio.Event(), stop, report, credentials
         )
     finally:
         history.close()
 
 
-def _plan_batch(progress: Progress, decided: int, config: LoadConfig) -> Progress:
+def _plan_batch(progress: SessionProgress, decided: int, config: LoadConfig) -> SessionProgress:
     """Return the batch to send, given the history's `progress` and the last number that the nodes have `decided`.
 
     If the nodes know messages that the history does not, the history is an older copy (a backup, `git stash pop`). The batch
     then starts after those messages.
     """
-    is_resumed = not progress.complete and _is_asked_for(config, progress.last)
+    is_resumed = not progress.complete and _has_configured_size(config, progress.last)
     start = max(decided, progress.invoked)
     last = MAX_SEQ if config.messages is None else start + config.messages
     if not progress.complete and decided <= progress.invoked:
@@ -139,10 +139,10 @@ def _plan_batch(progress: Progress, decided: int, config: LoadConfig) -> Progres
         return replace(progress, first=start + 1, last=last)
     if is_resumed and start < progress.last:
         last = progress.last
-    return Progress(first=start + 1, last=last, acked=start, invoked=start, complete=False)
+    return SessionProgress(first=start + 1, last=last, acked=start, invoked=start, complete=False)
 
 
-def _is_asked_for(config: LoadConfig, last: int) -> bool:
+def _has_configured_size(config: LoadConfig, last: int) -> bool:
     """Return whether the batch that ends at `last` was started with the number of messages that is configured now.
 
     The batch may have been resumed from a later number since.
@@ -163,7 +163,7 @@ def _is_asked_for(config: LoadConfig, last: int) -> bool:
 async def _send_batch(
     config: LoadConfig,
     history: History,
-    progress: Progress,
+    progress: SessionProgress,
     latencies: Latencies,
     end_early: asyncio.Event,
     stop: asyncio.Event,
@@ -186,7 +186,7 @@ async def _send_batch(
     failed = 0
     await client.start()
     try:
-        await until(stop, _post_messages(client, config, progress, latencies, end_early))
+        await run_until_stopped(stop, _post_messages(client, config, progress, latencies, end_early))
     except ClientProtocolError:
         failed = 1
         raise
@@ -210,16 +210,16 @@ def _speed_fields(acked: int, started: int, latencies: Latencies) -> dict[str, o
 
 
 async def _post_messages(
-    client: Client, config: LoadConfig, progress: Progress, latencies: Latencies, end_early: asyncio.Event
+    client: Client, config: LoadConfig, progress: SessionProgress, latencies: Latencies, end_early: asyncio.Event
 ) -> None:
     """Post every unacknowledged message of the batch at the configured rate, and wait for the acks."""
     loop = asyncio.get_running_loop()
-    pace = Pace.in_step(config.rate, loop.time())
+    pace = SendSchedule.aligned(config.rate, loop.time())
     for seq in range(progress.acked + 1, progress.last + 1):
         if pace.rate and config.is_rate_default and _take_full_speed_request(config):
             pace.rate = 0.0
-        if (wait := pace.wait(loop.time())) > 0:
-            await until(end_early, asyncio.sleep(wait))
+        if (wait := pace.next_delay(loop.time())) > 0:
+            await run_until_stopped(end_early, asyncio.sleep(wait))
         if end_early.is_set():
             progress.last = seq - 1
             break
@@ -246,7 +246,7 @@ def request_full_speed(config: LoadConfig) -> None:
     config.full_speed_request.touch()
 
 
-async def until(stop: asyncio.Event, work: Coroutine[None, None, T]) -> T | None:
+async def run_until_stopped(stop: asyncio.Event, work: Coroutine[None, None, T]) -> T | None:
     """Return the result of `work`, or cancel it and return None if `stop` is set first."""
     task = asyncio.ensure_future(work)
     stopping = asyncio.ensure_future(stop.wait())
@@ -299,9 +299,9 @@ def _batch_main(config: LoadConfig, credentials: Credentials) -> int:
         if config.timeout is not None:
             asyncio.get_running_loop().call_later(config.timeout, stop.set)
         if os.environ.get("NODE_PROTOCOL") == "text":
-            is_complete = await run_text_batch(config, stop, say)
+            is_complete = await run_text_batch(config, stop, print_json)
         else:
-            is_complete = await run_batch(config, stop, say, credentials=credentials)
+            is_complete = await run_batch(config, stop, print_json, credentials=credentials)
         if is_complete:
             return 0
         return signal_exit_codes[0] if signal_exit_codes else 1
@@ -323,6 +323,6 @@ def stop_on_signals(stop: asyncio.Event) -> list[int]:
     return exit_codes
 
 
-def say(line: dict[str, object]) -> None:
+def print_json(line: dict[str, object]) -> None:
     """Print one JSON line to standard output."""
     print(json.dumps(line, ensure_ascii=False), flush=True)  # noqa: T201 - the output of the process

@@ -22,16 +22,16 @@ from node_runtime.client.background import Callbacks, exit_hooks
 from node_runtime.client.blocking import BlockingDriver, PerProcess
 from node_runtime.client.calls import Append, AwaitCalls, Call, Closed, Flush
 from node_runtime.client.credentials import AccessError
-from node_runtime.client.entries import Entry, moment
+from node_runtime.client.entries import Entry, to_datetime
 from node_runtime.client.link import AsyncDriver, ask_last_seq
 from node_runtime.client.places import Locator, NoClusterError, Where
 from node_runtime.client.read_async import read_entries_async
 from node_runtime.client.read_blocking import read_entries
 from node_runtime.client.sockets import query_last_seq
-from node_runtime.client.writer import LOGGER, Settings, Writer
+from node_runtime.client.writer import LOGGER, LogSettings, Writer
 from node_runtime.errors import NodeError
 
-TIMEOUT = 30.0  # seconds
+DEFAULT_TIMEOUT_S = 30.0  # seconds
 _NO_LIMIT = 365 * 86400.0  # for `timeout=None`
 
 
@@ -55,7 +55,7 @@ class Unknown(NodeError):
         self.seq = seq
 
 
-def open(where: Where = None, *, session: str | None = None, timeout: float = TIMEOUT, history: bool = True) -> Log:
+def open(where: Where = None, *, session: str | None = None, timeout: float = DEFAULT_TIMEOUT_S, history: bool = True) -> Log:
     """Open the log of a cluster.
 
     `where` is a project directory, an access file, or addresses (`host:port,host:port`). The default is $VOTESYNC, or else the
@@ -66,21 +66,23 @@ def open(where: Where = None, *, session: str | None = None, timeout: float = TI
     Raises: NoClusterError, AccessError; ValueError for an invalid session name.
     """
     log = Log(where, session=session, timeout=timeout, history=history)
-    log._settings.locator.place()
+    log._settings.locator.location()
     return log
 
 
-def open_async(where: Where = None, *, session: str | None = None, timeout: float = TIMEOUT, history: bool = True) -> AsyncLog:
+def open_async(
+    where: Where = None, *, session: str | None = None, timeout: float = DEFAULT_TIMEOUT_S, history: bool = True
+) -> AsyncLog:
     """Like `open`, for asyncio: `async with votesync.open_async() as log: await log.append("…")`."""
     log = AsyncLog(where, session=session, timeout=timeout, history=history)
-    log.locator.place()
+    log.locator.location()
     return log
 
 
 class _AsyncWriter(AsyncDriver):
     """Drives a writer in one event loop of one process."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: LogSettings) -> None:
         self.writer = Writer(settings)
         super().__init__(self.writer.session, self.writer.credentials)
         self.loop = asyncio.get_running_loop()
@@ -123,8 +125,8 @@ class _AsyncWriter(AsyncDriver):
         self._session = writer.session
         self._credentials = writer.credentials
         self.session_name = writer.session.name
-        while writer.notes:
-            LOGGER.log(*writer.notes.popleft())
+        while writer.log_records:
+            LOGGER.log(*writer.log_records.popleft())
 
     def _outgoing(self, now: float) -> bytes:
         return self.writer.outgoing(now)
@@ -141,11 +143,11 @@ class AsyncLog:
     """A log for one event loop at a time; see `open`."""
 
     def __init__(
-        self, where: Where = None, *, session: str | None = None, timeout: float = TIMEOUT, history: bool = True
+        self, where: Where = None, *, session: str | None = None, timeout: float = DEFAULT_TIMEOUT_S, history: bool = True
     ) -> None:
         self.timeout = _NO_LIMIT if timeout is None else timeout
         self.locator = Locator(where)
-        self._settings = Settings(self.locator, session, history)
+        self._settings = LogSettings(self.locator, session, history)
         self._current: _AsyncWriter | None = None
         self._finalizer: weakref.finalize[[], AsyncLog] | None = None  # ends the session if the program forgets this log
 
@@ -214,7 +216,7 @@ class AsyncLog:
 
         Raises: TimeoutError if no node answers.
         """
-        access = self.locator.place().access
+        access = self.locator.location().access
         async with asyncio.timeout(self.timeout):
             addresses = [address for _, address in access.nodes]
             return await ask_last_seq(addresses, error.session, access.cluster, access.credentials) >= error.seq
@@ -284,7 +286,7 @@ class _Post(Future[Entry]):
 class _BlockingWriter(BlockingDriver):
     """The driver of a `Log` in one process, with its unfinished posts."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: LogSettings) -> None:
         super().__init__(settings)
         self.posts: dict[_Post, Log] = {}  # a post keeps its log open
         self._reported: weakref.WeakSet[_Post] = weakref.WeakSet()
@@ -307,9 +309,9 @@ class Log:
     """A log for programs without asyncio; see `open`. Threads may share it, and it can be pickled for other processes."""
 
     def __init__(
-        self, where: Where = None, *, session: str | None = None, timeout: float = TIMEOUT, history: bool = True
+        self, where: Where = None, *, session: str | None = None, timeout: float = DEFAULT_TIMEOUT_S, history: bool = True
     ) -> None:
-        self._settings = Settings(Locator(where), session, history)
+        self._settings = LogSettings(Locator(where), session, history)
         self._timeout = _NO_LIMIT if timeout is None else timeout
         self._drivers: PerProcess[_BlockingWriter] = PerProcess()
         self._key = os.urandom(8).hex()
@@ -318,7 +320,7 @@ class Log:
     def __reduce__(self) -> tuple[Any, ...]:
         settings = self._settings
         where = settings.locator.where
-        return _received, (self._key, settings.opener, where, settings.session, self._timeout, settings.keeps_history)
+        return _received, (self._key, settings.opener_pid, where, settings.session, self._timeout, settings.keeps_history)
 
     def _new_driver(self) -> _BlockingWriter:
         driver = self._drivers.create(partial(_BlockingWriter, self._settings))
@@ -363,7 +365,7 @@ class Log:
         driver = self._drivers.get() or self._new_driver()
         if driver.is_interrupted:
             # A signal handler cannot wait for the code that it has interrupted, so it gets a session of its own.
-            spare = BlockingDriver(Settings(self._settings.locator, None, self._settings.keeps_history))
+            spare = BlockingDriver(LogSettings(self._settings.locator, None, self._settings.keeps_history))
             with contextlib.closing(spare):
                 spare.run(call)
         else:
@@ -390,7 +392,7 @@ class Log:
 
         Raises: TimeoutError if no node answers.
         """
-        return query_last_seq(self._settings.locator.place(), error.session, self._timeout) >= error.seq
+        return query_last_seq(self._settings.locator.location(), error.session, self._timeout) >= error.seq
 
     def read(self, *, follow: bool = False, after: int | Entry | None = None) -> Iterator[Entry]:
         """Iterate over the entries of all writers in log order: all acknowledged so far, and with `follow` also new ones.
@@ -435,7 +437,7 @@ def _received(key: str, opener: int, where: str, session: str | None, timeout: f
     """Unpickle a log. A worker process gets the same object with each task, so that it writes in one session."""
     log = _logs_by_key.get(key) or Log(where, session=session, timeout=timeout, history=history)
     log._key = key
-    log._settings.opener = opener
+    log._settings.opener_pid = opener
     return log
 
 
@@ -462,18 +464,18 @@ def _entries_or_raise(call: Append) -> list[Entry]:
     Raises: NotWritten or Unknown for the first message that is not acknowledged; NoClusterError, AccessError.
     """
     entries = []
-    sent_at = moment(call.messages[0].time if call.messages else 0)  # all messages of a call have the same time
+    sent_at = to_datetime(call.messages[0].time if call.messages else 0)  # all messages of a call have the same time
     for message in call.messages:
         if message.node is None:
             break
         entries.append(Entry(message.text, call.session, sent_at, message.node, message.offset, message.round, message.seq))
-    if len(entries) == len(call.messages) and call.fault is None:
+    if len(entries) == len(call.messages) and call.text_error is None:
         return entries
     if isinstance(call.error, NoClusterError | AccessError):
         raise call.error
     failure: NotWritten | Unknown
     if len(entries) == len(call.messages):
-        failure = NotWritten(f"Not written: {call.fault}.")
+        failure = NotWritten(f"Not written: {call.text_error}.")
     elif message.seq and not message.is_refused:
         text = f"Message {message.seq} of {call.session} may or may not be written: {call.error}."
         failure = Unknown(text, call.session, message.seq)

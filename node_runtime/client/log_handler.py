@@ -14,10 +14,10 @@ from node_runtime.client.background import exit_hooks
 from node_runtime.client.blocking import BlockingDriver, PerProcess
 from node_runtime.client.calls import Append, Call, Closed
 from node_runtime.client.places import Locator, Where
-from node_runtime.client.records import one_line
-from node_runtime.client.writer import LOGGER, Settings
+from node_runtime.client.records import to_single_line
+from node_runtime.client.writer import LOGGER, LogSettings
 
-__all__ = ["CAPACITY", "LogHandler", "one_line"]
+__all__ = ["CAPACITY", "LogHandler", "to_single_line"]
 
 CAPACITY = 10_000  # the default limit on records that wait for the cluster
 
@@ -28,7 +28,7 @@ class _RecordQueue(BlockingDriver):
     It takes no lock, because a signal handler may log in the middle of any method.
     """
 
-    def __init__(self, settings: Settings, capacity: int) -> None:
+    def __init__(self, settings: LogSettings, capacity: int) -> None:
         super().__init__(settings)
         self._capacity = capacity
         self._queued = 0
@@ -115,7 +115,7 @@ class LogHandler(logging.Handler):
         session: str | None = None,
         history: bool = True,
     ) -> None:
-        self._settings = Settings(Locator(where), session, history)
+        self._settings = LogSettings(Locator(where), session, history)
         self._capacity = capacity
         self._queues: PerProcess[_RecordQueue] = PerProcess()
         self._dropped_offset = 0
@@ -139,7 +139,7 @@ class LogHandler(logging.Handler):
         """Queue a record."""
         try:
             queue = self._queues.get() or self._new_queue()
-            queue.put(one_line(self.format(record)))
+            queue.put(to_single_line(self.format(record)))
         except Exception:  # noqa: BLE001 - as every handler does: a wrong format must not end the program
             self.handleError(record)
 

@@ -11,11 +11,11 @@ import sys
 from pathlib import Path
 from typing import NamedTuple
 
-from node_runtime.client.credentials import PLAIN, Access, read_access, understood
+from node_runtime.client.credentials import NO_CREDENTIALS, Access, parse_access, read_access
 from node_runtime.errors import ConfigError, NodeError
 from node_runtime.protocol.config import parse_peers
 
-VARIABLE = "VOTESYNC"
+CLUSTER_ENV_VAR = "VOTESYNC"
 _CLI_TIMEOUT_S = 30.0
 _ADDRESS = re.compile(r"[^/\\,\s]+:\d{1,5}\Z")
 
@@ -26,7 +26,7 @@ class NoClusterError(NodeError):
     """No cluster was found at the given location."""
 
 
-class ClusterPlace(NamedTuple):
+class ClusterLocation(NamedTuple):
     """How to reach a cluster, and the paths of its file and histories. These are None if not on this machine."""
 
     access: Access
@@ -38,27 +38,27 @@ class Locator:
     """Caches the location of a cluster, which may change when the cluster is restarted."""
 
     def __init__(self, where: Where) -> None:
-        self.where = pinned(where)
-        self.known: ClusterPlace | None = None
+        self.where = resolve_target(where)
+        self.cached_location: ClusterLocation | None = None
 
-    def place(self) -> ClusterPlace:
+    def location(self) -> ClusterLocation:
         """Return the location. The first call looks it up.
 
         Raises: NoClusterError, AccessError.
         """
-        self.known = self.known or locate(self.where)
-        return self.known
+        self.cached_location = self.cached_location or locate(self.where)
+        return self.cached_location
 
     def refresh(self) -> None:
         """Look the location up again, and keep the old one if that fails."""
         with contextlib.suppress(NodeError):  # a cluster that is down may come back at the same addresses
-            self.known = locate(self.where)
+            self.cached_location = locate(self.where)
 
 
-def pinned(where: Where) -> str:
+def resolve_target(where: Where) -> str:
     """Return `where` in a form that does not depend on the current directory. The default is $VOTESYNC, or else `.`."""
     if where is None:
-        where = os.environ.get(VARIABLE) or "."
+        where = os.environ.get(CLUSTER_ENV_VAR) or "."
     target = os.fspath(where)
     return target if _is_address_list(target) else os.path.abspath(target)
 
@@ -67,28 +67,28 @@ def _is_address_list(text: str) -> bool:
     return all(_ADDRESS.match(part) for part in text.split(","))
 
 
-def locate(where: Where = None) -> ClusterPlace:
+def locate(where: Where = None) -> ClusterLocation:
     """Find the cluster of a directory, of an access file, or at `host:port,host:port`.
 
     Raises: NoClusterError, AccessError.
     """
-    target = pinned(where)
+    target = resolve_target(where)
     if _is_address_list(target):
         peers = ",".join(f"{node}={address}" for node, address in enumerate(target.split(",")))
         try:
             nodes = parse_peers("addresses", peers)
         except ConfigError:
             raise NoClusterError(f"{target} is not a valid list of nodes. Use HOST:PORT,HOST:PORT.") from None
-        return ClusterPlace(Access(None, tuple(nodes.items()), PLAIN))
+        return ClusterLocation(Access(None, tuple(nodes.items()), NO_CREDENTIALS))
     path = Path(target)
     if not path.exists():
         raise NoClusterError(f"There is no {target}. Name a directory, a file of `votesync access`, or addresses as HOST:PORT.")
     if path.is_file() and path.suffix not in (".yml", ".yaml"):
-        return ClusterPlace(read_access(str(path)))
+        return ClusterLocation(read_access(str(path)))
     return _read_local_engine_state(path) or _ask_cli(path)
 
 
-def _read_local_engine_state(path: Path) -> ClusterPlace | None:
+def _read_local_engine_state(path: Path) -> ClusterLocation | None:
     """Return the cluster in the local engine's state file, which is faster than `_ask_cli`. None if that is not enough."""
     if not path.is_dir():
         return None
@@ -105,11 +105,11 @@ def _read_local_engine_state(path: Path) -> ClusterPlace | None:
         shared_dirs = {node["SHARED_DIR"] for node in nodes}
         if len(shared_dirs) != 1 or any("TLS_CA" in node for node in nodes):
             return None
-        access = understood({"cluster": nodes[0]["CLUSTER"], "nodes": addresses, "authority": None, "token": None})
+        access = parse_access({"cluster": nodes[0]["CLUSTER"], "nodes": addresses, "authority": None, "token": None})
     except (OSError, ValueError, KeyError, TypeError, AttributeError, NodeError):
         return None  # it is being written, or of another version
     shared_dir = Path(shared_dirs.pop())
-    return ClusterPlace(access, shared_dir / "output.txt", shared_dir / "history")
+    return ClusterLocation(access, shared_dir / "output.txt", shared_dir / "history")
 
 
 def _find_python() -> str:
@@ -124,7 +124,7 @@ def _find_python() -> str:
     raise NoClusterError(f"There is no Python in {sys.prefix} to look for the cluster with. Name a file of `votesync access`.")
 
 
-def _ask_cli(path: Path) -> ClusterPlace:
+def _ask_cli(path: Path) -> ClusterLocation:
     """Run `votesync access` to find the cluster of a project, whichever engine runs it."""
     file_option = ["--file", str(path)] if path.is_file() else []
     # With -P, a file of the project such as `secrets.py` does not shadow a standard module.
@@ -150,4 +150,4 @@ def _ask_cli(path: Path) -> ClusterPlace:
     access = json.loads(process.stdout)
     output = Path(access["output"]) if access.get("output") else None
     history = Path(access["history"]) if access.get("history") else None
-    return ClusterPlace(understood(access), output, history)
+    return ClusterLocation(parse_access(access), output, history)

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 from contextlib import closing
 
 from node_runtime.client import read_machine as machine
-from node_runtime.client.entries import Entry, Parser
+from node_runtime.client.entries import Entry, EntryParser
 from node_runtime.client.places import Locator
 from node_runtime.client.read_blocking import RECEIVE_SIZE, execute_locally, start_read
 from node_runtime.client.read_cursor import Cursor
@@ -24,7 +24,7 @@ def read_entries_async(locator: Locator, *, after: int | Entry | None, follow: b
 
 async def _read(locator: Locator, cursor: Cursor, *, follow: bool, timeout: float) -> AsyncIterator[Entry]:
     steps = start_read(cursor, follow=follow, timeout=timeout)
-    parser = Parser()
+    parser = EntryParser()
     result: object = None
     with closing(_Driver(locator)) as driver:
         while True:
@@ -51,8 +51,8 @@ class _Driver:
 
     async def execute(self, action: machine.Action) -> object:
         """Execute an action and return its result. A connection error is returned, not raised."""
-        if action == machine.Locate(again=False) and self._locator.known is not None:
-            return self._locator.known
+        if action == machine.Locate(again=False) and self._locator.cached_location is not None:
+            return self._locator.cached_location
         if isinstance(action, machine.Locate | machine.ReadFile):
             return await asyncio.to_thread(execute_locally, self._locator, action)
         try:

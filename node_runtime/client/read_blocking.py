@@ -9,10 +9,10 @@ from collections.abc import Generator, Iterator
 from contextlib import closing
 
 from node_runtime.client import read_machine as machine
-from node_runtime.client.entries import Entry, Parser
+from node_runtime.client.entries import Entry, EntryParser
 from node_runtime.client.places import Locator
 from node_runtime.client.read_cursor import Cursor
-from node_runtime.client.read_file import find_furthest_copy, read_chunk
+from node_runtime.client.read_file import find_longest_copy, read_chunk
 from node_runtime.errors import ClientProtocolError
 from node_runtime.protocol.messages import MAX_NODES
 
@@ -30,7 +30,7 @@ def read_entries(locator: Locator, *, after: int | Entry | None, follow: bool, t
 
 def parse_chunks(chunks: Generator[bytes, None, None], cursor: Cursor) -> Iterator[Entry]:
     """Yield the entries in chunks that `cursor` has accepted."""
-    parser = Parser()
+    parser = EntryParser()
     with closing(chunks):
         for chunk in chunks:
             yield from parser.feed(chunk, end=cursor.position)
@@ -62,10 +62,10 @@ def start_read(cursor: Cursor, *, follow: bool, timeout: float) -> machine.Steps
 def execute_locally(locator: Locator, action: machine.Locate | machine.ReadFile) -> object:
     """Execute an action that needs no connection."""
     if isinstance(action, machine.ReadFile):
-        return read_chunk(find_furthest_copy(action.path), action.offset)
+        return read_chunk(find_longest_copy(action.path), action.offset)
     if action.again:
         locator.refresh()
-    return locator.place()
+    return locator.location()
 
 
 class _Driver:

@@ -7,7 +7,7 @@ and reads them again whenever it opens a connection or a file.
 
 from __future__ import annotations
 
-from node_runtime.client.entries import Entry, LogReplaced, Parser
+from node_runtime.client.entries import Entry, EntryParser, LogReplaced
 
 _MIN_REMEMBERED = 512  # bytes; more are kept, so that they begin with a whole line
 _MAX_REMEMBERED = 32 * 1024  # no line that nodes write is this long
@@ -42,7 +42,7 @@ class Cursor:
         assert self.start <= offset <= self.position, (self.start, offset, self.position)
         overlap = min(self.position - offset, len(data))
         if not self._seen.startswith(data[:overlap], offset - self.start):
-            raise self.mismatch(f"it no longer has what was read before offset {self.position}")
+            raise self.mismatch_error(f"it no longer has what was read before offset {self.position}")
         new = data[overlap:]
         if not new:
             return b""
@@ -51,7 +51,7 @@ class Cursor:
         self._remember(new)
         return new[skipped:]
 
-    def mismatch(self, evidence: str) -> LogReplaced:
+    def mismatch_error(self, evidence: str) -> LogReplaced:
         """Return the error for a log that does not continue what was read."""
         replaced = "The log was replaced (by a restored backup, `up --fresh` or `recover`)"
         if self._skips_entry and self._expected is None:
@@ -63,12 +63,12 @@ class Cursor:
 
         Raises: LogReplaced.
         """
-        parser = Parser(self.start)
+        parser = EntryParser(self.start)
         entry = next(parser.feed(data), None)
         if entry is None or entry.offset != self.start:
-            raise self.mismatch("no message begins there")
+            raise self.mismatch_error("no message begins there")
         if self._expected is not None and _identity(entry) != _identity(self._expected):
-            raise self.mismatch(f"it has another message at offset {self.start}")
+            raise self.mismatch_error(f"it has another message at offset {self.start}")
         header_end = data.index(b"\n") + 1
         return data.index(b"\n", header_end) + 1
 

@@ -12,7 +12,7 @@ _COPY_DIRECTORY = re.compile(r"node_\d+")
 def read_chunk(path: Path, offset: int, *, whole_lines: bool = True) -> bytes:
     """Return the next bytes from `offset` on; none if the file ends before it, or does not exist.
 
-    With `whole_lines`, a last line that is still being written is left out.
+    With `lines_from_frames`, a last line that is still being written is left out.
 
     Raises: OSError.
     """
@@ -29,7 +29,7 @@ def read_chunk(path: Path, offset: int, *, whole_lines: bool = True) -> bytes:
     return data
 
 
-def find_furthest_copy(path: Path) -> Path:
+def find_longest_copy(path: Path) -> Path:
     """Return the longest copy if `path` is one node's copy of the file, and otherwise `path`.
 
     Each copy is a prefix of the longest, and a node acknowledges only what its own copy has.

@@ -17,13 +17,13 @@ from typing import Any, TypeVar
 
 from node_runtime.client.credentials import Access, Credentials
 from node_runtime.client.entries import ReadDenied
-from node_runtime.client.places import ClusterPlace
+from node_runtime.client.places import ClusterLocation
 from node_runtime.client.read_cursor import Cursor
 from node_runtime.protocol.config import Address
 
 MAX_REPLY = 256 * 1024  # bytes of a line from a node
-PATIENCE_S = 3.0  # a node that is silent for this long is given up; nodes send to following readers every second
-LOCAL_PATIENCE_S = 1.0  # how long nodes are tried if the file is on this machine
+NODE_TIMEOUT_S = 3.0  # a node that is silent for this long is given up; nodes send to following readers every second
+LOCAL_FALLBACK_S = 1.0  # how long nodes are tried if the file is on this machine
 POLL_S = 0.05  # between two reads of a local file that is followed
 _MAX_PATIENCE_S = 30.0
 _FOLLOW_LOCAL_S = 2.0  # how long the local file is followed before the nodes are tried again
@@ -38,7 +38,7 @@ logger = logging.getLogger("votesync.log")
 
 @dataclass(frozen=True, slots=True)
 class Locate:
-    """Return the `ClusterPlace`; with `again`, look for it once more."""
+    """Return the `ClusterLocation`; with `again`, look for it once more."""
 
     again: bool
 
@@ -92,7 +92,7 @@ _Result = TypeVar("_Result")
 Steps = Generator[Action, Any, _Result]
 
 
-class Cause(Enum):
+class FailureCause(Enum):
     """Why a node did not serve a read."""
 
     SILENT = auto()  # it did not answer in time
@@ -103,21 +103,21 @@ class Cause(Enum):
     OTHER_CLUSTER = auto()
 
 
-_REFUSALS = (Cause.DENIED, Cause.OTHER_CLUSTER, Cause.TOO_OLD)  # asking the same node again does not help
+_REFUSALS = (FailureCause.DENIED, FailureCause.OTHER_CLUSTER, FailureCause.TOO_OLD)  # asking the same node again does not help
 _CAUSES = {
-    "read_denied": Cause.DENIED,
-    "wrong_cluster": Cause.OTHER_CLUSTER,
+    "read_denied": FailureCause.DENIED,
+    "wrong_cluster": FailureCause.OTHER_CLUSTER,
     # Only nodes that do not know `read` answer it with one of these.
-    "bad_request": Cause.TOO_OLD,
-    "no_token": Cause.TOO_OLD,
-    "wrong_token": Cause.TOO_OLD,
+    "bad_request": FailureCause.TOO_OLD,
+    "no_token": FailureCause.TOO_OLD,
+    "wrong_token": FailureCause.TOO_OLD,
 }
 
 
 class NodeFailed(Exception):
     """A node did not serve the read, or not to its end."""
 
-    def __init__(self, cause: Cause, detail: str) -> None:
+    def __init__(self, cause: FailureCause, detail: str) -> None:
         super().__init__(detail)
         self.cause = cause
 
@@ -140,7 +140,7 @@ class Read:
 
         Raises: LogReplaced, ReadDenied, TimeoutError; FileNotFoundError if the nodes are too old and the file is elsewhere.
         """
-        location: ClusterPlace = yield Locate(again=False)
+        location: ClusterLocation = yield Locate(again=False)
         self._note_progress()
         while True:
             failures = yield from self._try_nodes(location)
@@ -165,7 +165,7 @@ class Read:
     def _note_progress(self) -> None:
         self._progress_at = self._clock()
         self._failed_passes = 0
-        self._patience = PATIENCE_S
+        self._patience = NODE_TIMEOUT_S
         self._has_warned = False
 
     def _deliver(self, data: bytes) -> Steps[None]:
@@ -174,7 +174,7 @@ class Read:
 
     # --- over the network ---
 
-    def _try_nodes(self, location: ClusterPlace) -> Steps[list[NodeFailed]]:
+    def _try_nodes(self, location: ClusterLocation) -> Steps[list[NodeFailed]]:
         """Try each node once. Return why they failed, or an empty list if the read is complete."""
         nodes = location.access.nodes
         failures: list[NodeFailed] = []
@@ -192,18 +192,18 @@ class Read:
             yield Disconnect()
             yield Deliver(b"")
             self._next_node += 1
-            limit = LOCAL_PATIENCE_S if self._can_use_file(location) else self._time_limit()
+            limit = LOCAL_FALLBACK_S if self._can_use_file(location) else self._time_limit()
             if self._seconds_without_progress() >= limit:
                 break
-        return failures or [NodeFailed(Cause.UNREACHABLE, "the cluster has no nodes")]
+        return failures or [NodeFailed(FailureCause.UNREACHABLE, "the cluster has no nodes")]
 
-    def _can_use_file(self, location: ClusterPlace) -> bool:
+    def _can_use_file(self, location: ClusterLocation) -> bool:
         """Return True if there is a local file to fall back on, and it has not just been tried without success."""
         return location.output is not None and not self._failed_passes
 
-    def _choose_patience(self, location: ClusterPlace) -> float:
+    def _choose_patience(self, location: ClusterLocation) -> float:
         """Return how long to wait for a node's first answer. A short timeout still has to leave time for a second node."""
-        patience = LOCAL_PATIENCE_S if self._can_use_file(location) else self._patience
+        patience = LOCAL_FALLBACK_S if self._can_use_file(location) else self._patience
         limit = self._time_limit()
         return max(0.001, min(patience, limit / 2, limit - self._seconds_without_progress()))
 
@@ -220,9 +220,9 @@ class Read:
             received = _raise_if_failed((yield Receive(patience)))
             *lines, rest = (rest + received).split(b"\n")
             if not received:
-                raise NodeFailed(Cause.UNREACHABLE, "the connection was closed")
+                raise NodeFailed(FailureCause.UNREACHABLE, "the connection was closed")
             if len(rest) > MAX_REPLY:
-                raise NodeFailed(Cause.UNREACHABLE, "not a votesync node")
+                raise NodeFailed(FailureCause.UNREACHABLE, "not a votesync node")
             for line in lines:
                 reply = self._decode_reply(line)
                 if "end" in reply:
@@ -237,7 +237,7 @@ class Read:
                 if new:
                     yield from self._deliver(new)
             if lines:
-                patience = max(patience, min(PATIENCE_S, self._time_limit()))
+                patience = max(patience, min(NODE_TIMEOUT_S, self._time_limit()))
                 self._locate_pause = _MIN_LOCATE_PAUSE_S
 
     def _decode_reply(self, line: bytes) -> dict[str, Any]:
@@ -250,17 +250,17 @@ class Read:
         except (ValueError, RecursionError):
             reply = None
         if not isinstance(reply, dict):
-            raise NodeFailed(Cause.UNREACHABLE, "not a votesync node")
+            raise NodeFailed(FailureCause.UNREACHABLE, "not a votesync node")
         if reply.get("ok") is True:
             return reply
         code = str(reply.get("code"))
         if code == "bad_offset":
-            raise self._cursor.mismatch(str(reply.get("error")))
-        raise NodeFailed(_CAUSES.get(code, Cause.UNAVAILABLE), str(reply.get("error")))
+            raise self._cursor.mismatch_error(str(reply.get("error")))
+        raise NodeFailed(_CAUSES.get(code, FailureCause.UNAVAILABLE), str(reply.get("error")))
 
     def _check_end(self, end: int) -> None:
         if not self._cursor.is_within(end):
-            raise self._cursor.mismatch(f"it ends at offset {end}, before this reader's position")
+            raise self._cursor.mismatch_error(f"it ends at offset {end}, before this reader's position")
 
     # --- from the local file ---
 
@@ -277,7 +277,7 @@ class Read:
             new = self._cursor.accept(offset, data)
             if not self._cursor.is_within(offset + len(data)):
                 if is_refused and self._seconds_without_progress() >= _REPAIR_S:
-                    raise self._cursor.mismatch(f"{path} ends before this reader's position")
+                    raise self._cursor.mismatch_error(f"{path} ends before this reader's position")
                 return False
             yield from self._deliver(new)
             if new:
@@ -298,7 +298,7 @@ class Read:
 
     def _should_locate(self, failures: list[NodeFailed]) -> bool:
         """Return True if it is time to check whether the cluster has moved, because none of its nodes answered."""
-        if any(failure.cause in (Cause.UNAVAILABLE, Cause.TOO_OLD) for failure in failures):
+        if any(failure.cause in (FailureCause.UNAVAILABLE, FailureCause.TOO_OLD) for failure in failures):
             return False
         if self._clock() < self._locate_at or self._seconds_without_progress() >= self._time_limit():
             return False
@@ -307,12 +307,12 @@ class Read:
         return True
 
     def _refusal_error(self, refusal: NodeFailed) -> Exception:
-        if refusal.cause is Cause.TOO_OLD:
+        if refusal.cause is FailureCause.TOO_OLD:
             return FileNotFoundError(
                 "The file is not on this machine, and the nodes are too old to send it. Upgrade them with `votesync up`."
             )
-        if refusal.cause is Cause.OTHER_CLUSTER and self._cursor.position:
-            return self._cursor.mismatch(str(refusal))
+        if refusal.cause is FailureCause.OTHER_CLUSTER and self._cursor.position:
+            return self._cursor.mismatch_error(str(refusal))
         return ReadDenied(f"Cannot read from {refusal}.")
 
     def _pause(self, failures: list[NodeFailed]) -> Steps[None]:
@@ -320,13 +320,13 @@ class Read:
 
         Raises: TimeoutError.
         """
-        reason = next((failure for failure in failures if failure.cause is Cause.UNAVAILABLE), failures[0])
+        reason = next((failure for failure in failures if failure.cause is FailureCause.UNAVAILABLE), failures[0])
         if self._seconds_without_progress() >= self._time_limit():
             raise TimeoutError(f"No node served the read within {self._timeout:g} s ({reason}).")
-        if self._follow and not self._has_warned and self._seconds_without_progress() >= min(PATIENCE_S, self._timeout):
+        if self._follow and not self._has_warned and self._seconds_without_progress() >= min(NODE_TIMEOUT_S, self._timeout):
             self._has_warned = True
             logger.warning("votesync: no node serves the read (%s); still trying", reason)
-        if any(failure.cause is Cause.SILENT for failure in failures):  # links may be slow, as in `live`
+        if any(failure.cause is FailureCause.SILENT for failure in failures):  # links may be slow, as in `live`
             self._patience = min(2 * self._patience, _MAX_PATIENCE_S)
         pause = _PAUSES_S[min(self._failed_passes, len(_PAUSES_S) - 1)]
         self._failed_passes += 1
@@ -347,11 +347,11 @@ def _raise_if_failed(result: Any) -> Any:
     """
     if isinstance(result, ssl.SSLCertVerificationError):
         reason = "its certificate is from another authority; get a new file from `votesync access`"
-        raise NodeFailed(Cause.DENIED, reason)
+        raise NodeFailed(FailureCause.DENIED, reason)
     if isinstance(result, TimeoutError):
-        raise NodeFailed(Cause.SILENT, "no answer")
+        raise NodeFailed(FailureCause.SILENT, "no answer")
     if isinstance(result, Exception):
-        raise NodeFailed(Cause.UNREACHABLE, getattr(result, "strerror", None) or str(result))
+        raise NodeFailed(FailureCause.UNREACHABLE, getattr(result, "strerror", None) or str(result))
     return result
 
 
@@ -362,7 +362,7 @@ def _extract_data(reply: dict[str, Any], offset: int) -> bytes:
     """
     text = reply.get("data")
     if not isinstance(text, str) or reply.get("offset") != offset:
-        raise NodeFailed(Cause.UNREACHABLE, "not a votesync node")
+        raise NodeFailed(FailureCause.UNREACHABLE, "not a votesync node")
     return text.encode(errors="replace")
 
 

@@ -14,7 +14,7 @@ _LINE_END = re.compile(r"[\r\n][ \t\r\n]*")
 _SHORTEST_STRING = 128  # bytes; strings of a JSON record are not cut below this, so keys and short values stay whole
 
 
-def one_line(text: str) -> str:
+def to_single_line(text: str) -> str:
     """Return the text with control characters escaped, and without its middle if it is too long. JSON stays valid JSON."""
     if text.isprintable() and _fits(text):
         return text

@@ -19,13 +19,13 @@ from pathlib import Path
 from typing import Any
 
 from node_runtime.client.client import Ack, Client, OutcomeUnknownError
-from node_runtime.client.credentials import PLAIN, Credentials
-from node_runtime.client.history import History, Progress, read_progress, shared_dir
-from node_runtime.client.load import say, stop_on_signals, until
-from node_runtime.client.writer import make_room
+from node_runtime.client.credentials import NO_CREDENTIALS, Credentials
+from node_runtime.client.history import History, SessionProgress, read_progress, shared_dir
+from node_runtime.client.load import print_json, run_until_stopped, stop_on_signals
+from node_runtime.client.writer import prune_histories
 from node_runtime.errors import ClientProtocolError, DiskError, NodeError
-from node_runtime.protocol.blocks import TYPED
-from node_runtime.protocol.config import HISTORY_DIR, Address, own_first, parse_peers
+from node_runtime.protocol.blocks import SEND_SESSION_PREFIX
+from node_runtime.protocol.config import HISTORY_DIR, Address, order_nodes_for_client, parse_peers
 from node_runtime.protocol.messages import NodeId
 
 _LONG_HISTORY = 256 * 1024  # bytes
@@ -33,7 +33,7 @@ Report = Callable[[dict[str, object]], None]
 
 
 @dataclass(frozen=True, slots=True)
-class Order:
+class SendJob:
     """What to send, and to which nodes.
 
     `first` is the number of the first line, if the caller knows it. `time` is its Unix time in microseconds, and each further
@@ -49,10 +49,10 @@ class Order:
     shared_dir: str | None = None
     time: int | None = None
     cluster: str | None = None
-    credentials: Credentials = PLAIN
+    credentials: Credentials = NO_CREDENTIALS
 
 
-async def send_lines(job: Order, lines: AsyncIterator[str], report: Report) -> bool:
+async def send_lines(job: SendJob, lines: AsyncIterator[str], report: Report) -> bool:
     """Append each line as it arrives, and `report` one reply per line, in order. Return True if all were acknowledged."""
     history, progress = _open_history(job)
     client = _create_client(job, history, progress, report)
@@ -79,7 +79,7 @@ async def send_lines(job: Order, lines: AsyncIterator[str], report: Report) -> b
     return complete
 
 
-def send_now(job: Order, lines: Sequence[str]) -> list[dict[str, Any]]:
+def send_lines_sync(job: SendJob, lines: Sequence[str]) -> list[dict[str, Any]]:
     """Append these lines, and return their replies."""
     replies: list[dict[str, Any]] = []
 
@@ -91,7 +91,7 @@ def send_now(job: Order, lines: Sequence[str]) -> list[dict[str, Any]]:
     return replies
 
 
-def _create_client(job: Order, history: History | None, progress: Progress, report: Report) -> Client:
+def _create_client(job: SendJob, history: History | None, progress: SessionProgress, report: Report) -> Client:
     def on_ack(ack: Ack) -> None:
         position = {"round": ack.round, "offset": ack.offset, "node": ack.node}
         report({"ok": True, "session": job.session, "seq": ack.seq, **position})
@@ -110,24 +110,26 @@ def _create_client(job: Order, history: History | None, progress: Progress, repo
     )
 
 
-def _open_history(job: Order) -> tuple[History | None, Progress]:
+def _open_history(job: SendJob) -> tuple[History | None, SessionProgress]:
     """Return the history of a session that this program created, or None, and its progress from earlier runs."""
-    if job.shared_dir is None or job.first is None or not job.session.startswith(TYPED):
-        return None, Progress()
+    if job.shared_dir is None or job.first is None or not job.session.startswith(SEND_SESSION_PREFIX):
+        return None, SessionProgress()
     path = Path(job.shared_dir) / HISTORY_DIR / f"{job.session}.jsonl"
     try:
         history = History(path, job.session)
         # Listing thousands of histories would slow down every call. Names are random, so one in 256 short ones does it.
         if history.size > _LONG_HISTORY or job.session.endswith("00"):
-            make_room(path.parent, f"{TYPED}*.jsonl")
+            prune_histories(path.parent, f"{SEND_SESSION_PREFIX}*.jsonl")
         with path.open("rb") as lines:
             return history, read_progress(lines, job.session)
     except OSError as error:
         print(f"client: cannot write a history: {path}: {error.strerror}", file=sys.stderr)  # noqa: T201 - not for the acks' stream
-        return None, Progress()
+        return None, SessionProgress()
 
 
-async def _post_lines(job: Order, client: Client, lines: AsyncIterator[str], report: Report, timeout: asyncio.Timeout) -> bool:
+async def _post_lines(
+    job: SendJob, client: Client, lines: AsyncIterator[str], report: Report, timeout: asyncio.Timeout
+) -> bool:
     """Post every line. Report and skip invalid ones, and return True if there were none."""
     all_valid = True
     initial_seq = client.last_seq
@@ -178,14 +180,14 @@ def main(argv: Sequence[str]) -> int:
     try:
         return asyncio.run(_run(_parse_arguments(argv)))
     except NodeError as error:
-        say({"event": "failed", "error": str(error), "file": None})
+        print_json({"event": "failed", "error": str(error), "file": None})
         return error.exit_code
     except OSError as error:
-        say({"event": "failed", "error": error.strerror or str(error), "file": error.filename})
+        print_json({"event": "failed", "error": error.strerror or str(error), "file": error.filename})
         return DiskError.exit_code if error.filename else 1
 
 
-def _parse_arguments(argv: Sequence[str]) -> Order:
+def _parse_arguments(argv: Sequence[str]) -> SendJob:
     parser = argparse.ArgumentParser(
         prog="client send", description="Append each line of standard input, and print one JSON line per acknowledgement."
     )
@@ -205,13 +207,15 @@ def _parse_arguments(argv: Sequence[str]) -> Order:
         nodes = tuple(_parse_node(index, text) for index, text in enumerate(options.node))
     else:
         number = os.environ.get("ID", "0")
-        nodes = own_first(int(number) if number.isdigit() else 0, parse_peers("NODES", os.environ.get("NODES", "")))
+        nodes = order_nodes_for_client(
+            int(number) if number.isdigit() else 0, parse_peers("NODES", os.environ.get("NODES", ""))
+        )
     session = options.session
     first = options.first
     if session is None:
-        session = f"{TYPED}{secrets.token_hex(6)}"
+        session = f"{SEND_SESSION_PREFIX}{secrets.token_hex(6)}"
         first = 1
-    return Order(
+    return SendJob(
         nodes,
         session,
         first,
@@ -231,13 +235,13 @@ def _parse_node(index: int, text: str) -> tuple[NodeId, Address]:
     return node, parse_peers("--node", f"0={address}")[0]
 
 
-async def _run(job: Order) -> int:
+async def _run(job: SendJob) -> int:
     source = open(  # noqa: SIM115 - stdin
         sys.stdin.fileno(), encoding="utf-8", errors="surrogateescape", newline="\n", closefd=False
     )
     stop = asyncio.Event()
     signal_exit_codes = stop_on_signals(stop)
-    is_complete = await until(stop, send_lines(job, input_lines(source), say))
+    is_complete = await run_until_stopped(stop, send_lines(job, input_lines(source), print_json))
     if signal_exit_codes:
         return signal_exit_codes[0]
     return 0 if is_complete else 1

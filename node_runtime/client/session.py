@@ -46,7 +46,7 @@ class Message:
         self.time = time
 
 
-class Recorder(Protocol):
+class HistoryRecorder(Protocol):
     """The methods of `History` that only buffer lines. The driver writes them, before it sends what `outgoing` returned."""
 
     def invoke(self, seq: int, stamp: int, text: str, node: int, mono: int) -> None: ...
@@ -56,14 +56,14 @@ class Recorder(Protocol):
     def unknown(self, seq: int, mono: int) -> None: ...
 
 
-class Linked(NamedTuple):
+class NodeConnected(NamedTuple):
     """The session now writes through `node`, whose log lacks `missing` messages that were acknowledged."""
 
     node: NodeId
     missing: int
 
 
-class Left(NamedTuple):
+class NodeDisconnected(NamedTuple):
     """The session no longer writes through `node`."""
 
     node: NodeId
@@ -91,14 +91,14 @@ class Session:
         self.name = name
         self.window = window
         self.failover = Failover((), patience_s)
-        self.history: Recorder | None = None
-        self.events: list[Linked | Left] = []  # the driver removes them
+        self.history: HistoryRecorder | None = None
+        self.events: list[NodeConnected | NodeDisconnected] = []  # the driver removes them
         self.pending: deque[Message] = deque()  # not acknowledged; the first one has the number `acked_seq + 1`
         self.acked_seq = last_seq or 0
         self.knows_last_seq = last_seq is not None
         self.acked = 0  # the number of messages that were acknowledged
         self.has_connected = False
-        self.turned_away: tuple[str, str] | None = None  # error code and message of the last rejection, until a node accepts
+        self.last_rejection: tuple[str, str] | None = None  # error code and message of the last rejection, until a node accepts
         self.error: NodeError | None = None  # why the session has ended
         self._invoked = invoked  # the highest number that a node may have received
         self._silence_s = silence_s
@@ -196,14 +196,14 @@ class Session:
             return
         self.failover.drop(link, now)
         if link.is_ready:
-            self.events.append(Left(link.node))
+            self.events.append(NodeDisconnected(link.node))
 
     def drop_untrusted(self, link: Link, now: float) -> None:
         """Drop a link whose node has a certificate from another authority."""
         reason = (
             f"the node at {link.address} has the certificate of another authority; get new credentials with `votesync access`"
         )
-        self.turned_away = ("wrong_authority", reason)
+        self.last_rejection = ("wrong_authority", reason)
         self.drop(link, now)
         if not self.knows_last_seq:
             self.stop(ClientProtocolError("wrong_authority", reason))
@@ -226,7 +226,7 @@ class Session:
             self._refuse(str(reply["code"]), str(reply.get("error")), seq, now)
         else:
             if "code" in reply:
-                self.turned_away = (str(reply["code"]), str(reply.get("error")))
+                self.last_rejection = (str(reply["code"]), str(reply.get("error")))
             self.drop(link, now)
         return []
 
@@ -245,11 +245,11 @@ class Session:
             self._invoked = last_seq
             for message in self.pending:
                 message.seq = 0
-        self.turned_away = None
+        self.last_rejection = None
         link.sent_seq = self.acked_seq
         link.deadline = math.inf
         link.is_ready = True
-        self.events.append(Linked(link.node, missing))
+        self.events.append(NodeConnected(link.node, missing))
 
     def _acknowledge(self, link: Link, seq: int, reply: dict[str, Any], now: float) -> list[Message]:
         """Mark all messages up to `seq` as written, and return them. The messages of a session are decided in order."""

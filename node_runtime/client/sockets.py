@@ -15,8 +15,8 @@ from typing import Any
 
 from node_runtime.client.background import JOB_POLL_S, Job
 from node_runtime.client.credentials import Credentials
-from node_runtime.client.failover import CONNECT_S, Link
-from node_runtime.client.places import ClusterPlace
+from node_runtime.client.failover import CONNECT_TIMEOUT_S, Link
+from node_runtime.client.places import ClusterLocation
 from node_runtime.client.session import Session
 from node_runtime.errors import ClientProtocolError
 
@@ -276,13 +276,13 @@ def _continue_opening(session: Session, link: Link, connection: _Connection) -> 
         session.drop(link, time.monotonic())
 
 
-def query_last_seq(location: ClusterPlace, name: str, timeout: float) -> int:
+def query_last_seq(location: ClusterLocation, name: str, timeout: float) -> int:
     """Return the highest decided number of a session, from the first node that answers.
 
     Raises: TimeoutError; ClientProtocolError if a node rejects the credentials.
     """
     access = location.access
-    session = Session(name, None, silence_s=CONNECT_S)
+    session = Session(name, None, silence_s=CONNECT_TIMEOUT_S)
     session.set_cluster(access.nodes, access.cluster, access.credentials.token)
     sockets = Sockets()
     deadline = time.monotonic() + timeout

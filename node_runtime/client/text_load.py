@@ -47,7 +47,7 @@ class TextSender:
         text = self._config.text.replace("{seq}", str(seq))
         request = text_request(self._config.id, stamp, native_body(self._config.session, stamp, text))
         self._history.invoke(seq, stamp, text, self._node, now_mono())
-        self._history.barrier()
+        self._history.flush_before_send()
         is_committed = False
         try:
             with contextlib.suppress(ConnectionError):  # recorded as unknown below

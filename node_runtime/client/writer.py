@@ -19,10 +19,10 @@ from pathlib import Path
 
 from node_runtime.client.background import JOB_POLL_S, Job
 from node_runtime.client.calls import AwaitCalls, Call, Close, Closed, CloseLater, Flush
-from node_runtime.client.credentials import PLAIN
+from node_runtime.client.credentials import NO_CREDENTIALS
 from node_runtime.client.history import History
 from node_runtime.client.places import Locator
-from node_runtime.client.session import Left, Linked, Session
+from node_runtime.client.session import NodeConnected, NodeDisconnected, Session
 from node_runtime.protocol.blocks import is_session
 from node_runtime.protocol.messages import MAX_SESSION
 
@@ -35,7 +35,7 @@ FIRST_SEARCH_S = 1.0  # how long no node may answer before the cluster is looked
 MAX_SEARCH_S = 8.0
 
 
-class Settings:
+class LogSettings:
     """The arguments of `votesync.open` that every process of a log shares."""
 
     def __init__(self, locator: Locator, session: str | None, keeps_history: bool) -> None:
@@ -44,13 +44,13 @@ class Settings:
         self.locator = locator
         self.session = session
         self.keeps_history = keeps_history
-        self.opener = os.getpid()
+        self.opener_pid = os.getpid()
 
     def session_name(self) -> str:
         """Return the name for a new session. Only the process that opened the log writes under the given name itself."""
         if not self.session:
             return f"{_program_name()}-{os.urandom(4).hex()}"
-        if self.opener == os.getpid():
+        if self.opener_pid == os.getpid():
             return self.session
         return f"{self.session}.{os.getpid()}"[-MAX_SESSION:]
 
@@ -64,11 +64,11 @@ class Settings:
 class Writer:
     """Serves calls in their order. Any thread may append to `inbox`; all else is for one thread at a time."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: LogSettings) -> None:
         self.inbox: deque[Call] = deque()
         self.session = Session("", 0)  # has no name until a call needs it
-        self.credentials = PLAIN
-        self.notes: deque[tuple[int, str]] = deque()  # level and text of records that the driver passes to `logging`
+        self.credentials = NO_CREDENTIALS
+        self.log_records: deque[tuple[int, str]] = deque()  # level and text of records that the driver passes to `logging`
         self._settings = settings
         self._locator = settings.locator
         self._waiting: deque[Call] = deque()
@@ -143,8 +143,8 @@ class Writer:
 
     def explain_delay(self) -> str:
         """Return why a call is not answered yet."""
-        if self.session.turned_away is not None:
-            return self.session.turned_away[1]
+        if self.session.last_rejection is not None:
+            return self.session.last_rejection[1]
         if self.session.is_ready:
             return "the nodes have no majority, or are busy; if a majority is gone for good, see `votesync recover`"
         return "no node answers"
@@ -159,7 +159,7 @@ class Writer:
         self._waiting.append(call)
         if call.deadline != math.inf:
             heapq.heappush(self._deadlines, (call.deadline, id(call), call))
-            if self._locator.known is None:
+            if self._locator.cached_location is None:
                 self._search_at = now
 
     def _begin(self, call: Call) -> bool:
@@ -175,7 +175,7 @@ class Writer:
         if has_long_history and session.pending and session.error is None:
             return False
         if has_long_history or session.error is not None or not session.name:
-            if self._locator.known is None:
+            if self._locator.cached_location is None:
                 return False
             self._start_session()
         # In this order: a caller that gives up sets `is_abandoned`, and then looks at `session`.
@@ -184,7 +184,9 @@ class Writer:
             call.finish(Closed("the call was cancelled"))
         else:
             if self.session.pending:
-                call.postdate(self.session.pending[-1].time)  # threads may reach the inbox in another order than the clock
+                call.advance_times_to(
+                    self.session.pending[-1].time
+                )  # threads may reach the inbox in another order than the clock
             # The messages first: after a KeyboardInterrupt in between, a running call without them would block all later ones.
             self.session.add(call.messages)
             self._running.append(call)
@@ -258,16 +260,16 @@ class Writer:
         session = self.session
         while session.events:
             event = session.events[0]
-            if isinstance(event, Linked):
+            if isinstance(event, NodeConnected):
                 self._search_at = math.inf
                 self._search_pause = FIRST_SEARCH_S
                 if event.missing:
                     lost = f"{event.missing} acknowledged messages of {session.name} are not in it"
-                    self.notes.append((logging.WARNING, f"the log was replaced: {lost}"))
+                    self.log_records.append((logging.WARNING, f"the log was replaced: {lost}"))
                 if event.missing or not self._has_linked:
                     self._begin_history()
                 self._has_linked = True
-            self.notes.append((logging.INFO, describe_event(session.name, event)))
+            self.log_records.append((logging.INFO, describe_event(session.name, event)))
             del session.events[0]
 
     def _begin_history(self) -> None:
@@ -275,25 +277,25 @@ class Writer:
         self._history = self.session.history = None
         if previous is not None:
             previous.close()
-        directory = self._locator.place().history
+        directory = self._locator.location().history
         if not self._settings.keeps_history or directory is None:
             return
         path = directory / f"{self.session.name}.jsonl"
         try:
             if path.exists() and path.stat().st_size >= MAX_HISTORY_BYTES // 4:
                 path.unlink()
-            self._history = self.session.history = _BestEffortHistory(path, self.session.name, self.notes)
+            self._history = self.session.history = _BestEffortHistory(path, self.session.name, self.log_records)
             self._history.begin(self.session.acked_seq + 1, None)
-            make_room(directory, self._settings.history_pattern())
+            prune_histories(directory, self._settings.history_pattern())
         except OSError as error:
-            self.notes.append(_history_warning(error))
+            self.log_records.append(_history_warning(error))
 
     # --- the cluster ---
 
     def _use_cluster(self) -> None:
         """Give the session the cluster's current nodes, beginning with its home node."""
-        access = self._locator.place().access
-        home = own_node(self.session.name, len(access.nodes))
+        access = self._locator.location().access
+        home = home_node_index(self.session.name, len(access.nodes))
         nodes = [*access.nodes[home:], *access.nodes[:home]]
         self.session.set_cluster(nodes, access.cluster, access.credentials.token)
         self.credentials = access.credentials
@@ -304,11 +306,11 @@ class Writer:
             if not self._has_messages():
                 return
             if self._search_at == math.inf:
-                self._search_at = now if self._locator.known is None else now + self._search_pause
+                self._search_at = now if self._locator.cached_location is None else now + self._search_pause
             if now < self._search_at:
                 return
-            if self._locator.known is None:
-                self._search = Job(self._locator.place)
+            if self._locator.cached_location is None:
+                self._search = Job(self._locator.location)
             else:
                 self._search = Job(self._locator.refresh)
         if self._search.is_done:
@@ -330,14 +332,14 @@ class Writer:
             self._use_cluster()
 
 
-def own_node(session: str, count: int) -> int:
+def home_node_index(session: str, count: int) -> int:
     """Return the position of a session's home node among `count` nodes. Sessions are spread over them by name."""
     return int.from_bytes(session.encode(), "big") % count
 
 
-def describe_event(session: str, event: Linked | Left) -> str:
+def describe_event(session: str, event: NodeConnected | NodeDisconnected) -> str:
     """Return the text of the log record for an event."""
-    if isinstance(event, Linked):
+    if isinstance(event, NodeConnected):
         return f"{session} writes through node {event.node}"
     return f"{session} left node {event.node}"
 
@@ -375,7 +377,7 @@ def _program_name() -> str:
     return name or "python"
 
 
-def make_room(directory: Path, pattern: str, *, spared: float = IN_USE_S) -> None:
+def prune_histories(directory: Path, pattern: str, *, in_use_s: float = IN_USE_S) -> None:
     """Delete the oldest histories that match `pattern` until they fit into their budget.
 
     The newest one is kept, and so are unfinished ones that were written within the last `in_use_s` seconds.
@@ -386,7 +388,7 @@ def make_room(directory: Path, pattern: str, *, spared: float = IN_USE_S) -> Non
         histories = [(path.stat(), path) for path in directory.glob(pattern)]
         size = sum(status.st_size for status, _ in histories)
         for status, path in sorted(histories, key=lambda history: history[0].st_mtime)[:-1]:
-            if size > MAX_HISTORY_BYTES and (time.time() - status.st_mtime >= spared or _is_finished(path, status.st_size)):
+            if size > MAX_HISTORY_BYTES and (time.time() - status.st_mtime >= in_use_s or _is_finished(path, status.st_size)):
                 path.unlink()
                 size -= status.st_size
 

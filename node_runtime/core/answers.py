@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from node_runtime.core.log import Log
 from node_runtime.core.search import Searches
-from node_runtime.protocol.messages import MAX_SEQ, Message, Row
+from node_runtime.protocol.messages import MAX_SEQ, Message, MessagePosition
 
 
 class Accepted(NamedTuple):
@@ -18,8 +18,8 @@ class Accepted(NamedTuple):
 
     client: Any
     session: str
-    rows: list[Row]
-    again: bool = False  # they were already in the file when this client sent them
+    rows: list[MessagePosition]
+    is_duplicate: bool = False  # they were already in the file when this client sent them
 
 
 class Refused(NamedTuple):
@@ -32,7 +32,7 @@ class Refused(NamedTuple):
     expected: int | None = None
 
 
-class Standing(NamedTuple):
+class ReadResult(NamedTuple):
     """The result of a read: a session's last number that is decided and in the file, or the end offset of the log.
 
     `last` is None if no majority confirmed the read.
@@ -42,7 +42,7 @@ class Standing(NamedTuple):
     last: int | None
 
 
-Answer = Accepted | Refused | Standing
+Answer = Accepted | Refused | ReadResult
 
 
 class Pending(NamedTuple):
@@ -78,7 +78,7 @@ class AnswerQueue:
 
     def take(self, now: int) -> list[Answer]:
         """Remove and return the answers to send after this step, in order."""
-        if now >= self.searches.due:
+        if now >= self.searches.due_at:
             self._run_searches(now)
         answers = self.ready
         self.ready = []
@@ -97,7 +97,12 @@ class AnswerQueue:
             waiters[client] = None
 
     def answer(
-        self, pending: Sequence[Pending], rows: Sequence[Row], codes: Sequence[str] | None = None, *, is_duplicate: bool = False
+        self,
+        pending: Sequence[Pending],
+        rows: Sequence[MessagePosition],
+        codes: Sequence[str] | None = None,
+        *,
+        is_duplicate: bool = False,
     ) -> None:
         """Answer messages of one session: refuse those with an error code in `codes`, and accept the others."""
         session = pending[0].message.session
@@ -118,7 +123,7 @@ class AnswerQueue:
 
     def refuse(self, pending: Sequence[Pending], code: str, *, is_duplicate: bool = False) -> None:
         """Refuse messages of one session, all with the same error code."""
-        rows: list[Row] = [(message.seq, None, None) for message, _ in pending]
+        rows: list[MessagePosition] = [(message.seq, None, None) for message, _ in pending]
         self.answer(pending, rows, [code] * len(rows), is_duplicate=is_duplicate)
 
     def look_up(self, pending: Sequence[Pending]) -> None:
@@ -131,7 +136,7 @@ class AnswerQueue:
 
     def _run_searches(self, now: int) -> None:
         """Continue the searches for a limited time, and answer those that have finished."""
-        for search in self.searches.go_on(now):
+        for search in self.searches.run(now):
             pending = [Pending(message, search.client) for message in search.messages]
             if search.is_unreadable:
                 self.refuse(pending, "damaged", is_duplicate=True)
@@ -150,7 +155,7 @@ class AnswerQueue:
         self._held_back = []
         sendable: list[Answer] = []
         for answer in candidates:
-            if isinstance(answer, Standing):
+            if isinstance(answer, ReadResult):
                 sendable.append(answer)
             elif _first_seq(answer) > lowest_searched.get((answer.client, answer.session), MAX_SEQ):
                 self._held_back.append(answer)
@@ -167,7 +172,9 @@ class AnswerQueue:
                 return True
         return False
 
-    def _answer_waiters(self, session: str, rows: Sequence[Row], codes: Sequence[str], *, is_duplicate: bool) -> None:
+    def _answer_waiters(
+        self, session: str, rows: Sequence[MessagePosition], codes: Sequence[str], *, is_duplicate: bool
+    ) -> None:
         """Give the same answers to the other clients that sent these messages."""
         for row, code in zip(rows, codes, strict=True):
             seq = row[0]
@@ -176,7 +183,7 @@ class AnswerQueue:
             for client in waiters:
                 self._append(client, session, [row], code, is_duplicate=is_duplicate)
 
-    def _append(self, client: Any, session: str, rows: Sequence[Row], code: str, *, is_duplicate: bool) -> None:
+    def _append(self, client: Any, session: str, rows: Sequence[MessagePosition], code: str, *, is_duplicate: bool) -> None:
         if code:
             self.ready += [Refused(client, session, seq, code) for seq, _, _ in rows]
         else:

@@ -8,25 +8,25 @@ from __future__ import annotations
 
 from node_runtime.core import members, settlement
 from node_runtime.core.state import CoreState, FileState, Follower, Leader, Watermarks
-from node_runtime.core.steps import CatchUp, CheckCopy, Checkpointed, CopyChecked, Fetched, GoOn, Received
-from node_runtime.core.turns import same_round
-from node_runtime.protocol.messages import THE_ROUNDS, Compacted, Fetch, NodeId, Piece, Round
+from node_runtime.core.steps import CatchUp, CheckCopy, Checkpointed, CopyChecked, Fetched, Received, ResumeTasks
+from node_runtime.core.turns import find_matching_round
+from node_runtime.protocol.messages import FETCH_ROUNDS, Compacted, Fetch, FetchReply, NodeId, Round
 
 CHECK_INTERVAL = 250_000  # ticks
 CHECK_INTERVAL_BYTES = 128 * 1024  # often enough that rounds are still in memory when they are added to the next checkpoint
 AWAY_AFTER = 10  # election timeouts of silence after which the leader stops keeping old rounds for a member
 
 
-def look_after(core: CoreState) -> None:
+def maybe_compact(core: CoreState) -> None:
     """Wake the background tasks, and delete the rounds up to the older of the two newest checkpoints if that is safe."""
     state = core.compaction
     log = core.log
-    state.due = core.now + CHECK_INTERVAL
+    state.due_at = core.now + CHECK_INTERVAL
     state.due_offset = log.last.end + CHECK_INTERVAL_BYTES
-    core.out.chores.append(GoOn())
+    core.out.tasks.append(ResumeTasks())
     checked = state.checked
     state.checked = 0  # a check that cannot be used right away is repeated later
-    if not state.is_wanted or not log.level:
+    if not state.is_enabled or not log.level:
         return
 
     # The target stays fixed until it is reached, because new checkpoints may come faster than the file is fsynced.
@@ -38,7 +38,7 @@ def look_after(core: CoreState) -> None:
     if base is None or not _is_safe_in_copy(core, base) or _is_needed_by_peer(core, base):
         return
     if checked != base.index:
-        core.out.chores.append(CheckCopy(base.index))
+        core.out.tasks.append(CheckCopy(base.index))
         return
     log.base = base
     state.next_base = None
@@ -57,15 +57,15 @@ def _is_needed_by_peer(core: CoreState, base: Round) -> bool:
     """Return True if a live member still lacks rounds up to `base`, and this leader can afford to keep them."""
     if not isinstance(core.role, Leader):
         return False
-    if core.log.last.end - base.end > core.compaction.spare_bytes:
+    if core.log.last.end - base.end > core.compaction.max_retained_bytes:
         return False
     cutoff = core.now - AWAY_AFTER * core.timing.election_max
-    return any(peer.match < base.index and peer.heard >= cutoff for peer in core.role.peers.values())
+    return any(peer.match_index < base.index and peer.heard_at >= cutoff for peer in core.role.peers.values())
 
 
-def on_go_on(core: CoreState, item: GoOn) -> None:
+def on_resume_tasks(core: CoreState, item: ResumeTasks) -> None:
     """Resume the background tasks, which have yielded to the other inputs."""
-    core.out.chores.append(item)
+    core.out.tasks.append(item)
 
 
 def on_checkpointed(core: CoreState, item: Checkpointed) -> None:
@@ -76,24 +76,24 @@ def on_checkpointed(core: CoreState, item: Checkpointed) -> None:
 def on_copy_checked(core: CoreState, item: CopyChecked) -> None:
     """Allow the rounds to be deleted at the end of this step: their replacement has matched its hashes (invariant 105)."""
     core.compaction.checked = item.round
-    core.compaction.due = core.now
+    core.compaction.due_at = core.now
 
 
 def on_compacted(core: CoreState, _: NodeId, notice: Compacted) -> None:
     """Start fetching a checkpoint if this node lacks the round at which the leader's log now begins."""
     if core.has_copy and _lacks_round(core, notice.round, notice.digest):
-        core.out.chores.append(CatchUp(notice.round))
+        core.out.tasks.append(CatchUp(notice.round))
 
 
-def on_transfer(core: CoreState, sender: NodeId, message: Fetch | Piece) -> None:
+def on_transfer(core: CoreState, sender: NodeId, message: Fetch | FetchReply) -> None:
     """Pass a request or a reply of a checkpoint transfer to the background tasks.
 
     The sender's term has been adopted by now, so every leader that this node will follow has the rounds of that checkpoint.
     """
-    if isinstance(message, Piece) and message.checkpoint != THE_ROUNDS and not isinstance(core.role, Leader):
+    if isinstance(message, FetchReply) and message.checkpoint != FETCH_ROUNDS and not isinstance(core.role, Leader):
         # Otherwise the fetched part of the file would be mistaken for the work of a foreign writer.
         core.upto.written = max(core.upto.written, message.checkpoint)
-    core.out.chores.append(Received(sender, message))
+    core.out.tasks.append(Received(sender, message))
 
 
 def on_fetched(core: CoreState, item: Fetched) -> None:
@@ -105,7 +105,7 @@ def on_fetched(core: CoreState, item: Fetched) -> None:
     base = item.checkpoint.round
     if not isinstance(core.role, Follower) or not _lacks_round(core, base.index, base.digest):
         return
-    core.log.start_at(item.checkpoint, item.sessions, base)
+    core.log.reset_to_checkpoint(item.checkpoint, item.sessions, base)
 
     # Whatever this step has ordered so far refers to the old log.
     out = core.out
@@ -118,14 +118,14 @@ def on_fetched(core: CoreState, item: Fetched) -> None:
     written = max(core.upto.written, base.index)
     core.upto = Watermarks(persisted=base.index, written=written, copied=base.index, answered=base.index, synced=base.index)
     core.file.state = FileState.UNCHECKED
-    core.file.due = core.now
+    core.file.compare_at = core.now
     core.compaction.checkpoints = (base,)
     core.compaction.next_base = None
     settlement.settle_checkpoint(core.intake)
-    members.meet(core, core.log.members)
+    members.connect_to_members(core, core.log.members)
     core.trace("installed", last=base.index, position=base.end, source=item.source)
 
 
 def _lacks_round(core: CoreState, index: int, digest: bytes) -> bool:
     """Return True if this node's log does not contain a decided round, given by its index and digest."""
-    return index > core.log.decided and same_round(core, index, digest) is None
+    return index > core.log.decided and find_matching_round(core, index, digest) is None

@@ -18,20 +18,19 @@ from node_runtime.core.intake import Intake
 from node_runtime.core.log import Log
 from node_runtime.core.state import (
     CoreState,
-    FileCare,
+    FileHealth,
     FileState,
     Follower,
+    Identity,
     Leader,
     Limits,
-    Question,
-    Reads,
-    Seat,
+    ReadQuery,
+    ReadQueue,
     Timing,
     Watermarks,
 )
 from node_runtime.core.steps import (
     AddMember,
-    Asked,
     Checkpointed,
     Compared,
     Copied,
@@ -42,7 +41,6 @@ from node_runtime.core.steps import (
     FileFailed,
     FileShort,
     FileSynced,
-    GoOn,
     HandOver,
     Input,
     LinkBusy,
@@ -50,33 +48,35 @@ from node_runtime.core.steps import (
     LookedUp,
     Output,
     Persisted,
+    ReadRequested,
     Received,
     RemoveMember,
+    ResumeTasks,
     Submitted,
     TurnDone,
 )
-from node_runtime.protocol.budget import share
+from node_runtime.protocol.budget import pending_bytes_per_node
 from node_runtime.protocol.messages import (
     Ballot,
     Compacted,
     Fetch,
+    FetchReply,
     Forward,
     Grant,
     HardState,
     Invite,
-    Joins,
-    No,
+    JoinRequest,
     NodeId,
     PeerMessage,
-    Piece,
     Policy,
     ReadReply,
     ReadRequest,
-    TakeOver,
+    TimeoutNow,
     TurnRefused,
     Vote,
     VoteReply,
     VoteRequest,
+    VoteResult,
     Written,
 )
 
@@ -96,12 +96,12 @@ class Core:
         nodes: Iterable[NodeId],
         policy: Policy,
         timing: Timing,
-        hard: HardState,
+        hard_state: HardState,
         log: Log,
-        draw: Callable[[int, int], int],
+        random_int: Callable[[int, int], int],
         now: int,
         *,
-        seat: Seat,
+        identity: Identity,
         limits: Limits,
         synced: int = 0,
         copied: int | None = None,
@@ -114,22 +114,22 @@ class Core:
         """
         self.state = CoreState(
             me=me,
-            first=tuple(sorted(nodes)),
+            initial_members=tuple(sorted(nodes)),
             policy=policy,
             has_copy=copied is not None,
             timing=timing,
             limits=limits,
-            draw=draw,
-            term=hard.term,
-            voted_for=hard.voted_for,
-            recovering=hard.recovering,
-            role=Follower(now + draw(timing.election_min // 2, timing.election_max // 2)),
-            seat=seat,
+            random_int=random_int,
+            term=hard_state.term,
+            voted_for=hard_state.voted_for,
+            recovering=hard_state.recovering,
+            role=Follower(now + random_int(timing.election_min // 2, timing.election_max // 2)),
+            identity=identity,
             log=log,
             upto=Watermarks.at_start(log, synced, copied),
-            file=FileCare(now + timing.sync_every),
+            file=FileHealth(now + timing.sync_interval),
             intake=Intake(queue_messages, log, timing.retry, timing.ack_timeout),
-            reads=Reads(number=now),
+            reads=ReadQueue(number=now),
             now=now,
         )
 
@@ -144,35 +144,35 @@ class Core:
             _HANDLERS[type(item)](core, item)
 
         # This runs for every step, so each condition is tested here instead of in the function that it guards.
-        if core.election.standing is not None or core.writer.early_grant is not None:
+        if core.election.pending_campaign is not None or core.writer.early_grant is not None:
             _run_deferred_work(core)
         if core.now >= core.role.deadline:
             _on_deadline(core)
-        if core.intake.count and core.now >= core.intake.due:
+        if core.intake.count and core.now >= core.intake.due_at:
             _check_intake(core)
         if core.intake.outbox:
             _forward_messages(core)
 
         role = core.role
-        has_own_reads = core.reads.waiting or core.reads.under_way or core.reads.confirmed
+        has_own_reads = core.reads.waiting or core.reads.in_flight or core.reads.confirmed
         has_reads = has_own_reads or (isinstance(role, Leader) and role.reads)
         if has_reads:
-            reads.ask_leader(core)
+            reads.request_read_index(core)
         if isinstance(role, Leader):
             _run_leader(core, role)
         if core.has_copy:
-            upkeep.follow(core)
+            upkeep.update_copy(core)
         if core.upto.answered < core.upto.written:
-            turns.settle(core)
+            turns.settle_written_rounds(core)
         if has_reads:
-            reads.answer(core)
+            reads.finish_reads(core)
 
         answers = core.intake.answers
-        if answers.ready or core.now >= answers.searches.due:
+        if answers.ready or core.now >= answers.searches.due_at:
             out.answers.extend(answers.take(core.now))
-        if answers.searches.for_the_file:
-            out.chores.extend(answers.searches.hand_over())
-        if core.now >= core.compaction.due or core.log.last.end >= core.compaction.due_offset:
+        if answers.searches.new_file_searches:
+            out.tasks.extend(answers.searches.take_file_searches())
+        if core.now >= core.compaction.due_at or core.log.last.end >= core.compaction.due_offset:
             _run_periodic_checks(core)
         return out
 
@@ -182,23 +182,23 @@ class Core:
         role = core.role
         if core.intake.outbox and _can_forward(core):
             return core.now
-        search_at = core.intake.answers.searches.due
+        search_at = core.intake.answers.searches.due_at
 
         if isinstance(role, Leader):
-            if role.has_more:
+            if role.has_more_to_send:
                 return core.now
-            deadlines = [role.heartbeat, role.deadline, search_at]
-            if role.opened is not None and replication.may_propose(core):
-                deadlines.append(role.closes)
+            deadlines = [role.heartbeat_at, role.deadline, search_at]
+            if role.round_opened_at is not None and replication.may_propose(core):
+                deadlines.append(role.round_closes_at)
             if role.chain is not None:
-                deadlines.append(role.chain.progress + core.timing.turn_timeout)
-            if core.file.state is FileState.UNCHECKED and core.leads:
-                deadlines.append(core.file.due)
+                deadlines.append(role.chain.progress_at + core.timing.turn_timeout)
+            if core.file.state is FileState.UNCHECKED and core.is_ready_leader:
+                deadlines.append(core.file.compare_at)
             return min(deadlines)
 
         earliest = min(role.deadline + core.election.slack, search_at)
         if core.has_copy and core.file.state is FileState.UNCHECKED:
-            earliest = min(earliest, core.file.due)
+            earliest = min(earliest, core.file.compare_at)
         if core.intake.count or core.reads:
             earliest = min(earliest, core.now + core.timing.retry)
         return earliest
@@ -206,7 +206,7 @@ class Core:
 
 def _run_periodic_checks(core: CoreState) -> None:
     """Run the checks that are due a few times per second."""
-    compaction.look_after(core)
+    compaction.maybe_compact(core)
     health.watch_progress(core)
     if core.damage and isinstance(core.role, Leader):
         damage.hand_over_if_blocked(core, core.role)
@@ -214,14 +214,14 @@ def _run_periodic_checks(core: CoreState) -> None:
 
 def _run_leader(core: CoreState, role: Leader) -> None:
     """Do the leader's work at the end of a step: change members, propose rounds, grant turns and send ballots."""
-    if role.is_pausing or core.now >= role.heartbeat or role.change is not None or role.successor is not None:
+    if role.is_pausing or core.now >= role.heartbeat_at or role.change is not None or role.transfer is not None:
         replication.change_members(core, role)
     if core.now >= core.file.sync_at:
-        upkeep.look_after(core)
-    if role.gathering.count:
-        replication.close_rounds(core, role)
+        upkeep.maintain(core)
+    if role.pending.count:
+        replication.propose_pending(core, role)
     if core.upto.written < core.log.decided or core.file.state is not FileState.GOOD:
-        turns.lead_on(core, role)
+        turns.advance_turns(core, role)
     replication.send_ballots(core, role)
 
 
@@ -232,34 +232,34 @@ def _on_received(core: CoreState, item: Received) -> None:
         # An invitation is how a node learns who the members are, so it is accepted from any node.
         members.on_invite(core, sender, message)
         return
-    if sender == core.me or sender not in core.links.seats:
+    if sender == core.me or sender not in core.links.known_nodes:
         return
-    if core.seat.is_new and members.is_outside(core):
+    if core.identity.is_new and members.is_uninvited(core):
         return
 
     # Election messages have their own rules for terms: a pre-vote, for example, never changes the term.
     if isinstance(message, VoteRequest):
-        election.on_request(core, sender, message)
+        election.on_vote_request(core, sender, message)
     elif isinstance(message, VoteReply):
-        election.on_reply(core, sender, message)
+        election.on_vote_reply(core, sender, message)
     elif message.term < core.term:
         _on_stale_message(core, sender, message)
     else:
         if message.term > core.term:
-            election.follow(core, message.term, None, f"node {sender} is in term {message.term}")
+            election.become_follower(core, message.term, None, f"node {sender} is in term {message.term}")
         _PEER_HANDLERS[type(message)](core, sender, message)
 
 
 def _on_stale_message(core: CoreState, sender: NodeId, message: PeerMessage) -> None:
     """Ignore a message of an older term, but reject a stale leader's ballot so that it steps down (invariants 6 and 31)."""
     if isinstance(message, Ballot):
-        core.out.replies.append((sender, Vote(core.term, message.request, 0, No.STALE_TERM, core.seat.journal)))
+        core.out.replies.append((sender, Vote(core.term, message.request, 0, VoteResult.STALE_TERM, core.identity.journal)))
 
 
 def _on_ballot(core: CoreState, sender: NodeId, ballot: Ballot) -> None:
     """Accept the sender as the leader of this term, and vote on its ballot."""
     assert not isinstance(core.role, Leader), f"node {sender} leads term {core.term} too"
-    election.follow(core, ballot.term, sender, "")
+    election.become_follower(core, ballot.term, sender, "")
     core.out.replies.append((sender, replication.on_ballot(core, ballot)))
 
 
@@ -267,9 +267,9 @@ def _on_forward(core: CoreState, _: NodeId, forward: Forward) -> None:
     """Add forwarded messages to those that wait for the next round. A node that is not the leader drops them."""
     role = core.role
     if isinstance(role, Leader):
-        role.gathering.offer(forward.messages, core.log.sessions)
-        if role.opened is None and role.gathering.count:
-            role.opened = core.now
+        role.pending.add(forward.messages, core.log.sessions)
+        if role.round_opened_at is None and role.pending.count:
+            role.round_opened_at = core.now
 
 
 def _on_submitted(core: CoreState, item: Submitted) -> None:
@@ -280,30 +280,30 @@ def _on_submitted(core: CoreState, item: Submitted) -> None:
     if after_gap:
         # This node may just be behind, so it checks with the leader before it reports a gap (invariant 57).
         core.intake.hold(after_gap)
-        core.reads.waiting.append(Question(item.client, "", after_gap, core.now))
+        core.reads.waiting.append(ReadQuery(item.client, "", after_gap, core.now))
 
 
-def _on_read_requested(core: CoreState, item: Asked) -> None:
-    core.reads.waiting.append(Question(item.client, item.session, [], core.now))
+def _on_read_requested(core: CoreState, item: ReadRequested) -> None:
+    core.reads.waiting.append(ReadQuery(item.client, item.session, [], core.now))
 
 
 def _on_looked_up(core: CoreState, item: LookedUp) -> None:
-    core.intake.answers.searches.end(item.search, item.conflicts, is_unreadable=item.is_unreadable)
+    core.intake.answers.searches.finish_from_file(item.search, item.conflicts, is_unreadable=item.is_unreadable)
 
 
 def _on_file_failed(core: CoreState, item: FileFailed) -> None:
-    upkeep.on_failed(core, item.error)
+    upkeep.on_file_error(core, item.error)
 
 
 def _on_file_short(core: CoreState, item: FileShort) -> None:
-    if core.keeps_file:
-        upkeep.check(core)
+    if core.maintains_file:
+        upkeep.recheck_file(core)
 
 
-def _on_timeout_now(core: CoreState, sender: NodeId, _: TakeOver) -> None:
+def _on_timeout_now(core: CoreState, sender: NodeId, _: TimeoutNow) -> None:
     """Start an election at the leader's request. Skip the pre-vote, which would fail while that leader is heard."""
-    if core.role.leader == sender and members.may_stand(core) and not core.recovering:
-        core.election.standing = True
+    if core.role.leader == sender and members.may_campaign(core) and not core.recovering:
+        core.election.pending_campaign = True
 
 
 def _on_link_busy(core: CoreState, item: LinkBusy) -> None:
@@ -315,10 +315,10 @@ def _on_link_busy(core: CoreState, item: LinkBusy) -> None:
 
 def _run_deferred_work(core: CoreState) -> None:
     """Do what had to wait until all inputs of this step were processed."""
-    if core.election.standing is not None:
-        election.stand(core, pre=False, handover=core.election.standing)
+    if core.election.pending_campaign is not None:
+        election.campaign(core, pre=False, handover=core.election.pending_campaign)
     if core.writer.early_grant is not None:
-        turns.unpark(core)
+        turns.retry_early_grant(core)
 
 
 def _on_deadline(core: CoreState) -> None:
@@ -326,15 +326,15 @@ def _on_deadline(core: CoreState) -> None:
     role = core.role
     if isinstance(role, Leader):
         if not replication.check_quorum(core, role):
-            election.follow(core, core.term, None, "no majority was heard within an election timeout")
+            election.become_follower(core, core.term, None, "no majority was heard within an election timeout")
     elif core.now >= role.deadline + core.election.slack:
         election.on_timeout(core)
 
 
 def _check_intake(core: CoreState) -> None:
     """Adjust the intake's capacity to the number of members, and retry or give up its messages."""
-    core.intake.most_bytes = share(len(core.peers) + 1)
-    given_up = core.intake.tend(core.now)
+    core.intake.max_bytes = pending_bytes_per_node(len(core.peers) + 1)
+    given_up = core.intake.check_timeouts(core.now)
     if given_up:
         core.trace("no_quorum", waiting=given_up)
 
@@ -371,16 +371,16 @@ _PEER_HANDLERS: dict[type, Callable[[CoreState, NodeId, Any], None]] = {
     TurnRefused: turns.on_refused,
     ReadRequest: reads.on_request,
     ReadReply: reads.on_reply,
-    Joins: members.on_joins,
-    TakeOver: _on_timeout_now,
+    JoinRequest: members.on_join_request,
+    TimeoutNow: _on_timeout_now,
     Compacted: compaction.on_compacted,
     Fetch: compaction.on_transfer,
-    Piece: compaction.on_transfer,
+    FetchReply: compaction.on_transfer,
 }
 _HANDLERS: dict[type, Callable[[CoreState, Any], None]] = {
     Received: _on_received,
     Submitted: _on_submitted,
-    Asked: _on_read_requested,
+    ReadRequested: _on_read_requested,
     Persisted: replication.on_persisted,
     TurnDone: turns.on_turn_done,
     Copied: upkeep.on_copied,
@@ -389,11 +389,11 @@ _HANDLERS: dict[type, Callable[[CoreState, Any], None]] = {
     FileFailed: _on_file_failed,
     FileShort: _on_file_short,
     LinkBusy: _on_link_busy,
-    LinkChanged: replication.on_link,
+    LinkChanged: replication.on_link_changed,
     AddMember: members.on_add,
     RemoveMember: members.on_remove,
     HandOver: members.on_hand_over,
-    GoOn: compaction.on_go_on,
+    ResumeTasks: compaction.on_resume_tasks,
     Checkpointed: compaction.on_checkpointed,
     Fetched: compaction.on_fetched,
     LookedUp: _on_looked_up,

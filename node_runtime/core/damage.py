@@ -56,10 +56,10 @@ def hand_over_if_blocked(core: CoreState, leader: Leader) -> None:
     for blocked in leader.peers.values():
         if blocked.blocked_since is None or blocked.blocked_since > cutoff:
             continue
-        if blocked.next in core.handed_over_for:
+        if blocked.next_index in core.handed_over_for:
             continue
         for node, progress in leader.peers.items():
-            if progress.match >= blocked.next and not members.objection(core, HandOver(node)):
-                core.handed_over_for.add(blocked.next)
+            if progress.match_index >= blocked.next_index and not members.rejection_reason(core, HandOver(node)):
+                core.handed_over_for.add(blocked.next_index)
                 members.on_hand_over(core, HandOver(node))
                 return

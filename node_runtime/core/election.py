@@ -11,13 +11,13 @@ a leader has refilled its log (invariant 21).
 from __future__ import annotations
 
 from node_runtime.core import members
-from node_runtime.core.quorum import VoteCount
-from node_runtime.core.replication import start_leading
+from node_runtime.core.quorum import VoteTally
+from node_runtime.core.replication import become_leader
 from node_runtime.core.state import Candidate, CoreState, FileState, Follower, Leader
 from node_runtime.protocol.messages import NodeId, VoteReply, VoteRequest
 
 
-def follow(core: CoreState, term: int, leader: NodeId | None, reason: str) -> None:
+def become_follower(core: CoreState, term: int, leader: NodeId | None, reason: str) -> None:
     """Become or remain a follower in `term`. If `leader` is given, it has just been heard: reset the election timer.
 
     A higher term is saved with no vote; within a term the vote is kept (invariant 2). A leader logs `reason` as it steps down.
@@ -34,25 +34,25 @@ def follow(core: CoreState, term: int, leader: NodeId | None, reason: str) -> No
     if is_new_term:
         core.term = term
         core.voted_for = None
-        core.save()
+        core.save_hard_state()
     if not isinstance(role, Follower):
-        core.role = role = Follower(core.election_deadline())
+        core.role = role = Follower(core.new_election_deadline())
     if leader is None:
         role.leader = None
         return
     if is_new_term or role.leader != leader:
         core.trace("follow", leader=leader)
         core.intake.forward_again(core.now)
-        core.election.patience = core.draw(core.timing.election_min, core.timing.election_max)
-    core.election.standing = None
+        core.election.timeout = core.random_int(core.timing.election_min, core.timing.election_max)
+    core.election.pending_campaign = None
     role.leader = leader
-    role.heard = core.now
-    role.deadline = core.now + core.election.patience
+    role.heard_at = core.now
+    role.deadline = core.now + core.election.timeout
 
 
-def stand_aside(core: CoreState, reason: str) -> None:
+def resign(core: CoreState, reason: str) -> None:
     """Step down, and delay this node's election timer so that another node campaigns first."""
-    follow(core, core.term, None, reason)
+    become_follower(core, core.term, None, reason)
     assert isinstance(core.role, Follower)
     core.role.deadline += core.timing.election_max
 
@@ -61,17 +61,17 @@ def on_timeout(core: CoreState) -> None:
     """Handle an election timeout: ask for pre-votes, if this node is eligible (invariant 29)."""
     role = core.role
     assert not isinstance(role, Leader)
-    role.deadline = core.election_deadline()
+    role.deadline = core.new_election_deadline()
     if isinstance(role, Follower):
         role.leader = None
-    if core.recovering or not members.may_stand(core):
+    if core.recovering or not members.may_campaign(core):
         return
     if _lacks_decided(core, core.log.last.index):
         return
-    stand(core, pre=True)
+    campaign(core, pre=True)
 
 
-def on_request(core: CoreState, sender: NodeId, request: VoteRequest) -> None:
+def on_vote_request(core: CoreState, sender: NodeId, request: VoteRequest) -> None:
     """Answer a request for a vote or a pre-vote. This is the receiver of Raft's RequestVote."""
     if request.term > core.term and _leader_is_heard(core) and not request.handover:
         # The leader is alive, so neither grant the vote nor adopt the term (invariant 31).
@@ -90,7 +90,7 @@ def on_request(core: CoreState, sender: NodeId, request: VoteRequest) -> None:
         return
 
     if request.term > core.term:
-        follow(core, request.term, None, f"node {sender} asks for votes of term {request.term}")
+        become_follower(core, request.term, None, f"node {sender} asks for votes of term {request.term}")
     granted = (
         request.term == core.term
         and core.voted_for in (None, sender)
@@ -102,83 +102,83 @@ def on_request(core: CoreState, sender: NodeId, request: VoteRequest) -> None:
     if granted:
         if core.voted_for is None:
             core.voted_for = sender
-            core.save()
+            core.save_hard_state()
             core.election.voted_at = core.now
             core.trace("voted", candidate=sender)
         assert isinstance(core.role, Follower)
-        core.role.deadline = core.election_deadline()
+        core.role.deadline = core.new_election_deadline()
     _send_reply(core, sender, request, granted=granted)
 
 
-def on_reply(core: CoreState, sender: NodeId, reply: VoteReply) -> None:
+def on_vote_reply(core: CoreState, sender: NodeId, reply: VoteReply) -> None:
     """Count a granted vote or pre-vote, unless it belongs to an earlier election (invariant 4). Adopt a higher term."""
     if reply.term > core.term:
-        follow(core, reply.term, None, f"node {sender} is in term {reply.term}")
+        become_follower(core, reply.term, None, f"node {sender} is in term {reply.term}")
         return
     role = core.role
     if not isinstance(role, Candidate) or not reply.granted:
         return
     if reply.pre:
-        tally = role.answers
+        tally = role.pre_votes
         term = core.term + 1
     else:
         tally = role.votes
         term = core.term
-    if tally is not None and reply.asked == term and members.is_journal(core, sender, reply.journal):
+    if tally is not None and reply.requested_term == term and members.has_expected_journal(core, sender, reply.journal):
         tally.add(sender)
         _check_tally(core, role, tally)
 
 
-def stand(core: CoreState, *, pre: bool, handover: bool = False) -> None:
+def campaign(core: CoreState, *, pre: bool, handover: bool = False) -> None:
     """Become a candidate, and ask all peers for their vote in the next term.
 
     With `pre`, only ask whether they would vote, and leave the term unchanged. `handover` means that the leader has asked this
     node to take over.
     """
     term = core.term + 1
-    core.election.standing = None
+    core.election.pending_campaign = None
     if not pre:
         core.term = term
         core.voted_for = core.me
-        core.save()
+        core.save_hard_state()
         core.election.voted_at = core.now
         core.counters["elections"] += 1
     core.trace("election", pre=pre)
 
-    tally = VoteCount(core.nodes)
+    tally = VoteTally(core.voters)
     tally.add(core.me)
-    role = Candidate(core.election_deadline(), core.now)
+    role = Candidate(core.new_election_deadline(), core.now)
     if pre:
-        role.answers = tally
+        role.pre_votes = tally
         if isinstance(core.role, Candidate):
             # The election of the current term has timed out, but late votes may still win it (invariant 66).
             role.votes = core.role.votes
-            role.since = core.role.since
+            role.started_at = core.role.started_at
     else:
         role.votes = tally
     core.role = role
     if pre and tally.won:
         # This node is the only voter.
-        stand(core, pre=False)
+        campaign(core, pre=False)
         return
 
     last = core.log.last
-    members.introduce(core)
+    members.announce_members(core)
     for peer in core.peers:
         core.out.early.append((peer, VoteRequest(term, last.term, last.index, pre, handover)))
     _check_tally(core, role, tally)
 
 
-def _check_tally(core: CoreState, role: Candidate, tally: VoteCount) -> None:
+def _check_tally(core: CoreState, role: Candidate, tally: VoteTally) -> None:
     """With a majority of votes, become the leader. With a majority of pre-votes, schedule the real election."""
     if not tally.won:
         return
-    if tally is role.answers:
+    if tally is role.pre_votes:
         # Wait for the end of the step: a leader's ballot may be among the remaining inputs (invariant 49).
-        core.election.standing = False
+        core.election.pending_campaign = False
         return
-    core.trace("leader", votes=sorted(tally.granted), took_us=core.now - role.since)
-    start_leading(core)
+    core.trace("leader", votes=sorted(tally.granted), took_us=core.now - role.started_at)
+    become_leader(core)
 
 
 def _leader_is_heard(core: CoreState) -> bool:
@@ -186,7 +186,7 @@ def _leader_is_heard(core: CoreState) -> bool:
     role = core.role
     if isinstance(role, Leader):
         return True
-    return isinstance(role, Follower) and role.leader is not None and _is_recent(core, role.heard)
+    return isinstance(role, Follower) and role.leader is not None and _is_recent(core, role.heard_at)
 
 
 def _is_recent(core: CoreState, tick: int) -> bool:
@@ -217,4 +217,4 @@ def _lacks_decided(core: CoreState, last: int) -> bool:
 
 
 def _send_reply(core: CoreState, sender: NodeId, request: VoteRequest, *, granted: bool) -> None:
-    core.out.early.append((sender, VoteReply(core.term, request.term, request.pre, granted, core.seat.journal)))
+    core.out.early.append((sender, VoteReply(core.term, request.term, request.pre, granted, core.identity.journal)))

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from node_runtime.core.members import is_outside
+from node_runtime.core.members import is_uninvited
 from node_runtime.core.quorum import majority
 from node_runtime.core.state import CoreState, FileState, Leader
 
@@ -30,10 +30,10 @@ def watch_progress(core: CoreState) -> None:
     """Record whether a leader is known. Once the awaited round is in the file, start waiting for the newest known one."""
     progress = core.progress
     if core.role.leader is not None:
-        progress.led_at = core.now
+        progress.leader_seen_at = core.now
     newest = max(core.log.last.index, progress.leader_decided)
-    if core.upto.answered >= min(progress.awaited, newest):
-        progress.awaited = newest
+    if core.upto.answered >= min(progress.awaited_round, newest):
+        progress.awaited_round = newest
         progress.awaited_since = core.now
 
 
@@ -66,37 +66,37 @@ def _is_changing_leaders(core: CoreState) -> bool:
     only when the leader went silent says nothing about the file: the report that it was written may have been lost.
     """
     progress = core.progress
-    if core.role.leader is not None or core.now - progress.led_at >= 4 * core.timing.election_max:
+    if core.role.leader is not None or core.now - progress.leader_seen_at >= 4 * core.timing.election_max:
         return False
-    stalled_under_leader = progress.led_at - progress.awaited_since
+    stalled_under_leader = progress.leader_seen_at - progress.awaited_since
     return stalled_under_leader > core.timing.election_max + core.election.slack or bool(core.file_error)
 
 
 def _check_leader(core: CoreState, leader: Leader) -> Problem | None:
     """Return a problem if this leader lacks a majority, cannot write the file, or has not decided its no-op yet."""
     cutoff = core.now - core.timing.election_max - core.election.slack
-    heard_peers = [peer for peer in leader.peers.values() if peer.counts and peer.heard >= cutoff]
+    heard_peers = [peer for peer in leader.peers.values() if peer.is_voter and peer.heard_at >= cutoff]
     heard = len(heard_peers) + 1  # including this node
-    if heard < majority(len(core.nodes)):
-        return Problem(NO_QUORUM, f"leader without a majority: in contact with {heard} of {len(core.nodes)} nodes")
+    if heard < majority(len(core.voters)):
+        return Problem(NO_QUORUM, f"leader without a majority: in contact with {heard} of {len(core.voters)} nodes")
     if core.file_error and core.file.state is not FileState.GOOD:
         return _file_problem(core)
-    if not core.leads:
+    if not core.is_ready_leader:
         return Problem(NO_QUORUM, "newly elected leader, waiting for its first round to be decided")
     return None
 
 
 def _check_membership(core: CoreState) -> Problem | None:
     """Return a problem if this node is not a member of the cluster with its present journal."""
-    if core.seat.is_new and is_outside(core):
+    if core.identity.is_new and is_uninvited(core):
         why = "not a member: waiting to be added to the cluster"
-        if core.me not in core.first:
+        if core.me not in core.initial_members:
             why += f", because PEERS does not list node {core.me}"
         return Problem(NO_QUORUM, why)
-    if core.seat.is_stranger:
+    if core.identity.has_wrong_journal:
         hint = f"run `votesync replace {core.me}` if its disk was lost"
         return Problem(NO_QUORUM, f"node {core.me} has a different journal than the cluster expects: {hint}")
-    if core.me not in [member.seat for member in core.members]:
+    if core.me not in [member.node_id for member in core.members]:
         return Problem(NO_QUORUM, "removed from the cluster")
     return None
 
@@ -119,7 +119,7 @@ def _check_progress(core: CoreState) -> Problem | None:
     """Return a problem if the awaited round, or the messages of this node's clients, have made no progress for too long."""
     progress = core.progress
     cutoff = core.now - max(MIN_STALL, 2 * core.timing.election_max) - core.election.slack
-    if core.upto.answered < progress.awaited and progress.awaited_since < cutoff:
+    if core.upto.answered < progress.awaited_round and progress.awaited_since < cutoff:
         return _explain_stall(core)
     if core.intake.count and core.intake.stalled_since < cutoff:
         return Problem(NO_QUORUM, "its clients' messages are not being decided")
@@ -130,7 +130,7 @@ def _explain_stall(core: CoreState) -> Problem:
     """Return the first stage at which the awaited round is stuck."""
     decided = core.log.decided
     next_round = core.upto.answered + 1
-    if decided < min(core.progress.awaited, core.progress.leader_decided):
+    if decided < min(core.progress.awaited_round, core.progress.leader_decided):
         return Problem(UNAVAILABLE, f"behind the cluster: has round {decided} of {core.progress.leader_decided}")
     if next_round > decided:
         return Problem(NO_QUORUM, f"no majority has voted for round {next_round}")

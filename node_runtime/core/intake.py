@@ -18,9 +18,9 @@ from typing import Any
 
 from node_runtime.core.answers import Answer, AnswerQueue, Pending, Refused, new_pending
 from node_runtime.core.log import Log
-from node_runtime.core.rounds import are_numbered
-from node_runtime.protocol.blocks import is_same
-from node_runtime.protocol.budget import GATHERED, MESSAGE
+from node_runtime.core.rounds import are_consecutive
+from node_runtime.protocol.blocks import is_same_message
+from node_runtime.protocol.budget import MESSAGE_OVERHEAD, PENDING_MESSAGES
 from node_runtime.protocol.messages import Message, Round
 
 _message_of = attrgetter("message")
@@ -62,10 +62,10 @@ class RoundCursor:
 class Intake:
     """The pending messages of this node's clients, in one queue per session."""
 
-    def __init__(self, most: int, log: Log, retry: int, timeout: int, most_bytes: int = GATHERED) -> None:
+    def __init__(self, max_messages: int, log: Log, retry: int, timeout: int, max_bytes: int = PENDING_MESSAGES) -> None:
         """Hold up to `max_messages` and `max_bytes`. `retry` and `timeout` are in ticks; see `check_timeouts`."""
-        self._max_messages = most
-        self.most_bytes = most_bytes
+        self._max_messages = max_messages
+        self.max_bytes = max_bytes
         self.retry_interval = retry
         self._timeout = timeout
         self.sessions = log.sessions
@@ -79,25 +79,25 @@ class Intake:
         self.bytes = 0  # the size of their blocks
         self.held = 0  # messages outside the queues, which wait for a read that tells whether they follow a gap
         self._held_bytes = 0
-        self.coming = 0  # bytes of messages that the driver has received and will submit in the next step
+        self.incoming_bytes = 0  # bytes of messages that the driver has received and will submit in the next step
 
-        self.due = 0  # when to call `check_timeouts`
+        self.due_at = 0  # when to call `check_timeouts`
         self.stalled_since = 0  # when the slowest queue last made progress, as of the last `check_timeouts`
         self.answered_at = 0  # when a message of this node last reached the file
         self.settled_at = 0  # when any round or turn last reached the file
 
     # --- backpressure ---
 
-    def has_room(self, *, more: bool = False) -> bool:
+    def has_room(self, *, has_pending: bool = False) -> bool:
         """Return True if the node can take messages.
 
         The last quarter of the capacity is reserved for clients that have no messages here yet. Others pass `has_pending`.
         """
         count = self.count + self.held + self.answers.waiter_count
-        size = self.bytes + self._held_bytes + self.coming + MESSAGE * count
-        if more:
-            return 4 * count < 3 * self._max_messages and 4 * size < 3 * self.most_bytes
-        return count < self._max_messages and size < self.most_bytes
+        size = self.bytes + self._held_bytes + self.incoming_bytes + MESSAGE_OVERHEAD * count
+        if has_pending:
+            return 4 * count < 3 * self._max_messages and 4 * size < 3 * self.max_bytes
+        return count < self._max_messages and size < self.max_bytes
 
     def hold(self, messages: Sequence[Message]) -> None:
         """Count messages that wait outside the queues against the capacity."""
@@ -116,13 +116,13 @@ class Intake:
 
         Return the messages that follow a gap in their session, as far as this node knows. They are not queued (invariant 36).
         """
-        self.coming = 0  # the driver submits everything that it has received in one step
+        self.incoming_bytes = 0  # the driver submits everything that it has received in one step
         if len(messages) == 1:
             # Fast path: the next message of a session that has no other pending message.
             message = messages[0]
             _, _, session, seq, block = message
             queue = self.queues.get(session)
-            if not queue and seq == self.sessions.last(session) + 1:
+            if not queue and seq == self.sessions.last_seq(session) + 1:
                 if queue is None:
                     queue = self.queues[session] = SessionQueue()
                 queue.append(new_pending((message, client)))
@@ -145,7 +145,7 @@ class Intake:
         """Do what `submit` does, for messages of one session with consecutive numbers."""
         session = run[0].session
         queue = self.queues.get(session)
-        last_seq = queue.last_seq if queue else self.sessions.last(session)
+        last_seq = queue.last_seq if queue else self.sessions.last_seq(session)
         if run[0].seq > last_seq + 1:
             return list(run)
         if run[0].seq <= last_seq:
@@ -169,7 +169,7 @@ class Intake:
 
         Either the client is retrying, or another client uses the same session.
         """
-        in_file_count = self.sessions.last_in(run[0].session, written) + 1 - run[0].seq
+        in_file_count = self.sessions.last_seq_up_to(run[0].session, written) + 1 - run[0].seq
         if in_file_count > 0:
             self.answers.look_up([Pending(message, client) for message in run[:in_file_count]])
             run = run[in_file_count:]
@@ -183,7 +183,7 @@ class Intake:
         queued_count = queue.last_seq + 1 - run[0].seq
         for message in run[:queued_count]:
             pending = queue[message.seq - queue.first_seq]
-            if is_same(message.block, pending.message.block):
+            if is_same_message(message.block, pending.message.block):
                 self.answers.add_waiter(pending, client)
             else:
                 self.answers.ready.append(Refused(client, message.session, message.seq, "conflict"))
@@ -192,7 +192,7 @@ class Intake:
     def refuse_gap(self, message: Message, client: Any) -> None:
         """Refuse a message that follows a gap, and tell the client which number is expected."""
         queue = self.queues.get(message.session)
-        last_seq = queue.last_seq if queue else self.sessions.last(message.session)
+        last_seq = queue.last_seq if queue else self.sessions.last_seq(message.session)
         self.answers.ready.append(Refused(client, message.session, message.seq, "gap", last_seq + 1))
 
     def dequeue(self, queue: SessionQueue, count: int) -> list[Pending]:
@@ -217,18 +217,18 @@ class Intake:
             self.outbox += map(_message_of, queue)
             queue.retry_at = now + self.retry_interval
 
-    def tend(self, now: int) -> int:
+    def check_timeouts(self, now: int) -> int:
         """Retry messages that may have been lost, give up those that have timed out, and return how many were given up.
 
         Overload must not create more work (invariant 69). So retries back off, nothing is retried while the outbox still has
         messages, and a queue times out only if it makes no progress.
         """
-        self.due = now + self.retry_interval
+        self.due_at = now + self.retry_interval
         count_before = self.count
         was_outbox_empty = not self.outbox
         self.queues = {session: queue for session, queue in self.queues.items() if queue}
         for queue in self.queues.values():
-            is_in_log = queue.first_seq <= self.sessions.last(queue.session)
+            is_in_log = queue.first_seq <= self.sessions.last_seq(queue.session)
             if now - self._last_progress(queue) >= self._timeout:
                 self._give_up(queue)
             elif was_outbox_empty and not is_in_log and now >= queue.retry_at:
@@ -240,7 +240,7 @@ class Intake:
 
     def _last_progress(self, queue: SessionQueue) -> int:
         """Return when a queue last made progress, or the cluster made progress towards answering it."""
-        last_in_log = self.sessions.last(queue.session)
+        last_in_log = self.sessions.last_seq(queue.session)
         if queue.first_seq <= last_in_log:
             # Its first message is in the log, so every round that reaches the file brings its answer closer.
             return max(queue.progress_at, self.settled_at)
@@ -259,7 +259,7 @@ def is_run(messages: Sequence[Message]) -> bool:
     """Return True if these are one or more messages of one session, with consecutive numbers."""
     if not messages:
         return False
-    return are_numbered(messages, messages[0].seq) and len(set(map(_session_of, messages))) == 1
+    return are_consecutive(messages, messages[0].seq) and len(set(map(_session_of, messages))) == 1
 
 
 def _run_key(item: tuple[int, Message]) -> tuple[str, int]:

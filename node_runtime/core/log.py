@@ -9,14 +9,14 @@ from array import array
 from collections.abc import Callable, Iterable, Sequence
 
 from node_runtime.core.sessions import SessionTable
-from node_runtime.protocol.budget import KEPT
+from node_runtime.protocol.budget import LOG_CACHE
 from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.messages import GENESIS, Member, Policy, Round, SessionSpans
 
-Read = Callable[[int, int], Sequence[Round]]  # (first round, max_bytes) -> rounds from the journal
+ReadRounds = Callable[[int, int], Sequence[Round]]  # (first round, max_bytes) -> rounds from the journal
 
-KEPT_BYTES = KEPT
-BYTES_A_SESSION = 256  # the approximate memory use of an active session
+KEPT_BYTES = LOG_CACHE
+BYTES_PER_SESSION = 256  # the approximate memory use of an active session
 
 
 _EMPTY = array("I")
@@ -31,9 +31,9 @@ class Log:
     nothing in that case and starts a repair, so it is used wherever the caller can wait or give up.
     """
 
-    def __init__(self, read: Read, kept_bytes: int = KEPT_BYTES, read_if_sound: Read | None = None) -> None:
+    def __init__(self, read: ReadRounds, kept_bytes: int = KEPT_BYTES, read_if_intact: ReadRounds | None = None) -> None:
         self._read = read
-        self._read_if_sound = read_if_sound or read
+        self._read_if_intact = read_if_intact or read
         self._kept_bytes = kept_bytes
         self._rounds: list[Round] = []
         self._bytes = 0
@@ -41,10 +41,10 @@ class Log:
         self.base = ORIGIN  # the rounds before it have been deleted by compaction
         self.last = ORIGIN
         self.decided = 0  # Raft's commitIndex
-        self.sessions = SessionTable(active=max(1, kept_bytes // BYTES_A_SESSION))
-        self.lists: list[tuple[int, tuple[Member, ...]]] = []  # (round, members); the last one is in effect
-        self.expelled: list[tuple[int, bytes]] = []  # (round, key of a former member)
-        self.raised = 0  # the round that raises the level of the log format, or 0
+        self.sessions = SessionTable(active=max(1, kept_bytes // BYTES_PER_SESSION))
+        self.member_lists: list[tuple[int, tuple[Member, ...]]] = []  # (round, members); the last one is in effect
+        self.revoked_keys: list[tuple[int, bytes]] = []  # (round, key of a former member)
+        self.level_round = 0  # the round that raises the level of the log format, or 0
 
     def append(self, round_: Round) -> None:
         """Append a round that has already been checked."""
@@ -57,7 +57,7 @@ class Log:
         if round_.members:
             self._apply_member_round(round_)
 
-    def start_at(self, checkpoint: Checkpoint, sessions: Iterable[bytes], base: Round) -> None:
+    def reset_to_checkpoint(self, checkpoint: Checkpoint, sessions: Iterable[bytes], base: Round) -> None:
         """Replace the whole log with a checkpoint. The rounds after `base` can still be read from the journal."""
         last = checkpoint.round
         self.base = base
@@ -66,49 +66,49 @@ class Log:
         self._rounds = [last]
         self._first = last.index
         self._bytes = len(last.encoded)
-        self.sessions.start_at(last.index, sessions)
-        self.lists = []
-        self.expelled = []
-        self.raised = 0
+        self.sessions.reset_to_checkpoint(last.index, sessions)
+        self.member_lists = []
+        self.revoked_keys = []
+        self.level_round = 0
         for change in checkpoint.changes:
             self._apply_member_round(change)
 
     def _apply_member_round(self, round_: Round) -> None:
-        self.lists.append((round_.index, round_.members))
+        self.member_lists.append((round_.index, round_.members))
         if round_.level:
-            self.raised = round_.index
-        if round_.expelled:
-            self.expelled.append((round_.index, round_.expelled))
+            self.level_round = round_.index
+        if round_.revoked_key:
+            self.revoked_keys.append((round_.index, round_.revoked_key))
 
     @property
     def members(self) -> tuple[Member, ...]:
         """The newest list of members in the log, decided or not (invariant 77). Empty if there is none."""
-        return self.lists[-1][1] if self.lists else ()
+        return self.member_lists[-1][1] if self.member_lists else ()
 
     @property
-    def listed(self) -> int:
+    def members_round(self) -> int:
         """The index of the round that holds `members`, or 0 if there is none."""
-        return self.lists[-1][0] if self.lists else 0
+        return self.member_lists[-1][0] if self.member_lists else 0
 
     @property
     def level(self) -> int:
         """The decided level of the log format: 1 if every member supports compaction (invariant 96), otherwise 0."""
-        return 1 if 0 < self.raised <= self.decided else 0
+        return 1 if 0 < self.level_round <= self.decided else 0
 
-    def restore(self, after: int, rounds: Sequence[Round], decided: int) -> None:
+    def replay_frame(self, after: int, rounds: Sequence[Round], decided: int) -> None:
         """Replay one frame of the journal, in which `rounds` replace everything after round `after`.
 
         `decided` is the commit index that was stored with the frame. It is only a hint, and is capped at the last round on disk
         (invariant 23). Memory use stays flat, because only undecided rounds can still be truncated (invariant 59).
         """
-        self.cut_after(after)
+        self.truncate_after(after)
         for round_ in rounds:
             self.append(round_)
         self.decide(max(self.decided, min(decided, self.last.index)))
         # Keep the last decided round: truncating back to it must not need the journal, which is still being replayed.
         self.trim(self.decided)
 
-    def cut_after(self, index: int) -> None:
+    def truncate_after(self, index: int) -> None:
         """Delete the rounds after `index` and undo their effects. Decided rounds are never deleted (invariant 12)."""
         assert index >= self.decided, f"rounds after {index} are to be cut, but {self.decided} is decided"
         while self.last.index > index:
@@ -118,11 +118,11 @@ class Log:
             self.sessions.revert(removed)
             self.last = previous
             if removed.members:
-                self.lists.pop()
-            if removed.expelled:
-                self.expelled.pop()
+                self.member_lists.pop()
+            if removed.revoked_key:
+                self.revoked_keys.pop()
             if removed.level:
-                self.raised = 0
+                self.level_round = 0
 
     def decide(self, index: int) -> None:
         """Advance the commit index to `index`."""
@@ -132,7 +132,7 @@ class Log:
     def trim(self, keep_from: int) -> None:
         """Drop decided rounds before `keep_from` from memory, oldest first, until at most `kept_bytes` remain."""
         keep_from = min(keep_from, self.decided + 1)
-        self.sessions.final = max(self.sessions.final, keep_from - 1)
+        self.sessions.final_round = max(self.sessions.final_round, keep_from - 1)
         dropped = 0
         while self._bytes > self._kept_bytes and dropped < len(self._rounds) - 1:  # the last round always stays
             oldest = self._rounds[dropped]
@@ -159,20 +159,20 @@ class Log:
         assert [round_.index for round_ in stored[:1]] == [index], f"round {index} is not in the journal"
         return stored[0]
 
-    def round_if_sound(self, index: int) -> Round | None:
+    def round_if_intact(self, index: int) -> Round | None:
         """Like `round`, but return None if the round is damaged in the journal."""
         if self._first <= index <= self.last.index:
             return self._rounds[index - self._first]
         if index in (0, self.base.index):
             return self.round(index)
-        stored = self._read_if_sound(index, 1)
+        stored = self._read_if_intact(index, 1)
         return stored[0] if stored else None
 
-    def batch_if_sound(self, first: int, max_bytes: int) -> tuple[Round, ...]:
+    def batch_if_intact(self, first: int, max_bytes: int) -> tuple[Round, ...]:
         """Like `batch`, but stop before the first round that is damaged in the journal."""
         if first >= self._first:
             return self.batch(first, max_bytes)
-        return tuple([round_ for round_ in self._read_if_sound(first, max_bytes) if round_.index <= self.last.index])
+        return tuple([round_ for round_ in self._read_if_intact(first, max_bytes) if round_.index <= self.last.index])
 
     def is_in_memory(self, index: int) -> bool:
         """Return True if a round can be looked up without reading the journal."""
@@ -203,7 +203,7 @@ class Log:
             low = max(low, self._first)
         while low < high:
             middle = (low + high + 1) // 2
-            round_ = self.round_if_sound(middle)
+            round_ = self.round_if_intact(middle)
             if round_ is not None and round_.end <= offset:
                 low = middle
             else:

@@ -19,7 +19,7 @@ def reached_by_majority(positions: Iterable[int]) -> int:
     return ordered[(len(ordered) - 1) // 2]
 
 
-class VoteCount:
+class VoteTally:
     """The votes of one election. They are a set of voters, so duplicates and unknown nodes do not count (invariant 4)."""
 
     def __init__(self, voters: Iterable[int]) -> None:

@@ -13,19 +13,19 @@ from operator import attrgetter
 
 from node_runtime.core import damage, members
 from node_runtime.core.quorum import majority, reached_by_majority
-from node_runtime.core.rounds import build_round, check_round, split, summary
-from node_runtime.core.state import BallotTimes, CoreState, FileCare, Leader, PeerProgress
+from node_runtime.core.rounds import build_round, check_round, split_by_writer, summarize_round
+from node_runtime.core.state import CoreState, FileHealth, Leader, PeerProgress, Proposal
 from node_runtime.core.steps import LinkChanged, Persisted
-from node_runtime.protocol.messages import ANY_JOURNAL, Ballot, Compacted, Message, No, NodeId, Policy, Round, Vote
+from node_runtime.protocol.messages import ANY_JOURNAL, Ballot, Compacted, Message, NodeId, Policy, Round, Vote, VoteResult
 from node_runtime.protocol.round_codec import encode_member_round
 
 MAX_BALLOT_BYTES = 256 * 1024
 MAX_PROBE_BYTES = 4 * 1024  # a probe carries rounds only up to this size, since it may be rejected
-MAX_IN_FLIGHT = 8 * 1024 * 1024  # unconfirmed bytes per peer: what a link of 300 Mbit/s carries in 200 ms
-CROWD = 32  # a round with this many sessions means that the cluster is busy
-CROWDED_WINDOWS = 4  # how many round windows the next round then waits
-LONGEST_WAIT = 2_000_000  # ticks; a longer fsync probably means that the process was paused, not that the disk is slow
-TIMED = 64  # vote times are recorded for at most this many rounds per vote
+MAX_IN_FLIGHT_BYTES = 8 * 1024 * 1024  # unconfirmed bytes per peer: what a link of 300 Mbit/s carries in 200 ms
+BUSY_SESSIONS = 32  # a round with this many sessions means that the cluster is busy
+BUSY_WINDOWS = 4  # how many round windows the next round then waits
+MAX_DISK_WAIT = 2_000_000  # ticks; a longer fsync probably means that the process was paused, not that the disk is slow
+MAX_TIMED_ROUNDS = 64  # vote times are recorded for at most this many rounds per vote
 
 _node_of = attrgetter("node")
 
@@ -33,7 +33,7 @@ _node_of = attrgetter("node")
 # --- the leader's side ---
 
 
-def start_leading(core: CoreState) -> None:
+def become_leader(core: CoreState) -> None:
     """Become the leader, and propose a no-op round.
 
     A leader may only decide rounds of its own term by counting votes. The no-op gives it such a round, and deciding it decides
@@ -41,29 +41,31 @@ def start_leading(core: CoreState) -> None:
     """
     core.role = Leader(
         leader=core.me,
-        noop=core.log.last.index + 1,
+        noop_index=core.log.last.index + 1,
         peers={},
-        heartbeat=core.now,
+        heartbeat_at=core.now,
         deadline=core.now + core.timing.election_max,
     )
-    core.file = FileCare(sync_at=core.now + core.timing.sync_every)
-    meet_members(core, core.role)
+    core.file = FileHealth(sync_at=core.now + core.timing.sync_interval)
+    update_peers(core, core.role)
     core.intake.forward_again(core.now)
     propose(core, [], frozenset())
 
 
-def meet_members(core: CoreState, leader: Leader) -> None:
+def update_peers(core: CoreState, leader: Leader) -> None:
     """Make `leader.peers` match the current members. Nodes that were members before keep their progress."""
     old_peers = leader.peers
     leader.peers = {}
     for member in core.members:
-        node = member.seat
+        node = member.node_id
         if node == core.me:
             continue
         progress = old_peers.get(node)
         if progress is None:
-            progress = PeerProgress(next=core.log.last.index + 1, heard=core.now, up=node not in core.links.down)
-        progress.counts = member.voter
+            progress = PeerProgress(
+                next_index=core.log.last.index + 1, heard_at=core.now, is_connected=node not in core.links.down
+            )
+        progress.is_voter = member.voter
         if member.journal != ANY_JOURNAL:
             progress.journal = member.journal
         leader.peers[node] = progress
@@ -79,7 +81,7 @@ def propose(core: CoreState, messages: list[Message], participants: frozenset[No
     round_ = build_round(core.log.last, core.term, core.policy, messages)
     core.log.append(round_)
     core.out.rounds.append(round_)
-    leader.ballots[round_.index] = BallotTimes(core.now, participants)
+    leader.proposals[round_.index] = Proposal(core.now, participants)
     if messages:
         core.counters["rounds"] += 1
         core.trace(
@@ -89,17 +91,17 @@ def propose(core: CoreState, messages: list[Message], participants: frozenset[No
             count=round_.count,
             offset=round_.offset,
             size=round_.size,
-            messages=summary(round_),
+            messages=summarize_round(round_),
         )
 
 
 def change_members(core: CoreState, leader: Leader) -> None:
     """Propose a new list of members if one is due. It takes effect at once, before it is decided (invariant 77)."""
-    new_members = members.next_list(core, leader)
+    new_members = members.next_member_list(core, leader)
     if new_members is None:
         return
-    level = members.level_for(core, new_members)
-    revoked_key = members.key_of_leaver(leader, new_members)
+    level = members.level_to_raise(core, new_members)
+    revoked_key = members.key_to_revoke(leader, new_members)
     round_ = encode_member_round(core.log.last, core.term, new_members, revoked_key, level)
     if level:
         core.trace("level", level=level)
@@ -109,36 +111,36 @@ def change_members(core: CoreState, leader: Leader) -> None:
     change = leader.change
     if change is not None:
         is_addition = change.address is not None
-        is_member = change.seat in [member.seat for member in new_members]
+        is_member = change.node_id in [member.node_id for member in new_members]
         if is_addition == is_member:  # this list carries the change out
             leader.change = None
 
-    members.meet(core, new_members)
+    members.connect_to_members(core, new_members)
     old_peers = leader.peers
-    meet_members(core, leader)
+    update_peers(core, leader)
     leader.leaving = {node: progress for node, progress in old_peers.items() if node not in leader.peers}
-    learners = [member.seat for member in new_members if not member.voter]
-    core.trace("members", round=round_.index, voters=list(core.nodes), learners=learners)
+    learners = [member.node_id for member in new_members if not member.voter]
+    core.trace("members", round=round_.index, voters=list(core.voters), learners=learners)
 
 
-def close_rounds(core: CoreState, leader: Leader) -> None:
+def propose_pending(core: CoreState, leader: Leader) -> None:
     """Propose the pending messages once the round is full, its time is up, or no more messages are expected.
 
     If the writers would alternate too often, the messages become one round per writer, all sent in the same ballot.
     """
-    pending = leader.gathering
+    pending = leader.pending
     while pending.count:
-        if leader.opened is None:
-            leader.opened = core.now
+        if leader.round_opened_at is None:
+            leader.round_opened_at = core.now
 
         # The messages of many clients trickle in, and would make many small rounds. So wait longer while a round with many
         # sessions is in progress.
         last = core.log.last
-        is_busy = len(last.sessions.names) >= CROWD and core.upto.written < last.index
-        windows = CROWDED_WINDOWS if is_busy else 1
-        leader.closes = leader.opened + windows * core.timing.round_window
+        is_busy = len(last.sessions.names) >= BUSY_SESSIONS and core.upto.written < last.index
+        windows = BUSY_WINDOWS if is_busy else 1
+        leader.round_closes_at = leader.round_opened_at + windows * core.timing.round_window
 
-        is_ready = core.now >= leader.closes or pending.count >= core.limits.round_messages
+        is_ready = core.now >= leader.round_closes_at or pending.count >= core.limits.round_messages
         if not is_ready and not is_busy:
             is_ready = _has_all_expected_nodes(core, leader)
         if not is_ready or not may_propose(core):
@@ -147,11 +149,11 @@ def close_rounds(core: CoreState, leader: Leader) -> None:
         messages = pending.take(core.limits.round_messages)
         participants = frozenset(map(_node_of, messages))
         if core.policy is Policy.TURNS:
-            for part in split(messages, core.limits.writer_turns):
+            for part in split_by_writer(messages, core.limits.writer_turns):
                 propose(core, part, participants)
         else:
             propose(core, messages, participants)
-        leader.opened = None
+        leader.round_opened_at = None
 
 
 def _has_all_expected_nodes(core: CoreState, leader: Leader) -> bool:
@@ -164,10 +166,10 @@ def _has_all_expected_nodes(core: CoreState, leader: Leader) -> bool:
         return False
     expected = leader.participants
     for index in range(core.log.decided + 1, core.log.last.index + 1):
-        proposal = leader.ballots.get(index)
+        proposal = leader.proposals.get(index)
         if proposal is not None:
-            expected = expected - proposal.nodes
-    return all(map(leader.gathering.nodes.get, expected))
+            expected = expected - proposal.participants
+    return all(map(leader.pending.count_by_node.get, expected))
 
 
 def may_propose(core: CoreState) -> bool:
@@ -182,7 +184,7 @@ def may_propose(core: CoreState) -> bool:
     if not core.links.busy:
         return True
     # Without a majority of free connections the round would only wait in their buffers. Here it can still take more messages.
-    voters = core.nodes
+    voters = core.voters
     free_voters = [node for node in voters if node not in core.links.busy]
     return len(free_voters) >= majority(len(voters))
 
@@ -190,38 +192,38 @@ def may_propose(core: CoreState) -> bool:
 def send_ballots(core: CoreState, leader: Leader) -> None:
     """Send each peer the rounds that it lacks. Send heartbeats if they are due, or if leadership has to be confirmed."""
     leader.request += 1
-    is_heartbeat_due = core.now >= leader.heartbeat
+    is_heartbeat_due = core.now >= leader.heartbeat_at
     if is_heartbeat_due:
-        leader.heartbeat = core.now + core.timing.heartbeat
-        leader.lately.append(core.log.decided)
+        leader.heartbeat_at = core.now + core.timing.heartbeat
+        leader.recently_decided.append(core.log.decided)
     # Only one confirmation is in flight at a time.
-    wants_confirmation = leader.question > leader.under_way
-    if is_heartbeat_due or (wants_confirmation and leader.confirmed >= leader.under_way):
+    wants_confirmation = leader.confirmation_wanted > leader.confirmation_sent
+    if is_heartbeat_due or (wants_confirmation and leader.confirmed_request >= leader.confirmation_sent):
         _send_heartbeats(core, leader)
-        leader.under_way = leader.request
+        leader.confirmation_sent = leader.request
 
     cache: dict[tuple[int, int], Ballot] = {}
-    leader.has_more = False
+    leader.has_more_to_send = False
     for peer, progress in leader.peers.items():
-        if peer == leader.waits_for:
+        if peer == leader.muted_peer:
             continue
-        if progress.next <= core.log.base.index:
+        if progress.next_index <= core.log.base.index:
             if not is_heartbeat_due:
                 continue
             _refer_to_checkpoint(core, leader, peer)
-        has_sent_all = progress.next > core.log.last.index and not progress.probing
+        has_sent_all = progress.next_index > core.log.last.index and not progress.probing
         if has_sent_all and not is_heartbeat_due:
             continue
-        if not progress.up or peer in core.links.busy:
+        if not progress.is_connected or peer in core.links.busy:
             continue
-        if progress.next <= core.log.decided and _check_blocked(core, progress, is_heartbeat_due):
+        if progress.next_index <= core.log.decided and _check_blocked(core, progress, is_heartbeat_due):
             continue
         progress.blocked_since = None
         rounds = _rounds_to_send(core, progress, is_heartbeat_due)
         if rounds is not None:
             _send_ballot(core, leader, peer, rounds, cache)
             if _can_send(core, progress):
-                leader.has_more = True
+                leader.has_more_to_send = True
 
 
 def _check_blocked(core: CoreState, progress: PeerProgress, is_heartbeat_due: bool) -> bool:
@@ -229,15 +231,15 @@ def _check_blocked(core: CoreState, progress: PeerProgress, is_heartbeat_due: bo
 
     For a peer that is already blocked, the journal is read again only with each heartbeat.
     """
-    if core.log.is_in_memory(progress.next - 1):
+    if core.log.is_in_memory(progress.next_index - 1):
         return False
     if progress.blocked_since is not None and not is_heartbeat_due:
         return True
-    needs_probe = progress.probing and not progress.asked
+    needs_probe = progress.probing and not progress.probe_sent
     if not (is_heartbeat_due or _can_send(core, progress) or needs_probe):
         return False
-    indexes = (progress.next - 1, min(progress.next, core.log.last.index))
-    if all(core.log.round_if_sound(index) is not None for index in indexes):
+    indexes = (progress.next_index - 1, min(progress.next_index, core.log.last.index))
+    if all(core.log.round_if_intact(index) is not None for index in indexes):
         return False
     if progress.blocked_since is None:
         progress.blocked_since = core.now
@@ -248,7 +250,7 @@ def _refer_to_checkpoint(core: CoreState, leader: Leader, peer: NodeId) -> None:
     """Tell a peer that rounds it may need have been compacted, and probe whether it has the log's base by now."""
     base = core.log.base
     core.out.early.append((peer, Compacted(core.term, base.index, base.digest)))
-    leader.peers[peer].start_over(base.index + 1, leader.request)
+    leader.peers[peer].start_probe(base.index + 1, leader.request)
 
 
 def _send_heartbeats(core: CoreState, leader: Leader) -> None:
@@ -259,9 +261,9 @@ def _send_heartbeats(core: CoreState, leader: Leader) -> None:
     """
     cache: dict[int, Ballot] = {}
     for peer, progress in leader.peers.items():
-        if peer == leader.waits_for:
+        if peer == leader.muted_peer:
             continue
-        index = progress.match if core.log.is_in_memory(progress.match) else 0
+        index = progress.match_index if core.log.is_in_memory(progress.match_index) else 0
         if index not in cache:
             cache[index] = _build_ballot(core, leader, core.log.round(index), ())
         core.out.early.append((peer, cache[index]))
@@ -269,15 +271,17 @@ def _send_heartbeats(core: CoreState, leader: Leader) -> None:
 
 def _can_send(core: CoreState, progress: PeerProgress) -> bool:
     """Return True if the peer's position is known, it lacks rounds, and not too much is in flight to it."""
-    return not progress.probing and progress.next <= core.log.last.index and progress.in_flight_bytes < MAX_IN_FLIGHT
+    return (
+        not progress.probing and progress.next_index <= core.log.last.index and progress.in_flight_bytes < MAX_IN_FLIGHT_BYTES
+    )
 
 
 def _rounds_to_send(core: CoreState, progress: PeerProgress, is_heartbeat_due: bool) -> Sequence[Round] | None:
     """Return the rounds for a peer's next ballot, which may be empty, or None if no ballot is to be sent."""
     if _can_send(core, progress):
-        return core.log.batch_if_sound(progress.next, MAX_BALLOT_BYTES)
-    if progress.probing and not progress.asked:
-        rounds = core.log.batch_if_sound(progress.next, MAX_PROBE_BYTES)
+        return core.log.batch_if_intact(progress.next_index, MAX_BALLOT_BYTES)
+    if progress.probing and not progress.probe_sent:
+        rounds = core.log.batch_if_intact(progress.next_index, MAX_PROBE_BYTES)
         size = sum([len(round_.encoded) for round_ in rounds])
         return rounds if size <= MAX_PROBE_BYTES else ()
     if is_heartbeat_due and (progress.probing or progress.in_flight):
@@ -292,14 +296,14 @@ def _send_ballot(
 ) -> None:
     """Send rounds to a peer. Peers that lack the same rounds get the same `Ballot` object, so that it is encoded only once."""
     progress = leader.peers[peer]
-    key = (progress.next, len(rounds))
+    key = (progress.next_index, len(rounds))
     if key not in cache:
-        cache[key] = _build_ballot(core, leader, core.log.round(progress.next - 1), rounds)
+        cache[key] = _build_ballot(core, leader, core.log.round(progress.next_index - 1), rounds)
     core.out.bulk.append((peer, cache[key]))
-    progress.asked = True
+    progress.probe_sent = True
     if rounds and not progress.probing:
         size = sum([len(round_.encoded) for round_ in rounds])
-        progress.has_sent(rounds[-1].index, size)
+        progress.record_sent(rounds[-1].index, size)
 
 
 def _build_ballot(core: CoreState, leader: Leader, previous: Round, rounds: Sequence[Round]) -> Ballot:
@@ -331,37 +335,37 @@ def on_vote(core: CoreState, sender: NodeId, vote: Vote) -> None:
             core.counters["votes_of_strangers"] += 1
             return
         progress.journal = vote.journal
-    progress.heard = core.now
-    progress.answered = max(progress.answered, vote.request)
-    if vote.request >= progress.valid_from:
+    progress.heard_at = core.now
+    progress.answered_request = max(progress.answered_request, vote.request)
+    if vote.request >= progress.first_valid_request:
         # The connection works, whatever the driver has reported.
-        progress.up = True
+        progress.is_connected = True
         core.links.down.discard(sender)
 
-    if vote.reason is not No.YES:
+    if vote.reason is not VoteResult.YES:
         _on_rejection(core, leader, sender, vote)
         return
-    old_match = progress.match
-    progress.confirm(vote.index)
-    if progress.match > old_match:
-        _record_vote_times(core, leader, sender, old_match + 1, progress.match)
-        if progress.match > core.log.decided:
+    old_match = progress.match_index
+    progress.record_match(vote.index)
+    if progress.match_index > old_match:
+        _record_vote_times(core, leader, sender, old_match + 1, progress.match_index)
+        if progress.match_index > core.log.decided:
             advance_decided(core, leader)
 
 
 def _on_rejection(core: CoreState, leader: Leader, sender: NodeId, vote: Vote) -> None:
     """Probe the peer at the round that it suggests, unless the rejection is stale."""
     progress = leader.peers[sender]
-    if vote.request < progress.valid_from:
+    if vote.request < progress.first_valid_request:
         return
     if _has_lost_rounds(progress, vote):
         core.counters["rollbacks"] += 1
-        core.trace("rolled_back", peer=sender, confirmed=progress.match)
-        progress.match = 0
+        core.trace("rolled_back", peer=sender, confirmed=progress.match_index)
+        progress.match_index = 0
     # Go back by at least one round, but never into the rounds that the peer has confirmed.
-    next_index = min(progress.next - 1, vote.index + 1)
-    next_index = max(next_index, progress.match + 1)
-    progress.start_over(next_index, leader.request + 1)
+    next_index = min(progress.next_index - 1, vote.index + 1)
+    next_index = max(next_index, progress.match_index + 1)
+    progress.start_probe(next_index, leader.request + 1)
     core.counters["votes_no"] += 1
 
 
@@ -371,15 +375,15 @@ def _has_lost_rounds(progress: PeerProgress, vote: Vote) -> bool:
     That happens when its disk is restored from a snapshot. In general a rejection proves nothing, because a newer confirmation
     may have overtaken it. But while the peer is probed at its match index, no current ballot asks about a later round.
     """
-    is_probed_at_match = progress.probing and 0 < progress.match == progress.next - 1
-    return is_probed_at_match and vote.reason in (No.GAP, No.CONFLICT) and vote.index < progress.match
+    is_probed_at_match = progress.probing and 0 < progress.match_index == progress.next_index - 1
+    return is_probed_at_match and vote.reason in (VoteResult.GAP, VoteResult.CONFLICT) and vote.index < progress.match_index
 
 
 def on_persisted(core: CoreState, persisted: Persisted) -> None:
     """Record that rounds are fsynced in this node's journal. Only now does the leader's own vote count (invariant 8)."""
     # Extend the timeouts by twice the time that the disk took: this node heard nobody in the meantime, and the others probably
     # need as long for their own fsync (invariant 66).
-    core.election.slack = 2 * min(persisted.waited, LONGEST_WAIT)
+    core.election.slack = 2 * min(persisted.waited, MAX_DISK_WAIT)
 
     index = persisted.index
     if not core.log.base.index <= index <= core.log.last.index:
@@ -390,7 +394,7 @@ def on_persisted(core: CoreState, persisted: Persisted) -> None:
     if core.recovering:
         _maybe_end_recovery(core, index)
     if isinstance(core.role, Leader):
-        _record_vote_times(core, core.role, core.me, core.role.noop, index)
+        _record_vote_times(core, core.role, core.me, core.role.noop_index, index)
         advance_decided(core, core.role)
 
 
@@ -400,23 +404,23 @@ def advance_decided(core: CoreState, leader: Leader) -> None:
     That round must belong to the leader's own term. A round of an earlier term can still be overwritten even if a majority has
     it, so it is only decided along with a later one (invariant 9; figure 8 of the Raft paper).
     """
-    matches = [peer.match for peer in leader.peers.values() if peer.counts]
+    matches = [peer.match_index for peer in leader.peers.values() if peer.is_voter]
     index = reached_by_majority([core.upto.persisted, *matches])
-    if index <= core.log.decided or index < leader.noop:
+    if index <= core.log.decided or index < leader.noop_index:
         return
     newly_decided = range(core.log.decided + 1, index + 1)
     core.log.decide(index)
     for round_ in map(core.log.round, newly_decided):
-        proposal = leader.ballots.get(round_.index)
+        proposal = leader.proposals.get(round_.index)
         if proposal is not None and round_.size:
-            leader.participants = proposal.nodes
-            proposal.counted = len(proposal.votes)
+            leader.participants = proposal.participants
+            proposal.votes_at_decision = len(proposal.vote_delays)
             core.trace(
                 "decided",
                 round=round_.index,
                 digest=round_.digest.hex()[:16],
-                votes=dict(proposal.votes),
-                quorum_us=core.now - proposal.started,
+                votes=dict(proposal.vote_delays),
+                quorum_us=core.now - proposal.proposed_at,
             )
 
 
@@ -426,10 +430,10 @@ def check_quorum(core: CoreState, leader: Leader) -> bool:
     A leader for which this fails steps down (invariant 30; thesis section 6.2).
     """
     leader.deadline = core.now + core.timing.election_min
-    return members.is_heard(core, leader, core.nodes)
+    return members.has_heard_majority(core, leader, core.voters)
 
 
-def on_link(core: CoreState, changed: LinkChanged) -> None:
+def on_link_changed(core: CoreState, changed: LinkChanged) -> None:
     """Handle a connection that has come up or gone down. Anything sent on the old connection may have been lost."""
     peer = changed.peer
     core.links.busy.discard(peer)
@@ -443,21 +447,21 @@ def on_link(core: CoreState, changed: LinkChanged) -> None:
     role = core.role
     if isinstance(role, Leader) and peer in role.peers:
         progress = role.peers[peer]
-        progress.up = changed.up
+        progress.is_connected = changed.up
         # Continue from what the peer has confirmed. If that is nothing in this term, probe from the end of the log, as after an
         # election. Starting at round 1 would keep a node that was briefly away busy with rounds that it already has.
-        probe_index = progress.match or core.log.last.index
-        progress.start_over(probe_index + 1, role.request + 1)
+        probe_index = progress.match_index or core.log.last.index
+        progress.start_probe(probe_index + 1, role.request + 1)
     elif changed.up and role.leader == peer:
         core.intake.forward_again(core.now)
 
 
 def _record_vote_times(core: CoreState, leader: Leader, node: NodeId, first: int, last: int) -> None:
     """Record how long a node took to vote for the rounds `first` to `last`, for the vote log."""
-    for index in range(max(first, last - TIMED, core.upto.written), last + 1):
-        proposal = leader.ballots.get(index)
+    for index in range(max(first, last - MAX_TIMED_ROUNDS, core.upto.written), last + 1):
+        proposal = leader.proposals.get(index)
         if proposal is not None:
-            proposal.votes.setdefault(str(node), core.now - proposal.started)
+            proposal.vote_delays.setdefault(str(node), core.now - proposal.proposed_at)
 
 
 # --- the follower's side ---
@@ -469,30 +473,30 @@ def on_ballot(core: CoreState, ballot: Ballot) -> Vote:
     This is the receiver of AppendEntries; the numbers are those of figure 2 of the Raft paper. The caller has checked the term.
     """
     log = core.log
-    journal = core.seat.journal
+    journal = core.identity.journal
     if ballot.decided > core.progress.leader_decided:
         core.progress.leader_decided = ballot.decided
     if ballot.prev_index < log.base.index and (ballot.prev_index or ballot.rounds):
         ballot = _without_compacted_rounds(ballot, log.base)
     if ballot.prev_index < log.decided and not _can_compare(core, ballot):
         # Confirm nothing, but let the leader know that this node is alive.
-        return Vote(core.term, ballot.request, 0, No.YES, journal)
+        return Vote(core.term, ballot.request, 0, VoteResult.YES, journal)
 
     # 2. Reject the ballot unless the log has the round that precedes it.
     if ballot.prev_index > log.last.index:
-        return Vote(core.term, ballot.request, log.last.index, No.GAP, journal)
+        return Vote(core.term, ballot.request, log.last.index, VoteResult.GAP, journal)
     if log.round(ballot.prev_index).digest != ballot.prev_digest:
         assert ballot.prev_index > log.decided, f"decided round {ballot.prev_index} conflicts with the leader's (invariant 12)"
         retry_index = _last_round_before_term(core, ballot.prev_index)
-        return Vote(core.term, ballot.request, retry_index, No.CONFLICT, journal)
+        return Vote(core.term, ballot.request, retry_index, VoteResult.CONFLICT, journal)
 
     # 3. and 4. Delete conflicting rounds, and append the new ones.
     confirmed = ballot.prev_index
-    reason = No.YES
+    reason = VoteResult.YES
     appended: list[Round] = []
     for round_ in ballot.rounds:
         reason = _accept_round(core, round_, appended)
-        if reason is not No.YES:
+        if reason is not VoteResult.YES:
             break
         confirmed = round_.index
 
@@ -513,7 +517,7 @@ def on_ballot(core: CoreState, ballot: Ballot) -> Vote:
     if core.recovering:
         # Once this node confirms a round of this term, the leader assumes that it can vote in elections again.
         confirmed = min(confirmed, core.upto.persisted)
-    if reason is not No.YES:
+    if reason is not VoteResult.YES:
         core.trace("vote", first=confirmed + 1, round=confirmed + 1, digest="", ok=False, reason=reason.name.lower())
     return Vote(core.term, ballot.request, confirmed, reason, journal)
 
@@ -523,7 +527,7 @@ def _can_compare(core: CoreState, ballot: Ballot) -> bool:
     if core.log.is_in_memory(ballot.prev_index):
         return True
     last = min(ballot.prev_index + len(ballot.rounds), core.log.last.index)
-    return all(core.log.round_if_sound(index) is not None for index in range(ballot.prev_index, last + 1))
+    return all(core.log.round_if_intact(index) is not None for index in range(ballot.prev_index, last + 1))
 
 
 def _without_compacted_rounds(ballot: Ballot, base: Round) -> Ballot:
@@ -532,7 +536,7 @@ def _without_compacted_rounds(ballot: Ballot, base: Round) -> Ballot:
     return replace(ballot, prev_index=base.index, prev_term=base.term, prev_digest=base.digest, rounds=rounds)
 
 
-def _accept_round(core: CoreState, round_: Round, appended: list[Round]) -> No:
+def _accept_round(core: CoreState, round_: Round, appended: list[Round]) -> VoteResult:
     """Make sure that the log contains one round of a ballot. Return `VoteResult.YES`, or the reason to reject it.
 
     If the round is new to the log, it is also added to `appended`.
@@ -541,14 +545,14 @@ def _accept_round(core: CoreState, round_: Round, appended: list[Round]) -> No:
     if round_.index <= log.last.index:
         # Truncate only at a real conflict. A delayed or duplicated ballot must not remove later rounds (invariant 11).
         if log.round(round_.index).digest == round_.digest:
-            return No.YES
-        log.cut_after(round_.index - 1)
+            return VoteResult.YES
+        log.truncate_after(round_.index - 1)
         core.upto.persisted = min(core.upto.persisted, round_.index - 1)
         core.out.rounds[:] = [unsaved for unsaved in core.out.rounds if unsaved.index < round_.index]
     reason = check_round(round_, log.last, log.sessions)
-    if round_.members and reason is No.YES:
-        reason = members.on_list(core, round_.members)
-    if reason is No.YES:
+    if round_.members and reason is VoteResult.YES:
+        reason = members.accept_member_list(core, round_.members)
+    if reason is VoteResult.YES:
         log.append(round_)
         core.out.rounds.append(round_)
         appended.append(round_)
@@ -582,6 +586,6 @@ def _maybe_end_recovery(core: CoreState, index: int) -> None:
     """
     if index and core.log.round(index).term == core.term:
         core.recovering = False
-        core.save()
+        core.save_hard_state()
         damage.on_journal_restored(core)
         core.trace("restored", last=core.log.last.index)

@@ -17,12 +17,12 @@ from typing import Any
 
 from node_runtime.core.sessions import SessionTable
 from node_runtime.protocol.blocks import SEPARATOR
-from node_runtime.protocol.budget import GATHERED
-from node_runtime.protocol.messages import MAX_MESSAGE, Message, No, NodeId, Policy, Round, Turn, new_turn
+from node_runtime.protocol.budget import PENDING_MESSAGES
+from node_runtime.protocol.messages import MAX_MESSAGE, Message, NodeId, Policy, Round, Turn, VoteResult, new_turn
 from node_runtime.protocol.round_codec import encode_round
 
 MAX_ROUND_BYTES = 1024 * 1024
-MOST_GATHERED = 2 * GATHERED
+MAX_PENDING_BYTES = 2 * PENDING_MESSAGES
 MAX_BLOCK = MAX_MESSAGE + 256  # the longest text, plus the rest of its two lines in the file
 
 _node_of = attrgetter("node")
@@ -31,43 +31,43 @@ _seq_of = attrgetter("seq")
 _block_of = attrgetter("block")
 
 
-class Gathering:
+class PendingMessages:
     """The messages that the leader has received from all nodes and not yet proposed, in one queue per session."""
 
     def __init__(self) -> None:
         self._queues: dict[str, list[Message]] = {}
-        self.nodes: defaultdict[NodeId, int] = defaultdict(int)  # the number of pending messages of each node
+        self.count_by_node: defaultdict[NodeId, int] = defaultdict(int)  # the number of pending messages of each node
         self.count = 0
         self.bytes = 0
 
-    def offer(self, messages: Iterable[Message], sessions: SessionTable) -> int:
+    def add(self, messages: Iterable[Message], sessions: SessionTable) -> int:
         """Add the messages that continue their session, and return how many were added.
 
         Duplicates are dropped. So are messages after a gap, because sequence numbers have no gaps (invariant 36); their node
         forwards them again. Nothing is added while the byte limit is exceeded, which only nodes of older versions can cause.
         """
-        if self.bytes > MOST_GATHERED:
+        if self.bytes > MAX_PENDING_BYTES:
             return 0
         count_before = self.count
         for session, group in groupby(messages, _session_of):
             run = list(group)
             queue = self._queues.get(session)
-            last_seq = queue[-1].seq if queue else sessions.last(session)
+            last_seq = queue[-1].seq if queue else sessions.last_seq(session)
             if queue is None and len(run) == 1 and run[0].seq == last_seq + 1:
                 # Fast path: this is the only pending message of its session.
                 self._queues[session] = run
-                self.nodes[run[0].node] += 1
+                self.count_by_node[run[0].node] += 1
                 self.count += 1
                 self.bytes += len(run[0].block)
                 continue
-            if not are_numbered(run, last_seq + 1):
+            if not are_consecutive(run, last_seq + 1):
                 run = _select_consecutive(run, last_seq + 1)
             if not run:
                 continue
             self._queues.setdefault(session, []).extend(run)
             nodes = list(map(_node_of, run))
             for node in set(nodes):
-                self.nodes[node] += nodes.count(node)
+                self.count_by_node[node] += nodes.count(node)
             self.count += len(run)
             self.bytes += sum(map(len, map(_block_of, run)))
         return self.count - count_before
@@ -98,7 +98,7 @@ class Gathering:
                     free_bytes -= sum(map(len, map(_block_of, run)))
         nodes = list(map(_node_of, messages))
         for node in set(nodes):
-            self.nodes[node] -= nodes.count(node)
+            self.count_by_node[node] -= nodes.count(node)
         self.count -= len(messages)
         self.bytes -= MAX_ROUND_BYTES - free_bytes
         messages.sort()
@@ -108,7 +108,7 @@ class Gathering:
         """Remove and return all messages, sorted. This is the fast path for when each session has one message and all fit."""
         messages = sorted(map(list.pop, self._queues.values()))
         self._queues.clear()
-        self.nodes.update(dict.fromkeys(self.nodes, 0))
+        self.count_by_node.update(dict.fromkeys(self.count_by_node, 0))
         self.count = self.bytes = 0
         return messages
 
@@ -142,7 +142,7 @@ class Gathering:
         return run
 
 
-def split(messages: list[Message], writer_turns: int) -> list[list[Message]]:
+def split_by_writer(messages: list[Message], writer_turns: int) -> list[list[Message]]:
     """Divide sorted messages into rounds, and return the messages of each.
 
     They stay one round unless the writers would have more than `writer_turns` turns each, on average. In that case each writer
@@ -166,7 +166,7 @@ def split(messages: list[Message], writer_turns: int) -> list[list[Message]]:
     return rounds
 
 
-def are_numbered(messages: Sequence[Message], first: int) -> bool:
+def are_consecutive(messages: Sequence[Message], first: int) -> bool:
     """Return True if the messages have the sequence numbers `first`, `first + 1`, and so on."""
     return list(map(_seq_of, messages)) == list(range(first, first + len(messages)))
 
@@ -185,19 +185,19 @@ def build_round(last: Round, term: int, policy: Policy, messages: list[Message])
     return encode_round(last.index + 1, term, last.digest, policy, last.end, messages)
 
 
-def check_round(round_: Round, last: Round, sessions: SessionTable) -> No:
+def check_round(round_: Round, last: Round, sessions: SessionTable) -> VoteResult:
     """Check that a round is a valid successor of `last`. Return `VoteResult.YES`, or the reason to reject it."""
     if round_.index != last.index + 1:
-        return No.GAP
+        return VoteResult.GAP
     if round_.parent != last.digest or round_.term < last.term:
-        return No.PARENT
+        return VoteResult.PARENT
     if round_.offset != last.end:
-        return No.OFFSET
+        return VoteResult.OFFSET
     if not is_sorted(round_):
-        return No.UNSORTED
+        return VoteResult.UNSORTED
     if not sessions.continues(round_):
-        return No.SESSION
-    return No.YES
+        return VoteResult.SESSION
+    return VoteResult.YES
 
 
 def is_sorted(round_: Round) -> bool:
@@ -208,7 +208,7 @@ def is_sorted(round_: Round) -> bool:
     if len(set(times)) == len(times):
         return True
     # Some times are equal. There is no need to compare seq: the encoding can only express ascending numbers.
-    sessions = map(round_.sessions.names.__getitem__, round_.session_of)
+    sessions = map(round_.sessions.names.__getitem__, round_.session_indexes)
     return _is_ascending(list(zip(times, round_.nodes, sessions, strict=True)))
 
 
@@ -240,12 +240,12 @@ def turns_of(round_: Round) -> tuple[Turn, ...]:
 
 def turn_bytes(round_: Round, start: int, end: int) -> bytes:
     """Return the bytes of a round between the file offsets `start` and `end`, which must be boundaries of turns."""
-    shift = round_.body - round_.offset  # from an offset in the file to a position in `encoded`
+    shift = round_.blocks_start - round_.offset  # from an offset in the file to a position in `encoded`
     data = round_.encoded[start + shift : end + shift]
     return data + SEPARATOR if end == round_.end else data
 
 
-def summary(round_: Round) -> dict[str, list[int]]:
+def summarize_round(round_: Round) -> dict[str, list[int]]:
     """Return {node: [number of messages, earliest time]}, for the vote log."""
     # Times ascend, and in a dict the last value wins, so fill it backwards.
     earliest = dict(zip(reversed(round_.nodes), reversed(round_.times), strict=True))

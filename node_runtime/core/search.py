@@ -20,19 +20,19 @@ from itertools import accumulate, chain
 from typing import Any, NamedTuple
 
 from node_runtime.core.log import Log
-from node_runtime.protocol.blocks import is_same
-from node_runtime.protocol.budget import INDEX, SEARCHED, size_of
-from node_runtime.protocol.messages import Message, Round, Row
+from node_runtime.protocol.blocks import is_same_message
+from node_runtime.protocol.budget import SEARCH_INDEX, SEARCH_MESSAGES, memory_of_messages
+from node_runtime.protocol.messages import Message, MessagePosition, Round
 
 SEGMENT = 256  # rounds
-PAUSE = 10_000  # ticks between two steps that search, so that other work is not delayed
+SEARCH_PAUSE = 10_000  # ticks between two steps that search, so that other work is not delayed
 NEVER = 1 << 62
 _READ_BYTES = 64 * 1024  # how much is read from the journal at a time
 _CACHED_ROUNDS = 8
 
 # The work of a step is limited. Costs are measured roughly in bytes read.
 _BUDGET = 256 * 1024
-_LEAST_READ = 32 * 1024  # the minimum cost of reading from the journal
+_MIN_READ_COST = 32 * 1024  # the minimum cost of reading from the journal
 _LOOKUP_COST = 1024  # the cost of checking a round, or the summary of a segment
 
 
@@ -53,10 +53,10 @@ class _RoundIndex:
             return
         session_index, seqs = self._sessions[session]
         round_ = self._round
-        shift = round_.body - round_.offset  # from an offset in the file to a position in `encoded`
+        shift = round_.blocks_start - round_.offset  # from an offset in the file to a position in `encoded`
         message_index = -1
         for seq in range(seqs.start, min(seqs.stop, stop)):
-            message_index = round_.session_of.index(session_index, message_index + 1)
+            message_index = round_.session_indexes.index(session_index, message_index + 1)
             if seq >= first:
                 start = self._offsets[message_index]
                 end = self._offsets[message_index + 1]
@@ -71,26 +71,26 @@ class Search:
         self.client = client
         self.session = messages[0].session
         self.first = messages[0].seq
-        self.rows: dict[int, Row] = {}  # the positions found so far, by sequence number
+        self.rows: dict[int, MessagePosition] = {}  # the positions found so far, by sequence number
         self.conflicts: set[int] = set()  # the numbers under which the log has a different text
-        self.wanted = messages[-1].seq  # the highest number that has not been found yet
+        self.missing_seq = messages[-1].seq  # the highest number that has not been found yet
         self.index = index  # the last round that may hold that number
         self.is_unreadable = False  # the search was ended by damaged data
 
     @property
     def is_done(self) -> bool:
         """True if nothing is left to find."""
-        return self.wanted < self.first
+        return self.missing_seq < self.first
 
     def collect_from(self, round_index: _RoundIndex) -> bool:
         """Record the missing messages that a round holds. Return True if there were any."""
         found_before = len(self.rows)
-        for seq, offset, block in round_index.find_messages(self.session, self.first, self.wanted + 1):
+        for seq, offset, block in round_index.find_messages(self.session, self.first, self.missing_seq + 1):
             self.rows[seq] = (seq, round_index.index, offset)
-            if not is_same(self.messages[seq - self.first].block, block):
+            if not is_same_message(self.messages[seq - self.first].block, block):
                 self.conflicts.add(seq)
-        while self.wanted in self.rows:
-            self.wanted -= 1
+        while self.missing_seq in self.rows:
+            self.missing_seq -= 1
         return len(self.rows) > found_before
 
 
@@ -128,8 +128,8 @@ class Searches:
         self._new: deque[Search] = deque()
         self._scanning: list[Search] = []  # the oldest first
         self._in_file: list[Search] = []
-        self.for_the_file: list[Search] = []  # those of `_in_file` that the driver has not been given yet
-        self.due = NEVER  # when to call `run`
+        self.new_file_searches: list[Search] = []  # those of `_in_file` that the driver has not been given yet
+        self.due_at = NEVER  # when to call `run`
         self._paused_until = 0
         self._bytes = 0  # the memory that the messages of all searches use
         self._spent = 0  # the cost of this step so far
@@ -146,15 +146,15 @@ class Searches:
 
     def begin(self, messages: Sequence[Message], client: Any) -> bool:
         """Start a search for consecutive messages of one session, all in the log. Return False if too many are running."""
-        size = size_of(messages)
-        if len(self) > 0 and self._bytes + size > SEARCHED:
+        size = memory_of_messages(messages)
+        if len(self) > 0 and self._bytes + size > SEARCH_MESSAGES:
             return False
         self._bytes += size
-        self.due = min(self.due, self._paused_until)
+        self.due_at = min(self.due_at, self._paused_until)
         self._new.append(Search(messages, client, self._last_possible_round(messages[-1])))
         return True
 
-    def go_on(self, now: int) -> list[Search]:
+    def run(self, now: int) -> list[Search]:
         """Search until the budget of this step is spent, and return the searches that have finished."""
         self._spent = 0
         done: list[Search] = []
@@ -163,40 +163,40 @@ class Searches:
         while self._new and self._spent < _BUDGET:
             search = self._new.popleft()
             while not search.is_done and self._try_expected_round(search):
-                search.index = self._last_possible_round(search.messages[search.wanted - search.first])
+                search.index = self._last_possible_round(search.messages[search.missing_seq - search.first])
             if search.is_done:
                 done.append(search)
             else:
                 self._scanning.append(search)
         while self._scanning and self._spent < _BUDGET:
             done += self._continue_scan()
-        self._bytes -= sum(size_of(search.messages) for search in done)
+        self._bytes -= sum(memory_of_messages(search.messages) for search in done)
         if self._new or self._scanning:
-            self._paused_until = now + PAUSE
-            self.due = self._paused_until
+            self._paused_until = now + SEARCH_PAUSE
+            self.due_at = self._paused_until
         else:
             self._paused_until = now
-            self.due = NEVER
+            self.due_at = NEVER
         return done
 
-    def hand_over(self) -> list[Search]:
+    def take_file_searches(self) -> list[Search]:
         """Return the searches that have to continue in the file. Each is returned only once."""
-        searches = self.for_the_file
-        self.for_the_file = []
+        searches = self.new_file_searches
+        self.new_file_searches = []
         return searches
 
-    def end(self, search: Search, conflicts: frozenset[int], *, is_unreadable: bool = False) -> None:
+    def finish_from_file(self, search: Search, conflicts: frozenset[int], *, is_unreadable: bool = False) -> None:
         """Finish a search with the result from the file, which tells whether the texts match, but not their rounds."""
-        for seq in range(search.first, search.wanted + 1):
+        for seq in range(search.first, search.missing_seq + 1):
             if seq not in search.rows:
                 search.rows[seq] = (seq, None, None)
                 if seq in conflicts:
                     search.conflicts.add(seq)
-        search.wanted = search.first - 1
+        search.missing_seq = search.first - 1
         search.is_unreadable = is_unreadable
         self._in_file.remove(search)
         self._new.append(search)  # the next `run` finds it done, and returns it
-        self.due = min(self.due, self._paused_until)
+        self.due_at = min(self.due_at, self._paused_until)
 
     def _last_possible_round(self, message: Message) -> int:
         return min(self._log.sessions.round_of(message.session, message.seq), self._log.decided)
@@ -208,12 +208,12 @@ class Searches:
         round_index = self._round_cache.get(search.index)
         self._spent += _LOOKUP_COST
         if round_index is None:
-            round_ = self._log.round_if_sound(search.index)
+            round_ = self._log.round_if_intact(search.index)
             if round_ is None:
                 return False
             self._spent += len(round_.encoded) // 8
             if not self._log.is_in_memory(search.index):
-                self._spent += _LEAST_READ
+                self._spent += _MIN_READ_COST
             round_index = self._round_cache[search.index] = _RoundIndex(round_)
             if len(self._round_cache) > _CACHED_ROUNDS:
                 oldest = next(iter(self._round_cache))
@@ -227,7 +227,7 @@ class Searches:
             base = self._log.base.index
             if base > 0 and search.index <= base:
                 self._in_file.append(self._scanning.pop(0))
-                self.for_the_file.append(search)
+                self.new_file_searches.append(search)
                 return []
             segment = (search.index - 1) // SEGMENT
             if not self._may_hold(segment, search):
@@ -242,7 +242,7 @@ class Searches:
 
     def _may_hold(self, segment: int, search: Search) -> bool:
         """Return False if the summary of a segment shows that it does not hold the missing message."""
-        assert segment >= 0, f"message {search.wanted} of {search.session} is not in the log"
+        assert segment >= 0, f"message {search.missing_seq} of {search.session} is not in the log"
         self._spent += _LOOKUP_COST
         summary = self._summaries.pop(segment, None)
         if summary is None:
@@ -251,13 +251,13 @@ class Searches:
         key = hash(search.session)
         found = bisect_left(summary.hashes, key)
         has_session = found < len(summary.hashes) and summary.hashes[found] == key
-        return has_session and summary.first_seqs[found] <= search.wanted
+        return has_session and summary.first_seqs[found] <= search.missing_seq
 
     def _read_next_rounds(self, scan: _SegmentScan) -> None:
         """Read the next rounds of a segment, and check them for all scanning searches."""
         last_round = min((scan.segment + 1) * SEGMENT, self._log.decided)
         scan.next_round = max(scan.next_round, self._log.base.index + 1)
-        batch = self._log.batch_if_sound(scan.next_round, _READ_BYTES)
+        batch = self._log.batch_if_intact(scan.next_round, _READ_BYTES)
         rounds = [round_ for round_ in batch if round_.index <= last_round]
         if not rounds and scan.next_round <= last_round:
             self._abort_scan(scan)
@@ -274,7 +274,7 @@ class Searches:
             for session, first_seq in first_seqs.items():
                 scan.first_seqs.setdefault(hash(session), first_seq)
         cost = sum(len(round_.encoded) + _LOOKUP_COST for round_ in rounds)
-        self._spent += max(_LEAST_READ, cost)
+        self._spent += max(_MIN_READ_COST, cost)
         scan.next_round += len(rounds)
         if scan.next_round > last_round:
             self._finish_scan(scan)
@@ -282,10 +282,10 @@ class Searches:
     def _abort_scan(self, scan: _SegmentScan) -> None:
         """End the searches that need a segment with a damaged round, so that their clients get an answer (invariant 106)."""
         self._scan = None
-        self._spent += _LEAST_READ
+        self._spent += _MIN_READ_COST
         for search in scan.searches:
             if not search.is_done and (search.index - 1) // SEGMENT == scan.segment:
-                search.wanted = search.first - 1
+                search.missing_seq = search.first - 1
                 search.is_unreadable = True
 
     def _finish_scan(self, scan: _SegmentScan) -> None:
@@ -303,6 +303,6 @@ class Searches:
                 self._summary_bytes -= self._summaries[scan.segment].size
             self._summaries[scan.segment] = summary
             self._summary_bytes += summary.size
-        while self._summary_bytes > INDEX:
+        while self._summary_bytes > SEARCH_INDEX:
             least_recently_used = next(iter(self._summaries))
             self._summary_bytes -= self._summaries.pop(least_recently_used).size

@@ -19,9 +19,9 @@ from operator import itemgetter
 
 from node_runtime.protocol.messages import Round
 
-ACTIVE = 16_384  # between this many sessions and twice as many are kept as Python objects
-MARKS = 1 << 20  # the number of positions that these sessions share
-LEAST_MARKS = 64  # each of them may keep at least this many
+ACTIVE_SESSIONS = 16_384  # between this many sessions and twice as many are kept as Python objects
+MAX_POSITIONS = 1 << 20  # the number of positions that these sessions share
+MIN_POSITIONS = 64  # each of them may keep at least this many
 ENTRY_BYTES = 24  # of an idle session: its key, then its last number and its round packed into one integer
 _KEY_BYTES = 12
 _ROUND_BITS = 40
@@ -40,34 +40,34 @@ class SessionTable:
     Sessions age through three stages: active, fading and idle. An idle session keeps only its last position.
     """
 
-    def __init__(self, active: int = ACTIVE, marks: int = MARKS) -> None:
+    def __init__(self, active: int = ACTIVE_SESSIONS, max_positions: int = MAX_POSITIONS) -> None:
         self._max_active = active
-        self._max_positions = marks
+        self._max_positions = max_positions
         self._active: dict[str, array[int]] = {}
         self._fading: dict[str, array[int]] = {}  # previously active sessions, which are moved to `_idle` a few at a time
         self._idle = IdleSessions()
         self._count = 0
-        self.final = 0  # rounds up to this one are never reverted, so sessions that end there may become idle
+        self.final_round = 0  # rounds up to this one are never reverted, so sessions that end there may become idle
 
     def __len__(self) -> int:
         return self._count
 
-    def start_at(self, index: int, entries: Iterable[bytes]) -> None:
+    def reset_to_checkpoint(self, index: int, entries: Iterable[bytes]) -> None:
         """Replace the table with the sessions from the checkpoint of round `index`."""
         self._active = {}
         self._fading = {}
         del self._idle  # free it first, because two tables may not fit into memory
         self._idle = IdleSessions(entries)
         self._count = len(self._idle)
-        self.final = index
+        self.final_round = index
 
-    def last(self, session: str) -> int:
+    def last_seq(self, session: str) -> int:
         """Return the last sequence number of a session, or 0 for an unknown session."""
         positions = self._active.get(session) or self._positions_of(session)
         return positions[-2] if positions else 0
 
-    def last_in(self, session: str, index: int) -> int:
-        """Return a session's last number in the rounds up to `index`. For an index below `final`, it may be too low."""
+    def last_seq_up_to(self, session: str, index: int) -> int:
+        """Return a session's last number in the rounds up to `index`. For an index below `final_round`, it may be too low."""
         positions = self._positions_of(session)
         for slot in range(len(positions) - 2, -1, -2):  # newest first
             round_index = positions[slot + 1]
@@ -97,7 +97,7 @@ class SessionTable:
         """Add the messages of a round that has been appended to the log."""
         index = round_.index
         fair_share = self._max_positions // (len(self._active) + len(self._fading) + 1)
-        limit = max(LEAST_MARKS, fair_share)
+        limit = max(MIN_POSITIONS, fair_share)
         for session, first_seq, count in round_.sessions:
             positions = self._active.get(session)
             if positions is None:
@@ -112,7 +112,7 @@ class SessionTable:
 
     def revert(self, round_: Round) -> None:
         """Undo the round that was applied last."""
-        assert round_.index > self.final, (round_.index, self.final)
+        assert round_.index > self.final_round, (round_.index, self.final_round)
         for session in round_.sessions.names:
             stage = self._active
             if session not in stage:
@@ -125,13 +125,13 @@ class SessionTable:
 
     def _positions_of(self, session: str) -> array[int]:
         """Return the positions of a session without changing its stage. They are empty for an unknown session."""
-        return self._active.get(session) or self._fading.get(session) or self._idle.row(session)
+        return self._active.get(session) or self._fading.get(session) or self._idle.positions_of(session)
 
     def _activate(self, session: str) -> array[int]:
         """Make a session active, because a round is about to change it, and return its positions. They may be empty."""
         positions = self._fading.pop(session, None)
         if positions is None:
-            positions = self._idle.row(session)
+            positions = self._idle.positions_of(session)
         self._active[session] = positions
         return positions
 
@@ -140,7 +140,7 @@ class SessionTable:
         newest_round = positions[-1]
         kept = array("Q")  # built backwards: [round, seq, round, seq, …], newest first
         for seq, index in zip(reversed(positions[::2]), reversed(positions[1::2]), strict=True):
-            if kept and kept[-2] <= self.final:
+            if kept and kept[-2] <= self.final_round:
                 gap = kept[-2] - index
                 min_gap = (newest_round - index) * 16 // limit
                 if gap < min_gap:
@@ -160,7 +160,7 @@ class SessionTable:
             if not positions:
                 continue
             last_seq, last_round = positions[-2:]
-            if last_round > self.final:
+            if last_round > self.final_round:
                 self._active[session] = positions  # it may still be reverted
             else:
                 self._idle.store(session, last_seq, last_round)
@@ -182,7 +182,7 @@ class IdleSessions:
     def __len__(self) -> int:
         return sum(map(len, self._buckets.values())) // ENTRY_BYTES
 
-    def row(self, session: str) -> array[int]:
+    def positions_of(self, session: str) -> array[int]:
         """Return a new array with the session's last position, or an empty array for an unknown session."""
         key = entry_key(session)
         bucket = self._buckets.get(key[:_PREFIX_BYTES], b"")
@@ -191,7 +191,7 @@ class IdleSessions:
             start = bucket.find(key, start + 1)
         if start < 0:
             return array("Q")
-        return array("Q", mark_of(bucket[start : start + ENTRY_BYTES]))
+        return array("Q", decode_position(bucket[start : start + ENTRY_BYTES]))
 
     def store(self, session: str, last: int, index: int) -> None:
         """Store a session's last sequence number and the index of the round that holds it."""
@@ -216,7 +216,7 @@ def entry_key(session: str) -> bytes:
     return blake2b(session.encode(), digest_size=_KEY_BYTES).digest()
 
 
-def mark_of(entry: bytes | bytearray) -> tuple[int, int]:
+def decode_position(entry: bytes | bytearray) -> tuple[int, int]:
     """Return the last sequence number that an entry holds, and the index of its round."""
     return divmod(int.from_bytes(entry[_KEY_BYTES:], "little"), 1 << _ROUND_BITS)
 

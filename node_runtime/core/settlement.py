@@ -13,7 +13,7 @@ from itertools import accumulate, compress, repeat
 
 from node_runtime.core.answers import new_accepted
 from node_runtime.core.intake import Intake, RoundCursor, SessionQueue
-from node_runtime.protocol.blocks import is_same
+from node_runtime.protocol.blocks import is_same_message
 from node_runtime.protocol.messages import Round
 
 
@@ -58,7 +58,7 @@ def settle_checkpoint(intake: Intake) -> None:
     """Answer the clients whose messages are covered by the checkpoint that has just replaced the log."""
     intake.cursor = None
     for session, queue in intake.queues.items():
-        _look_up_before(intake, queue, intake.sessions.last(session) + 1)
+        _look_up_before(intake, queue, intake.sessions.last_seq(session) + 1)
 
 
 def _advance_cursor(cursor: RoundCursor, stop: int) -> dict[int, list[int]]:
@@ -72,7 +72,7 @@ def _advance_cursor(cursor: RoundCursor, stop: int) -> dict[int, list[int]]:
     cursor.next_offset = offsets.pop()
     cursor.next_message = max(start, stop)
 
-    session_indexes = round_.session_of[start:stop]
+    session_indexes = round_.session_indexes[start:stop]
     if offsets and session_indexes.count(session_indexes[0]) == len(session_indexes):
         # Fast path: most turns have messages of only one session.
         session_index = session_indexes[0]
@@ -97,7 +97,7 @@ def _try_settle_single(intake: Intake, queue: SessionQueue, seq: int, round_: Ro
     _, _, session, pending_seq, block = message
     if pending_seq != seq or intake.answers.waiters:
         return False
-    position = offset - round_.offset + round_.body
+    position = offset - round_.offset + round_.blocks_start
     if not round_.encoded.startswith(block, position):
         return False
     queue.pop()
@@ -126,7 +126,7 @@ def _settle_session(intake: Intake, queue: SessionQueue, seq: int, round_: Round
     # Fast path: if the messages are adjacent in the round, one comparison checks them all.
     blocks = [pending.message.block for pending in taken]
     joined = b"".join(blocks)
-    position = offsets[0] - round_.offset + round_.body
+    position = offsets[0] - round_.offset + round_.blocks_start
     are_adjacent = offsets[-1] + len(blocks[-1]) == offsets[0] + len(joined)
     if are_adjacent and round_.encoded.startswith(joined, position):
         intake.answers.answer(taken, rows)
@@ -134,7 +134,7 @@ def _settle_session(intake: Intake, queue: SessionQueue, seq: int, round_: Round
 
     codes = []
     for block, offset in zip(blocks, offsets, strict=True):
-        codes.append("" if is_same(block, _block_at(round_, offset)) else "conflict")
+        codes.append("" if is_same_message(block, _block_at(round_, offset)) else "conflict")
     intake.answers.answer(taken, rows, codes)
 
 
@@ -145,7 +145,7 @@ def _look_up_before(intake: Intake, queue: SessionQueue, seq: int) -> None:
 
 def _block_at(round_: Round, offset: int) -> bytes:
     """Return the block, two lines, that a round has at a file offset."""
-    start = offset - round_.offset + round_.body
+    start = offset - round_.offset + round_.blocks_start
     first_newline = round_.encoded.index(b"\n", start)
     second_newline = round_.encoded.index(b"\n", first_newline + 1)
     return round_.encoded[start : second_newline + 1]

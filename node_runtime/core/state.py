@@ -15,11 +15,11 @@ from typing import Any, ClassVar, NamedTuple
 
 from node_runtime.core.intake import Intake
 from node_runtime.core.log import Log
-from node_runtime.core.quorum import VoteCount, reached_by_majority
-from node_runtime.core.rounds import Gathering, turns_of
+from node_runtime.core.quorum import VoteTally, reached_by_majority
+from node_runtime.core.rounds import PendingMessages, turns_of
 from node_runtime.core.steps import Damage, Output
-from node_runtime.core.waits import Waits
-from node_runtime.protocol.checkpoint import Stretch
+from node_runtime.core.waits import LatencyHistogram
+from node_runtime.protocol.checkpoint import HashedRange
 from node_runtime.protocol.config import NodeConfig
 from node_runtime.protocol.messages import (
     ANY_JOURNAL,
@@ -33,7 +33,7 @@ from node_runtime.protocol.messages import (
     Round,
     Turn,
 )
-from node_runtime.protocol.values import value
+from node_runtime.protocol.values import value_class
 
 LONG_AGO = -(1 << 62)  # the tick of something that has never happened
 
@@ -47,7 +47,7 @@ class Follower:
 
     deadline: int
     leader: NodeId | None = None
-    heard: int = LONG_AGO  # when it last heard from the leader
+    heard_at: int = LONG_AGO  # when it last heard from the leader
 
 
 @dataclass(slots=True)
@@ -59,15 +59,15 @@ class Candidate:
     """
 
     deadline: int  # when the election times out
-    since: int
-    votes: VoteCount | None = None
-    answers: VoteCount | None = None
+    started_at: int
+    votes: VoteTally | None = None
+    pre_votes: VoteTally | None = None
     leader: ClassVar[None] = None
 
     @property
-    def pre(self) -> bool:
+    def is_pre_candidate(self) -> bool:
         """True if it is asking for pre-votes."""
-        return self.answers is not None
+        return self.pre_votes is not None
 
 
 @dataclass(slots=True)
@@ -78,95 +78,95 @@ class PeerProgress:
     and waits for the answer. Once the peer has confirmed that round, ballots are pipelined.
     """
 
-    next: int  # the next round to send
-    match: int = 0  # the last round known to be on its disk; it only grows, unless the peer loses data (invariant 14)
-    heard: int = 0  # when the peer last answered
-    up: bool = True
+    next_index: int  # the next round to send
+    match_index: int = 0  # the last round known to be on its disk; it only grows, unless the peer loses data (invariant 14)
+    heard_at: int = 0  # when the peer last answered
+    is_connected: bool = True
     probing: bool = True
-    asked: bool = False
-    valid_from: int = 0  # rejections of ballots with a lower `Ballot.request` are stale
-    answered: int = 0  # the highest `Ballot.request` that the peer has answered in this term
+    probe_sent: bool = False
+    first_valid_request: int = 0  # rejections of ballots with a lower `Ballot.request` are stale
+    answered_request: int = 0  # the highest `Ballot.request` that the peer has answered in this term
     in_flight: deque[tuple[int, int]] = field(default_factory=deque)  # (last round, bytes) of each unconfirmed ballot
     in_flight_bytes: int = 0
-    counts: bool = True  # False for a learner
+    is_voter: bool = True  # False for a learner
     journal: bytes = ANY_JOURNAL  # the id of the peer's journal; votes from any other journal are ignored (invariant 76)
-    level_since: int | None = None  # since when a learner has kept up with the log
+    caught_up_since: int | None = None  # since when a learner has kept up with the log
     blocked_since: int | None = None  # since when the peer has waited for rounds that are damaged in the leader's journal
 
-    def start_over(self, next_index: int, request: int) -> None:
+    def start_probe(self, next_index: int, request: int) -> None:
         """Forget the ballots in flight and probe the round before `next_index`. Requests before `request` become stale."""
-        self.next = next_index
-        self.valid_from = request
+        self.next_index = next_index
+        self.first_valid_request = request
         self.probing = True
-        self.asked = False
+        self.probe_sent = False
         self.in_flight.clear()
         self.in_flight_bytes = 0
 
-    def has_sent(self, last: int, size: int) -> None:
+    def record_sent(self, last: int, size: int) -> None:
         """Record that a ballot of `size` bytes, with the rounds up to `last`, is in flight."""
-        self.next = last + 1
+        self.next_index = last + 1
         self.in_flight.append((last, size))
         self.in_flight_bytes += size
 
-    def confirm(self, index: int) -> None:
+    def record_match(self, index: int) -> None:
         """Record that the peer has the leader's log up to round `index` on disk. End the probe if that answers it."""
-        if index >= self.next - 1:
+        if index >= self.next_index - 1:
             self.probing = False
-            self.next = index + 1
-        self.match = max(self.match, index)
+            self.next_index = index + 1
+        self.match_index = max(self.match_index, index)
         while self.in_flight and self.in_flight[0][0] <= index:
             _, size = self.in_flight.popleft()
             self.in_flight_bytes -= size
 
 
 @dataclass(slots=True)
-class BallotTimes:
+class Proposal:
     """What the leader records about a round that it has proposed, for batching and for the vote log."""
 
-    started: int
-    nodes: frozenset[NodeId]  # the nodes with messages in this round, or in one that was proposed together with it
-    votes: dict[str, int] = field(default_factory=dict)  # ticks from the proposal to each node's vote, by arrival
-    counted: int = 0  # how many votes had arrived when the round was decided
+    proposed_at: int
+    participants: frozenset[NodeId]  # the nodes with messages in this round, or in one that was proposed together with it
+    vote_delays: dict[str, int] = field(default_factory=dict)  # ticks from the proposal to each node's vote, by arrival
+    votes_at_decision: int = 0  # how many votes had arrived when the round was decided
 
 
 @dataclass(slots=True)
-class Chain:
+class TurnChain:
     """The leader's view of the round that is being written, while its turns pass from writer to writer."""
 
     round: int
     attempt: int  # incremented each time the leader takes the remaining turns over
     turn: int  # the first turn that is not known to be written
-    started: int
-    progress: int  # when the leader last saw progress; the turn timeout runs from here
-    helped: bool  # the leader writes turns of other nodes
+    started_at: int
+    progress_at: int  # when the leader last saw progress; the turn timeout runs from here
+    is_assisted: bool  # the leader writes turns of other nodes
 
 
-class Read(NamedTuple):
+class PendingRead(NamedTuple):
     """A `ReadRequest` that waits on the leader, until leadership is confirmed and round `read_index` is written."""
 
     sender: NodeId
     number: int
-    question: int  # the result of `Leader.request_confirmation`
-    upto: int
+    confirmation: int  # the result of `Leader.request_confirmation`
+    read_index: int
 
 
 @dataclass(slots=True)
-class Change:
+class MemberChange:
     """A change of members that the operator has requested and the leader has not proposed yet."""
 
-    seat: NodeId
+    node_id: NodeId
     address: str | None  # the address of the node to add; None to remove the node
     journal: bytes | None = None  # the id of the new node's journal, once the node has reported it
-    expelled: bytes = b""  # the key of the node to remove
+    revoked_key: bytes = b""  # the key of the node to remove
 
 
 @dataclass(slots=True)
-class Successor:
+class LeaderTransfer:
     """A leadership transfer in progress (thesis section 3.10). The leader abandons it at `deadline`."""
 
-    seat: NodeId
-    until: int
-    asked: bool = False
+    target: NodeId
+    deadline: int
+    is_sent: bool = False
 
 
 class FileState(Enum):
@@ -179,13 +179,13 @@ class FileState(Enum):
 
 
 @dataclass(slots=True)
-class FileCare:
+class FileHealth:
     """The condition of the file that this node maintains: its own copy, or the shared file if it is the leader."""
 
     sync_at: int  # when to fsync it next
     state: FileState = FileState.UNCHECKED
-    due: int = 0  # when to compare it, if it is unchecked
-    question: int = 0  # the result of `Leader.request_confirmation` when the file was found to be too long
+    compare_at: int = 0  # when to compare it, if it is unchecked
+    confirmation: int = 0  # the result of `Leader.request_confirmation` when the file was found to be too long
     failures: int = 0  # disk errors since the last successful fsync
     failing_since: int = 0
     scrubbed: int = 0  # the last round that the periodic scrub of a copy has checked
@@ -196,41 +196,41 @@ class Leader:
     """The state of a leader, which proposes rounds, counts votes and grants turns. It is discarded on stepping down."""
 
     leader: NodeId  # this node
-    noop: int  # the first round of this term
+    noop_index: int  # the first round of this term
     peers: dict[NodeId, PeerProgress]
-    heartbeat: int  # when the next heartbeat is due
+    heartbeat_at: int  # when the next heartbeat is due
     deadline: int  # when to check that a majority is still answering
 
     # Collecting the next round
-    gathering: Gathering = field(default_factory=Gathering)
+    pending: PendingMessages = field(default_factory=PendingMessages)
     participants: frozenset[NodeId] = frozenset()  # the nodes with messages in the last decided round
-    opened: int | None = None  # when the first message of the next round arrived
-    closes: int = 0  # when that round is proposed at the latest
+    round_opened_at: int | None = None  # when the first message of the next round arrived
+    round_closes_at: int = 0  # when that round is proposed at the latest
     is_pausing: bool = False  # no round is proposed, because the members or the leader are about to change
 
     # Replication
     request: int = 0  # the `Ballot.request` of the latest ballots; it grows with each step
-    has_more: bool = False  # a peer that is behind can be sent more rounds right away
-    ballots: dict[int, BallotTimes] = field(default_factory=dict)  # by round, until it is written
+    has_more_to_send: bool = False  # a peer that is behind can be sent more rounds right away
+    proposals: dict[int, Proposal] = field(default_factory=dict)  # by round, until it is written
 
     # Turns
-    chain: Chain | None = None
+    chain: TurnChain | None = None
     relay_until: int = 0  # until then each turn passes through the leader, to find out which writer stalls
     absent_until: dict[NodeId, int] = field(default_factory=dict)  # until then the leader writes that node's turns
 
     # Reads
-    reads: deque[Read] = field(default_factory=deque)
-    question: int = 0  # the latest result of `request_confirmation`
-    under_way: int = 0  # the `Ballot.request` of the latest heartbeat
+    reads: deque[PendingRead] = field(default_factory=deque)
+    confirmation_wanted: int = 0  # the latest result of `request_confirmation`
+    confirmation_sent: int = 0  # the `Ballot.request` of the latest heartbeat
 
     # Members
-    change: Change | None = None
+    change: MemberChange | None = None
     leaving: dict[NodeId, PeerProgress] = field(default_factory=dict)  # removed members that have yet to learn of it
-    successor: Successor | None = None
-    waits_for: NodeId | None = None  # the node that was sent `TimeoutNow`; it gets no ballots until the transfer fails
-    lately: deque[int] = field(default_factory=partial(deque, maxlen=4))  # `Log.decided` at the last few heartbeats
+    transfer: LeaderTransfer | None = None
+    muted_peer: NodeId | None = None  # the node that was sent `TimeoutNow`; it gets no ballots until the transfer fails
+    recently_decided: deque[int] = field(default_factory=partial(deque, maxlen=4))  # `Log.decided` at the last few heartbeats
 
-    def ask(self) -> int:
+    def request_confirmation(self) -> int:
         """Start confirming that this node is still the leader. Return the request number that a majority has to answer.
 
         This is Raft's read index (thesis section 6.4); it needs no lease and no clock. A leader that was paused or partitioned
@@ -245,13 +245,13 @@ class Leader:
         The caller sends nothing; `replication.send_ballots` does that at the end of the step. One confirmation is in flight at
         a time, and the next one serves all calls that were made in the meantime.
         """
-        self.question = self.request + 1
-        return self.question
+        self.confirmation_wanted = self.request + 1
+        return self.confirmation_wanted
 
     @property
-    def confirmed(self) -> int:
+    def confirmed_request(self) -> int:
         """The highest request number that a majority has answered."""
-        answered = [peer.answered for peer in self.peers.values() if peer.counts]
+        answered = [peer.answered_request for peer in self.peers.values() if peer.is_voter]
         return reached_by_majority([self.request + 1, *answered])
 
 
@@ -261,7 +261,7 @@ Role = Follower | Candidate | Leader  # each has the attribute `leader`: the lea
 # --- the state of the core ---
 
 
-@value
+@value_class
 class Timing:
     """Timeouts and intervals, in ticks."""
 
@@ -271,11 +271,11 @@ class Timing:
     turn_timeout: int  # how long a writer may stall before the leader takes its turn over
     round_window: int  # how long a round waits for more messages
     ack_timeout: int  # how long a client's request may make no progress before it is refused
-    sync_every: int = 1_000_000  # between fsyncs of the file
+    sync_interval: int = 1_000_000  # between fsyncs of the file
     retry: int = 500_000  # before a forwarded message or a read request is sent again
 
     @classmethod
-    def of(cls, config: NodeConfig) -> Timing:
+    def from_config(cls, config: NodeConfig) -> Timing:
         """Convert the milliseconds of a node's configuration to ticks."""
         tunables = config.tunables
         return cls(
@@ -288,7 +288,7 @@ class Timing:
         )
 
 
-class Question(NamedTuple):
+class ReadQuery(NamedTuple):
     """A client's request that needs a linearizable read.
 
     Without `messages`, it asks for the last number of `session`, or for the end of the log. With `messages`, these seem to
@@ -298,27 +298,27 @@ class Question(NamedTuple):
     client: Any
     session: str
     messages: list[Message]
-    since: int
+    asked_at: int
 
 
 @dataclass(slots=True)
-class Reads:
+class ReadQueue:
     """This node's read queries, in three stages: not sent yet, sent to the leader, and confirmed by it."""
 
-    waiting: list[Question] = field(default_factory=list)
-    under_way: list[Question] = field(default_factory=list)
+    waiting: list[ReadQuery] = field(default_factory=list)
+    in_flight: list[ReadQuery] = field(default_factory=list)
     # (read index, queries): they are answered once this node knows that that round is in the file.
-    confirmed: deque[tuple[int, list[Question]]] = field(default_factory=deque)
+    confirmed: deque[tuple[int, list[ReadQuery]]] = field(default_factory=deque)
     # The number of the latest request. It starts at the current tick, so that a reply from before a restart matches nothing.
     number: int = 0
     term: int = 0  # the term in which that request was sent
-    again: int = 0  # when to send it again
+    retry_at: int = 0  # when to send it again
 
     def __bool__(self) -> bool:
-        return bool(self.waiting or self.under_way or self.confirmed)
+        return bool(self.waiting or self.in_flight or self.confirmed)
 
 
-@value
+@value_class
 class Limits:
     """Limits on how much a leader proposes at a time."""
 
@@ -328,13 +328,13 @@ class Limits:
 
 
 @dataclass(slots=True)
-class Seat:
+class Identity:
     """How the members know this node. A voter is a node id together with the id of its journal (invariant 76)."""
 
     journal: bytes = ANY_JOURNAL  # the id of this node's journal
     is_new: bool = False  # not an initial member with this journal, so it takes no part until it is invited (invariant 75)
     is_invited: bool = False
-    is_stranger: bool = False  # the members know another journal for this id: the disk was lost (invariant 84)
+    has_wrong_journal: bool = False  # the members know another journal for this id: the disk was lost (invariant 84)
 
 
 @dataclass(slots=True)
@@ -360,13 +360,13 @@ class Watermarks:
 
 
 @dataclass(slots=True)
-class Progress:
+class ClusterProgress:
     """What this node has observed of the cluster's progress. `health` uses it to detect a stall."""
 
     leader_decided: int = 0  # the highest round that any leader has announced as decided
-    awaited: int = 0  # the round that has to reach the file next
+    awaited_round: int = 0  # the round that has to reach the file next
     awaited_since: int = 0
-    led_at: int = LONG_AGO  # when this node last knew a leader
+    leader_seen_at: int = LONG_AGO  # when this node last knew a leader
     unheard_at: int = LONG_AGO  # when the leader last signaled that it receives nothing from this node
     unheard_since: int = 0  # since when it has kept doing so
 
@@ -376,15 +376,15 @@ class ElectionTimer:
     """The part of the election timer that outlives a role. The deadline itself belongs to the role."""
 
     voted_at: int = LONG_AGO  # when this node last voted, for itself or for another
-    patience: int = 0  # the randomized election timeout, drawn once for each leader
+    timeout: int = 0  # the randomized election timeout, drawn once for each leader
     slack: int = 0  # added to timeouts while this node's disk is slow; see `replication.on_persisted`
     # Unless None, start an election at the end of this step. True if the leader has asked for it, False after a won pre-vote.
     # Hearing from a leader in the same step cancels it.
-    standing: bool | None = None
+    pending_campaign: bool | None = None
 
 
 @dataclass(slots=True)
-class OwnTurns:
+class WriterState:
     """This node's state as a writer of turns."""
 
     last_turn: tuple[int, int, int, int] = (0, 0, 0, 0)  # (term, round, attempt, turn); grants up to it are duplicates
@@ -399,7 +399,7 @@ class OwnTurns:
 class PeerLinks:
     """The nodes that this node accepts messages from, and the state of the connections as the driver has reported it."""
 
-    seats: set[NodeId] = field(default_factory=set)  # every node that it has ever known as a member
+    known_nodes: set[NodeId] = field(default_factory=set)  # every node that it has ever known as a member
     down: set[NodeId] = field(default_factory=set)
     busy: set[NodeId] = field(default_factory=set)  # these connections take no more bulk data for now
     levels: dict[NodeId, int] = field(default_factory=dict)  # the highest level of the log format that each peer supports
@@ -409,20 +409,20 @@ class PeerLinks:
 class Compaction:
     """The state of log compaction: this node's checkpoints, and when to delete the rounds before them. See `compaction`."""
 
-    every: int = 16 * 1024 * 1024  # bytes of the file between two checkpoints
-    is_wanted: bool = False
+    checkpoint_bytes: int = 16 * 1024 * 1024  # bytes of the file between two checkpoints
+    is_enabled: bool = False
     checkpoints: tuple[Round, ...] = ()  # the rounds of the two newest checkpoints, the older one first
-    damaged: tuple[Stretch, ...] = ()  # the parts of its copy, before the log's base, that were found damaged at startup
+    damaged: tuple[HashedRange, ...] = ()  # the parts of its copy, before the log's base, that were found damaged at startup
     next_base: Round | None = None  # the round up to which the log is to be deleted next
     checked: int = 0  # the round of a `CopyChecked` input in this step
     # The periodic checks run at this tick, or when the log reaches this file offset, whichever comes first.
-    due: int = 0
+    due_at: int = 0
     due_offset: int = 0
 
     @property
-    def spare_bytes(self) -> int:
+    def max_retained_bytes(self) -> int:
         """How far the file may grow while a leader keeps old rounds for a member that is behind."""
-        return 16 * self.every
+        return 16 * self.checkpoint_bytes
 
 
 @dataclass(slots=True, kw_only=True)
@@ -431,87 +431,87 @@ class CoreState:
 
     # Settings
     me: NodeId
-    first: tuple[NodeId, ...]  # the members that the cluster started with
+    initial_members: tuple[NodeId, ...]  # the members that the cluster started with
     policy: Policy
     has_copy: bool  # each node has its own copy of the file, instead of sharing one
     timing: Timing
     limits: Limits
-    draw: Callable[[int, int], int]  # returns a random integer between its arguments
+    random_int: Callable[[int, int], int]  # returns a random integer between its arguments
 
     # Elections and members. The first three are persistent: see `HardState`.
     term: int
     voted_for: NodeId | None
     recovering: bool  # the journal was damaged, and a leader has not refilled it yet
     role: Role
-    seat: Seat
+    identity: Identity
     election: ElectionTimer = field(default_factory=ElectionTimer)
     links: PeerLinks = field(default_factory=PeerLinks)
 
     # Rounds on their way into the file
     log: Log
     upto: Watermarks
-    writer: OwnTurns = field(default_factory=OwnTurns)
+    writer: WriterState = field(default_factory=WriterState)
     turn_cache: dict[Digest, tuple[Turn, ...]] = field(default_factory=dict)
     compaction: Compaction = field(default_factory=Compaction)
-    file: FileCare
+    file: FileHealth
     file_error: str = ""  # the last disk error on the file, until an operation succeeds again
     seen_written: bool = False  # a round has been reported as written since this node started
 
     # Health
-    progress: Progress = field(default_factory=Progress)
+    progress: ClusterProgress = field(default_factory=ClusterProgress)
     damage: dict[tuple[str, int], Damage] = field(default_factory=dict)  # not repaired yet
     handed_over_for: set[int] = field(default_factory=set)  # damaged rounds for which it has given up leadership
 
     # Clients
     intake: Intake
-    reads: Reads
+    reads: ReadQueue
 
     # The current step, and statistics
     now: int
     out: Output = field(default_factory=Output)
     counters: Counter[str] = field(default_factory=Counter)  # for `status`
-    waits: Waits = field(default_factory=Waits)  # for `/metrics`
+    latency: LatencyHistogram = field(default_factory=LatencyHistogram)  # for `/metrics`
 
     def __post_init__(self) -> None:
-        assert self.seat.is_new or self.me in self.first
-        self.links.seats = set(self.first)
-        for _, members in self.log.lists:
-            self.links.seats.update([member.seat for member in members])
+        assert self.identity.is_new or self.me in self.initial_members
+        self.links.known_nodes = set(self.initial_members)
+        for _, members in self.log.member_lists:
+            self.links.known_nodes.update([member.node_id for member in members])
 
     @property
     def members(self) -> tuple[Member, ...]:
         """The current members: the newest list in the log, decided or not (invariant 77), or else the initial members."""
-        return self.log.members or tuple([Member(node, ANY_JOURNAL, True) for node in self.first])
+        return self.log.members or tuple([Member(node, ANY_JOURNAL, True) for node in self.initial_members])
 
     @property
-    def nodes(self) -> tuple[NodeId, ...]:
+    def voters(self) -> tuple[NodeId, ...]:
         """The ids of the members that vote. A majority is always a majority of these (invariant 18)."""
-        if not self.log.lists:
-            return self.first
-        return tuple([member.seat for member in self.log.members if member.voter])
+        if not self.log.member_lists:
+            return self.initial_members
+        return tuple([member.node_id for member in self.log.members if member.voter])
 
     @property
     def peers(self) -> tuple[NodeId, ...]:
         """The ids of all other members, including learners."""
-        if not self.log.lists:
-            return tuple([node for node in self.first if node != self.me])
-        return tuple([member.seat for member in self.log.members if member.seat != self.me])
+        if not self.log.member_lists:
+            return tuple([node for node in self.initial_members if node != self.me])
+        return tuple([member.node_id for member in self.log.members if member.node_id != self.me])
 
     @property
-    def leads(self) -> bool:
+    def is_ready_leader(self) -> bool:
         """True if this node is the leader and has decided a round of its own term.
 
         Before that, it cannot know how far the log is decided (invariant 10; section 8 of the Raft paper).
         """
-        return isinstance(self.role, Leader) and self.log.decided >= self.role.noop
+        return isinstance(self.role, Leader) and self.log.decided >= self.role.noop_index
 
     @property
-    def in_file(self) -> int:
+    def last_in_file(self) -> int:
         """The last round that this node's clients can find in the file, or in its own copy if it has one (invariant 72)."""
         return self.upto.copied if self.has_copy else self.upto.written
 
     @property
-    def keeps_file(self) -> bool:
+    def maintains_file(self) -> bool:
         """True if this node is responsible for a file: its own copy, or the shared file if it is the leader."""
         return self.has_copy or isinstance(self.role, Leader)
 
@@ -529,10 +529,10 @@ class CoreState:
         """Add one event to the vote log."""
         self.out.trace.append({"event": event, "term": self.term, **fields})
 
-    def save(self) -> None:
+    def save_hard_state(self) -> None:
         """Have the term, the vote and `recovering` fsynced before any message of this step is sent (invariant 1)."""
-        self.out.state.append(HardState(self.term, self.voted_for, self.recovering))
+        self.out.hard_states.append(HardState(self.term, self.voted_for, self.recovering))
 
-    def election_deadline(self) -> int:
+    def new_election_deadline(self) -> int:
         """Return a new election deadline. It is randomized, so that split votes are rare (section 5.2 of the Raft paper)."""
-        return self.now + self.draw(self.timing.election_min, self.timing.election_max)
+        return self.now + self.random_int(self.timing.election_min, self.timing.election_max)

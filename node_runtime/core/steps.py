@@ -15,7 +15,7 @@ from node_runtime.core.answers import Answer
 from node_runtime.core.search import Search
 from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.messages import HardState, Member, Message, NodeId, PeerMessage, Round
-from node_runtime.protocol.values import value
+from node_runtime.protocol.values import value_class
 
 # --- inputs ---
 
@@ -31,7 +31,7 @@ class Received(NamedTuple):
 new_received: Callable[[Iterable[Any]], Received] = partial(tuple.__new__, Received)
 
 
-@value
+@value_class
 class Submitted:
     """A client has sent messages to this node. `client` is opaque to the core, and comes back with the answers."""
 
@@ -39,15 +39,15 @@ class Submitted:
     client: Any
 
 
-@value
-class Asked:
+@value_class
+class ReadRequested:
     """A client asks for the last number of a session, or for the end of the log. `client` comes back with the answer."""
 
     session: str
     client: Any
 
 
-@value
+@value_class
 class Persisted:
     """The journal has fsynced everything up to the round with this index and term.
 
@@ -60,7 +60,7 @@ class Persisted:
     waited: int = 0
 
 
-@value
+@value_class
 class TurnDone:
     """The result of a `WriteTurn`. It failed if the file was too `short` to reach its start, or the disk had an `error`."""
 
@@ -69,7 +69,7 @@ class TurnDone:
     error: str = ""
 
 
-@value
+@value_class
 class Copied:
     """The result of a `Copy`. It failed if the copy was too `short` to reach its start, or the disk had an `error`."""
 
@@ -78,7 +78,7 @@ class Copied:
     error: str = ""
 
 
-@value
+@value_class
 class Compared:
     """The result of a `Compare`: the file now holds the rounds after `after`, up to round `index`.
 
@@ -91,26 +91,26 @@ class Compared:
     size: int
 
 
-@value
+@value_class
 class FileSynced:
     """The shared file is fsynced up to the end of round `index`."""
 
     index: int
 
 
-@value
+@value_class
 class FileFailed:
     """Comparing, fsyncing or measuring the shared file failed with a disk error."""
 
     error: str
 
 
-@value
+@value_class
 class FileShort:
     """The file is shorter than what was written, or is a different file: someone has truncated or replaced it."""
 
 
-@value
+@value_class
 class LinkChanged:
     """The connection to a peer has come up or gone down. This is only a hint; safety never depends on it."""
 
@@ -119,7 +119,7 @@ class LinkChanged:
     level: int = 0  # the highest level of the log format that the peer supports
 
 
-@value
+@value_class
 class LinkBusy:
     """Backpressure: the connection to a peer takes no more bulk data for now (`busy`), or takes it again."""
 
@@ -127,42 +127,42 @@ class LinkBusy:
     busy: bool
 
 
-@value
+@value_class
 class AddMember:
     """The operator asks to add a node with an unused id. `address` is its `host:port` for connections from peers."""
 
-    seat: NodeId
+    node_id: NodeId
     address: str
 
 
-@value
+@value_class
 class RemoveMember:
     """The operator asks to remove a member, or to cancel adding one. `key`, if given, is revoked."""
 
-    seat: NodeId
+    node_id: NodeId
     key: bytes = b""
 
 
-@value
+@value_class
 class HandOver:
     """The operator asks to transfer leadership to the given node."""
 
-    seat: NodeId
+    node_id: NodeId
 
 
-@value
-class GoOn:
+@value_class
+class ResumeTasks:
     """The background tasks may have more work to do."""
 
 
-@value
+@value_class
 class Checkpointed:
     """A checkpoint has been written. `last_two` are the rounds of the two newest checkpoints."""
 
     last_two: tuple[Round, ...]
 
 
-@value
+@value_class
 class Fetched:
     """The result of a `CatchUp`: another node's checkpoint is on disk, and this node's copy is fsynced up to its round."""
 
@@ -171,7 +171,7 @@ class Fetched:
     source: NodeId
 
 
-@value
+@value_class
 class LookedUp:
     """The rest of a search has been compared with the file. `conflicts` are the numbers under which it has a different text.
 
@@ -183,7 +183,7 @@ class LookedUp:
     is_unreadable: bool = False
 
 
-@value
+@value_class
 class CopyChecked:
     """The result of a `CheckCopy`: the checkpoint of this round and the copy up to it have just matched their hashes."""
 
@@ -213,14 +213,14 @@ class Damage(NamedTuple):
         return self.part, self.start
 
 
-@value
+@value_class
 class DamageFound:
     """Stored data does not match its checksum, or cannot be read."""
 
     damage: Damage
 
 
-@value
+@value_class
 class DamageRepaired:
     """Damaged data has been restored, or is no longer needed."""
 
@@ -230,7 +230,7 @@ class DamageRepaired:
 Input = (
     Received
     | Submitted
-    | Asked
+    | ReadRequested
     | Persisted
     | TurnDone
     | Copied
@@ -243,7 +243,7 @@ Input = (
     | AddMember
     | RemoveMember
     | HandOver
-    | GoOn
+    | ResumeTasks
     | Checkpointed
     | Fetched
     | LookedUp
@@ -256,20 +256,20 @@ Input = (
 # --- output ---
 
 
-@value
+@value_class
 class WriteTurn:
     """Write `data` at file offset `start`. It covers the turns `turn` to `upto` of a round, all of which this node writes."""
 
     term: int
     round: int
     turn: int
-    upto: int
+    last_turn: int
     attempt: int
     start: int
     data: bytes
 
 
-@value
+@value_class
 class Copy:
     """Write `data` at offset `start` of this node's own copy of the file, which then holds every round up to `upto`."""
 
@@ -278,7 +278,7 @@ class Copy:
     data: bytes
 
 
-@value
+@value_class
 class Compare:
     """Rewrite the rounds after `after`, at most up to round `upto`, and report how much of the file differed.
 
@@ -292,14 +292,14 @@ class Compare:
     scrub: bool = False
 
 
-@value
+@value_class
 class CatchUp:
     """Fetch the checkpoint of this round or a later one, and the file up to there. The result is `Fetched`."""
 
     round: int
 
 
-@value
+@value_class
 class CheckCopy:
     """Verify, and if necessary repair, the checkpoint and the copy up to this round. The result is `CopyChecked`."""
 
@@ -308,10 +308,10 @@ class CheckCopy:
 
 # Slow work that the driver does between steps. Here, `Received` is a message of a checkpoint transfer, and a `Search` is one
 # that has to continue in the file.
-Chore = GoOn | CatchUp | CheckCopy | Received | Search
+BackgroundTask = ResumeTasks | CatchUp | CheckCopy | Received | Search
 
 
-@value
+@value_class
 class Output:
     """What the driver has to do after a step, like `Ready` in etcd's raft package.
 
@@ -322,7 +322,7 @@ class Output:
     # Members to connect to, unless they are connected already.
     contacts: list[Member] = field(default_factory=list)
     # The term and vote. The last entry must be fsynced BEFORE anything below is done.
-    state: list[HardState] = field(default_factory=list)
+    hard_states: list[HardState] = field(default_factory=list)
     # Messages that do not depend on `rounds` being on disk, so they are sent before the fsync (invariant 8).
     early: list[tuple[NodeId, PeerMessage]] = field(default_factory=list)
     # Like `early`, but large. They use a separate connection, so that they delay no heartbeat (invariant 63).
@@ -344,12 +344,12 @@ class Output:
     # Fsync the file, which holds the rounds up to this one. It need not happen at once. Result: `FileSynced`.
     sync: list[int] = field(default_factory=list)
     # Check that the file has at least this size. Result, if it does not: `FileShort`.
-    check: list[int] = field(default_factory=list)
+    size_checks: list[int] = field(default_factory=list)
     # Delete the journal up to this node's own checkpoint of this round.
     compact: list[int] = field(default_factory=list)
     # Events for the vote log.
     trace: list[dict[str, Any]] = field(default_factory=list)
     # Background tasks, each to be run for a short while. Their events are logged after those of the step.
-    chores: list[Chore] = field(default_factory=list)
+    tasks: list[BackgroundTask] = field(default_factory=list)
     # End the process, because another program has written to the file from this offset on.
-    foreign: list[int] = field(default_factory=list)
+    foreign_writes: list[int] = field(default_factory=list)

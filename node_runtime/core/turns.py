@@ -17,7 +17,7 @@ from operator import attrgetter
 
 from node_runtime.core import settlement, upkeep
 from node_runtime.core.rounds import turn_bytes
-from node_runtime.core.state import Chain, CoreState, FileState, Leader
+from node_runtime.core.state import CoreState, FileState, Leader, TurnChain
 from node_runtime.core.steps import TurnDone, WriteTurn
 from node_runtime.protocol.messages import Grant, NodeId, Policy, Round, Turn, TurnRefused, Written
 from node_runtime.protocol.votelog import MAX_TURNS
@@ -30,12 +30,12 @@ _writer_of = attrgetter("writer")
 # --- the leader's side ---
 
 
-def lead_on(core: CoreState, leader: Leader) -> None:
+def advance_turns(core: CoreState, leader: Leader) -> None:
     """Take over a turn that has timed out, and start writing the next decided round. If needed, repair the file first."""
     if core.file.state is not FileState.GOOD:
-        upkeep.restore(core)
+        upkeep.advance_repair(core)
         return
-    if leader.chain is not None and core.now - leader.chain.progress >= core.timing.turn_timeout:
+    if leader.chain is not None and core.now - leader.chain.progress_at >= core.timing.turn_timeout:
         _on_turn_timeout(core, leader, leader.chain)
     while leader.chain is None and core.upto.written < core.log.decided:
         round_ = core.log.round(core.upto.written + 1)
@@ -47,20 +47,20 @@ def lead_on(core: CoreState, leader: Leader) -> None:
 
 def on_written(core: CoreState, _: NodeId, written: Written) -> None:
     """Handle a writer's progress report. It also tells a follower that holds the same round that the round is decided."""
-    if same_round(core, written.round, written.digest) is None:
+    if find_matching_round(core, written.round, written.digest) is None:
         return
     role = core.role
     if isinstance(role, Leader):
         chain = role.chain
         if chain is not None and chain.round == written.round and written.turn >= chain.turn:
             chain.turn = written.turn + 1
-            chain.progress = core.now
-            if written.last:
+            chain.progress_at = core.now
+            if written.is_last:
                 _finish_round(core, role, chain)
         return
     if written.round > core.log.decided:
         core.log.decide(written.round)
-    if written.last:
+    if written.is_last:
         core.upto.written = max(core.upto.written, written.round)
         core.seen_written = True
 
@@ -71,7 +71,7 @@ def on_refused(core: CoreState, sender: NodeId, refused: TurnRefused) -> None:
     if not isinstance(leader, Leader) or leader.chain is None or leader.chain.round != refused.round:
         return
     if refused.short:
-        upkeep.check(core)
+        upkeep.recheck_file(core)
         return
     leader.absent_until[sender] = core.now + 4 * core.timing.turn_timeout
     _take_over_turns(core, leader.chain, f"node {sender} cannot write it")
@@ -80,17 +80,19 @@ def on_refused(core: CoreState, sender: NodeId, refused: TurnRefused) -> None:
 def _start_round(core: CoreState, leader: Leader, round_: Round) -> None:
     """Grant the first turn of a decided round."""
     absent = _absent_nodes(core, leader, round_)
-    leader.chain = Chain(round_.index, attempt=0, turn=0, started=core.now, progress=core.now, helped=bool(absent))
+    leader.chain = TurnChain(
+        round_.index, attempt=0, turn=0, started_at=core.now, progress_at=core.now, is_assisted=bool(absent)
+    )
     _grant_current_turn(core, round_, leader.chain, absent, "")
 
 
-def _on_turn_timeout(core: CoreState, leader: Leader, chain: Chain) -> None:
+def _on_turn_timeout(core: CoreState, leader: Leader, chain: TurnChain) -> None:
     """Take over a stalled round, and try to find out which writer has stalled.
 
     Writers report only now and then, so after a first timeout the leader does not know who had the turn. For a while it relays
     every turn itself. A timeout during that time identifies the writer, which then counts as absent.
     """
-    waited = core.now - chain.progress
+    waited = core.now - chain.progress_at
     round_ = core.log.round(chain.round)
     stalled = core.turns(round_)[chain.turn]
     core.counters["timeouts"] += 1
@@ -101,21 +103,21 @@ def _on_turn_timeout(core: CoreState, leader: Leader, chain: Chain) -> None:
     _take_over_turns(core, chain, "timeout")
 
 
-def _take_over_turns(core: CoreState, chain: Chain, reason: str) -> None:
+def _take_over_turns(core: CoreState, chain: TurnChain, reason: str) -> None:
     """Start a new attempt, in which the leader writes all remaining turns of the round."""
     chain.attempt += 1
-    chain.helped = True
-    chain.progress = core.now
+    chain.is_assisted = True
+    chain.progress_at = core.now
     round_ = core.log.round(chain.round)
     all_others = frozenset((*core.peers, *round_.nodes)) - {core.me}
     _grant_current_turn(core, round_, chain, all_others, reason)
 
 
-def _grant_current_turn(core: CoreState, round_: Round, chain: Chain, absent: frozenset[NodeId], reason: str) -> None:
+def _grant_current_turn(core: CoreState, round_: Round, chain: TurnChain, absent: frozenset[NodeId], reason: str) -> None:
     """Log and send the grant for the chain's current turn. Its writer passes the later turns on."""
     turns = core.turns(round_)
     remaining = turns[chain.turn :]
-    logged = [[turn.writer, turn.last - turn.first, turn.start, turn.end] for turn in remaining[:MAX_TURNS]]
+    logged = [[turn.writer, turn.stop - turn.first, turn.start, turn.end] for turn in remaining[:MAX_TURNS]]
     core.trace(
         "grant",
         round=round_.index,
@@ -126,12 +128,12 @@ def _grant_current_turn(core: CoreState, round_: Round, chain: Chain, absent: fr
         absent=sorted(absent),
         reason=reason,
     )
-    give(core, round_, turns, Grant(core.term, round_.index, round_.digest, chain.turn, chain.attempt, absent))
+    send_grant(core, round_, turns, Grant(core.term, round_.index, round_.digest, chain.turn, chain.attempt, absent))
 
 
 def _removed_writers(core: CoreState, leader: Leader, round_: Round) -> frozenset[NodeId]:
     """Return the writers of a round that are no longer members."""
-    if not core.log.lists:
+    if not core.log.member_lists:
         return frozenset()
     return frozenset(round_.nodes) - leader.peers.keys() - {core.me}
 
@@ -142,53 +144,53 @@ def _absent_nodes(core: CoreState, leader: Leader, round_: Round) -> frozenset[N
     absent = [
         peer
         for peer, progress in leader.peers.items()
-        if not progress.up
-        or progress.match + FAR_BEHIND < round_.index
-        or core.now - progress.heard > max_silence
+        if not progress.is_connected
+        or progress.match_index + FAR_BEHIND < round_.index
+        or core.now - progress.heard_at > max_silence
         or core.now < leader.absent_until.get(peer, 0)
     ]
     return frozenset(absent) | _removed_writers(core, leader, round_)
 
 
-def _finish_round(core: CoreState, leader: Leader, chain: Chain) -> None:
+def _finish_round(core: CoreState, leader: Leader, chain: TurnChain) -> None:
     """Record that all turns of a round are written."""
     leader.chain = None
     core.upto.written = max(core.upto.written, chain.round)
     core.seen_written = True
-    if chain.helped and not core.has_copy:
+    if chain.is_assisted and not core.has_copy:
         _announce_written(core, chain)
-    proposal = leader.ballots.pop(chain.round, None)
+    proposal = leader.proposals.pop(chain.round, None)
     if proposal is not None:
-        votes = list(proposal.votes.items())
-        late_votes = dict(votes[proposal.counted :])
+        votes = list(proposal.vote_delays.items())
+        late_votes = dict(votes[proposal.votes_at_decision :])
         round_ = core.log.round(chain.round)
-        duration = core.now - proposal.started
-        core.waits.add(duration, round_.count)
+        duration = core.now - proposal.proposed_at
+        core.latency.add(duration, round_.count)
         core.trace("written", round=chain.round, position=round_.end, late=late_votes, took_us=duration)
-    earlier_rounds = [index for index in leader.ballots if index < chain.round]
+    earlier_rounds = [index for index in leader.proposals if index < chain.round]
     for index in earlier_rounds:
-        del leader.ballots[index]
+        del leader.proposals[index]
 
 
-def _announce_written(core: CoreState, chain: Chain) -> None:
+def _announce_written(core: CoreState, chain: TurnChain) -> None:
     """Tell all peers that a round is written.
 
     A node normally learns from its own turn that it can answer its clients, so this is needed when the leader has written turns
     of others. With copies it is not, because the last writer tells every node.
     """
     digest = core.log.round(chain.round).digest
-    report = Written(core.term, chain.round, digest, chain.turn, chain.attempt, last=True)
+    report = Written(core.term, chain.round, digest, chain.turn, chain.attempt, is_last=True)
     core.out.replies.extend((peer, report) for peer in core.peers)
 
 
 # --- every node's side ---
 
 
-def same_round(core: CoreState, index: int, digest: bytes) -> Round | None:
+def find_matching_round(core: CoreState, index: int, digest: bytes) -> Round | None:
     """Return this node's round with the given index and digest, or None if it has no such round or cannot read it."""
     if not core.log.base.index < index <= core.log.last.index:
         return None
-    round_ = core.log.round_if_sound(index)
+    round_ = core.log.round_if_intact(index)
     if round_ is None or round_.digest != digest:
         return None
     return round_
@@ -205,7 +207,7 @@ def on_grant(core: CoreState, sender: NodeId, grant: Grant) -> None:
         return
     round_ = None
     if grant.round > core.log.base.index:
-        round_ = core.log.round_if_sound(grant.round)
+        round_ = core.log.round_if_intact(grant.round)
     if round_ is None or round_.digest != grant.digest:
         _refuse_turn(core, leader, grant, short=False)
         return
@@ -220,7 +222,7 @@ def on_grant(core: CoreState, sender: NodeId, grant: Grant) -> None:
         _write_turn(core, round_, turns, grant, leader)
 
 
-def unpark(core: CoreState) -> None:
+def retry_early_grant(core: CoreState) -> None:
     """Handle a grant that arrived before its round, if the round is here now. Drop it if the term has changed."""
     assert core.writer.early_grant is not None
     sender, grant = core.writer.early_grant
@@ -235,9 +237,9 @@ def on_turn_done(core: CoreState, done: TurnDone) -> None:
     """Handle the result of writing a turn: answer the clients whose messages it held, report it, and grant the next turn."""
     write = done.write
     if done.error:
-        upkeep.on_failed(core, done.error)
-    elif core.file_error and not core.keeps_file:
-        upkeep.works(core)
+        upkeep.on_file_error(core, done.error)
+    elif core.file_error and not core.maintains_file:
+        upkeep.clear_file_error(core)
     absent = core.writer.absent.pop((write.term, write.round, write.attempt), frozenset())
     leader = core.role.leader
     if write.term != core.term or leader is None:
@@ -248,14 +250,14 @@ def on_turn_done(core: CoreState, done: TurnDone) -> None:
 
     round_ = core.log.round(write.round)
     turns = core.turns(round_)
-    next_turn = write.upto + 1
+    next_turn = write.last_turn + 1
     is_last = next_turn == len(turns)
     end = write.start + len(write.data)
     if is_last and core.file.state is FileState.GOOD:
         core.upto.copied = max(core.upto.copied, round_.index)
     core.writer.unlogged.append([write.turn, write.start, end])
     if core.intake.count and not is_last:
-        settlement.settle_round(core.intake, round_, turns[write.upto].last, core.now)
+        settlement.settle_round(core.intake, round_, turns[write.last_turn].stop, core.now)
     _report_written(core, leader, round_, write, is_last=is_last)
 
     # All turns that this node writes in a round are logged as one event, unless there are too many.
@@ -264,10 +266,10 @@ def on_turn_done(core: CoreState, done: TurnDone) -> None:
         core.trace("turn", round=round_.index, attempt=write.attempt, turns=core.writer.unlogged, position=end)
         core.writer.unlogged = []
     if not is_last:
-        give(core, round_, turns, Grant(write.term, write.round, round_.digest, next_turn, write.attempt, absent))
+        send_grant(core, round_, turns, Grant(write.term, write.round, round_.digest, next_turn, write.attempt, absent))
 
 
-def give(core: CoreState, round_: Round, turns: tuple[Turn, ...], grant: Grant) -> None:
+def send_grant(core: CoreState, round_: Round, turns: tuple[Turn, ...], grant: Grant) -> None:
     """Pass a grant to the turn's writer, or to the leader if that writer is absent. If that is this node, write the turn."""
     leader = core.role.leader
     assert leader is not None
@@ -284,17 +286,17 @@ def give(core: CoreState, round_: Round, turns: tuple[Turn, ...], grant: Grant) 
         core.out.replies.append((writer, grant))
 
 
-def settle(core: CoreState) -> None:
+def settle_written_rounds(core: CoreState) -> None:
     """Answer the clients of all rounds that are now decided and in the file, and drop old rounds from memory."""
     written = min(core.upto.written, core.log.decided)
-    answerable = min(core.in_file, written)
+    answerable = min(core.last_in_file, written)
     while core.upto.answered < answerable:
         core.upto.answered += 1
         if core.intake.count:
             round_ = core.log.round(core.upto.answered)
             settlement.settle_round(core.intake, round_, round_.count, core.now)
     # If this node's copy cannot be written for a long time, its unanswered rounds must not pile up in memory.
-    droppable = max(core.upto.answered, written - upkeep.AT_ONCE)
+    droppable = max(core.upto.answered, written - upkeep.MAX_ROUNDS_PER_COPY)
     # Only rounds that can be read back from the journal are dropped.
     core.log.trim(min(droppable, core.upto.persisted) + 1)
 
@@ -305,9 +307,9 @@ def _relay_grant(core: CoreState, leader: Leader, round_: Round, turns: tuple[Tu
     if chain is None or (grant.round, grant.attempt) != (chain.round, chain.attempt) or grant.turn < chain.turn:
         return
     chain.turn = grant.turn
-    chain.progress = core.now
+    chain.progress_at = core.now
     absent = _absent_nodes(core, leader, round_)
-    give(core, round_, turns, Grant(grant.term, grant.round, grant.digest, grant.turn, grant.attempt, absent))
+    send_grant(core, round_, turns, Grant(grant.term, grant.round, grant.digest, grant.turn, grant.attempt, absent))
 
 
 def _write_turn(core: CoreState, round_: Round, turns: tuple[Turn, ...], grant: Grant, leader: NodeId) -> None:
@@ -326,7 +328,7 @@ def _write_turn(core: CoreState, round_: Round, turns: tuple[Turn, ...], grant: 
     if core.has_copy:
         # A copy must not have holes, so everything before the turn is written first.
         earlier_turns = turn_bytes(round_, round_.offset, start)
-        if not upkeep.fill(core, round_.index - 1, earlier_turns):
+        if not upkeep.extend_copy(core, round_.index - 1, earlier_turns):
             _refuse_turn(core, leader, grant, short=False)
             return
     is_new_round = core.writer.last_turn[:2] != (grant.term, grant.round)
@@ -342,10 +344,10 @@ def _refuse_turn(core: CoreState, leader: NodeId, turn: Grant | WriteTurn, *, sh
     """Tell the leader that this node cannot write a turn. If this node is the leader, check the file instead."""
     if short and core.has_copy:
         # The leader cannot repair this node's copy.
-        upkeep.check(core)
+        upkeep.recheck_file(core)
         short = False
     if leader == core.me:
-        upkeep.check(core)
+        upkeep.recheck_file(core)
     else:
         core.out.replies.append((leader, TurnRefused(turn.term, turn.round, turn.turn, turn.attempt, short)))
 
@@ -359,7 +361,7 @@ def _report_written(core: CoreState, leader: NodeId, round_: Round, write: Write
     is_due = is_last or core.now - core.writer.reported_at > interval
     if leader != core.me and not is_due:
         return
-    written = Written(write.term, write.round, round_.digest, write.upto, write.attempt, is_last)
+    written = Written(write.term, write.round, round_.digest, write.last_turn, write.attempt, is_last)
     if is_last or leader == core.me:
         on_written(core, core.me, written)
     if leader != core.me:

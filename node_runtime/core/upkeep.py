@@ -12,28 +12,28 @@ A disk error does not end the process. The node retries with exponential backoff
 from __future__ import annotations
 
 from node_runtime.core import damage
-from node_runtime.core.election import stand_aside
+from node_runtime.core.election import resign
 from node_runtime.core.state import CoreState, FileState, Leader
 from node_runtime.core.steps import FILE, Compare, Compared, Copied, Copy, Damage, FileSynced
-from node_runtime.protocol.round_codec import rendered
+from node_runtime.protocol.round_codec import file_bytes_of
 
 MIN_RETRY_DELAY = 50_000  # ticks
 MAX_RETRY_DELAY = 2_000_000
 RESIGN_AFTER = 3_000_000  # ticks of disk errors after which a leader steps down
-AT_ONCE = 16  # rounds per write to a copy; a copy that lacks more is repaired chunk by chunk, with `Compare`
+MAX_ROUNDS_PER_COPY = 16  # rounds per write to a copy; a copy that lacks more is repaired chunk by chunk, with `Compare`
 
 
-def restore(core: CoreState) -> None:
+def advance_repair(core: CoreState) -> None:
     """Take the next step with a file that is not known to be good: start comparing it, or report a foreign writer."""
     file = core.file
     role = core.role
-    if file.state is FileState.UNCHECKED and core.now >= file.due:
+    if file.state is FileState.UNCHECKED and core.now >= file.compare_at:
         # A new leader has to wait for its no-op, because only then does it know which rounds are decided.
-        if core.leads or not isinstance(role, Leader):
+        if core.is_ready_leader or not isinstance(role, Leader):
             _start_compare(core, core.upto.synced, reopen=True)
-    elif file.state is FileState.TOO_LONG and isinstance(role, Leader) and role.confirmed >= file.question:
+    elif file.state is FileState.TOO_LONG and isinstance(role, Leader) and role.confirmed_request >= file.confirmation:
         # There is no newer leader, so the extra bytes come from outside the cluster.
-        core.out.foreign.append(core.log.round(core.upto.written).end)
+        core.out.foreign_writes.append(core.log.round(core.upto.written).end)
 
 
 def _start_compare(core: CoreState, after: int, *, reopen: bool) -> None:
@@ -49,7 +49,7 @@ def _last_writable_round(core: CoreState) -> int:
     return min(core.upto.written, core.log.decided)
 
 
-def check(core: CoreState) -> None:
+def recheck_file(core: CoreState) -> None:
     """Have the file compared again, for example because someone has truncated it."""
     if core.file.state is FileState.GOOD:
         _mark_unchecked(core, core.now)
@@ -58,7 +58,7 @@ def check(core: CoreState) -> None:
 def _mark_unchecked(core: CoreState, compare_at: int) -> None:
     """Schedule a comparison of the file. A leader abandons the round that is being written; the repair will write it."""
     core.file.state = FileState.UNCHECKED
-    core.file.due = compare_at
+    core.file.compare_at = compare_at
     if isinstance(core.role, Leader):
         core.role.chain = None
 
@@ -67,7 +67,7 @@ def on_compared(core: CoreState, compared: Compared) -> None:
     """Handle the result of a `Compare`: continue with the next rounds, or mark the file as good so that turns can resume."""
     file = core.file
     role = core.role
-    if not core.keeps_file:
+    if not core.maintains_file:
         return
     if compared.after < core.log.base.index:
         return  # the log has been compacted or replaced in the meantime
@@ -95,11 +95,11 @@ def on_compared(core: CoreState, compared: Compared) -> None:
             # Either another program has written to the file, or this node was paused and a newer leader has. A majority
             # has to confirm that this node still leads before it can tell which (invariant 68).
             file.state = FileState.TOO_LONG
-            file.question = role.ask()
+            file.confirmation = role.request_confirmation()
             return
     file.state = FileState.GOOD
     if core.file_error:
-        core.out.sync.append(core.in_file)
+        core.out.sync.append(core.last_in_file)
 
 
 def _on_scrubbed(core: CoreState, compared: Compared) -> None:
@@ -115,12 +115,12 @@ def _on_scrubbed(core: CoreState, compared: Compared) -> None:
     core.trace("repair", start=start, end=end, changed=compared.changed)
 
 
-def on_failed(core: CoreState, error: str) -> None:
+def on_file_error(core: CoreState, error: str) -> None:
     """Handle a disk error on the file: schedule a repair with backoff, and step down if the errors persist."""
     core.counters["file_errors"] += 1
     core.file_error = error
     file = core.file
-    if not core.keeps_file:
+    if not core.maintains_file:
         core.trace("file_error", error=error, retry_us=0)
         return
     if file.state is FileState.UNCHECKED:
@@ -132,35 +132,35 @@ def on_failed(core: CoreState, error: str) -> None:
     _mark_unchecked(core, core.now + delay)
     core.trace("file_error", error=error, retry_us=delay)
     if isinstance(core.role, Leader) and core.peers and core.now - file.failing_since >= RESIGN_AFTER:
-        stand_aside(core, "it cannot write the shared file")
+        resign(core, "it cannot write the shared file")
 
 
 def on_synced(core: CoreState, synced: FileSynced) -> None:
     """Record that the file is fsynced up to the end of a round."""
     core.upto.synced = max(core.upto.synced, synced.index)
-    if core.keeps_file and core.file.state is FileState.GOOD:
+    if core.maintains_file and core.file.state is FileState.GOOD:
         core.file.failures = 0
         if core.file_error:
-            works(core)
+            clear_file_error(core)
 
 
-def works(core: CoreState) -> None:
+def clear_file_error(core: CoreState) -> None:
     """Clear the recorded disk error, because an operation on the file has succeeded again."""
     core.file_error = ""
     core.trace("file_recovered")
 
 
-def look_after(core: CoreState) -> None:
+def maintain(core: CoreState) -> None:
     """Do the periodic work on a good file: fsync new data, check that it was not truncated, and scrub a chunk of a copy."""
     file = core.file
-    file.sync_at = core.now + core.timing.sync_every
+    file.sync_at = core.now + core.timing.sync_interval
     if file.state is not FileState.GOOD:
         return
-    if core.in_file > core.upto.synced:
-        core.out.sync.append(core.in_file)
+    if core.last_in_file > core.upto.synced:
+        core.out.sync.append(core.last_in_file)
     is_writing_round = isinstance(core.role, Leader) and core.role.chain is not None
     if not is_writing_round:
-        core.out.check.append(core.log.round(core.in_file).end)
+        core.out.size_checks.append(core.log.round(core.last_in_file).end)
     if core.has_copy:
         core.out.compare.append(Compare(file.scrubbed, core.upto.copied, reopen=False, scrub=True))
 
@@ -168,30 +168,30 @@ def look_after(core: CoreState) -> None:
 # --- a copy of the file on every node (docs/internals/decisions/0010) ---
 
 
-def follow(core: CoreState) -> None:
+def update_copy(core: CoreState) -> None:
     """Bring this node's copy up to date with the rounds whose turns have all been written (invariant 71)."""
     if not isinstance(core.role, Leader):
         if core.now >= core.file.sync_at:
-            look_after(core)
+            maintain(core)
         if core.file.state is not FileState.GOOD:
-            restore(core)
+            advance_repair(core)
     if core.file.state is not FileState.GOOD or core.upto.copied >= core.upto.written:
         return
     if core.out.copies or core.out.writes:
         return  # wait for the results of this step's writes
-    if not fill(core, min(core.upto.written, core.log.decided)):
+    if not extend_copy(core, min(core.upto.written, core.log.decided)):
         _start_compare(core, core.upto.copied, reopen=False)
 
 
-def fill(core: CoreState, upto: int, part: bytes = b"") -> bool:
+def extend_copy(core: CoreState, upto: int, part: bytes = b"") -> bool:
     """Write what this node's copy lacks up to round `upto`, followed by `part` of the next round.
 
     Return False, and write nothing, if the copy is not known to be good or is too far behind.
     """
-    if core.file.state is not FileState.GOOD or upto - core.upto.copied > AT_ONCE:
+    if core.file.state is not FileState.GOOD or upto - core.upto.copied > MAX_ROUNDS_PER_COPY:
         return False
     after = min(core.upto.copied, upto)
-    data = b"".join([rendered(core.log.round(index)) for index in range(after + 1, upto + 1)]) + part
+    data = b"".join([file_bytes_of(core.log.round(index)) for index in range(after + 1, upto + 1)]) + part
     if data:
         core.out.copies.append(Copy(upto, core.log.round(after).end, data))
     else:
@@ -202,8 +202,8 @@ def fill(core: CoreState, upto: int, part: bytes = b"") -> bool:
 def on_copied(core: CoreState, done: Copied) -> None:
     """Handle the result of a `Copy`."""
     if done.error:
-        on_failed(core, done.error)
+        on_file_error(core, done.error)
     elif done.short:
-        check(core)
+        recheck_file(core)
     elif core.file.state is FileState.GOOD:
         core.upto.copied = max(core.upto.copied, done.copy.upto)

@@ -16,8 +16,8 @@ from bisect import bisect_left
 from collections.abc import Callable, Container, Iterator
 from typing import NamedTuple
 
-from node_runtime.disk.index import Resume, RoundMap
-from node_runtime.disk.storage import Storage, create_durably, is_unreadable, opened, remove, write_all
+from node_runtime.disk.index import ResumePosition, RoundMap
+from node_runtime.disk.storage import Storage, create_durably, is_unreadable, open_file, remove_if_exists, write_all
 from node_runtime.errors import NewerFormatError, PeerProtocolError
 from node_runtime.protocol.checkpoint import HEADER, SEAL_BYTES, Checkpoint, decode_head, head_size, is_newer, seal
 from node_runtime.protocol.messages import Round
@@ -28,9 +28,9 @@ BASE = "base"
 INDEX = "index"
 
 # File names of drafts, which are checkpoints that are not complete yet.
-MADE = "made.tmp"
-FETCHED = "fetched.tmp"
-REMADE = "remade.tmp"
+CREATED_DRAFT = "made.tmp"
+FETCHED_DRAFT = "fetched.tmp"
+REPAIR_DRAFT = "remade.tmp"
 
 RESTART = "restart"
 RESTART_INDEX = "restart.index"
@@ -61,8 +61,8 @@ class RestartPoint(NamedTuple):
     """The state of the log at a round after the newest checkpoint, and the positions of the rounds in between."""
 
     file: CheckpointFile
-    resume: Resume
-    rounds: RoundMap
+    resume: ResumePosition
+    round_map: RoundMap
 
 
 class CheckpointFiles:
@@ -96,19 +96,19 @@ class CheckpointFiles:
 
     # --- reading ---
 
-    def listed(self, kind: str) -> list[int]:
+    def list_rounds(self, kind: str) -> list[int]:
         """Return the rounds that have a file of this kind, intact or not, in ascending order."""
         matches = map(_NAME.match, self._storage.listdir(self.directory))
         return sorted(int(match[1]) for match in matches if match and match[2] == kind)
 
-    def load(self, is_in_journal: Callable[[Resume, Round | None], bool]) -> None:
+    def load(self, is_in_journal: Callable[[ResumePosition, Round | None], bool]) -> None:
         """Load the base and the two newest checkpoints, if they are intact and match the segments. Write nothing."""
-        bases = self.listed(BASE)[-1:]
-        later = [index for index in self.listed(CHECKPOINT)[-2:] if index > max(bases, default=0)]
+        bases = self.list_rounds(BASE)[-1:]
+        later = [index for index in self.list_rounds(CHECKPOINT)[-2:] if index > max(bases, default=0)]
         for index in bases + later:
             is_base = index in bases
-            file = self.examine(self.path(index, BASE if is_base else CHECKPOINT))
-            resume = self.resume(index)
+            file = self.read_and_verify(self.path(index, BASE if is_base else CHECKPOINT))
+            resume = self.resume_position(index)
             if file is not None and resume is not None and is_in_journal(resume, None if is_base else file.round):
                 self.files[index] = file
                 self._indexes[index] = self._read_file(self.path(index, INDEX))
@@ -116,30 +116,30 @@ class CheckpointFiles:
                 self.unusable.append(index)
         self.base = self.files.get(max(bases, default=0))
 
-    def load_restart_point(self, is_in_journal: Callable[[Resume, Round | None], bool]) -> RestartPoint | None:
+    def load_restart_point(self, is_in_journal: Callable[[ResumePosition, Round | None], bool]) -> RestartPoint | None:
         """Return the restart point if it is intact, follows the newest checkpoint and matches the segments."""
         path = f"{self.directory}/{RESTART}"
         decoded = RoundMap.decode(self._read_file(f"{self.directory}/{RESTART_INDEX}"))
-        if decoded is None or self._storage.info_at(path) is None:
+        if decoded is None or self._storage.stat(path) is None:
             return None
         resume, round_map = decoded
         if round_map.floor != max(self.files, default=0):
             return None
-        file = self.examine(path)
+        file = self.read_and_verify(path)
         if file is None or file.round.index != round_map.last or not is_in_journal(resume, file.round):
             return None
         self.has_restart_point = True
         return RestartPoint(file, resume, round_map)
 
-    def examine(self, path: str) -> CheckpointFile | None:
+    def read_and_verify(self, path: str) -> CheckpointFile | None:
         """Read a whole checkpoint and verify its seal. Return None if it is damaged or belongs to another cluster.
 
         Raises: NewerFormatError.
         """
         storage = self._storage
         hasher = hashlib.sha256()
-        with opened(storage, path) as handle:
-            end = storage.info(handle).size - SEAL_BYTES
+        with open_file(storage, path) as handle:
+            end = storage.fstat(handle).size - SEAL_BYTES
             for offset in range(0, end, SESSIONS_CHUNK):
                 hasher.update(storage.pread(handle, min(SESSIONS_CHUNK, end - offset), offset))
             if end < HEADER.size or storage.pread(handle, SEAL_BYTES, end) != seal(hasher):
@@ -156,7 +156,7 @@ class CheckpointFiles:
     def read(self, file: CheckpointFile, offset: int, size: int) -> bytes:
         """Read bytes from a checkpoint, under its current name: it may have become the base meanwhile."""
         current = self.files.get(file.round.index, file)
-        with opened(self._storage, current.path) as handle:
+        with open_file(self._storage, current.path) as handle:
             return self._storage.pread(handle, size, offset)
 
     def read_if_possible(self, file: CheckpointFile, offset: int, size: int) -> bytes:
@@ -168,12 +168,12 @@ class CheckpointFiles:
                 raise
             return b""
 
-    def sessions(self, file: CheckpointFile) -> Iterator[bytes]:
+    def read_sessions(self, file: CheckpointFile) -> Iterator[bytes]:
         """Yield the encoded sessions of a checkpoint in chunks."""
         for offset in file.sessions[::SESSIONS_CHUNK]:
             yield self.read(file, offset, min(SESSIONS_CHUNK, file.sessions.stop - offset))
 
-    def resume(self, index: int) -> Resume | None:
+    def resume_position(self, index: int) -> ResumePosition | None:
         """Return where a replay resumes after a checkpoint, or None if its index is missing or damaged."""
         decoded = self._read_index(index)
         if decoded is None:
@@ -181,30 +181,30 @@ class CheckpointFiles:
         resume, _ = decoded
         return resume
 
-    def map_of(self, index: int) -> RoundMap | None:
+    def map_containing(self, index: int) -> RoundMap | None:
         """Return the map that covers a round before the newest checkpoint, or None if it is missing or damaged."""
-        if not self._cached_map.has(index):
+        if not self._cached_map.covers(index):
             next_checkpoint = self._indexed_rounds[bisect_left(self._indexed_rounds, index)]
             decoded = self._read_index(next_checkpoint)
             self._cached_map = RoundMap() if decoded is None else decoded[1]
-        return self._cached_map if self._cached_map.has(index) else None
+        return self._cached_map if self._cached_map.covers(index) else None
 
-    def _read_index(self, index: int) -> tuple[Resume, RoundMap] | None:
+    def _read_index(self, index: int) -> tuple[ResumePosition, RoundMap] | None:
         return RoundMap.decode(self._indexes.get(index) or self._read_file(self.path(index, INDEX)))
 
     def _read_file(self, path: str) -> bytes:
         """Return all of a small file, or nothing if there is none."""
-        info = self._storage.info_at(path)
+        info = self._storage.stat(path)
         if info is None:
             return b""
-        with opened(self._storage, path) as handle:
+        with open_file(self._storage, path) as handle:
             return self._storage.pread(handle, info.size, 0)
 
     # --- writing ---
 
     def write_draft(self, draft: str, offset: int, data: bytes) -> None:
         """Write and fsync the next part of a draft. On an error, truncate the draft to free its space."""
-        with opened(self._storage, f"{self.directory}/{draft}", create=True) as handle:
+        with open_file(self._storage, f"{self.directory}/{draft}", create=True) as handle:
             self._storage.truncate(handle, offset)
             try:
                 write_all(self._storage, handle, data, offset)
@@ -233,7 +233,7 @@ class CheckpointFiles:
             self._storage.rename(draft.path, self.files[draft.round.index].path)
             self._storage.fsync_dir(self.directory)
 
-    def restore_index(self, index: int) -> bool:
+    def repair_index(self, index: int) -> bool:
         """Rewrite the index of a checkpoint if it is damaged. Return whether it was."""
         try:
             if self._read_file(self.path(index, INDEX)) == self._indexes[index]:
@@ -253,7 +253,7 @@ class CheckpointFiles:
         if kind == BASE:
             self.base = renamed
 
-    def forget_all_but_base(self) -> None:
+    def drop_all_but_base(self) -> None:
         """Stop using all checkpoints except the base, so that the whole journal is replayed.
 
         Their files remain until `delete_unused` is called.
@@ -262,39 +262,39 @@ class CheckpointFiles:
         self._indexes = {index: self._indexes[index] for index in self.files}
         self.has_restart_point = False
 
-    def set_aside(self) -> None:
+    def mark_all_broken(self) -> None:
         """Rename all checkpoints and indexes to `.broken`. Called when no segment is left."""
         self.base = None
-        self.forget_all_but_base()
+        self.drop_all_but_base()
         for name in filter(_NAME.match, self._storage.listdir(self.directory)):
             self._storage.rename(f"{self.directory}/{name}", f"{self.directory}/{name}.broken")
             self._storage.fsync_dir(self.directory)
 
-    def tidy(self) -> None:
+    def delete_unused(self) -> None:
         """Delete the checkpoints that are not in use, and the indexes of rounds after the newest checkpoint."""
         newest = max(self.files, default=0)
-        indexed = self.listed(INDEX)
+        indexed = self.list_rounds(INDEX)
         unused = []
         for kind in (CHECKPOINT, BASE):
-            unused += [self.path(index, kind) for index in self.listed(kind) if index not in self.files]
+            unused += [self.path(index, kind) for index in self.list_rounds(kind) if index not in self.files]
         unused += [self.path(index, INDEX) for index in indexed if index > newest]
         for path in unused:
             self._storage.unlink(path)
         self._indexed_rounds = [index for index in indexed if index <= newest]
         if not self.has_restart_point:
-            remove(self._storage, f"{self.directory}/{RESTART_INDEX}")
-            remove(self._storage, f"{self.directory}/{RESTART}")
+            remove_if_exists(self._storage, f"{self.directory}/{RESTART_INDEX}")
+            remove_if_exists(self._storage, f"{self.directory}/{RESTART}")
 
-    def delete_one(self, needed: Container[int]) -> bool:
+    def delete_obsolete_file(self, needed: Container[int]) -> bool:
         """Delete an old checkpoint that is not `needed`, or an index before the base. Return False if there is none."""
         base = 0 if self.base is None else self.base.round.index
         for index in sorted(self.files)[:-2]:
             if index != base and index not in needed:
-                remove(self._storage, self.files.pop(index).path)
+                remove_if_exists(self._storage, self.files.pop(index).path)
                 del self._indexes[index]
                 return True
         if self._indexed_rounds and self._indexed_rounds[0] < base:
-            remove(self._storage, self.path(self._indexed_rounds.pop(0), INDEX))
+            remove_if_exists(self._storage, self.path(self._indexed_rounds.pop(0), INDEX))
             return True
         return False
 

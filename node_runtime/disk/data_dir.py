@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-from node_runtime.disk.frames import Owner
-from node_runtime.disk.replay import segment_numbers
+from node_runtime.disk.frames import JournalOwner
+from node_runtime.disk.replay import list_segments
 from node_runtime.disk.storage import Storage, make_dir
 from node_runtime.disk.term_file import StateFile
 from node_runtime.errors import JournalError
 from node_runtime.protocol.messages import HardState
 
 JOURNAL_DIR = "journal"
-PROMISED_NAME = "promised"
+WATERMARK_NAME = "promised"
 LOCK_NAME = "lock"
 
 
-def take_lock(storage: Storage, data_dir: str) -> int:
+def lock_data_dir(storage: Storage, data_dir: str) -> int:
     """Lock the data directory. Return the handle that holds the lock.
 
     Raises: JournalError if another process holds it (invariant 27).
@@ -27,18 +27,18 @@ def take_lock(storage: Storage, data_dir: str) -> int:
     return lock
 
 
-def holds_segments(storage: Storage, directory: str) -> bool:
+def has_segments(storage: Storage, directory: str) -> bool:
     """Return whether the directory has segments, including any that an interrupted recovery renamed to `.broken`."""
-    return bool(segment_numbers(storage, directory)) or any(".broken" in name for name in storage.listdir(directory))
+    return bool(list_segments(storage, directory)) or any(".broken" in name for name in storage.listdir(directory))
 
 
-def open_state(storage: Storage, data_dir: str, owner: Owner, members: frozenset[int]) -> StateFile:
+def open_state_file(storage: Storage, data_dir: str, owner: JournalOwner, members: frozenset[int]) -> StateFile:
     """Open the state file. Create it if neither it nor a journal exists.
 
     Raises: JournalError if only one of the two exists (invariant 28), or the cluster has other members (invariant 64).
     """
     directory = f"{data_dir}/{JOURNAL_DIR}"
-    has_journal = storage.info_at(directory) is not None and holds_segments(storage, directory)
+    has_journal = storage.stat(directory) is not None and has_segments(storage, directory)
     state_file = StateFile.load(storage, data_dir, owner.tag, owner.node, members)
     if state_file is None:
         if has_journal:

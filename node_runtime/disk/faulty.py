@@ -41,14 +41,14 @@ class FailingStorage(OsStorage):
         super().fdatasync(handle)
 
 
-class Disks:
+class FaultyDisks:
     """The disk of the journal and that of the shared file."""
 
     def __init__(self) -> None:
         self.journal = SlowStorage()
         self.shared = FailingStorage()
 
-    def disturb(self, delay: int, *, fails: bool) -> None:
+    def set_faults(self, delay: int, *, fails: bool) -> None:
         """Delay each fsync of the journal by `delay` ticks. If `fails` is set, make each fsync of the shared file fail."""
         self.journal.delay = delay / 1_000_000
         self.shared.fails = fails

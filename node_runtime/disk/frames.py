@@ -17,7 +17,7 @@ from node_runtime.disk.term_file import check_owner, check_version
 from node_runtime.errors import JournalError, NewerFormatError
 
 JOURNAL_VERSION = 2
-SEGMENT_HEADER = 64
+SEGMENT_HEADER_BYTES = 64
 FRAME_MAGIC = b"\xf5VJ\x00"  # 0xf5 and 0x00 never occur in a message's text
 
 _SEGMENT_MAGIC = b"VSJL"
@@ -29,19 +29,19 @@ _WATERMARK = struct.Struct("<4sIQ")  # magic, checksum, frame number
 _WATERMARK_MAGIC = b"VSWM"  # later formats will change the last letter
 _READ_BYTES = 64 * 1024
 _SCAN_BYTES = 1024 * 1024
-FRAME_HEAD = _FRAME_PREFIX.size + _FRAME_FIELDS.size
-PROMISED_BYTES = _WATERMARK.size
+FRAME_HEADER_BYTES = _FRAME_PREFIX.size + _FRAME_FIELDS.size
+WATERMARK_BYTES = _WATERMARK.size
 MAX_PAYLOAD = 1 << 30
 
 
-class Owner(NamedTuple):
+class JournalOwner(NamedTuple):
     """The cluster and the node that a journal belongs to."""
 
     tag: bytes
     node: int
 
     @property
-    def seed(self) -> int:
+    def checksum_seed(self) -> int:
         """The initial value of the checksums."""
         return zlib.crc32(self.tag + struct.pack("<H", self.node))
 
@@ -55,22 +55,22 @@ class Frame(NamedTuple):
     decided: int
     synced: int
     after: int
-    held: int
+    round_count: int
     payload: bytes
 
 
-def encode_segment_header(owner: Owner, number: int, first: int) -> bytes:
+def encode_segment_header(owner: JournalOwner, number: int, first: int) -> bytes:
     """Return the header of segment `number`, whose first frame has the number `first`."""
     head = _SEGMENT.pack(_SEGMENT_MAGIC, JOURNAL_VERSION, owner.node, owner.tag, number, first)
-    return (head + _CRC.pack(zlib.crc32(head))).ljust(SEGMENT_HEADER, b"\0")
+    return (head + _CRC.pack(zlib.crc32(head))).ljust(SEGMENT_HEADER_BYTES, b"\0")
 
 
-def first_frame(header: bytes, path: str, owner: Owner, number: int) -> int | None:
+def read_first_frame_number(header: bytes, path: str, owner: JournalOwner, number: int) -> int | None:
     """Return the number of a segment's first frame, or None if the header is damaged or belongs to another segment.
 
     Raises: JournalError if the header is intact but has another cluster, node or format (invariant 27).
     """
-    if len(header) < SEGMENT_HEADER:
+    if len(header) < SEGMENT_HEADER_BYTES:
         return None
     check_version(path, header, _SEGMENT_MAGIC, (JOURNAL_VERSION,), _SEGMENT.size)
     head = header[: _SEGMENT.size]
@@ -86,24 +86,26 @@ def first_frame(header: bytes, path: str, owner: Owner, number: int) -> int | No
     return int(first) if stored_number == number else None
 
 
-def owner_of(header: bytes, path: str) -> Owner | None:
+def read_segment_owner(header: bytes, path: str) -> JournalOwner | None:
     """Return the owner named in a segment's header, or None if it is damaged. Used by `verify`, which knows no owner.
 
     Raises: NewerFormatError.
     """
-    if len(header) < SEGMENT_HEADER:
+    if len(header) < SEGMENT_HEADER_BYTES:
         return None
     check_version(path, header, _SEGMENT_MAGIC, (JOURNAL_VERSION,), _SEGMENT.size)
     if _CRC.unpack_from(header, _SEGMENT.size)[0] != zlib.crc32(header[: _SEGMENT.size]):
         return None
     magic, _, node, tag, _, _ = _SEGMENT.unpack_from(header)
-    return Owner(tag, node) if magic == _SEGMENT_MAGIC else None
+    return JournalOwner(tag, node) if magic == _SEGMENT_MAGIC else None
 
 
-def encode_frame(seed: int, number: int, decided: int, synced: int, after: int, held: int, payload: Sequence[bytes]) -> bytes:
+def encode_frame(
+    seed: int, number: int, decided: int, synced: int, after: int, round_count: int, payload: Sequence[bytes]
+) -> bytes:
     """Encode a frame, padded to a multiple of 8 bytes. The payload is given in chunks."""
     size = sum(map(len, payload))
-    body = _FRAME_FIELDS.pack(size, number, decided, synced, after, held)
+    body = _FRAME_FIELDS.pack(size, number, decided, synced, after, round_count)
     checksum = zlib.crc32(body, seed)
     for chunk in payload:
         checksum = zlib.crc32(chunk, checksum)
@@ -111,12 +113,12 @@ def encode_frame(seed: int, number: int, decided: int, synced: int, after: int, 
     return b"".join((_FRAME_PREFIX.pack(FRAME_MAGIC, checksum), body, *payload, padding))
 
 
-def encode_promised(seed: int, number: int) -> bytes:
+def encode_watermark(seed: int, number: int) -> bytes:
     """Encode the watermark: the number of the last frame whose fdatasync has returned."""
     return _WATERMARK.pack(_WATERMARK_MAGIC, zlib.crc32(number.to_bytes(8, "little"), seed), number)
 
 
-def decode_promised(seed: int, data: bytes, path: str = "promised") -> int | None:
+def decode_watermark(seed: int, data: bytes, path: str = "promised") -> int | None:
     """Decode the watermark. Return None if it is damaged.
 
     Raises: NewerFormatError.
@@ -153,20 +155,20 @@ class FrameReader:
 
     def frame_at(self, offset: int) -> Frame | None:
         """Return the frame that starts at `offset`, or None if no intact frame does."""
-        if offset + FRAME_HEAD > self._size:
+        if offset + FRAME_HEADER_BYTES > self._size:
             return None
-        header = self._read_buffered(offset, FRAME_HEAD)
-        if len(header) < FRAME_HEAD or not header.startswith(FRAME_MAGIC):
+        header = self._read_buffered(offset, FRAME_HEADER_BYTES)
+        if len(header) < FRAME_HEADER_BYTES or not header.startswith(FRAME_MAGIC):
             return None
         checksum = _FRAME_PREFIX.unpack_from(header)[1]
         length, number, decided, synced, after, round_count = _FRAME_FIELDS.unpack_from(header, _FRAME_PREFIX.size)
-        if length > min(self._size - offset - FRAME_HEAD, MAX_PAYLOAD):
+        if length > min(self._size - offset - FRAME_HEADER_BYTES, MAX_PAYLOAD):
             return None
-        payload = self._read_buffered(offset + FRAME_HEAD, length)
+        payload = self._read_buffered(offset + FRAME_HEADER_BYTES, length)
         if zlib.crc32(payload, zlib.crc32(header[_FRAME_PREFIX.size :], self._seed)) != checksum:
             return None
         padding = -length % 8
-        end = offset + FRAME_HEAD + length + padding
+        end = offset + FRAME_HEADER_BYTES + length + padding
         return Frame(offset, end, number, decided, synced, after, round_count, payload)
 
     def frames(self, offset: int) -> Iterator[Frame]:
@@ -175,7 +177,7 @@ class FrameReader:
             yield frame
             offset = frame.end
 
-    def has_frame(self, offset: int, least: int) -> bool:
+    def has_frame(self, offset: int, min_number: int) -> bool:
         """Return whether an intact frame with at least the given number starts anywhere at or after `offset`."""
         chunk_offset = offset
         while chunk_offset < self._size:
@@ -184,13 +186,13 @@ class FrameReader:
             while position >= 0:
                 if (chunk_offset + position) % 8 == 0:
                     frame = self.frame_at(chunk_offset + position)
-                    if frame is not None and frame.number >= least:
+                    if frame is not None and frame.number >= min_number:
                         return True
                 position = chunk.find(FRAME_MAGIC, position + 1)
             chunk_offset += _SCAN_BYTES
         return False
 
-    def last_used(self, offset: int) -> int:
+    def end_of_data(self, offset: int) -> int:
         """Return the end of the last non-zero byte at or after `offset`, or `offset` if all are zero."""
         end = offset
         for chunk_offset in range(offset, self._size, _SCAN_BYTES):

@@ -13,22 +13,22 @@ from bisect import bisect_left, bisect_right
 from typing import NamedTuple
 
 from node_runtime.protocol.checkpoint import SEAL_BYTES, seal
-from node_runtime.protocol.wire import Reader, column_bytes
+from node_runtime.protocol.wire import Reader, encode_columns
 
 _BYTES_PER_ENTRY = 64 * 1024
 _NO_LIMIT = 2**63
 _MAGIC = b"VSI1"  # with the version of the format
-_HEADER = struct.Struct("<4sIQQQQII")  # magic, `Resume`, floor, last, entry count, overwrite count
+_HEADER = struct.Struct("<4sIQQQQII")  # magic, `ResumePosition`, floor, last, entry count, overwrite count
 
 
-class FramePlace(NamedTuple):
+class FramePosition(NamedTuple):
     """The position of a frame: a segment number and an offset in that segment."""
 
     segment: int
     offset: int
 
 
-class Resume(NamedTuple):
+class ResumePosition(NamedTuple):
     """The frame at which a replay resumes after a checkpoint: the one with its round, or the next to be written."""
 
     segment: int
@@ -51,7 +51,7 @@ class RoundMap:
         self._overwrite_frames = array("Q")
         self._overwrite_afters = array("Q")
 
-    def cut(self, number: int, after: int) -> None:
+    def record_overwrite(self, number: int, after: int) -> None:
         """Record that frame `number` overwrites every round after round `after`."""
         while self._first_rounds and self._first_rounds[-1] > after:
             for column in (self._first_rounds, self._segments, self._offsets):
@@ -74,48 +74,48 @@ class RoundMap:
         self._bytes_since_entry += size
         self.last = last
 
-    def start_entry(self) -> None:
+    def index_next_frame(self) -> None:
         """Give the next frame an entry of its own, so that it can be read whatever happens to the frames before it."""
         self._bytes_since_entry = _BYTES_PER_ENTRY
 
-    def has(self, index: int) -> bool:
+    def covers(self, index: int) -> bool:
         """Return whether this map covers a round."""
         return self.floor < index <= self.last
 
-    def find(self, index: int) -> FramePlace:
+    def find(self, index: int) -> FramePosition:
         """Return the position of a frame at or before the one that holds the live round `index`, which must exist."""
         entry = bisect_right(self._first_rounds, index) - 1
-        return FramePlace(self._segments[entry], self._offsets[entry])
+        return FramePosition(self._segments[entry], self._offsets[entry])
 
-    def live_to(self, number: int) -> int:
+    def last_live_round(self, number: int) -> int:
         """Return the highest round that frame `number` can hold without being overwritten by a later frame."""
         next_overwrite = bisect_right(self._overwrite_frames, number)
         if next_overwrite == len(self._overwrite_afters):
             return _NO_LIMIT
         return self._overwrite_afters[next_overwrite]
 
-    def encode(self, upto: int, resume: Resume) -> bytes:
+    def encode(self, upto: int, resume: ResumePosition) -> bytes:
         """Return the index file for the checkpoint of round `upto`: the map up to that round, which can no longer change."""
         entries = bisect_right(self._first_rounds, upto)
         overwrites = bisect_left(self._overwrite_afters, upto)
         data = _HEADER.pack(_MAGIC, *resume, self.floor, upto, entries, overwrites)
-        data += column_bytes(self._first_rounds[:entries], self._segments[:entries], self._offsets[:entries])
-        data += column_bytes(self._overwrite_frames[:overwrites], self._overwrite_afters[:overwrites])
+        data += encode_columns(self._first_rounds[:entries], self._segments[:entries], self._offsets[:entries])
+        data += encode_columns(self._overwrite_frames[:overwrites], self._overwrite_afters[:overwrites])
         return data + seal(hashlib.sha256(data))
 
     @classmethod
-    def decode(cls, data: bytes) -> tuple[Resume, RoundMap] | None:
+    def decode(cls, data: bytes) -> tuple[ResumePosition, RoundMap] | None:
         """Decode the result of `encode`. Return None if it is damaged."""
         if not data.startswith(_MAGIC) or not data.endswith(seal(hashlib.sha256(data[:-SEAL_BYTES]))):
             return None
         reader = Reader(data)
         round_map = cls()
-        _, segment, offset, frame, round_map.floor, round_map.last, entries, overwrites = reader.take(_HEADER)
-        round_map._first_rounds, round_map._segments, round_map._offsets = reader.columns("QIQ", entries)
-        round_map._overwrite_frames, round_map._overwrite_afters = reader.columns("QQ", overwrites)
-        return Resume(segment, offset, frame), round_map
+        _, segment, offset, frame, round_map.floor, round_map.last, entries, overwrites = reader.read_struct(_HEADER)
+        round_map._first_rounds, round_map._segments, round_map._offsets = reader.read_columns("QIQ", entries)
+        round_map._overwrite_frames, round_map._overwrite_afters = reader.read_columns("QQ", overwrites)
+        return ResumePosition(segment, offset, frame), round_map
 
-    def forget(self, upto: int, resume: Resume) -> None:
+    def discard_through(self, upto: int, resume: ResumePosition) -> None:
         """Drop the entries that `encode` has written. One entry for `resume` replaces them."""
         entries = bisect_right(self._first_rounds, upto)
         overwrites = bisect_left(self._overwrite_afters, upto)

@@ -12,13 +12,13 @@ from typing import NamedTuple
 
 from node_runtime import platform
 from node_runtime.disk.checkpoint_files import BASE, CHECKPOINT, CheckpointFile, CheckpointFiles
-from node_runtime.disk.data_dir import JOURNAL_DIR, open_state, take_lock
-from node_runtime.disk.frames import SEGMENT_HEADER, Frame, Owner
-from node_runtime.disk.index import FramePlace, Resume, RoundMap
+from node_runtime.disk.data_dir import JOURNAL_DIR, lock_data_dir, open_state_file
+from node_runtime.disk.frames import SEGMENT_HEADER_BYTES, Frame, JournalOwner
+from node_runtime.disk.index import FramePosition, ResumePosition, RoundMap
 from node_runtime.disk.patches import Patch, PatchFiles
-from node_runtime.disk.replay import NOTHING, OnCheckpoint, OnFrame, Scan, Tail, segment_name
+from node_runtime.disk.replay import NO_SEGMENTS, JournalScan, OnCheckpoint, OnFrame, TailState, segment_name
 from node_runtime.disk.segments import Segments
-from node_runtime.disk.storage import Storage, disk_error, disk_errors, is_unreadable, remove
+from node_runtime.disk.storage import Storage, disk_error, disk_errors, is_unreadable, remove_if_exists
 from node_runtime.disk.term_file import StateFile
 from node_runtime.errors import JournalError, JournalFull, JournalGone, NodeError
 from node_runtime.protocol.messages import HardState, Round
@@ -26,7 +26,7 @@ from node_runtime.protocol.round_codec import unpack_rounds
 
 __all__ = ["HardState", "Journal"]
 
-MAX_BROKEN = 16  # `.broken` files that a compacted journal keeps
+MAX_BROKEN_FILES = 16  # `.broken` files that a compacted journal keeps
 _MIN_FRAME_COST = 2048  # bytes that a small frame counts as in `check_rounds`, so that a call takes under a millisecond
 
 
@@ -47,7 +47,9 @@ class Journal:
     `last_index` is the last durable round, `synced_hint` the last round that was known to be fsynced in the shared file.
     """
 
-    def __init__(self, storage: Storage, data_dir: str, owner: Owner, segment_bytes: int, lock: int, state: StateFile) -> None:
+    def __init__(
+        self, storage: Storage, data_dir: str, owner: JournalOwner, segment_bytes: int, lock: int, state: StateFile
+    ) -> None:
         self._storage = storage
         self._data_dir = data_dir
         self._directory = f"{data_dir}/{JOURNAL_DIR}"
@@ -61,8 +63,8 @@ class Journal:
         self._map = RoundMap()
         self.checkpoints = CheckpointFiles(storage, self._directory, owner.tag)
         self.patches = PatchFiles(storage, self._directory, owner)
-        self.suspects: set[int] = set()  # rounds that could not be read, until they are repaired
-        self._check_cursor: tuple[int, FramePlace | None] = (0, None)  # where the next `check_rounds` continues
+        self.unreadable_rounds: set[int] = set()  # rounds that could not be read, until they are repaired
+        self._check_cursor: tuple[int, FramePosition | None] = (0, None)  # where the next `check_rounds` continues
 
     @classmethod
     def open(
@@ -82,11 +84,11 @@ class Journal:
         Raises: JournalError if the journal has a gap, is in use, lacks a file, or belongs to another node or to other
         members (invariants 22, 27, 28, 64); DiskError.
         """
-        owner = Owner(tag, node)
+        owner = JournalOwner(tag, node)
         with ExitStack() as cleanup, disk_errors(data_dir):
-            lock = take_lock(storage, data_dir)
+            lock = lock_data_dir(storage, data_dir)
             cleanup.callback(storage.close, lock)
-            state = open_state(storage, data_dir, owner, frozenset(members))
+            state = open_state_file(storage, data_dir, owner, frozenset(members))
             cleanup.callback(state.close)
             journal = cls(storage, data_dir, owner, segment_bytes, lock, state)
             cleanup.callback(journal._segments.close)
@@ -110,16 +112,16 @@ class Journal:
         return self._state.identity
 
     @property
-    def is_new(self) -> bool:
+    def joined_later(self) -> bool:
         """Whether this node joined after the cluster was created, or replaces an initial member whose journal was lost."""
         return self._owner.node not in self._state.members
 
-    def leave_members(self) -> None:
+    def mark_as_replacement(self) -> None:
         """Record that this journal replaces a lost one, and so does not belong to an initial member.
 
         Raises: DiskError.
         """
-        self._state.leave_members()
+        self._state.mark_as_replacement()
 
     @property
     def last_index(self) -> int:
@@ -127,7 +129,7 @@ class Journal:
         return self._map.last
 
     @property
-    def fresh(self) -> bool:
+    def is_fresh(self) -> bool:
         """Whether this node has never stored a round, never voted and never seen a term."""
         return self._segments.last_frame == 0 and self.state == HardState()
 
@@ -142,14 +144,14 @@ class Journal:
         except NodeError as error:
             raise self._fail(error) from None
 
-    def check_in_place(self) -> None:
+    def check_not_replaced(self) -> None:
         """Check that the journal was not removed or replaced. `append` and `save_state` do this on their own.
 
         Raises: JournalGone, DiskError.
         """
         self._check_usable()
         try:
-            self._state.check_in_place()
+            self._state.check_not_replaced()
             self._storage.inode(self._segments.path)
         except (OSError, NodeError) as error:
             raise self._fail(error) from None
@@ -173,7 +175,7 @@ class Journal:
         except (OSError, JournalGone) as error:
             raise self._fail(error) from None
         if after < last:
-            self._map.cut(segments.last_frame, after)
+            self._map.record_overwrite(segments.last_frame, after)
         if rounds:
             self._map.add(after + 1, new_last, segments.current, start, segments.end - start)
 
@@ -190,10 +192,10 @@ class Journal:
             with self._fail_on_disk_error():  # read again, this time raising the disk's error if there is one
                 rounds = _unpack_live_rounds(self._live_frames(first), first, max_bytes)
         if not rounds:
-            raise self.damaged(f"round {first}")
+            raise self.damage_error(f"round {first}")
         return rounds
 
-    def read_if_sound(self, first: int, max_bytes: int) -> list[Round]:
+    def read_if_intact(self, first: int, max_bytes: int) -> list[Round]:
         """Like `read`, but if round `first` is damaged, return nothing and queue it for repair (invariant 102).
 
         Raises: JournalGone, DiskError.
@@ -218,7 +220,7 @@ class Journal:
         with closing(self._until_unreadable(self._live_frames(first, start))) as frames:
             for segment, frame, last_live in frames:
                 reached = last_live
-                next_position = FramePlace(segment, frame.end) if segment else None
+                next_position = FramePosition(segment, frame.end) if segment else None
                 self._check_cursor = (reached + 1, next_position)
                 max_bytes -= max(frame.end - frame.start, _MIN_FRAME_COST)
                 if max_bytes <= 0:
@@ -235,7 +237,7 @@ class Journal:
         with closing(self._until_unreadable(self._live_frames(index))) as frames:
             return next(frames, None) is not None
 
-    def position_of(self, index: int) -> Resume | None:
+    def position_of(self, index: int) -> ResumePosition | None:
         """Return the position of a round in the segments, or None if they are damaged there.
 
         For a round after the last one, return the position of the next frame.
@@ -243,10 +245,10 @@ class Journal:
         Raises: JournalGone, DiskError.
         """
         if index > self._map.last:
-            return Resume(self._segments.current, self._segments.end, self._segments.last_frame + 1)
+            return ResumePosition(self._segments.current, self._segments.end, self._segments.last_frame + 1)
         with closing(self._until_unreadable(self._segment_frames(index))) as frames:
             for segment, frame, _ in frames:
-                return Resume(segment, frame.start, frame.number)
+                return ResumePosition(segment, frame.start, frame.number)
         return None
 
     def add_patch(self, patch: Patch) -> None:
@@ -255,7 +257,7 @@ class Journal:
         Raises: OSError, DiskError.
         """
         with self._fail_on_disk_error():
-            self._segments.sync_promised()
+            self._segments.sync_watermark()
         self.patches.publish(patch)
 
     @property
@@ -263,26 +265,26 @@ class Journal:
         """The numbers of the segments that the log needs."""
         return range(self._first_needed_segment, self._segments.current + 1)
 
-    def restore_state(self) -> bool:
+    def repair_state(self) -> bool:
         """Rewrite the term, the vote and the watermark if they are damaged. Return whether any of them was.
 
         Raises: JournalGone, DiskError.
         """
-        self.check_in_place()
+        self.check_not_replaced()
         with self._fail_on_disk_error():
-            state_was_damaged = self._state.restore()
-            watermark_was_damaged = self._segments.restore_promised()
+            state_was_damaged = self._state.repair()
+            watermark_was_damaged = self._segments.repair_watermark()
         return state_was_damaged or watermark_was_damaged
 
-    def restore_header(self, segment: int) -> bool:
+    def repair_header(self, segment: int) -> bool:
         """Rewrite the header of a segment if it is damaged. Return whether it was.
 
         Raises: JournalError, DiskError.
         """
         with self._fail_on_disk_error():
-            return segment >= self._first_needed_segment and self._segments.restore_header(segment)
+            return segment >= self._first_needed_segment and self._segments.repair_header(segment)
 
-    def damaged(self, what: str) -> JournalError:
+    def damage_error(self, what: str) -> JournalError:
         """Return the error to raise for data that cannot be read back.
 
         Also delete all checkpoints except the base, so that the next start replays every segment and finds the damage.
@@ -290,20 +292,20 @@ class Journal:
         Raises: DiskError.
         """
         with self._fail_on_disk_error():
-            self.checkpoints.forget_all_but_base()
-            self.checkpoints.tidy()
+            self.checkpoints.drop_all_but_base()
+            self.checkpoints.delete_unused()
         return JournalError(
             f"{what} cannot be read back from {self._directory}. Restart the node: it will detect the damage and"
             " fetch the rounds from the others."
         )
 
-    def sessions_of(self, file: CheckpointFile) -> Iterator[bytes]:
+    def read_sessions(self, file: CheckpointFile) -> Iterator[bytes]:
         """Yield the encoded sessions of a checkpoint, reading them lazily.
 
         Raises: DiskError.
         """
         with self._fail_on_disk_error():
-            yield from self.checkpoints.sessions(file)
+            yield from self.checkpoints.read_sessions(file)
 
     def add_checkpoint(self, draft: CheckpointFile) -> bool:
         """Publish the draft of a checkpoint, so that the next start replays from there.
@@ -318,7 +320,7 @@ class Journal:
             self._mark_unreadable(index)
             return False
         self.checkpoints.publish(draft, self._map.encode(index, resume), CHECKPOINT)
-        self._map.forget(index, resume)
+        self._map.discard_through(index, resume)
         return True
 
     def add_restart_point(self, draft: CheckpointFile) -> None:
@@ -336,32 +338,32 @@ class Journal:
         Raises: JournalError, DiskError.
         """
         with self._fail_on_disk_error():
-            resume = self.checkpoints.resume(index)
+            resume = self.checkpoints.resume_position(index)
             if resume is None:
-                raise self.damaged(f"the index of round {index}")
-            self._state.note_compaction()
+                raise self.damage_error(f"the index of round {index}")
+            self._state.mark_compacted()
             self.checkpoints.rename(self.checkpoints.files[index], BASE)
             self._delete_old_broken_files()
         self._first_needed_segment = resume.segment
 
-    def install(self, draft: CheckpointFile) -> None:
+    def install_checkpoint(self, draft: CheckpointFile) -> None:
         """Replace all rounds with a checkpoint from another node. The change is durable on return.
 
         Raises: JournalFull, after which the call may be retried; DiskError.
         """
         round_map = RoundMap(draft.round.index)
-        resume = Resume(self._segments.current, self._segments.end, self._segments.last_frame + 1)
-        self._state.note_compaction()
+        resume = ResumePosition(self._segments.current, self._segments.end, self._segments.last_frame + 1)
+        self._state.mark_compacted()
         try:
             self.checkpoints.publish(draft, round_map.encode(round_map.floor, resume), BASE)
         except OSError as error:
-            if error.errno in platform.FULL:
+            if error.errno in platform.DISK_FULL_ERRORS:
                 raise disk_error(self._directory, error, JournalFull) from None
             raise self._fail(error) from None
         self._map = round_map
         self._first_needed_segment = resume.segment
 
-    def delete_one(self, needed: Container[int]) -> bool:
+    def delete_obsolete_file(self, needed: Container[int]) -> bool:
         """Delete one file that neither the log nor the `needed` checkpoints depend on. Return False if there is none.
 
         Raises: OSError.
@@ -369,8 +371,8 @@ class Journal:
         if self.patches.patches:
             self.patches.delete([patch for patch in self.patches.patches if patch.last < self._base_index])
         if self._oldest_segment >= self._first_needed_segment:
-            return self.checkpoints.delete_one(needed)
-        remove(self._storage, f"{self._directory}/{segment_name(self._oldest_segment)}")
+            return self.checkpoints.delete_obsolete_file(needed)
+        remove_if_exists(self._storage, f"{self._directory}/{segment_name(self._oldest_segment)}")
         self._oldest_segment += 1
         return True
 
@@ -388,15 +390,15 @@ class Journal:
 
     def _mark_unreadable(self, index: int) -> None:
         """Queue a round for repair. Index the next frame, so that it can be found without reading past the damage."""
-        self.suspects.add(index)
-        self._map.start_entry()
+        self.unreadable_rounds.add(index)
+        self._map.index_next_frame()
 
-    def _position_in_patch(self, index: int) -> Resume | None:
+    def _position_in_patch(self, index: int) -> ResumePosition | None:
         """Return the resume position for a round that exists only in a patch, or None if no patch has it.
 
         The frame number is deliberately one too low: the replay then finds no matching frame and applies the patch first.
         """
-        patches = self.patches.holding(index)
+        patches = self.patches.containing(index)
         if not patches:
             return None
         resume = patches[-1].resume
@@ -406,7 +408,7 @@ class Journal:
         """Delete all but the newest `.broken` files, so that they cannot fill the disk (invariant 109)."""
         names = [name for name in self._storage.listdir(self._directory) if ".broken" in name]
         names.sort(key=lambda name: (".log" in name, name))  # segments last, so they are kept longest
-        for name in names[:-MAX_BROKEN]:
+        for name in names[:-MAX_BROKEN_FILES]:
             self._storage.unlink(f"{self._directory}/{name}")
 
     def _until_unreadable(self, frames: _LiveFrames) -> _LiveFrames:
@@ -417,65 +419,65 @@ class Journal:
             except OSError as error:
                 if not is_unreadable(error):
                     raise
-                self.check_in_place()  # the whole journal may be gone
+                self.check_not_replaced()  # the whole journal may be gone
 
-    def _live_frames(self, index: int, start: FramePlace | None = None) -> _LiveFrames:
+    def _live_frames(self, index: int, start: FramePosition | None = None) -> _LiveFrames:
         """Yield the live frames from round `index` on: from a patch if one has that round, else from the segments."""
-        for patch in self.patches.holding(index):
+        for patch in self.patches.containing(index):
             is_found = False
             with closing(self.patches.frames(patch, index)) as frames:
                 for frame in frames:
                     is_found = True
-                    yield _LiveFrame(0, frame, frame.after + frame.held)
+                    yield _LiveFrame(0, frame, frame.after + frame.round_count)
             if is_found:
                 return
         yield from self._segment_frames(index, start)
 
-    def _segment_frames(self, index: int, start: FramePlace | None = None) -> _LiveFrames:
+    def _segment_frames(self, index: int, start: FramePosition | None = None) -> _LiveFrames:
         """Yield the live frames of the segments from round `index` on. Stop at the first damage."""
-        round_map = self._map if self._map.has(index) else self.checkpoints.map_of(index)
+        round_map = self._map if self._map.covers(index) else self.checkpoints.map_containing(index)
         if round_map is None:
             return
         first_segment, offset = start or round_map.find(index)
         for segment in range(first_segment, self._segments.current + 1):
-            with self._segments.reader(segment) as reader:
+            with self._segments.open_reader(segment) as reader:
                 for frame in reader.frames(offset):
-                    last_live = min(frame.after + frame.held, round_map.live_to(frame.number), round_map.last)
+                    last_live = min(frame.after + frame.round_count, round_map.last_live_round(frame.number), round_map.last)
                     if frame.after < index <= last_live:
                         yield _LiveFrame(segment, frame, last_live)
                         index = last_live + 1
                     if index <= last_live or index > round_map.last:  # a gap because of damage, or the end of the map
                         return
-            offset = SEGMENT_HEADER
+            offset = SEGMENT_HEADER_BYTES
 
     def _recover(self, on_frame: OnFrame, on_checkpoint: OnCheckpoint | None) -> None:
         """Replay the journal, remove a torn or damaged tail, and prepare for appending."""
-        watermark = self._segments.open_promised()
-        scan = Scan(self._storage, self._directory, self._owner, watermark, on_frame)
-        end = scan.replay_from(self.checkpoints, on_checkpoint, is_compacted=self._state.is_compacted)
+        watermark = self._segments.open_watermark()
+        scan = JournalScan(self._storage, self._directory, self._owner, watermark, on_frame)
+        end = scan.replay_from_checkpoint(self.checkpoints, on_checkpoint, is_compacted=self._state.is_compacted)
         if end is None:
-            end = NOTHING
-            tail = Tail.ROT
+            end = NO_SEGMENTS
+            tail = TailState.CORRUPT
         else:
-            tail = scan.verdict(end)
+            tail = scan.classify_tail(end)
         if scan.term > self.state.term:
             raise JournalError(
                 f"{self._data_dir}/state says term {self.state.term}, but the journal holds a round of term {scan.term}: the"
                 " state file is an older copy. Restore the newer one, or start over with `votesync up --fresh`."
             )
-        if tail is Tail.ROT:
+        if tail is TailState.CORRUPT:
             self._state.save(HardState(self.state.term, self.state.voted_for, recovering=True))
-        if tail is not Tail.CLEAN:
-            scan.cut(end)
-        if end == NOTHING:
-            self.checkpoints.set_aside()
-        self.checkpoints.tidy()
+        if tail is not TailState.CLEAN:
+            scan.remove_tail(end)
+        if end == NO_SEGMENTS:
+            self.checkpoints.mark_all_broken()
+        self.checkpoints.delete_unused()
         self._oldest_segment = min(scan.segments, default=1)
-        self._first_needed_segment = scan.first_needed
-        self._map = scan.map
+        self._first_needed_segment = scan.first_needed_segment
+        self._map = scan.round_map
         self.synced_hint = scan.synced
         self.patches = scan.patches
-        self._segments.go_on(end, watermark)
+        self._segments.resume_at(end, watermark)
 
     @contextmanager
     def _fail_on_disk_error(self) -> Iterator[None]:
@@ -507,7 +509,7 @@ def _unpack_live_rounds(frames: _LiveFrames, first: int, max_bytes: int) -> list
     with closing(frames):
         for _, frame, last_live in frames:
             skipped = first + len(rounds) - frame.after - 1
-            for round_ in unpack_rounds(frame.payload, frame.held)[skipped : last_live - frame.after]:
+            for round_ in unpack_rounds(frame.payload, frame.round_count)[skipped : last_live - frame.after]:
                 size += len(round_.encoded)
                 if rounds and size > max_bytes:
                     return rounds

@@ -12,17 +12,17 @@ import zlib
 from collections.abc import Generator, Iterable, Sequence
 from typing import NamedTuple
 
-from node_runtime.disk.frames import Frame, FrameReader, Owner, encode_frame
-from node_runtime.disk.index import Resume
-from node_runtime.disk.storage import Storage, opened, remove, write_all
+from node_runtime.disk.frames import Frame, FrameReader, JournalOwner, encode_frame
+from node_runtime.disk.index import ResumePosition
+from node_runtime.disk.storage import Storage, open_file, remove_if_exists, write_all
 from node_runtime.protocol.messages import Digest, Round
 from node_runtime.protocol.round_codec import pack_rounds
 
-PATCH_HEADER = 64
+PATCH_HEADER_BYTES = 64
 _DRAFT = "patch.tmp"
 _MAGIC = b"VSP1"  # with the version of the format
 _END_MARKER = b"VSND"  # so that a patch never ends in a zero byte: recorded runs strip trailing zeros
-_FIELDS = struct.Struct("<4sQQ16sIQQ")  # magic, after, last, parent, `Resume`
+_FIELDS = struct.Struct("<4sQQ16sIQQ")  # magic, after, last, parent, `ResumePosition`
 _CRC = struct.Struct("<I")
 _NAME = re.compile(r"\d{12,}\.patch\Z")
 
@@ -33,16 +33,16 @@ class Patch(NamedTuple):
     after: int
     last: int
     parent: Digest  # of round `after`
-    resume: Resume
+    resume: ResumePosition
 
 
 class PatchFiles:
     """The patches of one journal. Every method may raise OSError."""
 
-    def __init__(self, storage: Storage, directory: str, owner: Owner) -> None:
+    def __init__(self, storage: Storage, directory: str, owner: JournalOwner) -> None:
         self._storage = storage
         self._directory = directory
-        self._seed = owner.seed
+        self._seed = owner.checksum_seed
         self.patches: list[Patch] = []
         self._last_read: tuple[Patch, Frame] | None = None  # so that reading a long patch in parts takes linear time
 
@@ -50,28 +50,28 @@ class PatchFiles:
         """Load the patches whose headers are intact."""
         self.patches = []
         for name in filter(_NAME.match, self._storage.listdir(self._directory)):
-            with opened(self._storage, f"{self._directory}/{name}") as handle:
-                patch = self._decode_header(self._storage.pread(handle, PATCH_HEADER, 0))
+            with open_file(self._storage, f"{self._directory}/{name}") as handle:
+                patch = self._decode_header(self._storage.pread(handle, PATCH_HEADER_BYTES, 0))
             if patch is not None and name == _file_name(patch):
                 self.patches.append(patch)
 
-    def holding(self, index: int) -> list[Patch]:
+    def containing(self, index: int) -> list[Patch]:
         """Return the patches that have this round."""
         return [patch for patch in self.patches if patch.after < index <= patch.last]
 
-    def frames(self, patch: Patch, wanted: int) -> Generator[Frame]:
+    def frames(self, patch: Patch, first_round: int) -> Generator[Frame]:
         """Yield the frames of a patch, starting with the one that holds `first_round`. Stop at the first damaged one."""
-        offset = PATCH_HEADER
+        offset = PATCH_HEADER_BYTES
         if self._last_read is not None:
             last_patch, last_frame = self._last_read
-            if last_patch == patch and last_frame.after < wanted:
+            if last_patch == patch and last_frame.after < first_round:
                 offset = last_frame.start
-        with opened(self._storage, self._path(patch)) as handle:
-            if self._decode_header(self._storage.pread(handle, PATCH_HEADER, 0)) != patch:
+        with open_file(self._storage, self._path(patch)) as handle:
+            if self._decode_header(self._storage.pread(handle, PATCH_HEADER_BYTES, 0)) != patch:
                 return
-            reader = FrameReader(self._storage, handle, self._storage.info(handle).size, self._seed)
+            reader = FrameReader(self._storage, handle, self._storage.fstat(handle).size, self._seed)
             for frame in reader.frames(offset):
-                if frame.after + frame.held >= wanted:
+                if frame.after + frame.round_count >= first_round:
                     self._last_read = patch, frame
                     yield frame
 
@@ -79,7 +79,7 @@ class PatchFiles:
         """Return whether all rounds of a patch can be read."""
         reached = patch.after
         for frame in self.frames(patch, patch.after + 1):
-            reached = frame.after + frame.held
+            reached = frame.after + frame.round_count
         return reached == patch.last
 
     def write_draft(self, offset: int, rounds: Sequence[Round]) -> int:
@@ -90,10 +90,10 @@ class PatchFiles:
             decided=rounds[-1].index,
             synced=0,
             after=rounds[0].index - 1,
-            held=len(rounds),
+            round_count=len(rounds),
             payload=pack_rounds(rounds),
         )
-        with opened(self._storage, f"{self._directory}/{_DRAFT}", create=True) as handle:
+        with open_file(self._storage, f"{self._directory}/{_DRAFT}", create=True) as handle:
             self._storage.truncate(handle, offset)
             write_all(self._storage, handle, frame + _END_MARKER, offset)
             self._storage.fdatasync(handle)
@@ -102,7 +102,7 @@ class PatchFiles:
     def publish(self, patch: Patch) -> None:
         """Make the draft a durable patch, and delete the patches that it replaces."""
         fields = _FIELDS.pack(_MAGIC, patch.after, patch.last, patch.parent, *patch.resume)
-        with opened(self._storage, f"{self._directory}/{_DRAFT}") as handle:
+        with open_file(self._storage, f"{self._directory}/{_DRAFT}") as handle:
             write_all(self._storage, handle, fields + _CRC.pack(zlib.crc32(fields, self._seed)), 0)
             self._storage.fdatasync(handle)
         self._storage.rename(f"{self._directory}/{_DRAFT}", self._path(patch))
@@ -115,7 +115,7 @@ class PatchFiles:
     def delete(self, patches: Iterable[Patch]) -> None:
         """Delete patches durably."""
         for patch in patches:
-            remove(self._storage, self._path(patch))
+            remove_if_exists(self._storage, self._path(patch))
             self._storage.fsync_dir(self._directory)
             self.patches.remove(patch)
 
@@ -129,7 +129,7 @@ class PatchFiles:
         if not fields.startswith(_MAGIC) or checksum != _CRC.pack(zlib.crc32(fields, self._seed)):
             return None
         _, after, last, parent, segment, offset, frame = _FIELDS.unpack(fields)
-        return Patch(after, last, parent, Resume(segment, offset, frame))
+        return Patch(after, last, parent, ResumePosition(segment, offset, frame))
 
 
 def _file_name(patch: Patch) -> str:

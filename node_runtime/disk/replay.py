@@ -15,10 +15,10 @@ from enum import Enum
 from typing import NamedTuple
 
 from node_runtime.disk.checkpoint_files import BASE, CheckpointFile, CheckpointFiles
-from node_runtime.disk.frames import SEGMENT_HEADER, Frame, FrameReader, Owner, first_frame
-from node_runtime.disk.index import Resume, RoundMap
+from node_runtime.disk.frames import SEGMENT_HEADER_BYTES, Frame, FrameReader, JournalOwner, read_first_frame_number
+from node_runtime.disk.index import ResumePosition, RoundMap
 from node_runtime.disk.patches import Patch, PatchFiles
-from node_runtime.disk.storage import Storage, create_durably, opened, write_all, write_zeros
+from node_runtime.disk.storage import Storage, create_durably, open_file, write_all, write_zeros
 from node_runtime.errors import JournalError, PeerProtocolError
 from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.messages import Round
@@ -33,25 +33,25 @@ OnCheckpoint = Callable[[Checkpoint, Iterable[bytes], Round | None], None]
 """Called before any frame with the checkpoint that a replay begins with, its sessions, and the base of a compacted log."""
 
 
-class Tail(Enum):
+class TailState(Enum):
     """The state of the bytes after the last intact frame."""
 
     CLEAN = "clean"
     TORN = "torn"
-    ROT = "corrupt"
+    CORRUPT = "corrupt"
 
 
-class End(NamedTuple):
+class JournalEnd(NamedTuple):
     """The end of the intact part: its last frame's number, and the position after it. Segment 0 means that it is empty."""
 
-    number: int
+    frame_number: int
     segment: int
     offset: int
-    first_unsure: int  # offset in `segment` from which frames are not known to be fsynced
+    unsynced_offset: int  # offset in `segment` from which frames are not known to be fsynced
 
 
-BEGINNING = Resume(1, SEGMENT_HEADER, 1)
-NOTHING = End(0, 0, 0, 0)
+JOURNAL_START = ResumePosition(1, SEGMENT_HEADER_BYTES, 1)
+NO_SEGMENTS = JournalEnd(0, 0, 0, 0)
 
 
 def segment_name(number: int) -> str:
@@ -59,7 +59,7 @@ def segment_name(number: int) -> str:
     return f"{number:08d}.log"
 
 
-def segment_numbers(storage: Storage, directory: str) -> list[int]:
+def list_segments(storage: Storage, directory: str) -> list[int]:
     """Return the numbers of the segments in a directory, in ascending order.
 
     Raises: OSError.
@@ -67,36 +67,36 @@ def segment_numbers(storage: Storage, directory: str) -> list[int]:
     return sorted(int(match[1]) for match in map(_NAME.match, storage.listdir(directory)) if match)
 
 
-def _resume_after(files: CheckpointFiles, file: CheckpointFile | None) -> Resume:
+def _resume_after(files: CheckpointFiles, file: CheckpointFile | None) -> ResumePosition:
     """Return where a replay resumes after a checkpoint, or the start of the journal if that is not known."""
     if file is None:
-        return BEGINNING
-    return files.resume(file.round.index) or BEGINNING
+        return JOURNAL_START
+    return files.resume_position(file.round.index) or JOURNAL_START
 
 
-class Scan:
+class JournalScan:
     """One pass over the segments. It passes the rounds to a callback and builds a `RoundMap`."""
 
     def __init__(
         self,
         storage: Storage,
         directory: str,
-        owner: Owner,
-        promised: int | None,
+        owner: JournalOwner,
+        watermark: int | None,
         on_frame: OnFrame,
     ) -> None:
         self._storage = storage
         self._directory = directory
         self._owner = owner
-        self._watermark = promised
+        self._watermark = watermark
         self._on_frame = on_frame
         self._last_frame = 0
         self._unsynced_offset: int | None = None
-        self.map = RoundMap()
+        self.round_map = RoundMap()
         self.synced = 0  # the last round that a frame reports as fsynced in the shared file
         self.term = 0  # the term of the last round that was replayed
-        self.first_needed = 1  # the segment in which the log begins
-        self.segments = segment_numbers(storage, directory)
+        self.first_needed_segment = 1  # the segment in which the log begins
+        self.segments = list_segments(storage, directory)
         self.patches = PatchFiles(storage, directory, owner)
         self.patches.load()
         self._floor = 0  # the rounds up to this one are covered by a checkpoint or a patch
@@ -107,14 +107,14 @@ class Scan:
         """Return the path of a segment."""
         return f"{self._directory}/{segment_name(number)}"
 
-    def replay(self, floor: int = 0, resume: Resume = BEGINNING, known: RoundMap | None = None) -> End:
+    def replay(self, floor: int = 0, resume: ResumePosition = JOURNAL_START, known_map: RoundMap | None = None) -> JournalEnd:
         """Replay every intact frame from `resume` on. Skip the rounds up to `floor`, which a checkpoint covers.
 
         `known_map` is the map up to `floor`, if there is one. Where the segments are damaged, the replay continues with a
         patch.
         Raises: JournalError for a gap between intact frames (invariant 22) or another node's segment (invariant 27); OSError.
         """
-        self.map = RoundMap(floor) if known is None else known
+        self.round_map = RoundMap(floor) if known_map is None else known_map
         self._floor = floor
         self._decided = floor
         end = self._replay_segments(resume)
@@ -136,59 +136,61 @@ class Scan:
             return False
         if self._watermark is not None and self._watermark < resume.frame - 1:
             return False  # an older version of votesync has truncated the journal since the patch was written
-        continues_log = patch.after <= self.map.last and self._parent_digests[patch.after] == patch.parent
+        continues_log = patch.after <= self.round_map.last and self._parent_digests[patch.after] == patch.parent
         if patch.after > self._decided and not continues_log:
             return False
         if not self.can_resume(resume, None):
             return False
-        if resume.offset == SEGMENT_HEADER and self._first_frame_number(resume.segment) != resume.frame:
+        if resume.offset == SEGMENT_HEADER_BYTES and self._first_frame_number(resume.segment) != resume.frame:
             return False
         return self.patches.is_complete(patch)
 
     def _apply_patch(self, patch: Patch) -> None:
         """Replay the rounds of a patch instead of all frames before its resume position."""
         after = max(patch.after, self._decided)
-        self.map.cut(patch.resume.frame, after)
+        self.round_map.record_overwrite(patch.resume.frame, after)
         self._on_frame(after, (), after)
         for frame in self.patches.frames(patch, after + 1):
             skipped = max(0, after - frame.after)
-            rounds = unpack_rounds(frame.payload, frame.held)[skipped:]
+            rounds = unpack_rounds(frame.payload, frame.round_count)[skipped:]
             self._on_frame(frame.after + skipped, rounds, frame.decided)
             self.term = rounds[-1].term
         if after < patch.last:
-            self.map.add(after + 1, patch.last, patch.resume.segment, patch.resume.offset, 0)
+            self.round_map.add(after + 1, patch.last, patch.resume.segment, patch.resume.offset, 0)
         self._floor = patch.last
         self._decided = patch.last
 
-    def _replay_segments(self, resume: Resume) -> End:
+    def _replay_segments(self, resume: ResumePosition) -> JournalEnd:
         """Replay from `resume` until a segment is missing or does not begin with the next frame."""
-        end = NOTHING
+        end = NO_SEGMENTS
         offset = resume.offset
         self._last_frame = resume.frame - 1
         segments = [number for number in self.segments if number >= resume.segment]
         for expected, number in enumerate(segments, resume.segment):
             if number != expected:
                 break
-            if offset == SEGMENT_HEADER and self._first_frame_number(number) != self._last_frame + 1:
+            if offset == SEGMENT_HEADER_BYTES and self._first_frame_number(number) != self._last_frame + 1:
                 break
-            with opened(self._storage, self.path(number)) as handle:
+            with open_file(self._storage, self.path(number)) as handle:
                 end = self._replay_segment(number, handle, offset)
-            offset = SEGMENT_HEADER
+            offset = SEGMENT_HEADER_BYTES
         return end
 
-    def replay_from(self, files: CheckpointFiles, on_checkpoint: OnCheckpoint | None, *, is_compacted: bool) -> End | None:
+    def replay_from_checkpoint(
+        self, files: CheckpointFiles, on_checkpoint: OnCheckpoint | None, *, is_compacted: bool
+    ) -> JournalEnd | None:
         """Replay the newest usable checkpoint and the frames after it. Return None if the start of the log is lost."""
         files.load(self.can_resume)
         if files.base is None:
             lacks_first_segment = bool(self.segments) and self.segments[0] > 1
-            if files.listed(BASE) or (is_compacted and lacks_first_segment):
+            if files.list_rounds(BASE) or (is_compacted and lacks_first_segment):
                 # A later checkpoint cannot replace the base: the file may not be fsynced that far (invariant 93).
                 return None
         first = _resume_after(files, files.base)
         resume = _resume_after(files, files.newest)
-        self.first_needed = first.segment
+        self.first_needed_segment = first.segment
         if not self._has_segments(first.segment, resume.segment):
-            files.forget_all_but_base()
+            files.drop_all_but_base()
             resume = first
         newest = files.newest
         known_map = None
@@ -196,21 +198,21 @@ class Scan:
         if restart is not None and self._has_segments(first.segment, restart.resume.segment):
             newest = restart.file
             resume = restart.resume
-            known_map = restart.rounds
+            known_map = restart.round_map
         else:
             files.has_restart_point = False
         if newest is None:
             return self.replay()
         if on_checkpoint is not None:
             base_round = None if files.base is None else files.base.round
-            on_checkpoint(newest.checkpoint, files.sessions(newest), base_round)
+            on_checkpoint(newest.checkpoint, files.read_sessions(newest), base_round)
         self.term = newest.round.term
         return self.replay(newest.round.index, resume, known_map)
 
     def _has_segments(self, start: int, stop: int) -> bool:
         return set(self.segments).issuperset(range(start, stop))
 
-    def can_resume(self, resume: Resume, round_: Round | None) -> bool:
+    def can_resume(self, resume: ResumePosition, round_: Round | None) -> bool:
         """Return whether the segment of `resume` exists and, if a round is given, the frame at `resume` holds it.
 
         Raises: JournalError for a foreign segment (invariant 27); OSError.
@@ -223,8 +225,8 @@ class Scan:
             return True
         return frame is not None and frame.number == resume.frame and round_.encoded in frame.payload
 
-    def _replay_segment(self, number: int, handle: int, offset: int) -> End:
-        reader = FrameReader(self._storage, handle, self._storage.info(handle).size, self._owner.seed)
+    def _replay_segment(self, number: int, handle: int, offset: int) -> JournalEnd:
+        reader = FrameReader(self._storage, handle, self._storage.fstat(handle).size, self._owner.checksum_seed)
         self._unsynced_offset = None
         for frame in reader.frames(offset):
             if frame.number != self._last_frame + 1:
@@ -232,44 +234,44 @@ class Scan:
             self._replay_frame(frame, number)
             offset = frame.end
         unsynced_offset = offset if self._unsynced_offset is None else self._unsynced_offset
-        return End(self._last_frame, number, offset, unsynced_offset)
+        return JournalEnd(self._last_frame, number, offset, unsynced_offset)
 
     def _replay_frame(self, frame: Frame, segment: int) -> None:
         location = f"frame {frame.number} in {self.path(segment)}"
-        if frame.after > self.map.last:
+        if frame.after > self.round_map.last:
             raise JournalError(
-                f"{location} follows round {frame.after}, but the last round before it is {self.map.last} (invariant 22). "
+                f"{location} follows round {frame.after}, but the last round before it is {self.round_map.last} (invariant 22). "
                 "Keep the directory for a bug report, and start over with `votesync up --fresh`."
             )
         try:
-            rounds = unpack_rounds(frame.payload, frame.held)
+            rounds = unpack_rounds(frame.payload, frame.round_count)
         except PeerProtocolError as error:
             raise JournalError(
                 f"{location} has a valid checksum but cannot be decoded: {error}. Use the votesync version that wrote it."
             ) from error
         after = max(frame.after, self._floor)
         rounds = rounds[after - frame.after :]
-        if after < self.map.last:
-            self.map.cut(frame.number, after)
+        if after < self.round_map.last:
+            self.round_map.record_overwrite(frame.number, after)
         self._on_frame(after, rounds, frame.decided)
         if rounds:
-            self.map.add(rounds[0].index, rounds[-1].index, segment, frame.start, frame.end - frame.start)
+            self.round_map.add(rounds[0].index, rounds[-1].index, segment, frame.start, frame.end - frame.start)
             self.term = rounds[-1].term
         if self._parent_digests:
             self._parent_digests |= {round_.index: round_.digest for round_ in rounds if round_.index in self._parent_digests}
         self._last_frame = frame.number
-        self._decided = max(self._decided, min(frame.decided, self.map.last))
+        self._decided = max(self._decided, min(frame.decided, self.round_map.last))
         self.synced = max(self.synced, frame.synced)
         if self._unsynced_offset is None and (self._watermark is None or frame.number > self._watermark):
             self._unsynced_offset = frame.start
 
     def _first_frame_number(self, number: int) -> int | None:
         """Return the number of a segment's first frame, or None if its header is damaged."""
-        with opened(self._storage, self.path(number)) as handle:
-            header = self._storage.pread(handle, SEGMENT_HEADER, 0)
-        return first_frame(header, self.path(number), self._owner, number)
+        with open_file(self._storage, self.path(number)) as handle:
+            header = self._storage.pread(handle, SEGMENT_HEADER_BYTES, 0)
+        return read_first_frame_number(header, self.path(number), self._owner, number)
 
-    def verdict(self, end: End) -> Tail:
+    def classify_tail(self, end: JournalEnd) -> TailState:
         """Return whether the bytes after `end` are clean, torn or corrupt.
 
         Raises: OSError.
@@ -278,17 +280,17 @@ class Scan:
         has_leftovers = bool(later)
         if end.segment:
             with self._open_reader(end.segment) as reader:
-                if reader.last_used(end.offset) > end.offset:
+                if reader.end_of_data(end.offset) > end.offset:
                     has_leftovers = True
-        if self._watermark is None or self._watermark > end.number:
-            return Tail.ROT
+        if self._watermark is None or self._watermark > end.frame_number:
+            return TailState.CORRUPT
         if has_leftovers and self._has_intact_frame_after(end, later):
-            return Tail.ROT
-        return Tail.TORN if has_leftovers else Tail.CLEAN
+            return TailState.CORRUPT
+        return TailState.TORN if has_leftovers else TailState.CLEAN
 
-    def _has_intact_frame_after(self, end: End, later_segments: list[int]) -> bool:
+    def _has_intact_frame_after(self, end: JournalEnd, later_segments: list[int]) -> bool:
         """Return whether a later frame is intact, or a segment header shows that one was written."""
-        next_frame = end.number + 1
+        next_frame = end.frame_number + 1
         if end.segment:
             with self._open_reader(end.segment) as reader:
                 if reader.has_frame(end.offset, next_frame):
@@ -304,15 +306,15 @@ class Scan:
 
     @contextmanager
     def _open_reader(self, number: int) -> Iterator[FrameReader]:
-        with opened(self._storage, self.path(number)) as handle:
-            yield FrameReader(self._storage, handle, self._storage.info(handle).size, self._owner.seed)
+        with open_file(self._storage, self.path(number)) as handle:
+            yield FrameReader(self._storage, handle, self._storage.fstat(handle).size, self._owner.checksum_seed)
 
-    def cut(self, end: End) -> None:
+    def remove_tail(self, end: JournalEnd) -> None:
         """Move everything after `end` out of the journal into `.broken` files. Safe to repeat after a crash.
 
         Raises: OSError.
         """
-        self.patches.delete([patch for patch in self.patches.patches if patch.resume.frame > end.number + 1])
+        self.patches.delete([patch for patch in self.patches.patches if patch.resume.frame > end.frame_number + 1])
         for number in reversed([number for number in self.segments if number > end.segment]):
             broken_name = self._unused_broken_name(segment_name(number))
             self._storage.rename(self.path(number), f"{self._directory}/{broken_name}")
@@ -321,12 +323,12 @@ class Scan:
         if end.segment:
             self._remove_segment_tail(end)
 
-    def _remove_segment_tail(self, end: End) -> None:
+    def _remove_segment_tail(self, end: JournalEnd) -> None:
         """Copy the rest of the last intact segment to a `.broken` file, then overwrite it with zeros."""
         storage = self._storage
-        with opened(storage, self.path(end.segment)) as handle:
-            size = storage.info(handle).size
-            data_end = FrameReader(storage, handle, size, self._owner.seed).last_used(end.offset)
+        with open_file(storage, self.path(end.segment)) as handle:
+            size = storage.fstat(handle).size
+            data_end = FrameReader(storage, handle, size, self._owner.checksum_seed).end_of_data(end.offset)
             if data_end > end.offset:
                 name = self._unused_broken_name(f"{segment_name(end.segment)}.{end.offset}")
                 copy = create_durably(storage, self._directory, name, b"")

@@ -1,6 +1,6 @@
 """Appends frames to a journal's segments, which are preallocated files. Each frame takes one write and one fdatasync.
 
-The frame's number is then written to the watermark (the file `promised`), so that a replay can tell a torn write from damage.
+The frame's number is then written to the watermark (the file `watermark`), so that a replay can tell a torn write from damage.
 """
 
 from __future__ import annotations
@@ -9,29 +9,29 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from node_runtime import platform
-from node_runtime.disk.data_dir import JOURNAL_DIR, PROMISED_NAME, holds_segments
+from node_runtime.disk.data_dir import JOURNAL_DIR, WATERMARK_NAME, has_segments
 from node_runtime.disk.frames import (
-    FRAME_HEAD,
-    PROMISED_BYTES,
-    SEGMENT_HEADER,
+    FRAME_HEADER_BYTES,
+    SEGMENT_HEADER_BYTES,
+    WATERMARK_BYTES,
     FrameReader,
-    Owner,
-    decode_promised,
+    JournalOwner,
+    decode_watermark,
     encode_frame,
-    encode_promised,
     encode_segment_header,
-    first_frame,
+    encode_watermark,
+    read_first_frame_number,
 )
-from node_runtime.disk.replay import End, segment_name
+from node_runtime.disk.replay import JournalEnd, segment_name
 from node_runtime.disk.storage import (
     Storage,
-    check_in_place,
+    check_not_replaced,
     create_durably,
+    create_temp_file,
     disk_error,
     is_unreadable,
-    opened,
-    prepare,
-    publish,
+    open_file,
+    publish_temp_file,
     write_all,
 )
 from node_runtime.errors import JournalFull
@@ -45,12 +45,12 @@ _COPY_BYTES = 1024 * 1024
 class Segments:
     """The segments of an open journal. Every method may raise OSError."""
 
-    def __init__(self, storage: Storage, data_dir: str, owner: Owner, segment_bytes: int) -> None:
+    def __init__(self, storage: Storage, data_dir: str, owner: JournalOwner, segment_bytes: int) -> None:
         self._storage = storage
         self._data_dir = data_dir
         self._directory = f"{data_dir}/{JOURNAL_DIR}"
         self._owner = owner
-        self._seed = owner.seed
+        self._seed = owner.checksum_seed
         self._segment_bytes = _round_up_to_block(segment_bytes)
         self.last_frame = 0
         self._watermark_handle = -1
@@ -63,29 +63,29 @@ class Segments:
         self._size = 0
         self._handle = -1
 
-    def open_promised(self) -> int | None:
+    def open_watermark(self) -> int | None:
         """Open the watermark. Return its frame number, or None if that is unknown."""
-        path = f"{self._data_dir}/{PROMISED_NAME}"
-        if not holds_segments(self._storage, self._directory):
+        path = f"{self._data_dir}/{WATERMARK_NAME}"
+        if not has_segments(self._storage, self._directory):
             # Without segments, no frame was acknowledged, so an old or damaged watermark does not matter.
             self._watermark_handle = create_durably(
-                self._storage, self._data_dir, PROMISED_NAME, encode_promised(self._seed, 0)
+                self._storage, self._data_dir, WATERMARK_NAME, encode_watermark(self._seed, 0)
             )
-        elif self._storage.info_at(path) is None:
-            self._watermark_handle = create_durably(self._storage, self._data_dir, PROMISED_NAME, b"")  # empty means unknown
+        elif self._storage.stat(path) is None:
+            self._watermark_handle = create_durably(self._storage, self._data_dir, WATERMARK_NAME, b"")  # empty means unknown
         else:
             self._watermark_handle = self._storage.open(path)
-        return decode_promised(self._seed, self._storage.pread(self._watermark_handle, PROMISED_BYTES, 0), path)
+        return decode_watermark(self._seed, self._storage.pread(self._watermark_handle, WATERMARK_BYTES, 0), path)
 
-    def go_on(self, end: End, promised: int | None) -> None:
+    def resume_at(self, end: JournalEnd, watermark: int | None) -> None:
         """Prepare to append after `end`. Fsync all frames up to there, and move the watermark to the last of them."""
-        self.last_frame = end.number
+        self.last_frame = end.frame_number
         self._continue_segment(end)
-        if end.segment == 0 and promised == 0:
+        if end.segment == 0 and watermark == 0:
             return  # a new journal: everything is on the disk already
         storage = self._storage
         storage.fsync_dir(self._directory)  # the previous process may have crashed between a rename and its fsync
-        write_all(storage, self._watermark_handle, encode_promised(self._seed, end.number), 0)
+        write_all(storage, self._watermark_handle, encode_watermark(self._seed, end.frame_number), 0)
         storage.fdatasync(self._watermark_handle)
 
     def append(self, after: int, rounds: Sequence[Round], decided: int, synced: int) -> int:
@@ -101,53 +101,56 @@ class Segments:
         start = self.end
         write_all(storage, self._handle, frame, start)
         storage.fdatasync(self._handle)
-        check_in_place(storage, self.path, self._inode, frame, start)
-        write_all(storage, self._watermark_handle, encode_promised(self._seed, number), 0)
+        check_not_replaced(storage, self.path, self._inode, frame, start)
+        write_all(storage, self._watermark_handle, encode_watermark(self._seed, number), 0)
         self.end = start + len(frame)
         self.last_frame = number
         return start
 
     @contextmanager
-    def reader(self, segment: int) -> Iterator[FrameReader]:
+    def open_reader(self, segment: int) -> Iterator[FrameReader]:
         """Open a reader for the frames that a segment has so far."""
         if segment == self.current:
             yield FrameReader(self._storage, self._handle, self.end, self._seed)
             return
-        with opened(self._storage, f"{self._directory}/{segment_name(segment)}") as handle:
-            yield FrameReader(self._storage, handle, self._storage.info(handle).size, self._seed)
+        with open_file(self._storage, f"{self._directory}/{segment_name(segment)}") as handle:
+            yield FrameReader(self._storage, handle, self._storage.fstat(handle).size, self._seed)
 
-    def sync_promised(self) -> None:
+    def sync_watermark(self) -> None:
         """Rewrite and fsync the watermark."""
-        write_all(self._storage, self._watermark_handle, encode_promised(self._seed, self.last_frame), 0)
+        write_all(self._storage, self._watermark_handle, encode_watermark(self._seed, self.last_frame), 0)
         self._storage.fdatasync(self._watermark_handle)
 
-    def restore_promised(self) -> bool:
+    def repair_watermark(self) -> bool:
         """Rewrite the watermark if it is damaged. Return whether it was."""
-        if self._storage.pread(self._watermark_handle, PROMISED_BYTES, 0) == encode_promised(self._seed, self.last_frame):
+        if self._storage.pread(self._watermark_handle, WATERMARK_BYTES, 0) == encode_watermark(self._seed, self.last_frame):
             return False
-        self.sync_promised()
+        self.sync_watermark()
         return True
 
-    def restore_header(self, segment: int) -> bool:
+    def repair_header(self, segment: int) -> bool:
         """Rewrite the header of a segment if it is damaged or the segment is missing. Return whether it was.
 
         If the first frame is lost too, the header names frame 0. A replay then needs a patch to get past it.
         """
         storage = self._storage
         path = f"{self._directory}/{segment_name(segment)}"
-        if storage.info_at(path) is None:
+        if storage.stat(path) is None:
             storage.close(storage.open(path, create=True))
-        with opened(storage, path) as handle:
+        with open_file(storage, path) as handle:
             try:
-                if first_frame(storage.pread(handle, SEGMENT_HEADER, 0), path, self._owner, segment) is not None:
+                if (
+                    read_first_frame_number(storage.pread(handle, SEGMENT_HEADER_BYTES, 0), path, self._owner, segment)
+                    is not None
+                ):
                     return False
-                frame = FrameReader(storage, handle, storage.info(handle).size, self._seed).frame_at(SEGMENT_HEADER)
+                frame = FrameReader(storage, handle, storage.fstat(handle).size, self._seed).frame_at(SEGMENT_HEADER_BYTES)
             except OSError as error:
                 if not is_unreadable(error):
                     raise
                 return False  # the header may be intact, and the check of the rounds reports a bad sector
             first = 0 if frame is None else frame.number
-            if segment == self.current and self.end == SEGMENT_HEADER:
+            if segment == self.current and self.end == SEGMENT_HEADER_BYTES:
                 first = self.last_frame + 1
             write_all(storage, handle, encode_segment_header(self._owner, segment, first), 0)
             storage.fdatasync(handle)
@@ -162,7 +165,7 @@ class Segments:
         self._handle = -1
         self._watermark_handle = -1
 
-    def _continue_segment(self, end: End) -> None:
+    def _continue_segment(self, end: JournalEnd) -> None:
         """Open the segment of `end` for appending.
 
         Frames that are not known to be fsynced are rewritten: after a failed fsync, they may exist only in the page cache
@@ -175,11 +178,11 @@ class Segments:
         self._set_current(end.segment)
         self.end = end.offset
         self._handle = storage.open(self.path)
-        self._size = storage.info(self._handle).size
+        self._size = storage.fstat(self._handle).size
         if self._size < self._segment_bytes:
             storage.allocate(self._handle, self._segment_bytes)
             self._size = self._segment_bytes
-        for offset in range(end.first_unsure, end.offset, _COPY_BYTES):
+        for offset in range(end.unsynced_offset, end.offset, _COPY_BYTES):
             data = storage.pread(self._handle, min(_COPY_BYTES, end.offset - offset), offset)
             write_all(storage, self._handle, data, offset)
         storage.fdatasync(self._handle)
@@ -190,20 +193,20 @@ class Segments:
         Raises: JournalFull, OSError.
         """
         number = self.current + 1
-        min_size = _round_up_to_block(SEGMENT_HEADER + max(frame_bytes, FRAME_HEAD))
+        min_size = _round_up_to_block(SEGMENT_HEADER_BYTES + max(frame_bytes, FRAME_HEADER_BYTES))
         size = max(self._segment_bytes, min_size)
         header = encode_segment_header(self._owner, number, self.last_frame + 1)
         try:
-            handle = prepare(self._storage, self._directory, segment_name(number), size)
+            handle = create_temp_file(self._storage, self._directory, segment_name(number), size)
         except OSError as error:
-            if error.errno not in platform.FULL:
+            if error.errno not in platform.DISK_FULL_ERRORS:
                 raise
             raise disk_error(self._directory, error, JournalFull) from None
-        publish(self._storage, handle, self._directory, segment_name(number), header)
+        publish_temp_file(self._storage, handle, self._directory, segment_name(number), header)
         if self._handle >= 0:
             self._storage.close(self._handle)
         self._handle = handle
-        self.end = SEGMENT_HEADER
+        self.end = SEGMENT_HEADER_BYTES
         self._size = size
         self._set_current(number)
 

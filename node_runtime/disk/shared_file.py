@@ -13,21 +13,21 @@ from collections.abc import Callable, Iterable
 from contextlib import closing
 from typing import NamedTuple
 
-from node_runtime.disk.storage import Storage, create_durably, disk_error, disk_errors, make_dir, opened, write_all
+from node_runtime.disk.storage import Storage, create_durably, disk_error, disk_errors, make_dir, open_file, write_all
 from node_runtime.errors import DiskError, FileDiskError, NewerFormatError, SharedFileError
-from node_runtime.protocol.checkpoint import Checkpoint, Stretch
+from node_runtime.protocol.checkpoint import Checkpoint, HashedRange
 
 OUTPUT_NAME = "output.txt"
-MARK_DIR = ".votesync"
-REPLACED = b"replaced\n"  # what `votesync replace` writes into the marker of a lost journal
-CHECKED_AT_START = 256 * 1024 * 1024  # bytes before the newest checkpoint; checking all of them could take hours
+MARKER_DIR = ".votesync"
+REPLACED_MARKER = b"replaced\n"  # what `votesync replace` writes into the marker of a lost journal
+STARTUP_CHECK_BYTES = 256 * 1024 * 1024  # bytes before the newest checkpoint; checking all of them could take hours
 _DIFF_STEP = 64  # bytes that are compared at a time; differences closer than this are merged
 _MAX_MARKER_BYTES = 64
 _READ_BYTES = 1024 * 1024
 _UNKNOWN_IDENTITY = (-1, -1)
 
 
-class Repair(NamedTuple):
+class RepairResult(NamedTuple):
     """The result of a repair: bytes [start, end) are correct now, and about `changed` of them were wrong.
 
     If the file ended before the next offset to repair, `truncated_size` is its size. The repair must then restart at or before
@@ -37,7 +37,7 @@ class Repair(NamedTuple):
     start: int
     end: int
     changed: int
-    short: int | None = None
+    truncated_size: int | None = None
 
 
 class SharedFile:
@@ -65,7 +65,7 @@ class SharedFile:
         except OSError as error:
             raise file._error(error) from error
         file.reopen()
-        file.accept()
+        file.accept_replacement()
         return file
 
     def reopen(self) -> None:
@@ -86,17 +86,17 @@ class SharedFile:
             make_dir(self._storage, self._directory)
             handle = self._storage.open(self.path, create=True)
         self._switch_handle(handle)
-        info = self._storage.info(self._handle)
+        info = self._storage.fstat(self._handle)
         if info.identity != self._identity:
             self._storage.fsync_dir(self._directory)  # even if the file existed: its creator may have crashed before this
             self._identity = info.identity
         return info.size
 
-    def is_another(self) -> bool:
+    def was_replaced(self) -> bool:
         """Return whether the file was replaced since `accept_replacement`, as many editors do when they save."""
         return self._identity not in (self._accepted_identity, _UNKNOWN_IDENTITY)
 
-    def accept(self) -> None:
+    def accept_replacement(self) -> None:
         """Accept the current file as the expected one. The caller must compare it with the log from its start."""
         self._accepted_identity = self._identity
 
@@ -111,7 +111,7 @@ class SharedFile:
 
     def _current_size(self) -> int:
         """Return the size of the file at the path. Reopen it if it was removed or replaced."""
-        info = self._storage.info_at(self.path)
+        info = self._storage.stat(self.path)
         if info is None or info.identity != self._identity:
             return self._reopen()
         return info.size
@@ -157,7 +157,7 @@ class SharedFile:
             file.sync()
         return True
 
-    def repair(self, start: int, chunks: Iterable[bytes], *, rewrite: bool = False) -> Repair:
+    def repair(self, start: int, chunks: Iterable[bytes], *, rewrite: bool = False) -> RepairResult:
         """Compare the file from `start` on with the expected `chunks`, and write the bytes that differ (invariants 40, 44).
 
         With `rewrite`, write the equal bytes too: after a failed fsync on any node, the page cache may hold bytes that never
@@ -170,12 +170,12 @@ class SharedFile:
             for chunk in chunks:
                 size = self._current_size()
                 if size < position:
-                    return Repair(start, position, changed, size)
+                    return RepairResult(start, position, changed, size)
                 changed += self._repair_chunk(position, chunk, rewrite)
                 position += len(chunk)
         except OSError as error:
             raise self._fail(error) from error
-        return Repair(start, position, changed)
+        return RepairResult(start, position, changed)
 
     def _repair_chunk(self, position: int, expected: bytes, rewrite: bool) -> int:
         """Make the file contain `expected` at `position`. Return about how many bytes were wrong or missing."""
@@ -188,7 +188,7 @@ class SharedFile:
             write_all(self._storage, self._handle, expected[start:end], position + start)
         return sum(end - start for start, end in differences)
 
-    def cut(self, size: int) -> None:
+    def truncate(self, size: int) -> None:
         """Truncate the file to `size` bytes. Only allowed for a node's own copy.
 
         Raises: FileDiskError.
@@ -274,30 +274,30 @@ class PrefixCheck:
         self._file = file
         self.size = file.size()
         self.mismatch_at: int | None = None
-        self.wrong: list[Stretch] = []  # ranges before the checkpoint that do not match their hashes
+        self.bad_ranges: list[HashedRange] = []  # ranges before the checkpoint that do not match their hashes
         self._buffer = b""
         self._buffer_offset = 0
 
     @property
-    def good_until(self) -> int:
+    def matching_bytes(self) -> int:
         """The length of the prefix of the file that matches the journal."""
-        if self.wrong:
-            return self.wrong[0].start
+        if self.bad_ranges:
+            return self.bad_ranges[0].start
         return self.size if self.mismatch_at is None else self.mismatch_at
 
-    def begin(self, checkpoint: Checkpoint) -> None:
+    def check_checkpoint(self, checkpoint: Checkpoint) -> None:
         """Compare the last bytes before a checkpoint with its hashes. The rounds after it are fed next.
 
         Raises: DiskError.
         """
-        for file_range in checkpoint.stretches(min(self.size, checkpoint.round.end) - CHECKED_AT_START):
+        for file_range in checkpoint.hashed_ranges(min(self.size, checkpoint.round.end) - STARTUP_CHECK_BYTES):
             if file_range.start >= self.size:
                 break
             hasher = hashlib.sha256()
             for offset in range(file_range.start, file_range.end, _READ_BYTES):
                 hasher.update(self._file.read(offset, min(_READ_BYTES, file_range.end - offset)))
             if hasher.digest() != file_range.sha256:
-                self.wrong.append(file_range)
+                self.bad_ranges.append(file_range)
 
     def feed(self, offset: int, data: bytes) -> None:
         """Compare the file at `offset` with `data`, which replaces anything fed earlier at or after that offset.
@@ -322,8 +322,8 @@ class PrefixCheck:
         return self._buffer[start : start + length]
 
 
-def claim(
-    storage: Storage, marks: str, path: str, node: int, fresh: bool, identity: bytes, replace: Callable[[], None]
+def claim_file(
+    storage: Storage, marker_dir: str, path: str, node: int, is_fresh: bool, identity: bytes, on_replace: Callable[[], None]
 ) -> None:
     """Write this node's marker file, which contains its journal's identity. Reject a file of another cluster.
 
@@ -334,16 +334,16 @@ def claim(
     """
     name = f"node_{node}"
     marker = identity.hex().encode() + b"\n"
-    with disk_errors(marks):
-        make_dir(storage, marks)
-        marker_names = [entry for entry in storage.listdir(marks) if entry.startswith("node_") and "." not in entry]
+    with disk_errors(marker_dir):
+        make_dir(storage, marker_dir)
+        marker_names = [entry for entry in storage.listdir(marker_dir) if entry.startswith("node_") and "." not in entry]
         if name in marker_names:
-            old_marker = _read_marker(storage, f"{marks}/{name}")
-            if old_marker == REPLACED and fresh:
-                replace()
-                storage.close(create_durably(storage, marks, name, marker))
+            old_marker = _read_marker(storage, f"{marker_dir}/{name}")
+            if old_marker == REPLACED_MARKER and is_fresh:
+                on_replace()
+                storage.close(create_durably(storage, marker_dir, name, marker))
             elif len(old_marker) > len(marker):  # later versions may add fields
-                raise NewerFormatError(f"{marks}/{name}")
+                raise NewerFormatError(f"{marker_dir}/{name}")
             elif old_marker != marker:
                 raise SharedFileError(
                     f"the journal of node {node} that {path} was written with is gone, so it is not the same voter any more."
@@ -351,15 +351,15 @@ def claim(
                     " starts over."
                 )
             return
-        output = storage.info_at(path)
-        if fresh and not marker_names and output is not None and output.size:
+        output = storage.stat(path)
+        if is_fresh and not marker_names and output is not None and output.size:
             raise SharedFileError(
                 f"{path} contains {output.size} bytes that this cluster did not write. Run `votesync up --fresh`, which moves"
                 " it to output-<UTC time>.txt, or move it yourself."
             )
-        storage.close(create_durably(storage, marks, name, marker))
+        storage.close(create_durably(storage, marker_dir, name, marker))
 
 
 def _read_marker(storage: Storage, path: str) -> bytes:
-    with opened(storage, path) as handle:
+    with open_file(storage, path) as handle:
         return storage.pread(handle, _MAX_MARKER_BYTES, 0)

@@ -53,10 +53,10 @@ class Storage(Protocol):
     def fdatasync(self, handle: int) -> None:
         """Flush a file's data and size to disk."""
 
-    def info(self, handle: int) -> FileInfo:
+    def fstat(self, handle: int) -> FileInfo:
         """Return information about an open file."""
 
-    def info_at(self, path: str) -> FileInfo | None:
+    def stat(self, path: str) -> FileInfo | None:
         """Return information about the file at `path`, or None if it does not exist."""
 
     def inode(self, path: str) -> int:
@@ -86,7 +86,7 @@ class Storage(Protocol):
     def lock(self, handle: int) -> bool:
         """Lock a file exclusively without waiting. Return False if another process holds the lock."""
 
-    def nonce(self) -> bytes:
+    def random_id(self) -> bytes:
         """Return 16 random bytes to identify a new journal."""
 
 
@@ -95,7 +95,7 @@ class OsStorage:
 
     def open(self, path: str, *, create: bool = False, exclusive: bool = False) -> int:
         """Open a file for reading and writing. A new file gets mode 0644."""
-        flags = os.O_RDWR | platform.BINARY
+        flags = os.O_RDWR | platform.O_BINARY
         if create:
             flags |= os.O_CREAT
         if exclusive:
@@ -109,13 +109,13 @@ class OsStorage:
     rename = staticmethod(os.replace)
     unlink = staticmethod(os.unlink)
     fdatasync = staticmethod(platform.sync_data)
-    allocate = staticmethod(platform.reserve)  # so that ENOSPC is raised here and not in the middle of a frame
+    allocate = staticmethod(platform.preallocate)  # so that ENOSPC is raised here and not in the middle of a frame
 
-    def info(self, handle: int) -> FileInfo:
+    def fstat(self, handle: int) -> FileInfo:
         """Return information about an open file."""
         return _to_file_info(os.fstat(handle))
 
-    def info_at(self, path: str) -> FileInfo | None:
+    def stat(self, path: str) -> FileInfo | None:
         """Return information about the file at `path`, or None if it does not exist."""
         try:
             return _to_file_info(os.stat(path))
@@ -138,15 +138,15 @@ class OsStorage:
         """Flush the entries of a directory to disk."""
         handle = _open_with_retry(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            platform.sync_names(handle)
+            platform.sync_directory(handle)
         finally:
             os.close(handle)
 
     def lock(self, handle: int) -> bool:
         """Try to lock a file. The kernel releases the lock when the process dies."""
-        return platform.lock(handle)
+        return platform.try_lock(handle)
 
-    def nonce(self) -> bytes:
+    def random_id(self) -> bytes:
         """Return 16 random bytes from the kernel."""
         return os.urandom(16)
 
@@ -161,7 +161,7 @@ def _open_with_retry(path: str, flags: int) -> int:
         try:
             return os.open(path, flags, 0o644)
         except OSError as error:
-            if error.errno not in platform.SHORTAGES or time.monotonic() > deadline:
+            if error.errno not in platform.RESOURCE_ERRORS or time.monotonic() > deadline:
                 raise
         time.sleep(_OPEN_RETRY_SECONDS)
 
@@ -176,7 +176,7 @@ def disk_errors(path: str) -> Iterator[None]:
 
 
 @contextmanager
-def opened(storage: Storage, path: str, *, create: bool = False) -> Iterator[int]:
+def open_file(storage: Storage, path: str, *, create: bool = False) -> Iterator[int]:
     """Open a file for the duration of the block, and yield its handle."""
     handle = storage.open(path, create=create)
     try:
@@ -187,14 +187,14 @@ def opened(storage: Storage, path: str, *, create: bool = False) -> Iterator[int
 
 def disk_error(path: str, error: OSError, kind: type[DiskError] = DiskError) -> DiskError:
     """Convert an OSError into a DiskError with a hint for the user."""
-    if error.errno in platform.FULL:
+    if error.errno in platform.DISK_FULL_ERRORS:
         hint = "Free some disk space and restart the node."
     else:
         hint = "Check the disk and its permissions, then restart the node."
     return kind(f"{error.filename or path}: {error.strerror or error} (errno {error.errno})", hint)
 
 
-def check_in_place(storage: Storage, path: str, inode: int, data: bytes, offset: int) -> None:
+def check_not_replaced(storage: Storage, path: str, inode: int, data: bytes, offset: int) -> None:
     """Check that `path` still refers to the file `inode`. Data written to a removed file would be lost at a restart.
 
     Some mounts change inode numbers, so if the number differs, check that the file has the `data` just written at `offset`.
@@ -246,12 +246,12 @@ def is_unreadable(error: OSError) -> bool:
     return error.errno in (EIO, ENOENT)
 
 
-def remove(storage: Storage, path: str) -> None:
+def remove_if_exists(storage: Storage, path: str) -> None:
     """Delete a file if it exists.
 
     Raises: OSError.
     """
-    if storage.info_at(path) is not None:
+    if storage.stat(path) is not None:
         storage.unlink(path)
 
 
@@ -260,7 +260,7 @@ def make_dir(storage: Storage, path: str) -> None:
 
     Raises: OSError.
     """
-    if storage.info_at(path) is not None:
+    if storage.stat(path) is not None:
         return
     parent = os.path.dirname(path.rstrip("/")) or "."
     make_dir(storage, parent)
@@ -273,11 +273,11 @@ def create_durably(storage: Storage, directory: str, name: str, data: bytes, siz
 
     Returns: the open handle. Raises: OSError.
     """
-    handle = prepare(storage, directory, name, size if size > len(data) else 0)
-    return publish(storage, handle, directory, name, data)
+    handle = create_temp_file(storage, directory, name, size if size > len(data) else 0)
+    return publish_temp_file(storage, handle, directory, name, data)
 
 
-def prepare(storage: Storage, directory: str, name: str, size: int) -> int:
+def create_temp_file(storage: Storage, directory: str, name: str, size: int) -> int:
     """Create `name`.tmp and allocate `size` bytes for it. If that fails, the space is released.
 
     Returns: the open handle. Raises: OSError.
@@ -297,7 +297,7 @@ def prepare(storage: Storage, directory: str, name: str, size: int) -> int:
     return handle
 
 
-def publish(storage: Storage, handle: int, directory: str, name: str, data: bytes) -> int:
+def publish_temp_file(storage: Storage, handle: int, directory: str, name: str, data: bytes) -> int:
     """Write `data` to a file from `create_temp_file`, fsync it and rename it to `name`.
 
     Returns: the same handle. Raises: OSError, after closing the handle.

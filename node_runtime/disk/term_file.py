@@ -11,7 +11,7 @@ import struct
 import zlib
 from typing import NamedTuple
 
-from node_runtime.disk.storage import Storage, check_in_place, create_durably, disk_errors, opened, write_all
+from node_runtime.disk.storage import Storage, check_not_replaced, create_durably, disk_errors, open_file, write_all
 from node_runtime.errors import JournalError, NewerFormatError
 from node_runtime.protocol.messages import MAX_NODES, HardState
 
@@ -24,7 +24,7 @@ _MAGIC = b"VSST"
 # magic, version, node, tag, identity, sequence, term, vote (-1: none), recovering, members (a bit each)
 _SLOT = struct.Struct("<4sHH8s16sQQi?Q")
 _SLOT_V1 = struct.Struct("<4sHH8s16sQQi?")  # version 1 had no members
-VERSION = slice(4, 6)  # where the version number is in state files and segments, in every format
+VERSION_FIELD = slice(4, 6)  # where the version number is in state files and segments, in every format
 _CRC = struct.Struct("<I")
 
 
@@ -64,7 +64,7 @@ class StateFile:
         Raises: DiskError.
         """
         path = f"{data_dir}/{STATE_NAME}"
-        slot = _Slot(1, storage.nonce(), HardState(), members)
+        slot = _Slot(1, storage.random_id(), HardState(), members)
         with disk_errors(path):
             handle = create_durably(storage, data_dir, STATE_NAME, _encode_slot(slot, tag, node) * 2)
         return cls(storage, path, tag, node, handle, slot)
@@ -80,7 +80,7 @@ class StateFile:
         """
         path = f"{data_dir}/{STATE_NAME}"
         with disk_errors(path):
-            info = storage.info_at(path)
+            info = storage.stat(path)
             if info is None or info.size == 0:
                 return None
             handle = storage.open(path)
@@ -118,18 +118,18 @@ class StateFile:
                 write_all(self._storage, self._handle, slot, offset)
                 self._storage.fdatasync(self._handle)
         self._encoded_slot = slot
-        self.check_in_place()
+        self.check_not_replaced()
         self.state = state
 
-    def check_in_place(self) -> None:
+    def check_not_replaced(self) -> None:
         """Check that the file was not removed or replaced.
 
         Raises: JournalGone, DiskError.
         """
         with disk_errors(self._path):
-            check_in_place(self._storage, self._path, self._inode, self._encoded_slot, 0)
+            check_not_replaced(self._storage, self._path, self._inode, self._encoded_slot, 0)
 
-    def restore(self) -> bool:
+    def repair(self) -> bool:
         """Rewrite both slots if one of them is damaged. Return whether one was.
 
         Raises: JournalGone, DiskError.
@@ -153,7 +153,7 @@ class StateFile:
                 " start over with `votesync up --fresh`."
             )
 
-    def leave_members(self) -> None:
+    def mark_as_replacement(self) -> None:
         """Remove this node from the initial members, because this journal replaces a lost one (invariant 76).
 
         Raises: DiskError.
@@ -161,7 +161,7 @@ class StateFile:
         self.members -= {self._node}
         self.save(self.state)
 
-    def note_compaction(self) -> None:
+    def mark_compacted(self) -> None:
         """Keep older versions of votesync from opening this journal. Call this before compacting it (invariant 96).
 
         Raises: DiskError.
@@ -181,7 +181,7 @@ def read_slot(storage: Storage, data_dir: str, tag: bytes, node: int) -> _Slot |
     Raises: JournalError if it belongs to another cluster or node; OSError.
     """
     path = f"{data_dir}/{STATE_NAME}"
-    with opened(storage, path) as handle:
+    with open_file(storage, path) as handle:
         slots = [_decode_slot(storage.pread(handle, SLOT_BYTES, offset), path, tag, node) for offset in (0, SLOT_BYTES)]
     return max(filter(None, slots), key=lambda slot: slot.sequence, default=None)
 
@@ -204,7 +204,7 @@ def _decode_slot(data: bytes, path: str, tag: bytes, node: int) -> _Slot | None:
     if len(data) < _SLOT.size + _CRC.size:
         return None
     check_version(path, data, _MAGIC, (STATE_VERSION, COMPACTED_VERSION), _SLOT.size)
-    layout = _SLOT_V1 if int.from_bytes(data[VERSION], "little") == 1 else _SLOT
+    layout = _SLOT_V1 if int.from_bytes(data[VERSION_FIELD], "little") == 1 else _SLOT
     fields = data[: layout.size]
     magic, version, stored_node, stored_tag, identity, sequence, term, vote, recovering, *newer_fields = layout.unpack(fields)
     if magic != _MAGIC or _CRC.unpack_from(data, layout.size)[0] != zlib.crc32(fields):
@@ -224,7 +224,7 @@ def _format_ids(members: frozenset[int]) -> str:
     return ", ".join(map(str, sorted(members)))
 
 
-def check_version(path: str, data: bytes, magic: bytes, own: tuple[int, ...], size: int) -> None:
+def check_version(path: str, data: bytes, magic: bytes, supported: tuple[int, ...], checksum_offset: int) -> None:
     """Reject a file with a newer format. This must precede the checksum test, since a newer format may move the checksum.
 
     If the checksum at `checksum_offset` matches with one of the `supported` versions filled in, only the version number is
@@ -232,11 +232,11 @@ def check_version(path: str, data: bytes, magic: bytes, own: tuple[int, ...], si
 
     Raises: NewerFormatError.
     """
-    if not data.startswith(magic) or int.from_bytes(data[VERSION], "little") <= max(own):
+    if not data.startswith(magic) or int.from_bytes(data[VERSION_FIELD], "little") <= max(supported):
         return
-    checksum = _CRC.unpack_from(data, size)[0]
-    for version in own:
-        corrected = data[: VERSION.start] + version.to_bytes(2, "little") + data[VERSION.stop : size]
+    checksum = _CRC.unpack_from(data, checksum_offset)[0]
+    for version in supported:
+        corrected = data[: VERSION_FIELD.start] + version.to_bytes(2, "little") + data[VERSION_FIELD.stop : checksum_offset]
         if zlib.crc32(corrected) == checksum:
             return
     raise NewerFormatError(path)

@@ -14,7 +14,7 @@ import socket
 import stat
 from typing import Any, Protocol, cast
 
-from node_runtime.net.control import SOCKET, own_place, reachable
+from node_runtime.net.control import SOCKET_NAME, short_socket_path, socket_directory
 from node_runtime.net.listener import Listener
 from node_runtime.protocol.config import NodeConfig
 
@@ -24,7 +24,7 @@ MAX_UNREAD = 4 * 1024 * 1024  # bytes of unread replies per connection
 LINE_SECONDS = 10.0
 
 
-class AdminPort(Protocol):
+class AdminBackend(Protocol):
     """What the admin socket needs from the node. An exception in any of these methods ends the process (invariant 54)."""
 
     def status(self) -> dict[str, Any]:
@@ -40,10 +40,10 @@ class AdminPort(Protocol):
         """Carry out `{"op": "fault" | "faults" | "heal", …}`; a refusal is `{"ok": false, "error": …}`."""
 
 
-class Admin:
+class AdminServer:
     """Listens on the admin socket of a node."""
 
-    def __init__(self, config: NodeConfig, backend: AdminPort, *, line_seconds: float = LINE_SECONDS) -> None:
+    def __init__(self, config: NodeConfig, backend: AdminBackend, *, line_seconds: float = LINE_SECONDS) -> None:
         self.line_seconds = line_seconds
         self._data_dir = config.data_dir
         self._backend = backend
@@ -105,10 +105,10 @@ def bind_sockets(data_dir: str) -> list[socket.socket]:
     Raises: OSError when the first socket cannot be bound or another process listens on it.
     """
     first = _bind_first_socket(data_dir)
-    target = f"{own_place(data_dir)}/{SOCKET}"
+    target = f"{socket_directory(data_dir)}/{SOCKET_NAME}"
     if first.getsockname() != target:  # it is in `data_dir` already
         return [first]
-    path = os.path.join(data_dir, SOCKET)
+    path = os.path.join(data_dir, SOCKET_NAME)
     second = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
         _bind(second, data_dir)
@@ -131,7 +131,7 @@ def _bind_first_socket(data_dir: str) -> socket.socket:
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
         try:
-            _bind(sock, _make_private_directory(own_place(data_dir)))
+            _bind(sock, _make_private_directory(socket_directory(data_dir)))
         except FileExistsError:
             raise
         except OSError:
@@ -144,9 +144,9 @@ def _bind_first_socket(data_dir: str) -> socket.socket:
 
 def remove_socket(data_dir: str) -> None:
     """Remove the admin sockets when the process exits."""
-    socket_dir = own_place(data_dir)
+    socket_dir = socket_directory(data_dir)
     for directory in (socket_dir, data_dir):
-        path = f"{directory}/{SOCKET}"
+        path = f"{directory}/{SOCKET_NAME}"
         with contextlib.suppress(OSError):  # it may never have been created, or have been removed already
             if not os.path.isfile(path):
                 os.unlink(path)
@@ -169,7 +169,7 @@ def _make_private_directory(directory: str) -> str:
 
 def _bind(sock: socket.socket, directory: str) -> None:
     """Bind the socket with mode 0600 from the start, since some mounts do not allow changing the mode later."""
-    with reachable(directory) as path:
+    with short_socket_path(directory) as path:
         if os.path.islink(path) and not os.path.exists(path):  # a killed node's link to a socket that is gone
             os.unlink(path)
         _remove_stale_socket(path)
@@ -183,7 +183,7 @@ def _bind(sock: socket.socket, directory: str) -> None:
 class _AdminConnection(asyncio.Protocol):
     """One connection to the admin socket."""
 
-    def __init__(self, admin: Admin, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(self, admin: AdminServer, loop: asyncio.AbstractEventLoop) -> None:
         self._admin = admin
         self._loop = loop
         self._transport: asyncio.Transport | None = None

@@ -8,23 +8,23 @@ from typing import Any, Protocol
 
 from node_runtime.errors import ClientProtocolError
 from node_runtime.net.pacing import SLICE
-from node_runtime.protocol.messages import Message, Row
+from node_runtime.protocol.messages import Message, MessagePosition
 
 RECOVER_HINT = "If a majority of the nodes is gone for good, see `votesync recover`."  # added to every `no_quorum` error
 
 
-class Rest(Enum):
+class WaitReason(Enum):
     """What the input that a protocol handler has left unprocessed is waiting for."""
 
-    HALF = auto()  # the client, which has to send the rest of a request
-    WHOLE = auto()  # the pacer, or room in the node's queue; the requests are complete
-    LATER = auto()  # the reply to the previous request
+    MORE_INPUT = auto()  # the client, which has to send the rest of a request
+    CAPACITY = auto()  # the pacer, or room in the node's queue; the requests are complete
+    PREVIOUS_REPLY = auto()  # the reply to the previous request
 
 
 class Replies(Protocol):
     """Receives the node's results for the messages of one client."""
 
-    def committed(self, session: str, rows: list[Row], *, again: bool = False) -> None:
+    def committed(self, session: str, rows: list[MessagePosition], *, is_duplicate: bool = False) -> None:
         """Report that messages of `session` are decided and written (invariant 37), in seq order.
 
         `is_duplicate` means that they were already written before this client sent them.
@@ -37,7 +37,7 @@ class Replies(Protocol):
         """
 
 
-class NodePort(Protocol):
+class GatewayBackend(Protocol):
     """What the gateway needs from the node."""
 
     @property
@@ -71,7 +71,7 @@ class NodePort(Protocol):
         While it has no room, sockets that bring messages are not read.
         """
 
-    def waiting(self) -> int:
+    def queue_length(self) -> int:
         """Return the number of messages in the queue."""
 
     def has_leader(self) -> bool:
@@ -83,7 +83,7 @@ class NodePort(Protocol):
     def health(self) -> tuple[bool, str]:
         """Return whether this node can get messages decided, and the reason if it cannot."""
 
-    def outage(self) -> str:
+    def outage_reason(self) -> str:
         """Return why requests time out even though a majority may be up, such as an unwritable file, or else ""."""
 
     def metrics(self) -> str:
@@ -93,7 +93,7 @@ class NodePort(Protocol):
         """Record that a connection or request was refused."""
 
 
-def check_cluster(backend: NodePort, cluster: object) -> None:
+def check_cluster(backend: GatewayBackend, cluster: object) -> None:
     """Refuse a client that expects another cluster, whose node used to have this address.
 
     Raises: ClientProtocolError.
@@ -103,7 +103,7 @@ def check_cluster(backend: NodePort, cluster: object) -> None:
         raise ClientProtocolError("wrong_cluster", why, retry=True, close=True)
 
 
-class Sink(Protocol):
+class ReplySink(Protocol):
     """What a protocol handler needs from its connection."""
 
     def reply(self, text: str) -> None:
@@ -118,22 +118,22 @@ class Sink(Protocol):
         Raises: ClientProtocolError.
         """
 
-    def again(self) -> None:
+    def schedule_processing(self) -> None:
         """Schedule another call of `feed` for the input that the handler has left in the inbox."""
 
 
-class Talk(Replies, Protocol):
+class ProtocolHandler(Replies, Protocol):
     """Parses the requests of one connection and formats its replies. It does no I/O."""
 
-    added: int  # messages of this client that were written to the file
+    messages_added: int  # messages of this client that were written to the file
     overhead: int  # requests that added no message
-    rest: Rest  # what the bytes returned by `feed` are waiting for
-    is_let_in: bool  # the client has presented the token, or none is required
+    wait_reason: WaitReason  # what the bytes returned by `feed` are waiting for
+    is_authenticated: bool  # the client has presented the token, or none is required
 
-    def feed(self, data: bytes, most: int = SLICE) -> bytes:
+    def feed(self, data: bytes, limit: int = SLICE) -> bytes:
         """Process up to `limit` requests. Return the remaining bytes, to be passed to the next call."""
 
-    def end(self, data: bytes) -> bytes:
+    def feed_eof(self, data: bytes) -> bytes:
         """Process the remaining `data` after the client has closed its side. Return what still has to wait for `feed`."""
 
     def is_waiting(self) -> bool:

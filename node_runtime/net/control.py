@@ -12,7 +12,7 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-SOCKET = "admin.sock"
+SOCKET_NAME = "admin.sock"
 MAX_REPLY = 4 * 1024 * 1024
 _MAX_PATH_BYTES = 100  # bytes of a socket path that work on every system (macOS: 103, Linux: 107)
 _PRIME = 2**64 - 59  # the largest 64-bit prime
@@ -27,7 +27,7 @@ class _UsageError(Exception):
     """The command line is invalid."""
 
 
-def ask(data_dir: str, request: dict[str, object], timeout: float = 5.0, root: str = "") -> dict[str, object]:
+def send_request(data_dir: str, request: dict[str, object], timeout: float = 5.0, root: str = "") -> dict[str, object]:
     """Send one request to the node whose journal is in `data_dir`, and return its reply.
 
     If the node has another root directory, `root` is the path at which this process sees it.
@@ -50,7 +50,7 @@ def ask(data_dir: str, request: dict[str, object], timeout: float = 5.0, root: s
     return answer
 
 
-def own_place(data_dir: str) -> str:
+def socket_directory(data_dir: str) -> str:
     """Return the directory of the node's socket. Its name is a hash of `data_dir`, so that clients need not search for it.
 
     It is in /tmp, because `data_dir` may be shared with a virtual machine, and such directories do not support sockets.
@@ -65,16 +65,16 @@ def connect(data_dir: str, timeout: float, root: str = "") -> socket.socket:
 
     Raises: OSError.
     """
-    socket_dir = root + own_place(data_dir)
+    socket_dir = root + socket_directory(data_dir)
     journal_dir = root + data_dir
     try:
         if _is_trusted(os.lstat(socket_dir).st_uid, journal_dir):
-            return _connect(f"{socket_dir}/{SOCKET}", timeout)
+            return _connect(f"{socket_dir}/{SOCKET_NAME}", timeout)
         problem: OSError = PermissionError(f"{socket_dir} belongs to another user")
     except (FileNotFoundError, ConnectionRefusedError, PermissionError) as error:
         problem = error
     try:
-        with reachable(journal_dir) as path:
+        with short_socket_path(journal_dir) as path:
             return _connect(path, timeout)
     except FileNotFoundError:
         raise problem from None
@@ -97,15 +97,15 @@ def _connect(path: str, timeout: float) -> socket.socket:
 
 
 @contextmanager
-def reachable(data_dir: str) -> Iterator[str]:
+def short_socket_path(data_dir: str) -> Iterator[str]:
     """Yield a path to the socket in `data_dir` that fits into a socket address, however long `data_dir` is."""
-    path = os.path.join(data_dir, SOCKET)
+    path = os.path.join(data_dir, SOCKET_NAME)
     if len(os.fsencode(path)) <= _MAX_PATH_BYTES:
         yield path
     elif os.path.isdir("/proc/self/fd"):
         directory = os.open(data_dir, os.O_RDONLY | os.O_DIRECTORY)
         try:
-            yield f"/proc/self/fd/{directory}/{SOCKET}"
+            yield f"/proc/self/fd/{directory}/{SOCKET_NAME}"
         finally:
             os.close(directory)
     else:
@@ -114,7 +114,7 @@ def reachable(data_dir: str) -> Iterator[str]:
         with tempfile.TemporaryDirectory() as temporary:
             link = os.path.join(temporary, "d")
             os.symlink(os.path.abspath(data_dir), link)
-            yield os.path.join(link, SOCKET)
+            yield os.path.join(link, SOCKET_NAME)
 
 
 def main(argv: list[str]) -> int:
@@ -124,7 +124,7 @@ def main(argv: list[str]) -> int:
     """
     try:
         options, args = _parse_options(argv, {"--data-dir": str, "--timeout": float})
-        request = _request(args)
+        request = _parse_request(args)
     except _UsageError as error:
         sys.stderr.write(f"{error}\n{_USAGE}\n")
         return 2
@@ -132,14 +132,14 @@ def main(argv: list[str]) -> int:
     timeout = options.get("--timeout", 5.0)
     assert isinstance(timeout, float)
     try:
-        reply = ask(data_dir, request, timeout)
+        reply = send_request(data_dir, request, timeout)
     except (OSError, ValueError) as error:
         reply = {"ok": False, "error": f"cannot reach a node in {data_dir} ({error or type(error).__name__}). Is it running?"}
     sys.stdout.write(json.dumps(reply, separators=(",", ":"), ensure_ascii=False) + "\n")
     return 0 if reply.get("ok") is True else 1
 
 
-def _request(args: list[str]) -> dict[str, object]:
+def _parse_request(args: list[str]) -> dict[str, object]:
     if not args:
         raise _UsageError("missing command")
     command, *rest = args

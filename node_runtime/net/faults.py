@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 from node_runtime.protocol.messages import NodeId
 
 KINDS = ("cut", "delay", "rate", "drop", "dup", "reorder", "skew", "fsync", "eio", "move")
-INNER_KINDS = frozenset({"skew", "fsync", "eio", "move"})  # disturb the node itself, not its links
+LOCAL_KINDS = frozenset({"skew", "fsync", "eio", "move"})  # disturb the node itself, not its links
 _MESSAGE_KINDS = frozenset({"drop", "dup", "reorder"})
 MAX_RULES = 256
 _REORDER_DELAY = (2_000, 20_000)  # ticks for which a reordered message is held back
@@ -67,7 +67,7 @@ class FaultRequest:
         unknown = sorted(set(request) - _FIELDS)
         if unknown:
             raise FaultError(f"unknown field {unknown[0]!r}. A fault takes {', '.join(sorted(_FIELDS - {'op'}))}.")
-        if kind in INNER_KINDS and "to" in request:
+        if kind in LOCAL_KINDS and "to" in request:
             raise FaultError(f"{_with_article(kind)} has no `to`. List the nodes to disturb in `from`.")
         if "jitter" in request and kind != "delay":
             raise FaultError(f"{_with_article(kind)} has no jitter. Only a delay takes one.")
@@ -82,7 +82,7 @@ class FaultRequest:
 
 
 @dataclass(slots=True)
-class Rule:
+class FaultRule:
     """An active fault on this node.
 
     It applies to messages to the peers in `sends_to`, drops messages from those in `ignores`, and expires at tick `until`.
@@ -91,7 +91,7 @@ class Rule:
     number: int
     fault: FaultRequest
     sends_to: frozenset[NodeId]
-    hears_not: frozenset[NodeId]
+    ignores: frozenset[NodeId]
     until: int | None
     rng: Random = field(repr=False)
 
@@ -116,11 +116,11 @@ class Rule:
             "left_ms": None if self.until is None else max(0, self.until - now) // 1000,
         }
 
-    def request(self, now: int) -> dict[str, Any]:
+    def to_request(self, now: int) -> dict[str, Any]:
         """Return a request that recreates this fault for its remaining time."""
         fault = self.fault
         request: dict[str, Any] = {"kind": fault.kind, "from": sorted(fault.sources)}
-        if fault.kind not in INNER_KINDS:
+        if fault.kind not in LOCAL_KINDS:
             request["to"] = sorted(fault.targets)
         if _AMOUNT[fault.kind] is not None:
             request["amount"] = fault.amount
@@ -133,7 +133,7 @@ class Rule:
         return request
 
 
-class Handicap(NamedTuple):
+class NodeFaults(NamedTuple):
     """The faults that affect the node itself rather than its links."""
 
     skew: int = 0  # ticks by which the clock is wrong
@@ -150,18 +150,18 @@ class LinkFaults:
         self._nodes = frozenset(nodes)
         self._seed = seed or 0
         self._count = 0
-        self._rules: list[Rule] = []
-        self._expired: list[Rule] = []
+        self._rules: list[FaultRule] = []
+        self._expired: list[FaultRule] = []
         self._last_due: dict[NodeId, int] = {}  # when the latest delayed message to each peer is due
         self.active = False
 
-    def add(self, fault: FaultRequest, now: int) -> Rule | None:
+    def add(self, fault: FaultRequest, now: int) -> FaultRule | None:
         """Start a fault at tick `now`. Return its rule, or None if it does not affect this node.
 
         Raises: FaultError if too many faults are active.
         """
         is_source = self._node in fault.sources
-        affects_node = is_source and fault.kind in INNER_KINDS
+        affects_node = is_source and fault.kind in LOCAL_KINDS
         sends_to = frozenset[NodeId]()
         if is_source and not affects_node:
             sends_to = fault.targets - {self._node}
@@ -176,39 +176,39 @@ class LinkFaults:
         seed = self._seed if fault.seed is None else fault.seed
         rng = Random(f"{seed}/{self._node}/{self._count}")
         until = None if fault.for_ms is None else now + int(fault.for_ms * 1000)
-        rule = Rule(self._count, fault, sends_to, ignores, until, rng)
+        rule = FaultRule(self._count, fault, sends_to, ignores, until, rng)
         self._rules.append(rule)
         self.active = True
         return rule
 
-    def heal(self, number: int | None = None) -> list[Rule]:
+    def heal(self, number: int | None = None) -> list[FaultRule]:
         """Remove one rule, or all, and return them. Messages that are already held back still arrive."""
         removed = [rule for rule in self._rules if number is None or rule.number == number]
         self._rules = [rule for rule in self._rules if rule not in removed]
         return removed
 
-    def rules(self, now: int) -> list[Rule]:
+    def rules(self, now: int) -> list[FaultRule]:
         """Return the active rules."""
         self._expire(now)
         return list(self._rules)
 
-    def take_ended(self, now: int) -> list[Rule]:
+    def take_expired(self, now: int) -> list[FaultRule]:
         """Return the rules that have expired since the last call."""
         self._expire(now)
         ended = self._expired
         self._expired = []
         return ended
 
-    def cuts(self, peer: NodeId, now: int) -> bool:
+    def is_cut_to(self, peer: NodeId, now: int) -> bool:
         """Return whether the link to `peer` is cut."""
         self._expire(now)
         return any(rule.fault.kind == "cut" and peer in rule.sends_to for rule in self._rules)
 
-    def disturbs(self, peer: NodeId) -> bool:
+    def has_message_faults(self, peer: NodeId) -> bool:
         """Return whether individual messages to `peer` may be dropped, duplicated or reordered."""
         return any(rule.fault.kind in _MESSAGE_KINDS and peer in rule.sends_to for rule in self._rules)
 
-    def plan(self, peer: NodeId, now: int, *, is_whole: bool = True) -> list[int]:
+    def plan_delays(self, peer: NodeId, now: int, *, is_whole: bool = True) -> list[int]:
         """Return the delay in ticks for each copy of a message to `peer`: [] drops it, and [0] sends it normally.
 
         Delayed messages keep their order, as on one TCP connection; only `reorder` and `dup` change it. If `is_whole` is
@@ -250,19 +250,19 @@ class LinkFaults:
         delays = [rule.fault.amount for rule in self._rules if rule.fault.kind == "delay" and peer in rule.sends_to]
         return sum(int(milliseconds * 1000) for milliseconds in delays)
 
-    def deaf_to(self, peer: NodeId, now: int) -> bool:
+    def drops_from(self, peer: NodeId, now: int) -> bool:
         """Return whether messages from `peer` are to be dropped."""
         self._expire(now)
-        return any(peer in rule.hears_not for rule in self._rules)
+        return any(peer in rule.ignores for rule in self._rules)
 
-    def handicap(self, now: int) -> Handicap:
+    def node_faults(self, now: int) -> NodeFaults:
         """Return the combined effect of the active faults on the node itself."""
-        ticks = dict.fromkeys(INNER_KINDS, 0)
+        ticks = dict.fromkeys(LOCAL_KINDS, 0)
         for rule in self.rules(now):
-            if rule.fault.kind in INNER_KINDS:
+            if rule.fault.kind in LOCAL_KINDS:
                 ticks[rule.fault.kind] += int(rule.fault.amount * 1000)
         kinds = {rule.fault.kind for rule in self._rules}
-        return Handicap(ticks["skew"], ticks["fsync"], "eio" in kinds, "move" in kinds)
+        return NodeFaults(ticks["skew"], ticks["fsync"], "eio" in kinds, "move" in kinds)
 
     def _expire(self, now: int) -> None:
         expired = [rule for rule in self._rules if rule.has_expired(now)]
@@ -274,24 +274,24 @@ class LinkFaults:
             self.active = False
 
 
-class FaultPanel:
+class FaultController:
     """Handles the admin requests `fault`, `faults` and `heal`. It calls `on_change` whenever the rules change."""
 
     def __init__(
-        self, faults: LinkFaults, nodes: Iterable[NodeId], *, allowed: bool, disturb: Callable[[Handicap], None]
+        self, faults: LinkFaults, nodes: Iterable[NodeId], *, allowed: bool, on_change: Callable[[NodeFaults], None]
     ) -> None:
         self._faults = faults
         self._nodes = frozenset(nodes)
         self._allowed = allowed
-        self._on_change = disturb
+        self._on_change = on_change
 
-    def meet(self, nodes: Iterable[NodeId]) -> None:
+    def add_nodes(self, nodes: Iterable[NodeId]) -> None:
         """Allow faults to name these nodes too."""
         self._nodes |= set(nodes)
 
     def requests(self, now: int) -> list[dict[str, Any]]:
         """Return the requests with which `restore` can recreate the active faults."""
-        return [rule.request(now) for rule in self._faults.rules(now)]
+        return [rule.to_request(now) for rule in self._faults.rules(now)]
 
     def restore(self, requests: Iterable[Mapping[str, Any]], now: int) -> list[dict[str, Any]]:
         """Recreate faults after a restart, even if they name nodes that are not known yet. Return their rules as JSON."""
@@ -304,7 +304,7 @@ class FaultPanel:
                 rule = self._faults.add(FaultRequest.parse(request, self._nodes | named), now)
                 if rule is not None:
                     restored.append(rule.describe(now))
-        self._on_change(self._faults.handicap(now))
+        self._on_change(self._faults.node_faults(now))
         return restored
 
     def handle(self, request: Mapping[str, Any], now: int) -> dict[str, Any]:
@@ -323,16 +323,16 @@ class FaultPanel:
         """Return the faults that have expired since the last poll, as JSON. Call it every few milliseconds."""
         if not self._faults.active:
             return []
-        ended = self._faults.take_ended(now)
+        ended = self._faults.take_expired(now)
         if ended:
-            self._on_change(self._faults.handicap(now))
+            self._on_change(self._faults.node_faults(now))
         return [rule.describe(now) for rule in ended]
 
     def _start(self, request: Mapping[str, Any], now: int) -> dict[str, Any]:
         if not self._allowed:
             raise FaultError("fault injection is off. Start the cluster with `votesync up --faults`.")
         rule = self._faults.add(FaultRequest.parse(request, self._nodes), now)
-        self._on_change(self._faults.handicap(now))
+        self._on_change(self._faults.node_faults(now))
         return {"ok": True, "applied": rule is not None, "fault": None if rule is None else rule.describe(now)}
 
     def _heal(self, request: Mapping[str, Any], now: int) -> dict[str, Any]:
@@ -340,7 +340,7 @@ class FaultPanel:
         if number is not None and not _is_integer(number):
             raise FaultError(f"id is {number!r}. It must be the number of a fault; omit it to heal all.")
         removed = self._faults.heal(number)
-        self._on_change(self._faults.handicap(now))
+        self._on_change(self._faults.node_faults(now))
         return {"ok": True, "healed": [rule.describe(now) for rule in removed]}
 
 

@@ -7,8 +7,8 @@ import asyncio
 from node_runtime.clock import steady_ticks
 from node_runtime.net.delays import DelayQueue
 from node_runtime.net.faults import LinkFaults
-from node_runtime.net.narrow import Bottleneck, RateGate
-from node_runtime.net.peer_link import MAX_QUEUE, LinkContext, Outbound, PeerLink
+from node_runtime.net.narrow import RateLimiter, ThrottledTransport
+from node_runtime.net.peer_link import MAX_QUEUE, LinkContext, OutboundConnection, PeerLink
 from node_runtime.net.peers import PeerEvents
 from node_runtime.net.transport import Transport
 from node_runtime.protocol.config import Address, NodeConfig
@@ -17,7 +17,7 @@ from node_runtime.protocol.messages import NodeId, PeerMessage
 MAX_DELAYED = 1024 * 1024  # bytes that a connection may hold back before it counts as congested
 
 
-def transport_for(config: NodeConfig, events: PeerEvents, faults: LinkFaults, journal: bytes) -> Transport:
+def create_transport(config: NodeConfig, events: PeerEvents, faults: LinkFaults, journal: bytes) -> Transport:
     """Create a `FaultyTransport` if the node allows faults, or else a plain `Transport`."""
     if config.faults_allowed:
         return FaultyTransport(config, events, faults, journal=journal)
@@ -37,7 +37,7 @@ class FaultyTransport(Transport):
         return _FaultyLink(self._context, peer, address, self._faults)
 
     def _deliver(self, sender: NodeId, message: PeerMessage) -> None:
-        is_cut = self._faults.active and self._faults.deaf_to(sender, steady_ticks())
+        is_cut = self._faults.active and self._faults.drops_from(sender, steady_ticks())
         if not is_cut:
             self._events.on_message(sender, message)
 
@@ -48,13 +48,13 @@ class _FaultyLink(PeerLink):
     def __init__(self, context: LinkContext, peer: NodeId, address: Address, faults: LinkFaults) -> None:
         super().__init__(context, peer, address)
         self.faults = faults
-        self.limiter = Bottleneck(faults, peer)
+        self.limiter = RateLimiter(faults, peer)
 
-    def _new_connection(self, *, bulk: bool) -> Outbound:
+    def _new_connection(self, *, bulk: bool) -> OutboundConnection:
         return _FaultyOutbound(self, bulk=bulk)
 
 
-class _FaultyOutbound(Outbound):
+class _FaultyOutbound(OutboundConnection):
     """A connection with a delay queue in front of its own queue, and a rate limit in front of its socket."""
 
     _link: _FaultyLink
@@ -69,7 +69,7 @@ class _FaultyOutbound(Outbound):
             super().put(data)
             return
         now = steady_ticks()
-        delays = link.faults.plan(link.peer, now)
+        delays = link.faults.plan_delays(link.peer, now)
         if not delays:
             link.dropped += 1
         for delay in delays:
@@ -84,8 +84,8 @@ class _FaultyOutbound(Outbound):
     def is_congested(self) -> bool:
         return super().is_congested() or self._delayed.size > MAX_DELAYED
 
-    def queued(self) -> int:
-        return super().queued() + self._delayed.size
+    def queued_bytes(self) -> int:
+        return super().queued_bytes() + self._delayed.size
 
     def abort(self) -> None:
         self._link.dropped += len(self._delayed)
@@ -93,7 +93,7 @@ class _FaultyOutbound(Outbound):
         super().abort()
 
     def _wrap(self, transport: asyncio.WriteTransport) -> asyncio.WriteTransport:
-        return RateGate(self._link.limiter, transport, self)
+        return ThrottledTransport(self._link.limiter, transport, self)
 
     def _send_due(self) -> None:
         for data in self._delayed.take_due(steady_ticks()):

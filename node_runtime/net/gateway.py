@@ -13,21 +13,21 @@ import secrets
 from operator import itemgetter
 
 from node_runtime.net.client_connection import ClientConnection
-from node_runtime.net.client_port import NodePort, Replies
+from node_runtime.net.client_port import GatewayBackend, Replies
 from node_runtime.net.inboxes import Inboxes
 from node_runtime.net.listener import AcceptPacing, Listener
 from node_runtime.net.pacing import Pacer
 from node_runtime.net.readers import Readers
-from node_runtime.net.secured import Secured
+from node_runtime.net.secured import TlsTransport
 from node_runtime.protocol.budget import REPLIES
 from node_runtime.protocol.config import Address, NodeConfig
-from node_runtime.tls import find_read_token, read_token, server_context
+from node_runtime.tls import find_read_token, load_token, server_context
 
-__all__ = ["Gateway", "NodePort", "Replies"]
+__all__ = ["Gateway", "GatewayBackend", "Replies"]
 
 MAX_CONNECTIONS = 4096
-HALF_LINE_S = 10.0
-_HURRIED_S = 1.0  # time allowed for completing a line while the inboxes are over their budget
+LINE_TIMEOUT_S = 10.0
+_OVER_BUDGET_LINE_TIMEOUT_S = 1.0  # time allowed for completing a line while the inboxes are over their budget
 _PERIOD_S = 0.5  # the length of a period
 _BACKLOG = 512  # messages that connections with a backlog may have in the node's queue
 _MAX_CHURN = 16  # useless connections per period; above this, new connections start out rate-limited
@@ -36,17 +36,17 @@ _MAX_CHURN = 16  # useless connections per period; above this, new connections s
 class Gateway:
     """Listens on `config.client_address`. One event loop owns it; nothing here is thread-safe."""
 
-    def __init__(self, config: NodeConfig, backend: NodePort, *, half_line_s: float = HALF_LINE_S) -> None:
-        self.port = backend
+    def __init__(self, config: NodeConfig, backend: GatewayBackend, *, line_timeout_s: float = LINE_TIMEOUT_S) -> None:
+        self.backend = backend
         self.node = config.node
-        self._tls = None if config.tls is None else server_context(config.tls, guests=True)
-        self.token = None if config.token_file is None else read_token(config.token_file)
+        self._tls = None if config.tls is None else server_context(config.tls, allow_anonymous=True)
+        self.token = None if config.token_file is None else load_token(config.token_file)
         if config.token_file is None:
             is_open = config.open_reads or _is_loopback(config.client_address.host)
             self.readers = Readers(backend, None, is_open=is_open)
         else:
             self.readers = Readers(backend, find_read_token(config.token_file), is_open=False)
-        self._half_line_s = half_line_s
+        self._line_timeout_s = line_timeout_s
         self._address = config.client_address
         self._accept_pacing = AcceptPacing(self._free_descriptor)
         self._listener: Listener | None = None
@@ -55,9 +55,9 @@ class Gateway:
             tuple[int, ClientConnection]
         ] = []  # with their last active period; the longest idle is last
         self.dirty: list[ClientConnection] = []  # connections with replies for the next flush
-        self.pacer = Pacer(self._backlog_room, lambda: self.period - self.light_period <= 1)
+        self.pacer = Pacer(self._backlog_room, lambda: self.period - self.interactive_period <= 1)
         self.period = 0  # half seconds since the start
-        self.light_period = -2  # the last period in which a connection without a backlog appended a message
+        self.interactive_period = -2  # the last period in which a connection without a backlog appended a message
         self._useless = 0  # connections that closed without sending a message, in this period
         self._useless_before = 0  # the same, in the previous period
         self.deadlines: dict[ClientConnection, float] = {}  # for completing a request, or for closing after a refusal
@@ -101,13 +101,13 @@ class Gateway:
         dirty = self.dirty
         self.dirty = []
         for connection in dirty:
-            connection.write()
+            connection.flush_replies()
         if self.pacer.backlog:
             self.pacer.resume()
         if self.readers.idle:
-            self.readers.notice_growth()
+            self.readers.wake_if_log_grew()
 
-    def turn_away(self, enabled: bool) -> None:
+    def reject_clients(self, enabled: bool) -> None:
         """Start or stop rejecting all clients, including connected ones, so that they move to another node."""
         if enabled and not self._accept_pacing.rejects_all:
             for connection in list(self._connections):
@@ -118,7 +118,7 @@ class Gateway:
         """Return whether many connections have recently closed without sending a message."""
         return max(self._useless_before, self._useless) > _MAX_CHURN
 
-    def text_name(self) -> str:
+    def new_text_session(self) -> str:
         """Return a session name for a connection that uses the text protocol. It is unique across restarts."""
         return next(self._text_sessions)
 
@@ -127,7 +127,7 @@ class Gateway:
     def add(self, connection: ClientConnection) -> bool:
         """Register a new connection, evicting the longest idle one if necessary. Return False if there is no room."""
         if len(self._connections) >= MAX_CONNECTIONS and not self._evict_idle_connection():
-            self.port.on_refused("client", "connections")
+            self.backend.on_refused("client", "connections")
             return False
         self._connections[connection] = None
         return True
@@ -142,10 +142,10 @@ class Gateway:
         self.readers.discard(connection)
         self.deadlines.pop(connection, None)
 
-    def expect(self, connection: ClientConnection, seconds: float | None = None) -> None:
+    def set_deadline(self, connection: ClientConnection, seconds: float | None = None) -> None:
         """Call `connection.on_deadline` after `seconds`; by default, after the time allowed for completing a request."""
         if seconds is None:
-            seconds = self._half_line_s
+            seconds = self._line_timeout_s
         self.deadlines[connection] = asyncio.get_running_loop().time() + seconds
 
     # --- limits ---
@@ -153,21 +153,21 @@ class Gateway:
     def _create_protocol(self) -> asyncio.BaseProtocol:
         connection = ClientConnection(self)
         if self._tls is not None or self.token is not None:
-            self.expect(connection)  # for finishing the handshake and presenting the token
+            self.set_deadline(connection)  # for finishing the handshake and presenting the token
         if self._tls is None:
             return connection
-        return Secured(connection, self._tls, connection.fail, is_server=True)
+        return TlsTransport(connection, self._tls, connection.on_tls_failure, is_server=True)
 
     def _backlog_room(self) -> int:
         """Return how many messages the node can take from connections with a backlog."""
-        if not self.port.can_take(more=True):
+        if not self.backend.can_take(more=True):
             return 0
-        return _BACKLOG - self.port.waiting()
+        return _BACKLOG - self.backend.queue_length()
 
     def _free_descriptor(self) -> bool:
         if self._evict_idle_connection():
             return True
-        self.port.on_refused("client", "descriptors")
+        self.backend.on_refused("client", "descriptors")
         return False
 
     def _evict_idle_connection(self) -> bool:
@@ -176,7 +176,7 @@ class Gateway:
             return True
         # Sorting all connections is expensive, so the list is rebuilt only when it is used up.
         self._eviction_candidates = [
-            (connection.seen, connection) for connection in self._connections if connection.is_silent()
+            (connection.active_period, connection) for connection in self._connections if connection.is_idle()
         ]
         self._eviction_candidates.sort(key=itemgetter(0))
         self._eviction_candidates.reverse()
@@ -186,10 +186,10 @@ class Gateway:
         """Close the next candidate that is still idle. Return False if there is none."""
         while self._eviction_candidates:
             last_active, connection = self._eviction_candidates.pop()
-            if connection.seen == last_active and connection in self._connections and connection.is_silent():
+            if connection.active_period == last_active and connection in self._connections and connection.is_idle():
                 del self._connections[connection]
-                self.port.on_refused("client", "idle")
-                connection.dismiss()
+                self.backend.on_refused("client", "idle")
+                connection.evict()
                 return True
         return False
 
@@ -201,7 +201,7 @@ class Gateway:
         loop = asyncio.get_running_loop()
         for connection in self._find_overdue(loop.time()):
             del self.deadlines[connection]
-            connection.overdue()
+            connection.on_deadline()
         self._disconnect_slow_clients()
         self._period_timer = loop.call_later(_PERIOD_S, self._on_period)
 
@@ -212,7 +212,7 @@ class Gateway:
         """
         early_cutoff = now
         if self.inboxes.is_over_budget:
-            early_cutoff += max(0.0, self._half_line_s - _HURRIED_S)
+            early_cutoff += max(0.0, self._line_timeout_s - _OVER_BUDGET_LINE_TIMEOUT_S)
         overdue = []
         for connection, deadline in self.deadlines.items():
             cutoff = now if connection in self.inboxes.waiting else early_cutoff
@@ -222,13 +222,13 @@ class Gateway:
 
     def _disconnect_slow_clients(self) -> None:
         """Disconnect the clients with the most unread replies until the total is within the budget."""
-        unread = {connection: size for connection in self._connections if (size := connection.unread())}
+        unread = {connection: size for connection in self._connections if (size := connection.unsent_bytes())}
         total = sum(unread.values())
         for connection in sorted(unread, key=unread.__getitem__, reverse=True):
             if total <= REPLIES:
                 break
             total -= unread[connection]
-            connection.cut_off()
+            connection.disconnect_slow_client()
 
 
 def _is_loopback(host: str) -> bool:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from typing import Protocol
 
-from node_runtime.protocol.budget import INBOXES
+from node_runtime.protocol.budget import REQUEST_BUFFERS
 
 _READ_SIZE = 64 * 1024
 _SMALL_READ_SIZE = 4 * 1024  # while the budget is exceeded
@@ -26,7 +26,7 @@ class Inboxes:
     """Tracks the total size of all inboxes. `buffer` receives the next read of any connection."""
 
     def __init__(self) -> None:
-        self.held = 0  # bytes
+        self.total_bytes = 0  # bytes
         self.waiting: dict[InboxOwner, None] = {}  # clients with an incomplete request, oldest first
         self._exempt: InboxOwner | None = None  # the one client that is read despite the budget
         self._full_buffer = memoryview(bytearray(_READ_SIZE))  # shared: it is emptied before the loop reads again
@@ -35,11 +35,11 @@ class Inboxes:
     @property
     def is_over_budget(self) -> bool:
         """Whether the inboxes hold more than their budget."""
-        return self.held > INBOXES
+        return self.total_bytes > REQUEST_BUFFERS
 
-    def change(self, client: InboxOwner, size: int, size_before: int) -> None:
+    def record_size(self, client: InboxOwner, size: int, size_before: int) -> None:
         """Record the new size of a client's inbox, and resume the next waiting client if possible."""
-        self.held += size - size_before
+        self.total_bytes += size - size_before
         if self.is_over_budget:
             self.buffer = self._full_buffer[:_SMALL_READ_SIZE]
         else:
@@ -48,7 +48,7 @@ class Inboxes:
             self.waiting.pop(client, None)
             if client is self._exempt:
                 self._exempt = None
-        if self.waiting and (self._exempt is None or self.held < INBOXES // 2):
+        if self.waiting and (self._exempt is None or self.total_bytes < REQUEST_BUFFERS // 2):
             self._exempt = next(iter(self.waiting))
             del self.waiting[self._exempt]
             asyncio.get_running_loop().call_soon(self._exempt.resume_input)

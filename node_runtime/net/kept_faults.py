@@ -12,11 +12,11 @@ import socket
 from collections.abc import Collection, Sequence
 from typing import Any
 
-FAULTS = "faults"  # the file in a node's data directory
+FAULTS_FILE = "faults"  # the file in a node's data directory
 Requests = Sequence[dict[str, Any]]
 
 
-def keep(path: str, requests: Requests, now: int) -> None:
+def save_faults(path: str, requests: Requests, now: int) -> None:
     """Replace the stored faults with these. `now` is in ticks of the machine's monotonic clock."""
     with contextlib.suppress(OSError):  # if the disk is full, they last only as long as the process
         if not requests:
@@ -27,7 +27,7 @@ def keep(path: str, requests: Requests, now: int) -> None:
         os.replace(f"{path}.tmp", path)
 
 
-def kept(path: str, now: int) -> Requests:
+def load_faults(path: str, now: int) -> Requests:
     """Return the stored faults that have not expired, each with its remaining time."""
     try:
         with open(path, encoding="utf-8") as file:
@@ -49,10 +49,10 @@ def kept(path: str, now: int) -> Requests:
         return []
 
 
-def forget(path: str, kinds: Collection[str] = ()) -> None:
+def remove_faults(path: str, kinds: Collection[str] = ()) -> None:
     """Remove the stored faults of a node that is not running: those of the given kinds, or all if none are given."""
     with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
         with open(path, encoding="utf-8") as file:
             stored = json.load(file)
         remaining = [request for request in stored["faults"] if kinds and request["kind"] not in kinds]
-        keep(path, remaining, stored["at"])
+        save_faults(path, remaining, stored["at"])

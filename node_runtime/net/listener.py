@@ -14,7 +14,7 @@ import socket
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
-from node_runtime.platform import most_descriptors
+from node_runtime.platform import open_file_limit
 from node_runtime.protocol.config import Address
 
 _BATCH = 16  # connections accepted before other callbacks get to run
@@ -132,7 +132,7 @@ class Listener:
             return sock
         # The last quarter of the descriptors is reserved for the node's files, its peers and health checks.
         # A new socket gets the lowest free number, so its number shows how many are in use.
-        if sock.fileno() >= most_descriptors() * 3 // 4:
+        if sock.fileno() >= open_file_limit() * 3 // 4:
             sock.close()
             raise OSError(errno.EMFILE, "too many clients")
         sock.setblocking(False)

@@ -8,9 +8,9 @@ from __future__ import annotations
 import hmac
 import re
 
-from node_runtime.net.client_port import NodePort, Rest, Sink
+from node_runtime.net.client_port import GatewayBackend, ReplySink, WaitReason
 from node_runtime.net.pacing import SLICE
-from node_runtime.protocol.messages import Row
+from node_runtime.protocol.messages import MessagePosition
 from node_runtime.tls import monitoring_token
 
 MAX_HEAD = 16 * 1024  # bytes of a request
@@ -72,27 +72,29 @@ def to_prometheus_text(openmetrics: str) -> str:
     return _SUFFIXED.sub(rename_family, _OPENMETRICS_ONLY.sub("", openmetrics))
 
 
-def response(status: int, body: str, kind: str = _TEXT, *, fields: str = "", has_body: bool = True) -> str:
+def format_response(
+    status: int, body: str, content_type: str = _TEXT, *, extra_headers: str = "", has_body: bool = True
+) -> str:
     """Return a complete HTTP response. `extra_headers` are additional header lines."""
     size = len(body.encode())
-    head = f"HTTP/1.1 {status} {_PHRASES[status]}\r\nContent-Type: {kind}\r\nContent-Length: {size}\r\n{fields}"
+    head = f"HTTP/1.1 {status} {_PHRASES[status]}\r\nContent-Type: {content_type}\r\nContent-Length: {size}\r\n{extra_headers}"
     head += "Cache-Control: no-store\r\nConnection: close\r\n\r\n"
     return head + body if has_body else head
 
 
-class MonitoringTalk:
+class HttpHandler:
     """The `ProtocolHandler` for HTTP."""
 
-    def __init__(self, backend: NodePort, sink: Sink, token: str | None = None) -> None:
+    def __init__(self, backend: GatewayBackend, sink: ReplySink, token: str | None = None) -> None:
         self._backend = backend
         self._sink = sink
         self._tokens = () if token is None else (token.encode(), monitoring_token(token).encode())
-        self.is_let_in = token is None
-        self.added = 0
+        self.is_authenticated = token is None
+        self.messages_added = 0
         self.overhead = 0
-        self.rest = Rest.HALF
+        self.wait_reason = WaitReason.MORE_INPUT
 
-    def feed(self, data: bytes, most: int = SLICE) -> bytes:
+    def feed(self, data: bytes, limit: int = SLICE) -> bytes:
         """Answer the request once it is complete."""
         line, has_newline, _ = data.partition(b"\n")
         request = _REQUEST_LINE.match(line)
@@ -108,15 +110,15 @@ class MonitoringTalk:
             self._answer(request[1], request[2], head)
         return b""
 
-    def end(self, data: bytes) -> bytes:
+    def feed_eof(self, data: bytes) -> bytes:
         """Answer a request whose final line endings are missing."""
         return self.feed(data + b"\r\n\r\n") if data else b""
 
     def is_waiting(self) -> bool:
-        """See `Talk`."""
+        """See `ProtocolHandler`."""
         return False
 
-    def committed(self, session: str, rows: list[Row], *, again: bool = False) -> None:
+    def committed(self, session: str, rows: list[MessagePosition], *, is_duplicate: bool = False) -> None:
         """Do nothing: an HTTP client sends no messages."""
 
     def failed(self, session: str, seq: int, code: str, text: str, retry: bool, expected: int | None = None) -> None:
@@ -134,12 +136,12 @@ class MonitoringTalk:
         elif method not in {b"GET", b"HEAD"}:
             self._refuse(405, "bad_method", "only GET and HEAD", "Allow: GET, HEAD\r\n")
         elif path == b"/metrics" and prefers_plain_text(head):
-            self._finish(response(200, to_prometheus_text(self._backend.metrics()), PROMETHEUS, has_body=has_body))
+            self._finish(format_response(200, to_prometheus_text(self._backend.metrics()), PROMETHEUS, has_body=has_body))
         elif path == b"/metrics":
-            self._finish(response(200, self._backend.metrics(), METRICS, has_body=has_body))
+            self._finish(format_response(200, self._backend.metrics(), METRICS, has_body=has_body))
         else:
             status, text = self._check_health()
-            self._finish(response(status, text, has_body=has_body))
+            self._finish(format_response(status, text, has_body=has_body))
 
     def _check_health(self) -> tuple[int, str]:
         """Return the status code and the body for /health."""
@@ -150,7 +152,7 @@ class MonitoringTalk:
 
     def _refuse(self, status: int, code: str, why: str, extra_headers: str = "", *, has_body: bool = True) -> None:
         self._backend.on_refused("client", code)
-        self._finish(response(status, f"{why}\n", fields=extra_headers, has_body=has_body))
+        self._finish(format_response(status, f"{why}\n", extra_headers=extra_headers, has_body=has_body))
 
     def _finish(self, text: str) -> None:
         self.overhead += 1

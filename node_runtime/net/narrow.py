@@ -28,13 +28,13 @@ class Pausable(Protocol):
         """Resume writing, because the buffer has room again or is empty."""
 
 
-class Bottleneck:
+class RateLimiter:
     """The rate limit of the link to one peer. Its connections share the rate evenly, as TCP connections do."""
 
     def __init__(self, faults: LinkFaults, peer: NodeId) -> None:
         self._faults = faults
         self._peer = peer
-        self._waiting: set[RateGate] = set()
+        self._waiting: set[ThrottledTransport] = set()
         self._credit = 0.0  # bytes that the rate allows and that have not been sent
         self._last_step = 0
         self._timer: asyncio.TimerHandle | None = None
@@ -43,7 +43,7 @@ class Bottleneck:
         """Return whether a rate limit is active."""
         return self._faults.active and self._faults.rate_to(self._peer, steady_ticks()) is not None
 
-    def backlog(self) -> int:
+    def buffer_limit(self) -> int:
         """Return how many bytes may be buffered before the writer is paused.
 
         On a link with a delay, the buffer must last until the writer's next data has passed the delay.
@@ -51,7 +51,7 @@ class Bottleneck:
         rate = self._faults.rate_to(self._peer, steady_ticks()) or 0
         return SEND_BUFFER + min(int(rate * self._faults.delay_to(self._peer)), MAX_DELAY_BUFFER)
 
-    def wait(self, gate: RateGate) -> None:
+    def add(self, gate: ThrottledTransport) -> None:
         """Start releasing this connection's buffered data at the limited rate."""
         self._waiting.add(gate)
         if self._timer is None:
@@ -59,7 +59,7 @@ class Bottleneck:
             self._last_step = steady_ticks()
             self._schedule_step()
 
-    def forget(self, gate: RateGate) -> None:
+    def discard(self, gate: ThrottledTransport) -> None:
         """Stop serving a connection that has nothing more to send."""
         self._waiting.discard(gate)
 
@@ -73,19 +73,21 @@ class Bottleneck:
         if rate is not None:
             self._credit += (now - self._last_step) * rate
         self._last_step = now
-        gates = sorted(self._waiting, key=RateGate.waiting)  # smallest first, so that their unused share goes to the others
+        gates = sorted(
+            self._waiting, key=ThrottledTransport.buffered_bytes
+        )  # smallest first, so that their unused share goes to the others
         for index, gate in enumerate(gates):
             gates_left = len(gates) - index
-            share = gate.waiting() if rate is None else int(self._credit / gates_left)
+            share = gate.buffered_bytes() if rate is None else int(self._credit / gates_left)
             self._credit -= gate.release(share)
         if self._waiting:
             self._schedule_step()
 
 
-class RateGate(asyncio.WriteTransport):
+class ThrottledTransport(asyncio.WriteTransport):
     """A transport that passes data to the real one at the rate of its `RateLimiter`."""
 
-    def __init__(self, limiter: Bottleneck, transport: asyncio.WriteTransport, writer: Pausable) -> None:
+    def __init__(self, limiter: RateLimiter, transport: asyncio.WriteTransport, writer: Pausable) -> None:
         super().__init__()
         self._limiter = limiter
         self._transport = transport
@@ -99,12 +101,12 @@ class RateGate(asyncio.WriteTransport):
             self._transport.write(data)
             return
         self._buffer += data
-        self._limiter.wait(self)
-        if len(self._buffer) > self._limiter.backlog():
+        self._limiter.add(self)
+        if len(self._buffer) > self._limiter.buffer_limit():
             self._has_paused = True
             self._writer.pause_writing()
 
-    def waiting(self) -> int:
+    def buffered_bytes(self) -> int:
         """Return the number of bytes that the link has not carried yet."""
         return len(self._buffer)
 
@@ -115,8 +117,8 @@ class RateGate(asyncio.WriteTransport):
         if data:
             self._transport.write(data)
         if not self._buffer:
-            self._limiter.forget(self)
-        if not self._buffer or (self._has_paused and len(self._buffer) <= self._limiter.backlog()):
+            self._limiter.discard(self)
+        if not self._buffer or (self._has_paused and len(self._buffer) <= self._limiter.buffer_limit()):
             self._has_paused = False
             self._writer.resume_writing()
         return len(data)
@@ -140,4 +142,4 @@ class RateGate(asyncio.WriteTransport):
     def drop(self) -> None:
         """Discard the buffered data of a connection that has closed."""
         self._buffer.clear()
-        self._limiter.forget(self)
+        self._limiter.discard(self)

@@ -14,21 +14,21 @@ from operator import itemgetter
 from typing import Any
 
 from node_runtime.errors import ClientProtocolError
-from node_runtime.net.client_port import RECOVER_HINT, NodePort, Rest, Sink, check_cluster
+from node_runtime.net.client_port import RECOVER_HINT, GatewayBackend, ReplySink, WaitReason, check_cluster
 from node_runtime.net.pacing import SLICE
 from node_runtime.protocol.client_lines import (
     MAX_LINE,
     Append,
     ack_line,
     error_line,
-    garbage,
+    garbage_error,
     ok_line,
     read_append,
     read_request,
     read_session,
-    read_single,
+    read_single_append,
 )
-from node_runtime.protocol.messages import Message, NodeId, Row
+from node_runtime.protocol.messages import Message, MessagePosition, NodeId
 
 _SUBMIT_AT = 1024  # messages after which the node is asked whether it can take more
 _DUPLICATES_PER_REQUEST = 64  # this many duplicates in a batch count as one request of overhead
@@ -62,14 +62,14 @@ class SessionReplies:
         else:
             self._insert(append.first, append.last)
 
-    def committed(self, rows: list[Row], *, again: bool = False) -> list[str]:
+    def committed(self, rows: list[MessagePosition], *, is_duplicate: bool = False) -> list[str]:
         """Return the ack lines for `rows`, followed by the errors that were waiting for them."""
         last = rows[-1][0]
         if self.batches:
-            lines = self._merge_acks(rows, again=again)
+            lines = self._merge_acks(rows, is_duplicate=is_duplicate)
         else:
             session = self.session
-            lines = [ack_line(session, row, again=again) for row in rows]
+            lines = [ack_line(session, row, is_duplicate=is_duplicate) for row in rows]
         awaiting = self.awaiting
         answered = 0
         while answered < len(awaiting) and awaiting[answered][1] <= last:
@@ -125,7 +125,7 @@ class SessionReplies:
             ready.append(line)
         return ready
 
-    def _merge_acks(self, rows: list[Row], *, again: bool) -> list[str]:
+    def _merge_acks(self, rows: list[MessagePosition], *, is_duplicate: bool) -> list[str]:
         """Return the ack lines for consecutive rows. Rows of the same batch and the same round share one line."""
         lines: list[str] = []
         batches = self.batches
@@ -135,7 +135,7 @@ class SessionReplies:
             while batches and batches[0][1] < seq:
                 batches.popleft()
             if not batches or seq < batches[0][0]:  # not part of a batch
-                lines.append(ack_line(self.session, rows[start], again=again))
+                lines.append(ack_line(self.session, rows[start], is_duplicate=is_duplicate))
                 start += 1
                 continue
             left_in_batch = batches[0][1] - seq + 1
@@ -144,7 +144,7 @@ class SessionReplies:
                 stop = start + 1
                 while rows[stop][1] == round_index:
                     stop += 1
-            lines.append(ack_line(self.session, rows[stop - 1], seq, again=again))
+            lines.append(ack_line(self.session, rows[stop - 1], seq, is_duplicate=is_duplicate))
             start = stop
         last_seq = rows[-1][0]
         while batches and batches[0][1] <= last_seq:
@@ -152,55 +152,55 @@ class SessionReplies:
         return lines
 
 
-class NativeTalk:
+class JsonHandler:
     """The `ProtocolHandler` for JSON Lines."""
 
-    def __init__(self, node: NodeId, backend: NodePort, sink: Sink, token: str | None = None) -> None:
+    def __init__(self, node: NodeId, backend: GatewayBackend, sink: ReplySink, token: str | None = None) -> None:
         self._token = token
-        self.is_let_in = token is None
+        self.is_authenticated = token is None
         self._may_write = token is None  # the read token authenticates a client, but only for reading
         self._node = node
         self._backend = backend
         self._sink = sink
-        self.added = 0
+        self.messages_added = 0
         self.overhead = 0
         self._sessions: dict[str, SessionReplies] = {}
         self._single: Message | None = None  # the one outstanding message of the fast path
         self._unsubmitted: list[Message] = []  # parsed, but not submitted yet
         self._pending_hellos = 0  # unanswered `hello` requests
         self._has_room = True  # in the node's queue
-        self.rest = Rest.HALF
+        self.wait_reason = WaitReason.MORE_INPUT
 
-    def take_single(self, data: bytes) -> bool:
+    def try_fast_path(self, data: bytes) -> bool:
         """Submit `data` if it is exactly one message and nothing is outstanding. Return False if it needs `feed` instead.
 
         This is the fast path for a client that sends one message at a time: there is no order of replies to track.
         """
         if self._single is not None or self._sessions or not self._may_write or not self._backend.can_take():
             return False
-        message = read_single(data, self._node)
+        message = read_single_append(data, self._node)
         if message is None:
             return False
         self._single = message
         self._backend.submit([message], self)
         return True
 
-    def feed(self, data: bytes, most: int = SLICE) -> bytes:
+    def feed(self, data: bytes, limit: int = SLICE) -> bytes:
         """Process up to `limit` complete lines. Return the remaining bytes."""
         self._track_single()
-        *lines, remainder = data.split(b"\n", most)
+        *lines, remainder = data.split(b"\n", limit)
         unprocessed = self._process_lines(lines) if lines else 0
         if unprocessed is None:
             return b""
         if unprocessed:
             remainder = b"\n".join([*lines[-unprocessed:], remainder])
-        self.rest = Rest.WHOLE if unprocessed or b"\n" in remainder else Rest.HALF
-        if self.rest is Rest.HALF and len(remainder) > MAX_LINE:
-            self._refuse(garbage(f"a line is longer than {MAX_LINE} bytes", "too_long"))
+        self.wait_reason = WaitReason.CAPACITY if unprocessed or b"\n" in remainder else WaitReason.MORE_INPUT
+        if self.wait_reason is WaitReason.MORE_INPUT and len(remainder) > MAX_LINE:
+            self._refuse(garbage_error(f"a line is longer than {MAX_LINE} bytes", "too_long"))
             return b""
         return remainder
 
-    def end(self, data: bytes) -> bytes:
+    def feed_eof(self, data: bytes) -> bytes:
         """Process a last line that has no newline."""
         return self.feed(data + b"\n") if data.strip() else b""
 
@@ -210,22 +210,22 @@ class NativeTalk:
             return True
         return any(replies.awaiting for replies in self._sessions.values())
 
-    def committed(self, session: str, rows: list[Row], *, again: bool = False) -> None:
+    def committed(self, session: str, rows: list[MessagePosition], *, is_duplicate: bool = False) -> None:
         """See `Replies`."""
-        if again:
+        if is_duplicate:
             self.overhead += 1 + len(rows) // _DUPLICATES_PER_REQUEST
         else:
-            self.added += len(rows)
+            self.messages_added += len(rows)
         single = self._single
         if single is not None and len(rows) == 1 and rows[0][0] == single.seq and session == single.session:
             self._single = None
-            self._sink.reply(ack_line(session, rows[0], again=again))
+            self._sink.reply(ack_line(session, rows[0], is_duplicate=is_duplicate))
             return
         self._track_single()
         replies = self._sessions.get(session)
         if replies is None or not rows:
             return
-        for line in replies.committed(rows, again=again):
+        for line in replies.committed(rows, is_duplicate=is_duplicate):
             self._sink.reply(line)
         self._forget_if_done(replies)
 
@@ -281,14 +281,14 @@ class NativeTalk:
     def _process_line(self, data: bytes) -> bool:
         """Process one line. Return False if it has to wait for room in the node's queue."""
         if len(data) > MAX_LINE:
-            raise garbage(f"a line is longer than {MAX_LINE} bytes", "too_long")
+            raise garbage_error(f"a line is longer than {MAX_LINE} bytes", "too_long")
         line = data.decode("utf-8", "surrogateescape")
         request = read_request(line)
         operation = request.get("op")
         if operation == "read":
             self.overhead += 1
             self._sink.start_read(request)
-            self.is_let_in = True
+            self.is_authenticated = True
             return True
         if self._token is not None and not self._may_write:
             self._authenticate(request, self._token)
@@ -319,7 +319,7 @@ class NativeTalk:
             raise ClientProtocolError(
                 "wrong_token", "this is not the token of this cluster; `votesync access` has it", close=True
             )
-        self.is_let_in = True
+        self.is_authenticated = True
         self._may_write = True
 
     def _handle_append(self, request: dict[str, Any]) -> None:
@@ -347,7 +347,7 @@ class NativeTalk:
         self._pending_hellos -= 1
         if last is not None:
             self._sink.reply(ok_line({"session": session, "last_seq": last}))
-        elif outage := self._backend.outage():
+        elif outage := self._backend.outage_reason():
             self._sink.reply(
                 error_line("unavailable", f"{outage}; try again, or use another node", session=session, retry=True)
             )
@@ -373,7 +373,7 @@ class NativeTalk:
         for ready in replies.failed(error.seq, line, submitted=False):
             self._sink.reply(ready)
         if len(replies.held) > _MAX_HELD:
-            self._refuse(garbage(f"more than {_MAX_HELD} invalid requests in one session"))
+            self._refuse(garbage_error(f"more than {_MAX_HELD} invalid requests in one session"))
 
     def _refuse(self, error: ClientProtocolError) -> None:
         self.overhead += 2  # the request, and the connection that ends with it

@@ -101,7 +101,7 @@ class OperatorPort:
         self._handshaking[tls_socket] = None
         try:
             tls_socket.do_handshake()
-            owner = tls.identity(tls_socket)
+            owner = tls.peer_identity(tls_socket)
             if owner.role != "operator" or owner.cluster != self._cluster:
                 raise ssl.SSLError(f"refused a {owner.role} of {owner.cluster}")
         except BaseException:

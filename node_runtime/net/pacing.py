@@ -17,7 +17,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Protocol
 
-from node_runtime.clock import busy_ticks, steady_ticks
+from node_runtime.clock import cpu_ticks, steady_ticks
 
 SLICE = 64  # requests of a connection that are processed at once, at most
 FIRST_SLICE = 8  # the same before any of its messages is in the file
@@ -33,10 +33,10 @@ _PAUSE_S = 0.001  # after a limited slice, for each of its requests
 _PAUSE_FACTOR = 9  # the pause is at least this multiple of the time for the slice and the node's resulting step
 
 
-class Paced(Protocol):
+class PacedConnection(Protocol):
     """A connection with unprocessed requests."""
 
-    def work(self, most: int = SLICE) -> int:
+    def process_requests(self, limit: int = SLICE) -> int:
         """Process up to `limit` requests, and rejoin a queue if any are left. Return how many of them added no message."""
 
     def is_waiting(self) -> bool:
@@ -53,13 +53,13 @@ class Pacer:
         self._room = room
         self._is_shared = is_shared
         self._backlog_timer: asyncio.TimerHandle | None = None
-        self.backlog: dict[Paced, None] = {}  # both queues are in order of arrival
-        self._limited: dict[Paced, None] = {}
+        self.backlog: dict[PacedConnection, None] = {}  # both queues are in order of arrival
+        self._limited: dict[PacedConnection, None] = {}
         self._is_scheduled = False
         self._limited_timer: asyncio.TimerHandle | None = None
         self._limited_from = 0.0  # when the next limited slice may start
 
-    def enqueue(self, client: Paced, *, is_limited: bool) -> None:
+    def enqueue(self, client: PacedConnection, *, is_limited: bool) -> None:
         """Queue a connection, to have its `process_requests` called later."""
         if is_limited:
             self._limited[client] = None
@@ -70,7 +70,7 @@ class Pacer:
             self._is_scheduled = True
             asyncio.get_running_loop().call_soon(self._resume_scheduled)
 
-    def discard(self, client: Paced) -> None:
+    def discard(self, client: PacedConnection) -> None:
         """Remove a closed connection from the queues."""
         self.backlog.pop(client, None)
         self._limited.pop(client, None)
@@ -83,9 +83,9 @@ class Pacer:
         if not self._is_shared():
             self._serve_backlog(room)
             return
-        cpu_before = busy_ticks()
+        cpu_before = cpu_ticks()
         self._serve_backlog(min(room, SLICE))
-        pause = _SHARED_FACTOR * (busy_ticks() - cpu_before) / 1_000_000
+        pause = _SHARED_FACTOR * (cpu_ticks() - cpu_before) / 1_000_000
         pause = min(max(_MIN_SHARED_PAUSE_S, pause), _MAX_SHARED_PAUSE_S)
         self._backlog_timer = asyncio.get_running_loop().call_later(pause, self._end_pause)
 
@@ -99,7 +99,7 @@ class Pacer:
 
     def _serve_backlog(self, room: int) -> None:
         while self.backlog and room > 0:
-            _pop_first(self.backlog).work(min(SLICE, room))
+            _pop_first(self.backlog).process_requests(min(SLICE, room))
             room -= SLICE
 
     def _end_pause(self) -> None:
@@ -116,17 +116,17 @@ class Pacer:
 
     def _serve_limited(self) -> None:
         began = steady_ticks()
-        cpu_before = busy_ticks()
+        cpu_before = cpu_ticks()
         count = min(len(self._limited), _LIMITED_SLICE)
         clients = [_pop_first(self._limited) for _ in range(count)]
         requests = 0
         for client in clients:
-            requests += max(1, client.work(_LIMITED_SLICE // count))
+            requests += max(1, client.process_requests(_LIMITED_SLICE // count))
         if any(client.is_waiting() for client in clients):
             # Measure elapsed time after the node's step, during which all clients may have waited for the disk.
             asyncio.get_running_loop().call_soon(lambda: self._pause_limited(steady_ticks() - began, requests))
         else:
-            self._pause_limited(busy_ticks() - cpu_before, requests)
+            self._pause_limited(cpu_ticks() - cpu_before, requests)
 
     def _pause_limited(self, spent_ticks: int, requests: int) -> None:
         pause = max(_PAUSE_S * requests, _PAUSE_FACTOR * spent_ticks / 1_000_000)
@@ -135,7 +135,7 @@ class Pacer:
         self._schedule_limited()
 
 
-def _pop_first(queue: dict[Paced, None]) -> Paced:
+def _pop_first(queue: dict[PacedConnection, None]) -> PacedConnection:
     client = next(iter(queue))
     del queue[client]
     return client

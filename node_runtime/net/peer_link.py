@@ -17,15 +17,15 @@ from typing import Any, cast
 from node_runtime.clock import steady_ticks
 from node_runtime.errors import PeerProtocolError
 from node_runtime.net.names import resolve
-from node_runtime.net.peers import Passes, Reports, tune
-from node_runtime.net.secured import Secured
+from node_runtime.net.peers import CertificateChecker, EventReporter, configure_socket
+from node_runtime.net.secured import TlsTransport
 from node_runtime.protocol.budget import LINK
-from node_runtime.protocol.codec import encode_early_hello, encode_hello, read_answer, to_early
+from node_runtime.protocol.codec import encode_hello, encode_legacy_hello, read_hello_answer, to_legacy_frame
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import ANY_JOURNAL, NodeId
 
 MAX_QUEUE = LINK  # bytes queued for one connection
-UNSENT_IN_KERNEL = 128 * 1024  # bulk data that the kernel buffers beyond what is in flight: 100 ms at 10 Mbit/s
+MAX_UNSENT_IN_KERNEL = 128 * 1024  # bulk data that the kernel buffers beyond what is in flight: 100 ms at 10 Mbit/s
 STALLED_SWEEPS = 3  # a connection with queued data is closed after this many sweeps without progress
 DIAL_SECONDS = 3.0
 MIN_BACKOFF_SECONDS = 0.05
@@ -39,11 +39,11 @@ class LinkContext:
 
     tag: bytes
     me: NodeId
-    reports: Reports
-    passes: Passes
+    reporter: EventReporter
+    certificates: CertificateChecker
     tls: ssl.SSLContext | None
-    dirty: list[Outbound]  # connections that wait for the next flush
-    early: set[NodeId]  # peers whose last hello used the early version of the protocol
+    dirty: list[OutboundConnection]  # connections that wait for the next flush
+    early_peers: set[NodeId]  # peers whose last hello used the early version of the protocol
 
 
 class PeerLink:
@@ -53,7 +53,7 @@ class PeerLink:
         self.context = context
         self.peer = peer
         self.hello = encode_hello(context.tag, context.me)
-        self.is_early = False  # the peer speaks the early version of the protocol
+        self.uses_early_protocol = False  # the peer speaks the early version of the protocol
         self._expected_journal = ANY_JOURNAL  # the journal id that the member list has for this peer
         self._connected_journal = ANY_JOURNAL  # the journal id of the node that answered
         self.sent = 0  # frames
@@ -61,7 +61,7 @@ class PeerLink:
         self.dials = 0
         self.error = "not connected yet"
         self.addresses: tuple[Address, ...] = (address,)
-        self.connections: tuple[Outbound, Outbound] | None = None  # (control messages, bulk data)
+        self.connections: tuple[OutboundConnection, OutboundConnection] | None = None  # (control messages, bulk data)
         self._busy = False  # as last reported to the driver
 
     @property
@@ -79,25 +79,25 @@ class PeerLink:
         is_busy = self.connections is not None and self.connections[1].is_congested()
         if is_busy != self._busy:
             self._busy = is_busy
-            self.context.reports.busy(self.peer, is_busy)
+            self.context.reporter.busy_changed(self.peer, is_busy)
 
-    def queued(self) -> int:
+    def queued_bytes(self) -> int:
         """Return the number of bytes that the kernel has not accepted yet."""
-        return sum(connection.queued() for connection in self.connections or ())
+        return sum(connection.queued_bytes() for connection in self.connections or ())
 
     def sweep(self) -> None:
         """Close the link if it has queued data but makes no progress, or if the peer has changed its protocol version."""
-        if self.connections is not None and self.is_early != (self.peer in self.context.early):
+        if self.connections is not None and self.uses_early_protocol != (self.peer in self.context.early_peers):
             self._take_down("the peer speaks another version now")
         if any(connection.is_stalled() for connection in self.connections or ()):
             self._take_down("the peer does not read")
 
-    def hang_up(self) -> None:
+    def close(self) -> None:
         """Close both connections once the written data is sent."""
         for connection in self.connections or ():
             connection.close()
 
-    async def keep(self) -> None:
+    async def maintain(self) -> None:
         """Keep the link up until cancelled: reconnect whenever it goes down, with exponential backoff."""
         backoff = MIN_BACKOFF_SECONDS
         while True:
@@ -114,25 +114,25 @@ class PeerLink:
             await asyncio.sleep(backoff)
             backoff = min(backoff * 2, MAX_BACKOFF_SECONDS)
 
-    def lost(self, connection: Outbound, error: str) -> None:
+    def on_connection_lost(self, connection: OutboundConnection, error: str) -> None:
         """Take the link down if the connection that has closed is one of its current two."""
         if self.connections is not None and connection in self.connections:
             self._take_down(error)
 
-    def refuse(self, problem: str) -> None:
+    def report_refusal(self, problem: str) -> None:
         """Report that the other side does not behave like a peer, or does not accept this node as one."""
-        self.context.reports.refused(f"node {self.peer}: {problem}")
+        self.context.reporter.refused(f"node {self.peer}: {problem}")
 
-    def recheck(self) -> None:
+    def recheck_certificates(self) -> None:
         """Close the link if the peer's certificate has been revoked."""
         try:
             for connection in self.connections or ():
-                connection.check()
+                connection.check_certificate()
         except PeerProtocolError as error:
-            self.refuse(str(error))
+            self.report_refusal(str(error))
             self._take_down(str(error))
 
-    def expect(self, journal: bytes) -> None:
+    def expect_journal(self, journal: bytes) -> None:
         """Accept only the node with this journal id as the peer, and disconnect from one that it replaced (invariant 88)."""
         self._expected_journal = journal
         if self.connections is not None and self._is_replaced(self._connected_journal):
@@ -141,16 +141,16 @@ class PeerLink:
     def _is_replaced(self, journal: bytes) -> bool:
         return ANY_JOURNAL not in (journal, self._expected_journal) and journal != self._expected_journal
 
-    async def _dial(self) -> tuple[Outbound, Outbound]:
+    async def _dial(self) -> tuple[OutboundConnection, OutboundConnection]:
         """Connect to the node that currently has the peer's id. Its address may differ from that of the node it replaced.
 
         An older version does not send its journal id. Such a node is used only if no other address has the expected journal.
         """
         error: OSError | UnicodeError = OSError("no address")
-        best: tuple[Outbound, Outbound] | None = None
-        self.is_early = self.peer in self.context.early
-        if self.is_early:
-            self.hello = encode_early_hello(self.context.tag, self.context.me)
+        best: tuple[OutboundConnection, OutboundConnection] | None = None
+        self.uses_early_protocol = self.peer in self.context.early_peers
+        if self.uses_early_protocol:
+            self.hello = encode_legacy_hello(self.context.tag, self.context.me)
         else:
             self.hello = encode_hello(self.context.tag, self.context.me)
         for address in self.addresses:
@@ -163,7 +163,7 @@ class PeerLink:
             if self._is_replaced(journal):
                 _abort_all(pair)
                 error = ConnectionRefusedError(f"a former node {self.peer} still runs at {address}: stop it")
-                self.refuse(f"a former node still runs at {address}")
+                self.report_refusal(f"a former node still runs at {address}")
             elif journal == self._expected_journal or len(self.addresses) == 1:
                 best = pair
                 self._connected_journal = journal
@@ -177,10 +177,10 @@ class PeerLink:
             raise error
         return best
 
-    async def _dial_at(self, address: Address) -> tuple[Outbound, Outbound]:
+    async def _dial_at(self, address: Address) -> tuple[OutboundConnection, OutboundConnection]:
         error: OSError = OSError("host name not found")
         for host in await resolve(address.host, address.port):
-            pair: list[Outbound] = []
+            pair: list[OutboundConnection] = []
             try:
                 async with asyncio.timeout(DIAL_SECONDS):
                     for bulk in (False, True):
@@ -197,23 +197,23 @@ class PeerLink:
             _abort_all(pair)
         raise error
 
-    def _new_connection(self, *, bulk: bool) -> Outbound:
-        return Outbound(self, bulk=bulk)
+    def _new_connection(self, *, bulk: bool) -> OutboundConnection:
+        return OutboundConnection(self, bulk=bulk)
 
-    async def _connect(self, host: str, port: int, *, bulk: bool) -> Outbound:
+    async def _connect(self, host: str, port: int, *, bulk: bool) -> OutboundConnection:
         connection = self._new_connection(bulk=bulk)
         protocol: asyncio.Protocol = connection
         if self.context.tls is not None:
-            protocol = Secured(connection, self.context.tls, connection.refuse, is_server=False)
+            protocol = TlsTransport(connection, self.context.tls, connection.refuse, is_server=False)
         await asyncio.get_running_loop().create_connection(lambda: protocol, host, port)
         return connection
 
-    def _bring_up(self, connections: tuple[Outbound, Outbound]) -> asyncio.Future[None]:
+    def _bring_up(self, connections: tuple[OutboundConnection, OutboundConnection]) -> asyncio.Future[None]:
         """Bring the link up with these connections. Return a future that completes when the link goes down."""
         self.connections = connections
         self._went_down = asyncio.get_running_loop().create_future()
         self.error = ""
-        self.context.reports.link(self.peer, True)
+        self.context.reporter.link_changed(self.peer, True)
         return self._went_down
 
     def _take_down(self, error: str) -> None:
@@ -223,12 +223,12 @@ class PeerLink:
         self.error = error
         _abort_all(connections)
         self._busy = False
-        self.context.reports.link(self.peer, False)
+        self.context.reporter.link_changed(self.peer, False)
         if not self._went_down.done():
             self._went_down.set_result(None)
 
 
-class Outbound(asyncio.Protocol):
+class OutboundConnection(asyncio.Protocol):
     """A connection that this node opened, with its queue of frames.
 
     The peer sends nothing on it but the reply to the hello. The future `answer` then gets the reason for a refusal, or "" if
@@ -264,8 +264,8 @@ class Outbound(asyncio.Protocol):
 
     def put(self, data: bytes) -> None:
         """Queue a frame, or drop it if the queue is full. An empty queue accepts a frame of any size."""
-        if self._link.is_early:
-            data = to_early(data)
+        if self._link.uses_early_protocol:
+            data = to_legacy_frame(data)
             if not data:  # the early version has no such message
                 return
         if self._is_paused or self._queue_bytes + len(data) > MAX_QUEUE:
@@ -289,7 +289,7 @@ class Outbound(asyncio.Protocol):
         self._link.sent += len(queue)
         self._transport.write(queue[0] if len(queue) == 1 else b"".join(queue))
 
-    def queued(self) -> int:
+    def queued_bytes(self) -> int:
         """Return the number of bytes that the kernel has not accepted yet."""
         return self._queue_bytes + self._buffered_bytes()
 
@@ -333,15 +333,15 @@ class Outbound(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         transport = cast(asyncio.Transport, transport)  # uvloop's transport has the same methods but another base class
         self._transport = self._wrap(transport)
-        tune(transport)
+        configure_socket(transport)
         if self._bulk:
             transport.set_write_buffer_limits(high=0)  # anything the kernel does not take at once counts as backpressure
             sock: Any = transport.get_extra_info("socket")
             if hasattr(socket, "TCP_NOTSENT_LOWAT"):
                 with contextlib.suppress(OSError):  # some systems refuse this after the other side has reset the connection
-                    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_IN_KERNEL)
+                    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, MAX_UNSENT_IN_KERNEL)
         self._transport.write(self._link.hello)
-        if self._link.is_early:
+        if self._link.uses_early_protocol:
             self.answer.set_result("")  # the early version does not reply to a hello
 
     def pause_writing(self) -> None:
@@ -358,14 +358,14 @@ class Outbound(asyncio.Protocol):
             return
         self._answer_bytes += data
         try:
-            answer = read_answer(self._answer_bytes, self._link.context.tag)
+            answer = read_hello_answer(self._answer_bytes, self._link.context.tag)
             if answer is None:
                 return
             if answer.problem:
                 raise PeerProtocolError(f"refused this node: {answer.problem}")
             if answer.node != self._link.peer:
                 raise PeerProtocolError(f"is at another address: node {answer.node} answers there")
-            self.check()
+            self.check_certificate()
             self.journal = answer.journal
             self.level = answer.level
         except PeerProtocolError as error:
@@ -373,17 +373,17 @@ class Outbound(asyncio.Protocol):
             return
         self.answer.set_result("")
 
-    def check(self) -> None:
+    def check_certificate(self) -> None:
         """Check the other side's certificate.
 
         Raises: PeerProtocolError.
         """
         if self._transport is not None:
-            self._link.context.passes.check(self._transport, self._link.peer)
+            self._link.context.certificates.check(self._transport, self._link.peer)
 
     def refuse(self, problem: str) -> None:
         """Report an invalid reply or certificate, and close the connection."""
-        self._link.refuse(problem)
+        self._link.report_refusal(problem)
         self._fail(problem)
 
     def eof_received(self) -> None:
@@ -402,10 +402,10 @@ class Outbound(asyncio.Protocol):
     def _fail(self, error: str) -> None:
         if not self.answer.done():
             self.answer.set_result(error)
-        self._link.lost(self, error)
+        self._link.on_connection_lost(self, error)
         self.abort()
 
 
-def _abort_all(connections: Iterable[Outbound]) -> None:
+def _abort_all(connections: Iterable[OutboundConnection]) -> None:
     for connection in connections:
         connection.abort()

@@ -17,18 +17,20 @@ from typing import Any, Protocol, cast
 
 from node_runtime.errors import PeerProtocolError, PeerVersionError
 from node_runtime.net.listener import Listener
-from node_runtime.net.secured import Secured
-from node_runtime.protocol.codec import FRAME, encode_answer, is_early_hello, is_hello, read_header, read_message
+from node_runtime.net.secured import TlsTransport
+from node_runtime.protocol.codec import FRAME, encode_hello_answer, is_hello, is_legacy_hello, read_header, read_message
 from node_runtime.protocol.config import NodeConfig
 from node_runtime.protocol.messages import ANY_JOURNAL, MAX_NODES, NodeId, PeerMessage
-from node_runtime.tls import TlsError, identity, server_context
+from node_runtime.tls import TlsError, peer_identity, server_context
 
-PER_PEER = 8  # connections per claimed node id: a peer has two, and perhaps two stale ones from before it reconnected
-STRANGERS = 16  # further connections that have not identified themselves yet
+MAX_CONNECTIONS_PER_PEER = (
+    8  # connections per claimed node id: a peer has two, and perhaps two stale ones from before it reconnected
+)
+MAX_UNIDENTIFIED = 16  # further connections that have not identified themselves yet
 # Deadlines are counted in sweeps, so that an hour's pause of the process counts as one second (invariant 49).
 FIRST_FRAME_SWEEPS = 5
-HALF_FRAME_SWEEPS = 10
-LEAST_GROWTH = 16 * 1024  # a large frame that grows by this many bytes per sweep is just on a slow link
+PARTIAL_FRAME_SWEEPS = 10
+MIN_GROWTH = 16 * 1024  # a large frame that grows by this many bytes per sweep is just on a slow link
 USER_TIMEOUT_MS = 3000
 _HEADER_SIZE = FRAME.size
 
@@ -49,7 +51,7 @@ class PeerEvents(Protocol):
         """Record that a connection was refused."""
 
 
-class Reports:
+class EventReporter:
     """Passes socket events on to the node, in a later iteration of the event loop.
 
     If the node were called from within a socket's callback, the loop could mistake its exceptions for socket errors and hide
@@ -60,12 +62,12 @@ class Reports:
         self._events = events
         self._closed = False
 
-    def link(self, peer: NodeId, up: bool) -> None:
+    def link_changed(self, peer: NodeId, up: bool) -> None:
         """Report that a link came up or went down."""
         if not self._closed:
             asyncio.get_running_loop().call_soon(self._events.on_link, peer, up)
 
-    def busy(self, peer: NodeId, busy: bool) -> None:
+    def busy_changed(self, peer: NodeId, busy: bool) -> None:
         """Report that a link is too busy for more bulk data, or no longer is."""
         if not self._closed:
             asyncio.get_running_loop().call_soon(self._events.on_link_busy, peer, busy)
@@ -75,7 +77,7 @@ class Reports:
         if not self._closed:
             asyncio.get_running_loop().call_soon(self._events.on_refused, "peer", reason)
 
-    def broken(self, error: BaseException, message: str = "failed to handle a peer's message") -> None:
+    def fatal_error(self, error: BaseException, message: str = "failed to handle a peer's message") -> None:
         """End the process, because a callback or task failed due to a bug or a broken disk (invariant 54)."""
         asyncio.get_running_loop().call_exception_handler({"message": message, "exception": error})
 
@@ -84,12 +86,12 @@ class Reports:
         self._closed = True
 
 
-class Passes:
+class CertificateChecker:
     """Checks that a peer's certificate belongs to the node that it claims to be. Without TLS it accepts everybody."""
 
     def __init__(self, cluster: str) -> None:
         self.cluster = cluster
-        self.expelled: frozenset[bytes] = frozenset()  # SHA-256 digests of the public keys of former members
+        self.revoked_keys: frozenset[bytes] = frozenset()  # SHA-256 digests of the public keys of former members
 
     def check(self, transport: asyncio.BaseTransport, node: NodeId) -> None:
         """Check the certificate at the other end of a connection.
@@ -100,41 +102,41 @@ class Passes:
         if ssl_object is None:
             return
         try:
-            owner = identity(ssl_object)
+            owner = peer_identity(ssl_object)
         except TlsError as error:
             raise PeerProtocolError(str(error)) from None
         if (owner.cluster, owner.role, owner.id) != (self.cluster, "node", node):
             raise PeerProtocolError(f"{owner.role} {owner.id} of cluster {owner.cluster} claims to be node {node}")
-        if owner.key in self.expelled:
+        if owner.key in self.revoked_keys:
             raise PeerProtocolError(f"the certificate is that of a former node {node}")
 
 
-class PeerPort:
+class PeerServer:
     """Listens for peers, and holds all inbound connections, oldest first."""
 
     def __init__(
         self,
         config: NodeConfig,
         events: PeerEvents,
-        reports: Reports,
-        passes: Passes | None = None,
+        reporter: EventReporter,
+        certificates: CertificateChecker | None = None,
         journal: bytes = ANY_JOURNAL,
     ) -> None:
         self.tag = config.cluster_tag
         self.me = config.node
         self.peers = set(config.peers) - {config.node}
-        self.early: set[NodeId] = set()  # peers whose last hello used the early version of the protocol
-        self.unspoken: dict[NodeId, str] = {}  # nodes that share no protocol version with this one, with advice
-        self.welcome = encode_answer(self.tag, config.node, journal=journal)
-        self.refusal = partial(encode_answer, self.tag, config.node)
-        self.passes = passes or Passes(config.cluster)
+        self.early_peers: set[NodeId] = set()  # peers whose last hello used the early version of the protocol
+        self.incompatible_peers: dict[NodeId, str] = {}  # nodes that share no protocol version with this one, with advice
+        self.welcome = encode_hello_answer(self.tag, config.node, journal=journal)
+        self.encode_refusal = partial(encode_hello_answer, self.tag, config.node)
+        self.certificates = certificates or CertificateChecker(config.cluster)
         self.on_message = events.on_message
-        self.reports = reports
+        self.reporter = reporter
         self.received: Counter[NodeId] = Counter()
         self.sweeps = 0
         self._address = config.peer_address
         self._tls = None if config.tls is None else server_context(config.tls)
-        self._connections: dict[Inbound, None] = {}
+        self._connections: dict[InboundConnection, None] = {}
         self._listener: Listener | None = None
 
     async def start(self) -> None:
@@ -147,15 +149,15 @@ class PeerPort:
     def close(self) -> None:
         """Close all connections and stop listening."""
         for connection in list(self._connections):
-            connection.hang_up()
+            connection.abort()
         if self._listener is not None:
             self._listener.close()
 
-    def claims(self) -> Counter[NodeId | None]:
+    def count_connections(self) -> Counter[NodeId | None]:
         """Return the number of connections of each sender. Unidentified connections are counted under None."""
         return Counter(connection.sender for connection in self._connections)
 
-    def meet(self, peers: Iterable[NodeId]) -> None:
+    def add_peers(self, peers: Iterable[NodeId]) -> None:
         """Add nodes to the known peers."""
         self.peers |= set(peers) - {self.me}
 
@@ -166,43 +168,43 @@ class PeerPort:
             connection.sweep()
 
     def _create_protocol(self) -> asyncio.Protocol:
-        connection = Inbound(self)
+        connection = InboundConnection(self)
         if self._tls is None:
             return connection
-        return Secured(connection, self._tls, connection.refuse, is_server=True)
+        return TlsTransport(connection, self._tls, connection.refuse, is_server=True)
 
-    def recheck(self) -> None:
+    def recheck_certificates(self) -> None:
         """Close the connections of peers whose certificates have been revoked."""
         for connection in list(self._connections):
-            connection.recheck()
+            connection.recheck_certificate()
 
     # --- called by the connections ---
 
-    def admit(self, connection: Inbound) -> None:
+    def admit(self, connection: InboundConnection) -> None:
         """Register a new connection. Above the limit, close the oldest one that is not from a known peer."""
         self._connections[connection] = None
-        if len(self._connections) > PER_PEER * len(self.peers) + STRANGERS:
+        if len(self._connections) > MAX_CONNECTIONS_PER_PEER * len(self.peers) + MAX_UNIDENTIFIED:
             unknown = next(other for other in self._connections if other.sender not in self.peers)
             unknown.refuse("too many connections")
 
-    def identified(self, connection: Inbound) -> None:
+    def on_identified(self, connection: InboundConnection) -> None:
         """If too many connections now claim the same node as this one, close the other one that has been idle the longest."""
         others = [other for other in self._connections if other.sender == connection.sender and other is not connection]
-        if len(others) >= PER_PEER:
-            longest_idle = min(others, key=lambda other: other.seen)
+        if len(others) >= MAX_CONNECTIONS_PER_PEER:
+            longest_idle = min(others, key=lambda other: other.active_sweep)
             longest_idle.refuse(f"too many connections claim to be node {connection.sender}")
 
-    def forget(self, connection: Inbound) -> None:
+    def forget(self, connection: InboundConnection) -> None:
         """Unregister a connection that has closed."""
         self._connections.pop(connection, None)
 
 
-class Inbound(asyncio.Protocol):
+class InboundConnection(asyncio.Protocol):
     """An accepted connection. The first frame names the sender; all later ones must name the same."""
 
-    def __init__(self, server: PeerPort) -> None:
+    def __init__(self, server: PeerServer) -> None:
         self.sender: NodeId | None = None
-        self.seen = 0  # the sweep in which it last sent something
+        self.active_sweep = 0  # the sweep in which it last sent something
         self._server = server
         self._transport: asyncio.Transport | None = None
         self._buffer = bytearray()  # the beginning of an incomplete frame
@@ -213,7 +215,7 @@ class Inbound(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)  # uvloop's transport has the same methods but another base class
-        tune(self._transport)
+        configure_socket(self._transport)
         self._server.admit(self)
 
     def data_received(self, data: bytes | bytearray) -> None:
@@ -228,7 +230,7 @@ class Inbound(asyncio.Protocol):
         offset = 0
         frames = 0
         self._needed = _HEADER_SIZE
-        self.seen = server.sweeps
+        self.active_sweep = server.sweeps
         try:
             while size - offset >= _HEADER_SIZE and self._transport is not None:
                 _, sender, length = read_header(data, offset, server.tag)
@@ -240,7 +242,7 @@ class Inbound(asyncio.Protocol):
                     break
                 message = read_message(data, offset, frame_end)
                 if message is None:  # a hello
-                    self._answer_hello(is_early=is_early_hello(data, offset))
+                    self._answer_hello(is_early=is_legacy_hello(data, offset))
                 offset = frame_end
                 if message is not None:
                     frames += 1
@@ -249,8 +251,8 @@ class Inbound(asyncio.Protocol):
             self._reject(error, expects_reply=is_hello(data, offset))
             offset = size
         except OSError as error:  # a disk error in the node, which asyncio would hide as a socket error (invariant 54)
-            server.reports.broken(error)
-            self.hang_up()
+            server.reporter.fatal_error(error)
+            self.abort()
             return
         if self.sender is not None:
             server.received[self.sender] += frames
@@ -269,36 +271,36 @@ class Inbound(asyncio.Protocol):
         self._size_at_sweep = len(self._buffer)
         if self.sender is None:
             limit = FIRST_FRAME_SWEEPS
-        elif self._buffer and growth < LEAST_GROWTH:
-            limit = HALF_FRAME_SWEEPS
+        elif self._buffer and growth < MIN_GROWTH:
+            limit = PARTIAL_FRAME_SWEEPS
         else:
             return
         self._sweeps_waited += 1
         if self._sweeps_waited > limit:
             self.refuse("no complete frame in time")
 
-    def recheck(self) -> None:
+    def recheck_certificate(self) -> None:
         """Refuse the connection if the sender's certificate has been revoked."""
         try:
             if self.sender is not None and self._transport is not None:
-                self._server.passes.check(self._transport, self.sender)
+                self._server.certificates.check(self._transport, self.sender)
         except PeerProtocolError as error:
             self.refuse(str(error))
 
     def refuse(self, reason: str) -> None:
         """Refuse the connection: report why, and close it."""
-        self._server.reports.refused(reason)
-        self.hang_up()
+        self._server.reporter.refused(reason)
+        self.abort()
 
     def _reject(self, error: PeerProtocolError, *, expects_reply: bool) -> None:
         """Refuse the connection. With `expects_reply`, first tell the other side why."""
         if self._transport is not None and expects_reply:
-            self._transport.write(self._server.refusal(str(error)))
+            self._transport.write(self._server.encode_refusal(str(error)))
         if isinstance(error, PeerVersionError) and self.sender is not None:
-            self._server.unspoken[self.sender] = str(error)
+            self._server.incompatible_peers[self.sender] = str(error)
         self.refuse(str(error))
 
-    def hang_up(self) -> None:
+    def abort(self) -> None:
         """Close the connection immediately."""
         self._server.forget(self)
         if self._transport is not None:
@@ -311,9 +313,9 @@ class Inbound(asyncio.Protocol):
         if sender == self._server.me or sender >= MAX_NODES:  # any other id may be a new member unknown here (invariant 82)
             raise PeerProtocolError(f"node {sender} is not a peer of this node")
         assert self._transport is not None
-        self._server.passes.check(self._transport, sender)
+        self._server.certificates.check(self._transport, sender)
         self.sender = sender
-        self._server.identified(self)
+        self._server.on_identified(self)
 
     def _answer_hello(self, *, is_early: bool) -> None:
         """Reply to the first hello, which tells the peer that it was accepted. Later hellos are only keepalives.
@@ -323,15 +325,15 @@ class Inbound(asyncio.Protocol):
         if self._transport is None or self._is_accepted or self.sender is None:
             return
         self._is_accepted = True
-        self._server.unspoken.pop(self.sender, None)
+        self._server.incompatible_peers.pop(self.sender, None)
         if is_early:
-            self._server.early.add(self.sender)
+            self._server.early_peers.add(self.sender)
         else:
-            self._server.early.discard(self.sender)
+            self._server.early_peers.discard(self.sender)
             self._transport.write(self._server.welcome)
 
 
-def tune(transport: asyncio.Transport) -> None:
+def configure_socket(transport: asyncio.Transport) -> None:
     """Configure a socket to send small frames immediately, and to detect a vanished peer within seconds."""
     sock: Any = transport.get_extra_info("socket")
     options = [(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1), (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)]

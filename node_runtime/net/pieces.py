@@ -10,10 +10,10 @@ from node_runtime.protocol.codec import FRAME, MAGIC
 
 _TEXT_BYTES = bytes([9, 10, 13, *range(32, 127), *range(128, 256)])
 
-Piece = tuple[bytes, bool]  # the bytes, and whether they are a whole message
+Chunk = tuple[bytes, bool]  # the bytes, and whether they are a whole message
 
 
-class Pieces:
+class MessageSplitter:
     """Splits one direction of one connection. `count` is the number of messages that have started."""
 
     def __init__(self) -> None:
@@ -23,7 +23,7 @@ class Pieces:
         self._has_lines = False
         self._is_mid_line = False  # the beginning of the current line has been passed on already
 
-    def split(self, data: bytes, *, wait: bool) -> list[Piece]:
+    def split(self, data: bytes, *, wait: bool) -> list[Chunk]:
         """Return the chunks that can be passed on now. With `wait`, an incomplete line is held until its end arrives."""
         if not data:
             return []
@@ -49,7 +49,7 @@ class Pieces:
             self._is_mid_line = True
         return rest
 
-    def _split_lines(self, data: bytes, *, wait: bool) -> list[Piece]:
+    def _split_lines(self, data: bytes, *, wait: bool) -> list[Chunk]:
         *lines, rest = data.split(b"\n")
         chunks = [(line + b"\n", True) for line in lines]
         if lines and self._is_mid_line:
@@ -69,8 +69,8 @@ class Pieces:
             chunks.append((rest, False))
         return chunks
 
-    def _split_frames(self, data: bytes) -> list[Piece]:
-        chunks: list[Piece] = []
+    def _split_frames(self, data: bytes) -> list[Chunk]:
+        chunks: list[Chunk] = []
         offset = 0
         while len(data) - offset >= FRAME.size:
             magic, *_, length, _ = FRAME.unpack_from(data, offset)

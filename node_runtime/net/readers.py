@@ -15,7 +15,7 @@ from typing import Any, Protocol
 
 from node_runtime.clock import steady_ticks
 from node_runtime.errors import ClientProtocolError
-from node_runtime.net.client_port import RECOVER_HINT, NodePort, check_cluster
+from node_runtime.net.client_port import RECOVER_HINT, GatewayBackend, check_cluster
 from node_runtime.protocol.block_parser import BLOCK_START
 from node_runtime.protocol.budget import READ_CHUNK, READERS
 from node_runtime.protocol.client_lines import data_line, error_line, ok_line, parse_read
@@ -38,10 +38,10 @@ class ReaderConnection(Protocol):
     def send(self, text: str) -> None:
         """Send a reply now."""
 
-    def unread(self) -> int:
+    def unsent_bytes(self) -> int:
         """Return how many bytes the kernel has not taken yet."""
 
-    def cut_off(self) -> None:
+    def disconnect_slow_client(self) -> None:
         """Disconnect a client that is not reading."""
 
 
@@ -59,7 +59,7 @@ class ReadStream:
 class Readers:
     """Serves all reads of one node. Readers need `token`. If it is None, `is_open` allows either everybody or nobody."""
 
-    def __init__(self, backend: NodePort, token: str | None, *, is_open: bool) -> None:
+    def __init__(self, backend: GatewayBackend, token: str | None, *, is_open: bool) -> None:
         self._backend = backend
         self._token = token
         self._is_open = is_open
@@ -108,7 +108,7 @@ class Readers:
             self._ready.pop(stream, None)
             self._stalled_bytes -= self._stalled.pop(stream, 0)
 
-    def notice_growth(self) -> None:
+    def wake_if_log_grew(self) -> None:
         """Wake the idle readers if the log has grown."""
         if self._next_slice is None and self._backend.log_end() != self._end:
             self._next_slice = asyncio.get_running_loop().call_soon(self._serve_slice)
@@ -155,7 +155,7 @@ class Readers:
         for stream in streams:
             if self.streams.get(stream.connection) is not stream:
                 continue
-            if end is None and (outage := self._backend.outage()):
+            if end is None and (outage := self._backend.outage_reason()):
                 self._finish(stream, error_line("unavailable", f"{outage}; use another node", retry=True))
             elif end is None:
                 why = "this node cannot reach a majority to confirm the end of the log; use another node"
@@ -195,7 +195,7 @@ class Readers:
             self._serve(stream)
             now = steady_ticks()
         loop = asyncio.get_running_loop()
-        if now - self._grew_at < _BUSY_TICKS or self._backend.waiting():
+        if now - self._grew_at < _BUSY_TICKS or self._backend.queue_length():
             pause = _PAUSE_FACTOR * (now - began) / 1_000_000
             pause = min(max(pause, _MIN_PAUSE_S), _MAX_PAUSE_S)
             self._next_slice = loop.call_later(pause, self._serve_slice)
@@ -223,7 +223,7 @@ class Readers:
             stream.connection.send(reply)
         if stream.connection not in self.streams:  # sending found it closed
             return
-        if stream.connection.unread():
+        if stream.connection.unsent_bytes():
             self._stall(stream, len(reply.encode()))  # asyncio may keep all of a reply until its last byte has left
         elif stream.offset < limit:
             self._ready[stream] = None
@@ -266,7 +266,7 @@ class Readers:
         while self._stalled_bytes > READERS:
             slowest = next(iter(self._stalled)).connection
             self.discard(slowest)
-            slowest.cut_off()
+            slowest.disconnect_slow_client()
 
     def _finish(self, stream: ReadStream, reply: str) -> None:
         self.discard(stream.connection)

@@ -23,9 +23,9 @@ from node_runtime.clock import steady_ticks
 from node_runtime.net.delays import DelayQueue
 from node_runtime.net.faults import LinkFaults
 from node_runtime.net.listener import Listener
-from node_runtime.net.narrow import Bottleneck, RateGate
-from node_runtime.net.pieces import Piece, Pieces
-from node_runtime.platform import SHORTAGES
+from node_runtime.net.narrow import RateLimiter, ThrottledTransport
+from node_runtime.net.pieces import Chunk, MessageSplitter
+from node_runtime.platform import RESOURCE_ERRORS
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import NodeId
 
@@ -52,7 +52,7 @@ class Relay:
     def __init__(self, peers: Mapping[NodeId, Address], links: Mapping[Route, Address]) -> None:
         self.faults = {node: LinkFaults(node, peers) for node in peers}
         self.traffic = {route: Traffic() for route in permutations(peers, 2)}
-        self.bottlenecks = {(source, target): Bottleneck(self.faults[source], target) for source, target in self.traffic}
+        self.limiters = {(source, target): RateLimiter(self.faults[source], target) for source, target in self.traffic}
         self.starts = dict.fromkeys(peers, 0)  # how many times each node was seen to start listening
         self.streams: set[_Stream] = set()
         self._peers = peers
@@ -87,23 +87,23 @@ class Relay:
         self._tasks.add(task)
         task.add_done_callback(on_task_done)
 
-    def disturb(self) -> None:
+    def resume_streams(self) -> None:
         """Forward whatever is no longer held back, after faults have changed or expired."""
         for stream in list(self.streams):
             stream.resume()
 
-    async def open_nodes(self) -> list[NodeId]:
+    async def wait_for_open_links(self) -> list[NodeId]:
         """Wait until the links to all listening nodes are open, and return those nodes."""
         listening = []
         for node, address in self._peers.items():
-            while await listens(address):
+            while await is_listening(address):
                 if all(route in self._listeners for route in self._routes_to(node)):
                     listening.append(node)
                     break
                 await asyncio.sleep(POLL_S)
         return listening
 
-    def sent(self, node: NodeId) -> int:
+    def messages_sent_by(self, node: NodeId) -> int:
         """Return how many messages a node has sent to the others."""
         return sum(traffic.messages for (source, _), traffic in self.traffic.items() if source == node)
 
@@ -113,7 +113,7 @@ class Relay:
 
     def is_cut(self, source: NodeId, target: NodeId) -> bool:
         """Return whether a link is cut."""
-        return self.faults[source].cuts(target, steady_ticks())
+        return self.faults[source].is_cut_to(target, steady_ticks())
 
     async def connect(self, route: Route) -> _Endpoint | None:
         """Connect to the target node of a link. Return None if it is down."""
@@ -137,7 +137,7 @@ class Relay:
             try:
                 await self._follow(node)
             except OSError as error:
-                if error.errno not in SHORTAGES:
+                if error.errno not in RESOURCE_ERRORS:
                     raise
                 await asyncio.sleep(POLL_S)
 
@@ -145,7 +145,7 @@ class Relay:
         """Open the links to a node whenever it starts listening, and close them when it stops."""
         routes = self._routes_to(node)
         while True:
-            while not await listens(self._peers[node]):
+            while not await is_listening(self._peers[node]):
                 for route in routes:
                     if listener := self._listeners.pop(route, None):
                         listener.close()
@@ -168,7 +168,7 @@ def is_in_socket_table(address: Address) -> bool:
     return address.host == "127.0.0.1" and os.path.exists(_SOCKET_TABLES[0])
 
 
-async def listens(address: Address) -> bool:
+async def is_listening(address: Address) -> bool:
     """Return whether a program is listening at an address.
 
     For a local address on Linux this reads the kernel's socket table. Otherwise it has to try a connection.
@@ -182,7 +182,7 @@ async def listens(address: Address) -> bool:
         async with asyncio.timeout(CONNECT_S):
             _, writer = await asyncio.open_connection(address.host, address.port)
     except (OSError, TimeoutError) as error:
-        if error.errno in SHORTAGES:
+        if error.errno in RESOURCE_ERRORS:
             raise
         return False
     writer.close()
@@ -281,9 +281,9 @@ class _Stream:
         self._faults = relay.faults[route[0]]
         self._source = source
         self._target = target
-        self._gate = RateGate(relay.bottlenecks[route], target, self)
-        self._splitter = Pieces()
-        self._waiting = deque[Piece]()  # received, but not yet checked against the faults
+        self._gate = ThrottledTransport(relay.limiters[route], target, self)
+        self._splitter = MessageSplitter()
+        self._waiting = deque[Chunk]()  # received, but not yet checked against the faults
         self._delayed = DelayQueue(self.resume)  # waiting for its delay to pass
         self._is_blocked = False  # the target node reads too slowly
         self._is_throttled = False  # the link's rate limit is reached
@@ -294,7 +294,7 @@ class _Stream:
         """Count and forward data from the source node."""
         _, target = self._route
         count_before = self._splitter.count
-        self._waiting.extend(self._splitter.split(data, wait=self._faults.disturbs(target)))
+        self._waiting.extend(self._splitter.split(data, wait=self._faults.has_message_faults(target)))
         traffic = self._relay.traffic[self._route]
         traffic.messages += self._splitter.count - count_before
         traffic.bytes += len(data)
@@ -334,20 +334,20 @@ class _Stream:
             return
         now = steady_ticks()
         _, target = self._route
-        is_cut = self._faults.active and self._faults.cuts(target, now)
+        is_cut = self._faults.active and self._faults.is_cut_to(target, now)
         if not is_cut:
-            needs_whole_lines = not self._is_ending and self._faults.disturbs(target)
+            needs_whole_lines = not self._is_ending and self._faults.has_message_faults(target)
             if not needs_whole_lines and (partial_line := self._splitter.flush()):
                 self._waiting.append((partial_line, False))
             while self._waiting:
                 chunk, is_whole = self._waiting.popleft()
-                for delay in self._faults.plan(target, now, is_whole=is_whole):
+                for delay in self._faults.plan_delays(target, now, is_whole=is_whole):
                     self._delayed.put(now + delay, chunk)
         for chunk in self._delayed.take_due(now):
             self._gate.write(chunk)
         if is_cut or self._is_blocked or self._is_throttled or self._delayed.size > MAX_DELAYED:
             self._source.pause_reading()
-        elif self._is_ending and not self._delayed and not self._gate.waiting():
+        elif self._is_ending and not self._delayed and not self._gate.buffered_bytes():
             self._finish()
         else:
             self._source.resume_reading()

@@ -24,7 +24,7 @@ _REASONS = {  # OpenSSL's reason codes, explained
 _NOT_TLS = {"WRONG_VERSION_NUMBER", "HTTP_REQUEST", "PACKET_LENGTH_TOO_LONG", "BAD_RECORD_TYPE", "RECORD_LAYER_FAILURE"}
 
 
-class Secured(asyncio.Protocol):
+class TlsTransport(asyncio.Protocol):
     """Wraps the protocol `inner` in TLS.
 
     `inner` is connected immediately, but receives data only after the handshake, and its writes are buffered until then.

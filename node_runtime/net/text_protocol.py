@@ -11,11 +11,11 @@ import itertools
 import re
 
 from node_runtime.errors import ClientProtocolError
-from node_runtime.net.client_port import NodePort, Rest, Sink
+from node_runtime.net.client_port import GatewayBackend, ReplySink, WaitReason
 from node_runtime.net.pacing import SLICE
-from node_runtime.protocol.blocks import render_block, text_fault
+from node_runtime.protocol.blocks import find_text_problem, render_block
 from node_runtime.protocol.client_lines import MAX_LINE
-from node_runtime.protocol.messages import MAX_TIME, Message, NodeId, Row
+from node_runtime.protocol.messages import MAX_TIME, Message, MessagePosition, NodeId
 
 PREFIX = b"client/"
 
@@ -25,7 +25,7 @@ _NUMBER = re.compile(r"(\d{1,20})(?:\.\d*)?(?:[eE]([+-]?\d{1,2}))?\Z")
 _BODY_STARTS = b"}/message{"
 
 
-def read_time(text: str) -> int:
+def parse_timestamp(text: str) -> int:
     """Return the sort key of a timestamp, which is its integer part.
 
     Raises: ClientProtocolError unless it is a number from 0 to MAX_TIME; NaN, infinities and signs are invalid (invariant 50).
@@ -38,7 +38,7 @@ def read_time(text: str) -> int:
     raise ClientProtocolError("bad_time", f"timestamp: must be a number from 0 to {MAX_TIME}", close=True)
 
 
-def read_text_message(data: bytes) -> tuple[int, str]:
+def parse_text_message(data: bytes) -> tuple[int, str]:
     """Parse one message. Return its time and its body.
 
     Raises: ClientProtocolError.
@@ -52,10 +52,10 @@ def read_text_message(data: bytes) -> tuple[int, str]:
         body = match[2].decode()
     except UnicodeDecodeError:
         raise ClientProtocolError("bad_text", "message: not UTF-8", close=True) from None
-    problem = text_fault(body)
+    problem = find_text_problem(body)
     if problem is not None:
         raise ClientProtocolError("bad_text", f"message: {problem}", close=True)
-    return read_time(timestamp), body
+    return parse_timestamp(timestamp), body
 
 
 def split_message(data: bytes) -> tuple[bytes, bytes] | None:
@@ -70,13 +70,13 @@ def split_message(data: bytes) -> tuple[bytes, bytes] | None:
     return None
 
 
-class TextTalk:
+class TextHandler:
     """The `ProtocolHandler` for the text protocol.
 
     The first session is called `name`. Whenever the client abandons a message, a new session `<name>.<n>` starts.
     """
 
-    def __init__(self, name: str, node: NodeId, backend: NodePort, sink: Sink) -> None:
+    def __init__(self, name: str, node: NodeId, backend: GatewayBackend, sink: ReplySink) -> None:
         self._session_names = (f"{name}.{number}" for number in itertools.count(1))
         self._session = name
         self._seq = 0
@@ -85,22 +85,22 @@ class TextTalk:
         self._sink = sink
         self._request = b""  # the last message that was submitted and not answered `committed`
         self._message: Message | None = None
-        self.added = 0
+        self.messages_added = 0
         self.overhead = 0
         self._owes_reply = False  # the client is waiting for the reply to that message
-        self.rest = Rest.HALF
-        self.is_let_in = True  # this protocol has no token, so the connection refuses it where one is required
+        self.wait_reason = WaitReason.MORE_INPUT
+        self.is_authenticated = True  # this protocol has no token, so the connection refuses it where one is required
         self._is_committed = False  # the message was committed after the client had been told `sleep`
 
-    def feed(self, data: bytes, most: int = SLICE) -> bytes:
+    def feed(self, data: bytes, limit: int = SLICE) -> bytes:
         """Process messages one by one until one is in flight. Return the remaining bytes."""
-        data = self._process(data, most)
+        data = self._process(data, limit)
         if self._owes_reply:
-            self.rest = Rest.LATER
+            self.wait_reason = WaitReason.PREVIOUS_REPLY
         return data
 
     def _process(self, data: bytes, limit: int) -> bytes:
-        self.rest = Rest.HALF
+        self.wait_reason = WaitReason.MORE_INPUT
         for _ in range(limit):
             if self._owes_reply:
                 return data
@@ -117,27 +117,27 @@ class TextTalk:
             except ClientProtocolError as error:
                 self._refuse(error)
                 return b""
-        self.rest = Rest.WHOLE
+        self.wait_reason = WaitReason.CAPACITY
         return data
 
-    def end(self, data: bytes) -> bytes:
+    def feed_eof(self, data: bytes) -> bytes:
         """Drop an incomplete last message, since its end is unknown."""
         return data if self._owes_reply else b""
 
     def is_waiting(self) -> bool:
-        """See `Talk`."""
+        """See `ProtocolHandler`."""
         return self._owes_reply
 
-    def committed(self, session: str, rows: list[Row], *, again: bool = False) -> None:
+    def committed(self, session: str, rows: list[MessagePosition], *, is_duplicate: bool = False) -> None:
         """See `Replies`."""
         if self._message is None or session != self._session:
             return
         if not any(seq == self._seq for seq, _, _ in rows):
             return
-        self.added += 1
+        self.messages_added += 1
         if self._owes_reply:
             self._answer_committed()
-            self._sink.again()
+            self._sink.schedule_processing()
         else:
             self._is_committed = True
 
@@ -149,12 +149,12 @@ class TextTalk:
         self.overhead += 1
         if retry:
             self._sink.reply("sleep")
-            self._sink.again()
+            self._sink.schedule_processing()
         else:
             self._refuse(ClientProtocolError(code, text, close=True))
 
     def _handle_request(self, request: bytes) -> None:
-        time, body = read_text_message(request)
+        time, body = parse_text_message(request)
         is_retry = self._message is not None and request == self._request
         if is_retry and self._is_committed:
             self.overhead += 1

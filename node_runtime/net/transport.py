@@ -10,8 +10,8 @@ import asyncio
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from node_runtime.net.peer_link import LinkContext, Outbound, PeerLink
-from node_runtime.net.peers import Passes, PeerEvents, PeerPort, Reports
+from node_runtime.net.peer_link import LinkContext, OutboundConnection, PeerLink
+from node_runtime.net.peers import CertificateChecker, EventReporter, PeerEvents, PeerServer
 from node_runtime.protocol.codec import encode_frame
 from node_runtime.protocol.config import Address, NodeConfig
 from node_runtime.protocol.messages import ANY_JOURNAL, NodeId, PeerMessage
@@ -51,13 +51,13 @@ class Transport:
         self._tag = config.cluster_tag
         self._config = config
         self._sweep_seconds = sweep_seconds
-        self._reporter = Reports(events)
-        self._certificates = Passes(config.cluster)
-        self._server = PeerPort(config, events, self._reporter, self._certificates, journal)
+        self._reporter = EventReporter(events)
+        self._certificates = CertificateChecker(config.cluster)
+        self._server = PeerServer(config, events, self._reporter, self._certificates, journal)
         tls = None if config.tls is None else client_context(config.tls.ca, config.tls)
-        self.dirty: list[Outbound] = []  # connections with frames for the next flush
+        self.dirty: list[OutboundConnection] = []  # connections with frames for the next flush
         self._context = LinkContext(
-            self._tag, self._me, self._reporter, self._certificates, tls, self.dirty, self._server.early
+            self._tag, self._me, self._reporter, self._certificates, tls, self.dirty, self._server.early_peers
         )
         self._links = {peer: self._new_link(peer, config.peers[peer]) for peer in sorted(config.peers) if peer != config.node}
         self._tasks: list[asyncio.Task[None]] = []
@@ -78,7 +78,7 @@ class Transport:
         return PeerLink(self._context, peer, address)
 
     def _start_link(self, link: PeerLink) -> None:
-        task = self._loop.create_task(link.keep(), name=f"dial {link.peer}")
+        task = self._loop.create_task(link.maintain(), name=f"dial {link.peer}")
         task.add_done_callback(self._on_task_done)
         self._tasks.append(task)
 
@@ -87,7 +87,7 @@ class Transport:
 
         `journals` has the journal id of each current member, so that a replaced node that is still running can be skipped.
         """
-        self._server.meet(addresses)
+        self._server.add_peers(addresses)
         for peer, address in sorted(addresses.items()):
             if peer in self._links:
                 configured = self._config.peers.get(peer, address)
@@ -97,7 +97,7 @@ class Transport:
                 self._start_link(self._links[peer])
         for peer, journal in (journals or {}).items():
             if peer in self._links:
-                self._links[peer].expect(journal)
+                self._links[peer].expect_journal(journal)
 
     def send(self, peer: NodeId, message: PeerMessage, *, bulk: bool = False) -> None:
         """Queue a message until the next `flush`."""
@@ -127,13 +127,13 @@ class Transport:
 
     def links(self) -> dict[NodeId, LinkState]:
         """Return the state of the link to each peer."""
-        inbound = self._server.claims()
+        inbound = self._server.count_connections()
         received = self._server.received
         return {
             peer: LinkState(
                 connected=link.is_up,
                 inbound=inbound[peer],
-                queued=link.queued(),
+                queued=link.queued_bytes(),
                 sent=link.sent,
                 received=received[peer],
                 dropped=link.dropped,
@@ -144,18 +144,18 @@ class Transport:
         }
 
     @property
-    def unspoken(self) -> Mapping[NodeId, str]:
+    def incompatible_peers(self) -> Mapping[NodeId, str]:
         """The nodes that share no protocol version with this one, each with advice for the operator."""
-        return self._server.unspoken
+        return self._server.incompatible_peers
 
-    def expel(self, keys: frozenset[bytes]) -> None:
+    def revoke_keys(self, keys: frozenset[bytes]) -> None:
         """Disconnect and refuse the former members that have these public keys (given as SHA-256 digests)."""
-        if keys == self._certificates.expelled:
+        if keys == self._certificates.revoked_keys:
             return
-        self._certificates.expelled = keys
-        self._server.recheck()
+        self._certificates.revoked_keys = keys
+        self._server.recheck_certificates()
         for link in self._links.values():
-            link.recheck()
+            link.recheck_certificates()
 
     async def close(self) -> None:
         """Send what the kernel accepts immediately, then close all connections."""
@@ -167,7 +167,7 @@ class Transport:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
         for link in self._links.values():
-            link.hang_up()
+            link.close()
         self._server.close()
 
     def _sweep(self) -> None:
@@ -178,4 +178,4 @@ class Transport:
 
     def _on_task_done(self, task: asyncio.Task[None]) -> None:
         if not task.cancelled() and (error := task.exception()) is not None:
-            self._reporter.broken(error, f"task {task.get_name()!r} failed")
+            self._reporter.fatal_error(error, f"task {task.get_name()!r} failed")

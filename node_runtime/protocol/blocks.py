@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from node_runtime.protocol.messages import MAX_MESSAGE
 
 FORMAT_VERSION = 1
-TYPED = "send-"  # the prefix of the sessions of `votesync send`
+SEND_SESSION_PREFIX = "send-"  # the prefix of the sessions of `votesync send`
 SEPARATOR = b"#" * 56 + b"\n"
 
 CONTROL = re.compile(r"[\x00-\x08\x0a-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")
@@ -38,7 +38,7 @@ def is_session(name: str) -> bool:
     return _SESSION.match(name) is not None
 
 
-def text_fault(text: str) -> str | None:
+def find_text_problem(text: str) -> str | None:
     """Return the reason why `text` is not allowed in a block, or None if it is.
 
     Control characters other than tabs are forbidden, because a newline could forge a block (invariant 38).
@@ -54,7 +54,7 @@ def text_fault(text: str) -> str | None:
     return None
 
 
-def are_plain(texts: Sequence[str]) -> bool:
+def are_plain_ascii(texts: Sequence[str]) -> bool:
     """Return True if all texts are printable ASCII and short enough. This is much faster than checking each of them."""
     joined = "".join(texts)
     if not joined.isascii():
@@ -84,7 +84,7 @@ def native_blocks(node: int, session: str, pairs: Iterable[Sequence[Any]]) -> li
     return [f"{start}{time} - message: {text}\n".encode() for time, text in pairs]
 
 
-def is_same(block: bytes, other: bytes) -> bool:
+def is_same_message(block: bytes, other: bytes) -> bool:
     """Return True if two blocks with the same session and number hold the same message.
 
     Only the texts are compared, because a client may retry through another node and with a new time.

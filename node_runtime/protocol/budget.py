@@ -12,39 +12,41 @@ from node_runtime.protocol.messages import Message
 
 MIB = 1024 * 1024
 
-MESSAGE = 320  # the overhead of a pending message, in addition to its block
+MESSAGE_OVERHEAD = 320  # the overhead of a pending message, in addition to its block
 
 PROCESS = 40 * MIB  # Python, the node's code, and its buffers
 CONNECTION = 12 * 1024  # an idle client connection
-INBOXES = 16 * MIB  # requests of all clients that have been received, and are incomplete or not processed yet
+REQUEST_BUFFERS = 16 * MIB  # requests of all clients that have been received, and are incomplete or not processed yet
 REPLIES = 16 * MIB  # replies that clients have not read yet
 READERS = REPLIES // 2  # the part of these that slow readers of the log may hold
 READ_CHUNK = 32 * 1024  # bytes of the file in one reply to a reader; the longest block fits
-GATHERED = 32 * MIB  # pending messages of the whole cluster; the leader collects them all, so each node gets an equal share
-SEARCHED = 4 * MIB  # old messages that clients have sent again, while the log is searched for them
-INDEX = 8 * MIB  # the summaries of the log that these searches cache
+PENDING_MESSAGES = (
+    32 * MIB
+)  # pending messages of the whole cluster; the leader collects them all, so each node gets an equal share
+SEARCH_MESSAGES = 4 * MIB  # old messages that clients have sent again, while the log is searched for them
+SEARCH_INDEX = 8 * MIB  # the summaries of the log that these searches cache
 UNWRITTEN = 16 * MIB  # rounds that are not decided, or not yet in the file
-KEPT = 4 * MIB  # recent rounds that are decided and in the file
+LOG_CACHE = 4 * MIB  # recent rounds that are decided and in the file
 CHECKPOINTS = 24 * MIB  # a range of the file that is being fetched, and the sessions that the next checkpoint adds
 LINK = 4 * MIB  # frames waiting to be sent on one connection; there are two connections to each peer
 INBOUND = 2 * MIB  # a frame that is being received from a peer, and its decoded content
 
 
-def share(nodes: int) -> int:
+def pending_bytes_per_node(nodes: int) -> int:
     """Return how many bytes of pending messages each node of a cluster of this size may hold."""
-    return GATHERED // max(nodes, 1)
+    return PENDING_MESSAGES // max(nodes, 1)
 
 
-def needed(nodes: int, clients: int) -> int:
+def max_memory(nodes: int, clients: int) -> int:
     """Return the maximum memory use of a node, not counting the session table (24 bytes per session)."""
-    queues = INBOXES + REPLIES + GATHERED + SEARCHED + INDEX + UNWRITTEN + KEPT + CHECKPOINTS
+    queues = REQUEST_BUFFERS + REPLIES + PENDING_MESSAGES + SEARCH_MESSAGES + SEARCH_INDEX + UNWRITTEN + LOG_CACHE + CHECKPOINTS
     return PROCESS + clients * CONNECTION + queues + (2 * LINK + INBOUND) * (nodes - 1)
 
 
 _block_of = attrgetter("block")
 
 
-def size_of(messages: Iterable[Message]) -> int:
+def memory_of_messages(messages: Iterable[Message]) -> int:
     """Return the memory that pending messages use, including their overhead."""
     sizes = list(map(len, map(_block_of, messages)))
-    return sum(sizes) + MESSAGE * len(sizes)
+    return sum(sizes) + MESSAGE_OVERHEAD * len(sizes)

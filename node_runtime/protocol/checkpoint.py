@@ -24,7 +24,7 @@ HEADER = struct.Struct("<4sH8sIQQ")  # magic, version, cluster tag, number of ro
 SEAL_BYTES = 32 + len(_END)
 
 
-class Stretch(NamedTuple):
+class HashedRange(NamedTuple):
     """The bytes [start, end) of the file between two checkpoints, and their hash. `last` is the last round in them."""
 
     start: int
@@ -41,23 +41,23 @@ class Checkpoint(NamedTuple):
     hashes: bytes  # the hashed ranges of the file, packed, because a year of heavy use produces 200,000
 
     @property
-    def stretch_count(self) -> int:
+    def range_count(self) -> int:
         """The number of hashed ranges in the file up to this checkpoint."""
         return len(self.hashes) // _RANGE.size
 
-    def stretch(self, number: int) -> Stretch:
+    def hashed_range(self, number: int) -> HashedRange:
         """Return one hashed range, counting from 0."""
         last, end, sha256 = _RANGE.unpack_from(self.hashes, number * _RANGE.size)
         start = 0
         if number:
             _, start, _ = _RANGE.unpack_from(self.hashes, (number - 1) * _RANGE.size)  # the end of the previous range
-        return Stretch(start, end, last, sha256)
+        return HashedRange(start, end, last, sha256)
 
-    def stretches(self, offset: int = 0) -> Iterator[Stretch]:
+    def hashed_ranges(self, offset: int = 0) -> Iterator[HashedRange]:
         """Iterate over the hashed range that contains the byte at `offset`, and all later ones."""
-        numbers = range(self.stretch_count)
-        first = bisect_right(numbers, offset, key=lambda number: self.stretch(number).end)
-        return map(self.stretch, numbers[first:])
+        numbers = range(self.range_count)
+        first = bisect_right(numbers, offset, key=lambda number: self.hashed_range(number).end)
+        return map(self.hashed_range, numbers[first:])
 
     def followed_by(self, round_: Round, changes: list[Round], sha256: bytes) -> Checkpoint:
         """Return the next checkpoint, given the changes of members and the hash of the file's bytes since this one."""

@@ -16,12 +16,12 @@ from json.scanner import make_scanner
 from typing import Any, NamedTuple
 
 from node_runtime.errors import ClientProtocolError
-from node_runtime.protocol.blocks import SESSION, are_plain, is_session, native_block, native_blocks, text_fault
-from node_runtime.protocol.messages import MAX_SEQ, MAX_SESSION, MAX_TIME, Message, NodeId, Row, new_message
+from node_runtime.protocol.blocks import SESSION, are_plain_ascii, find_text_problem, is_session, native_block, native_blocks
+from node_runtime.protocol.messages import MAX_SEQ, MAX_SESSION, MAX_TIME, Message, MessagePosition, NodeId, new_message
 
 MAX_LINE = 64 * 1024  # bytes of one request, not counting its newline
 _LEADING = " \t\ufeff"  # ignored at the start of a request; .NET starts a UTF-8 stream with a byte order mark
-_SHORT_LINE = 2048  # bytes; longer texts are checked faster by `text_fault`
+_SHORT_LINE = 2048  # bytes; longer texts are checked faster by `find_text_problem`
 
 _is_valid_session = lru_cache(maxsize=4096)(is_session)
 # Matches an append request for a single message, up to the opening quote of its text.
@@ -63,13 +63,13 @@ def read_request(line: str) -> dict[str, Any]:
         if not line.isascii():
             line.encode()  # raises for bytes that were not UTF-8, which the caller has decoded as lone surrogates
     except (ValueError, RecursionError, StopIteration):
-        raise garbage("not a line of JSON in UTF-8") from None
+        raise garbage_error("not a line of JSON in UTF-8") from None
     if type(value) is not dict:
-        raise garbage("not a JSON object")
+        raise garbage_error("not a JSON object")
     return value
 
 
-def read_single(data: bytes, node: NodeId) -> Message | None:
+def read_single_append(data: bytes, node: NodeId) -> Message | None:
     """Return the message if `data` is exactly one short line that appends one printable text. Otherwise return None.
 
     This is the fast path for what most clients send, with the fields in the documented order. It gives the same result as
@@ -93,7 +93,7 @@ def read_single(data: bytes, node: NodeId) -> Message | None:
     return new_message((time, node, session, seq, native_block(node, session, time, text)))
 
 
-def garbage(why: str, code: str = "garbage") -> ClientProtocolError:
+def garbage_error(why: str, code: str = "garbage") -> ClientProtocolError:
     """Return the error for input that does not come from a client of this protocol. It closes the connection."""
     return ClientProtocolError(code, f"{why}; send one JSON object per line, see docs/reference/protocols.md", close=True)
 
@@ -140,7 +140,7 @@ def _are_plain_pairs(pairs: list[Any]) -> bool:
     times, texts = zip(*pairs, strict=True)
     if set(map(type, times)) != {int} or set(map(type, texts)) != {str}:
         return False
-    return min(times) >= 0 and max(times) <= MAX_TIME and are_plain(texts)
+    return min(times) >= 0 and max(times) <= MAX_TIME and are_plain_ascii(texts)
 
 
 def _validate_pairs(first: int, pairs: list[Any]) -> None:
@@ -153,7 +153,7 @@ def _validate_pairs(first: int, pairs: list[Any]) -> None:
             raise ClientProtocolError("bad_time", f"time: must be whole microseconds from 0 to {MAX_TIME}", seq=seq)
         if type(text) is not str:
             raise ClientProtocolError("bad_text", "message: must be a string", seq=seq)
-        problem = text_fault(text)
+        problem = find_text_problem(text)
         if problem is not None:
             raise ClientProtocolError("bad_text", f"message: {problem}", seq=seq)
 
@@ -180,14 +180,14 @@ def _seq_if_valid(request: dict[str, Any]) -> int | None:
 # --- replies ---
 
 
-def ack_line(session: str, row: Row, first: int | None = None, *, again: bool = False) -> str:
+def ack_line(session: str, row: MessagePosition, first: int | None = None, *, is_duplicate: bool = False) -> str:
     """Return the acknowledgement of the message at `row`, or of all messages from number `first` up to that one.
 
     The round and the offset are those of the last message. `is_duplicate` means that it was in the file already.
     """
     seq, index, offset = row
     first_field = "" if first is None else f',"first":{first}'
-    duplicate_field = ',"duplicate":true' if again else ""
+    duplicate_field = ',"duplicate":true' if is_duplicate else ""
     if index is None:  # its round is no longer in the journal
         return f'{{"ok":true,"session":"{session}","seq":{seq}{first_field},"round":null,"offset":null{duplicate_field}}}\n'
     return f'{{"ok":true,"session":"{session}","seq":{seq}{first_field},"round":{index},"offset":{offset}{duplicate_field}}}\n'

@@ -23,29 +23,29 @@ from node_runtime.protocol.messages import (
     Ballot,
     Compacted,
     Fetch,
+    FetchReply,
     Forward,
     Grant,
     Invite,
-    Joins,
-    No,
+    JoinRequest,
     PeerMessage,
-    Piece,
     ReadReply,
     ReadRequest,
-    TakeOver,
+    TimeoutNow,
     TurnRefused,
     Vote,
     VoteReply,
     VoteRequest,
+    VoteResult,
     Written,
     new_message,
 )
 from node_runtime.protocol.round_codec import decode_members, encode_members, pack_rounds, read_rounds
-from node_runtime.protocol.wire import Reader, column_bytes, name_bytes
+from node_runtime.protocol.wire import Reader, encode_columns, encode_name
 
 PROTOCOL_VERSION = 4
 OLDEST_VERSION = 4  # the oldest version that a hello can offer; version 2 has a different hello
-EARLY_VERSION = 2  # the legacy version, of the first release: its nodes send a hello of that version, and never answer one
+LEGACY_VERSION = 2  # the legacy version, of the first release: its nodes send a hello of that version, and never answer one
 MAGIC = b"VS"
 _TLS = b"\x16\x03"  # the first bytes of a TLS connection
 MAX_FRAME = 8 * 1024 * 1024
@@ -66,7 +66,7 @@ _WELCOME = struct.Struct("<B16sB")  # the newest version, the id of the journal,
 MAX_REASON = 400  # bytes of the text in a refusal
 
 _U32 = struct.Struct("<I")
-_REASONS = tuple(No)
+_REASONS = tuple(VoteResult)
 
 _time_of = attrgetter("time")
 _node_of = attrgetter("node")
@@ -111,22 +111,22 @@ def encode_hello(tag: bytes, sender: int, oldest: int = OLDEST_VERSION, newest: 
     return _frame(tag, sender, HELLO, _VERSION_RANGE.pack(oldest, newest), _HANDSHAKE_VERSION)
 
 
-def encode_early_hello(tag: bytes, sender: int) -> bytes:
+def encode_legacy_hello(tag: bytes, sender: int) -> bytes:
     """Encode the first frame of a connection to a node of the legacy version. That node does not answer it."""
-    return _frame(tag, sender, HELLO, b"", EARLY_VERSION)
+    return _frame(tag, sender, HELLO, b"", LEGACY_VERSION)
 
 
-def to_early(frame: bytes) -> bytes:
+def to_legacy_frame(frame: bytes) -> bytes:
     """Convert a frame to the legacy version. Return no bytes if that version has no such message."""
     _, version, kind, tag, sender, length, _ = FRAME.unpack_from(frame)
     if kind >= _FIRST_NON_LEGACY_KIND or version == _HANDSHAKE_VERSION:
         return b""
     legacy_length = length - _BYTES_ADDED_SINCE_LEGACY.get(kind, 0)
     payload = frame[FRAME.size : FRAME.size + legacy_length]
-    return _frame(tag, sender, kind, payload, EARLY_VERSION)
+    return _frame(tag, sender, kind, payload, LEGACY_VERSION)
 
 
-class Greeting(NamedTuple):
+class HelloAnswer(NamedTuple):
     """The decoded answer to a hello. `problem` is the reason for a refusal. `journal` is `ANY_JOURNAL` if it was not given."""
 
     node: int
@@ -135,14 +135,14 @@ class Greeting(NamedTuple):
     level: int = 0
 
 
-def encode_answer(tag: bytes, sender: int, problem: str = "", journal: bytes = ANY_JOURNAL) -> bytes:
+def encode_hello_answer(tag: bytes, sender: int, problem: str = "", journal: bytes = ANY_JOURNAL) -> bytes:
     """Encode the answer to a hello: a refusal if there is a `problem`, or else a welcome that names this node's journal."""
     if problem:
         return _frame(tag, sender, REFUSAL, problem.encode()[:MAX_REASON], _HANDSHAKE_VERSION)
     return _frame(tag, sender, WELCOME, _WELCOME.pack(PROTOCOL_VERSION, journal, LEVEL), _HANDSHAKE_VERSION)
 
 
-def read_answer(data: bytes, tag: bytes) -> Greeting | None:
+def read_hello_answer(data: bytes, tag: bytes) -> HelloAnswer | None:
     """Decode the answer to a hello. Return None if it is not complete yet.
 
     Raises: PeerProtocolError if the data is not such an answer, or is a welcome from another cluster.
@@ -160,11 +160,11 @@ def read_answer(data: bytes, tag: bytes) -> Greeting | None:
     if len(payload) > length or zlib.crc32(payload, zlib.crc32(data[: _HEAD.size])) != checksum:
         raise PeerProtocolError("a damaged answer to a hello")
     if kind == REFUSAL:
-        return Greeting(sender, problem=payload.decode(errors="replace"))
+        return HelloAnswer(sender, problem=payload.decode(errors="replace"))
     if cluster != tag:
         raise PeerProtocolError("a node of another cluster answers there")
     _, journal, level = _WELCOME.unpack_from(payload.ljust(_WELCOME.size, b"\0"))  # older versions send fewer fields
-    return Greeting(sender, journal, level=level)
+    return HelloAnswer(sender, journal, level=level)
 
 
 def read_header(data: bytes | bytearray, start: int, tag: bytes) -> tuple[int, int, int]:
@@ -179,7 +179,7 @@ def read_header(data: bytes | bytearray, start: int, tag: bytes) -> tuple[int, i
         if magic == _TLS:
             raise PeerProtocolError("speaks TLS, but this node does not")
         raise PeerProtocolError("not a votesync peer (wrong magic number)")
-    if version != PROTOCOL_VERSION and version != EARLY_VERSION and (version, kind) != (_HANDSHAKE_VERSION, HELLO):
+    if version != PROTOCOL_VERSION and version != LEGACY_VERSION and (version, kind) != (_HANDSHAKE_VERSION, HELLO):
         raise PeerVersionError(_describe_version_mismatch(version))
     if cluster != tag:
         raise PeerProtocolError("belongs to another cluster")
@@ -201,7 +201,7 @@ def read_message(data: bytes | bytearray, start: int, stop: int) -> PeerMessage 
     if zlib.crc32(payload, zlib.crc32(data[start:checksum_offset])) != checksum:
         raise PeerProtocolError("wrong checksum")
     kind = data[start + _KIND_OFFSET]
-    is_legacy = data[start + _VERSION_OFFSET] == EARLY_VERSION
+    is_legacy = data[start + _VERSION_OFFSET] == LEGACY_VERSION
     if kind == HELLO:
         if not is_legacy:
             _check_hello_versions(payload)
@@ -220,9 +220,9 @@ def is_hello(data: bytes | bytearray, start: int) -> bool:
     return data[start : start + _KIND_OFFSET + 1] == MAGIC + bytes((_HANDSHAKE_VERSION, HELLO))
 
 
-def is_early_hello(data: bytes | bytearray, start: int) -> bool:
+def is_legacy_hello(data: bytes | bytearray, start: int) -> bool:
     """Return True if the frame at `start` is the hello of a node of the legacy version."""
-    return data[start : start + _KIND_OFFSET + 1] == MAGIC + bytes((EARLY_VERSION, HELLO))
+    return data[start : start + _KIND_OFFSET + 1] == MAGIC + bytes((LEGACY_VERSION, HELLO))
 
 
 def _describe_version_mismatch(version: int) -> str:
@@ -290,7 +290,7 @@ def _encode_ballot(ballot: Ballot) -> bytes:
 
 def _decode_ballot(payload: memoryview) -> Ballot:
     reader = Reader(payload)  # type: ignore[arg-type]  # for structs and chunks, a view will do
-    term, request, prev_index, prev_term, prev_digest, decided, written, synced, count = reader.take(_BALLOT)
+    term, request, prev_index, prev_term, prev_digest, decided, written, synced, count = reader.read_struct(_BALLOT)
     rounds = read_rounds(reader, count)
     return Ballot(term, request, prev_index, prev_term, prev_digest, decided, written, synced, rounds)
 
@@ -302,7 +302,7 @@ def _encode_forward(forward: Forward) -> bytes:
     names = dict.fromkeys(message_sessions)  # each name once, in order of appearance
     index_by_session = dict(zip(names, range(len(names)), strict=True))
     blocks = list(map(_block_of, messages))
-    columns = column_bytes(
+    columns = encode_columns(
         array("q", map(_time_of, messages)),
         array("H", map(_node_of, messages)),
         array("I", map(index_by_session.__getitem__, message_sessions)),
@@ -310,15 +310,15 @@ def _encode_forward(forward: Forward) -> bytes:
         array("I", map(len, blocks)),
     )
     header = _BATCH.pack(forward.term, len(names), len(messages))
-    return b"".join((header, *map(name_bytes, names), columns, *blocks))
+    return b"".join((header, *map(encode_name, names), columns, *blocks))
 
 
 def _decode_forward(payload: memoryview) -> Forward:
     reader = Reader(bytes(payload))
-    term, name_count, count = reader.take(_BATCH)
-    (names,) = reader.names(name_count)
-    times, nodes, session_indexes, seqs, lengths = reader.columns("qHIQI", count)
-    data = reader.rest()
+    term, name_count, count = reader.read_struct(_BATCH)
+    (names,) = reader.read_names(name_count)
+    times, nodes, session_indexes, seqs, lengths = reader.read_columns("qHIQI", count)
+    data = reader.read_rest()
     is_in_range = not count or (
         max(session_indexes) < name_count
         and max(nodes) < MAX_NODES
@@ -365,9 +365,9 @@ def _decode_fetch(payload: memoryview) -> Fetch:
     return fetch
 
 
-def _decode_chunk(payload: memoryview) -> Piece:
+def _decode_chunk(payload: memoryview) -> FetchReply:
     term, checkpoint, offset, total = _TRANSFER.unpack_from(payload)
-    return Piece(term, checkpoint, offset, total, bytes(payload[_TRANSFER.size :]))
+    return FetchReply(term, checkpoint, offset, total, bytes(payload[_TRANSFER.size :]))
 
 
 # By class: the message's type on the wire, and the function that encodes its payload.
@@ -378,7 +378,7 @@ _ENCODERS: dict[type, tuple[int, Callable[..., bytes]]] = {
     ),
     VoteReply: (
         2,
-        lambda message: _VOTE_REPLY.pack(message.term, message.asked, message.pre, message.granted, message.journal),
+        lambda message: _VOTE_REPLY.pack(message.term, message.requested_term, message.pre, message.granted, message.journal),
     ),
     Ballot: (3, _encode_ballot),
     Vote: (4, lambda message: _VOTE.pack(message.term, message.request, message.index, message.reason, message.journal)),
@@ -386,17 +386,22 @@ _ENCODERS: dict[type, tuple[int, Callable[..., bytes]]] = {
     Grant: (6, _encode_grant),
     Written: (
         7,
-        lambda message: _WRITTEN.pack(message.term, message.round, message.digest, message.turn, message.attempt, message.last),
+        lambda message: _WRITTEN.pack(
+            message.term, message.round, message.digest, message.turn, message.attempt, message.is_last
+        ),
     ),
     TurnRefused: (8, lambda message: _REFUSED.pack(message.term, message.round, message.turn, message.attempt, message.short)),
     ReadRequest: (9, lambda message: _READ_REQUEST.pack(message.term, message.number)),
     ReadReply: (10, lambda message: _READ_REPLY.pack(message.term, message.number, message.round, message.digest)),
     Invite: (11, lambda message: _TERM.pack(message.term) + encode_members(message.members)),
-    Joins: (12, lambda message: _JOINS.pack(message.term, message.journal)),
-    TakeOver: (13, lambda message: _TERM.pack(message.term)),
+    JoinRequest: (12, lambda message: _JOINS.pack(message.term, message.journal)),
+    TimeoutNow: (13, lambda message: _TERM.pack(message.term)),
     Compacted: (14, lambda message: _COMPACTED.pack(message.term, message.round, message.digest)),
     Fetch: (15, lambda message: _TRANSFER.pack(message.term, message.checkpoint, message.offset, message.size)),
-    Piece: (16, lambda message: _TRANSFER.pack(message.term, message.checkpoint, message.offset, message.total) + message.data),
+    FetchReply: (
+        16,
+        lambda message: _TRANSFER.pack(message.term, message.checkpoint, message.offset, message.total) + message.data,
+    ),
 }
 _DECODERS: dict[int, Callable[[memoryview], PeerMessage]] = {
     1: lambda payload: VoteRequest(*_VOTE_REQUEST.unpack(payload)),
@@ -410,8 +415,8 @@ _DECODERS: dict[int, Callable[[memoryview], PeerMessage]] = {
     9: lambda payload: ReadRequest(*_READ_REQUEST.unpack(payload)),
     10: lambda payload: ReadReply(*_READ_REPLY.unpack(payload)),
     11: _decode_invite,
-    12: lambda payload: Joins(*_JOINS.unpack(payload)),
-    13: lambda payload: TakeOver(*_TERM.unpack(payload)),
+    12: lambda payload: JoinRequest(*_JOINS.unpack(payload)),
+    13: lambda payload: TimeoutNow(*_TERM.unpack(payload)),
     14: lambda payload: Compacted(*_COMPACTED.unpack(payload)),
     15: _decode_fetch,
     16: _decode_chunk,

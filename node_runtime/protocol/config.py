@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from node_runtime.errors import ConfigError
-from node_runtime.protocol.blocks import is_session, text_fault
+from node_runtime.protocol.blocks import find_text_problem, is_session
 from node_runtime.protocol.messages import MAX_NODES, MAX_SEQ, NodeId, Policy
 
 _PEER = re.compile(r"(\d{1,3})=(\[[0-9a-fA-F:]+\]|[A-Za-z0-9_.-]+):(\d{1,5})\Z")
@@ -387,13 +387,13 @@ class LoadConfig:
         if not is_session(session):
             raise ConfigError("SESSION", session, "1 to 64 letters, digits or _ . : -")
         text = env.get("TEXT") or "{seq}"
-        if text_fault(text) is not None:
+        if find_text_problem(text) is not None:
             raise ConfigError("TEXT", text, "one line of at most 16384 bytes; {seq} is replaced by the number of the message")
         timeout = _read_number(env, "TIMEOUT", 0.0, 0, 1e9)
         is_rate_default = has_default_rate(env)
         return cls(
             id=client_id,
-            nodes=own_first(client_id, parse_peers("NODES", env.get("NODES", ""))),
+            nodes=order_nodes_for_client(client_id, parse_peers("NODES", env.get("NODES", ""))),
             session=session,
             shared_dir=env.get("SHARED_DIR") or "/shared",
             messages=int(_read_number(env, "MESSAGES", 50, 0, MAX_SEQ // 2, whole=True)),
@@ -411,7 +411,7 @@ def has_default_rate(env: Mapping[str, str]) -> bool:
     return bool(env.get("WATCH_RATE")) and not env.get("RATE")
 
 
-def own_first(client_id: int, nodes: Mapping[NodeId, Address]) -> tuple[tuple[NodeId, Address], ...]:
+def order_nodes_for_client(client_id: int, nodes: Mapping[NodeId, Address]) -> tuple[tuple[NodeId, Address], ...]:
     """Return the nodes in the order in which a client tries them: its own node, then the following ones, wrapping around.
 
     A client's own node is the one with the same id. If there is none, the clients are distributed round-robin.

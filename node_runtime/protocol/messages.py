@@ -13,7 +13,7 @@ from enum import IntEnum
 from functools import partial
 from typing import Any, NamedTuple
 
-from node_runtime.protocol.values import value
+from node_runtime.protocol.values import value_class
 
 NodeId = int
 Digest = bytes
@@ -26,8 +26,8 @@ GENESIS: Digest = bytes(DIGEST_SIZE)  # the parent digest of the first round
 LEVEL = 1
 
 # Special values of `Fetch.checkpoint`, which otherwise is the round of a checkpoint.
-THE_FILE = 0
-THE_ROUNDS = 2**64 - 1  # versions before 0.3.0 answer that they have no such checkpoint
+FETCH_FILE = 0
+FETCH_ROUNDS = 2**64 - 1  # versions before 0.3.0 answer that they have no such checkpoint
 
 MAX_NODES = 64
 MAX_MESSAGE = 16 * 1024
@@ -35,7 +35,7 @@ MAX_SESSION = 64
 MAX_SEQ = 2**53
 MAX_TIME = 2**53
 
-Row = tuple[int, int | None, int | None]
+MessagePosition = tuple[int, int | None, int | None]
 """Where a message is: (seq, round, offset in the file). The last two are None if they are unknown."""
 
 
@@ -69,7 +69,7 @@ class Member(NamedTuple):
     `address` is its `host:port` for peers, or empty. An address from a node's own configuration takes precedence.
     """
 
-    seat: NodeId
+    node_id: NodeId
     journal: bytes
     voter: bool
     address: str = ""
@@ -79,7 +79,7 @@ ANY_JOURNAL = bytes(16)
 """The placeholder for a journal id that is not known yet, as for an initial member before any list of members names it."""
 
 
-@value
+@value_class
 class SessionSpans:
     """The sessions of a round, as columns: session `names[i]` has `counts[i]` messages, numbered from `firsts[i]` on."""
 
@@ -98,7 +98,7 @@ class SessionSpans:
         return [first + count - 1 for _, first, count in self]
 
 
-@value
+@value_class
 class Round:
     """One entry of the replicated log: a sorted batch of messages that is voted on as a whole.
 
@@ -120,22 +120,22 @@ class Round:
     # Columns with one item per message.
     times: array[int]
     nodes: array[int]
-    session_of: array[int]  # indexes into `sessions`
+    session_indexes: array[int]  # indexes into `sessions`
     lengths: array[int]  # of the blocks
 
-    body: int  # the position in `encoded` from which the messages' blocks follow
+    blocks_start: int  # the position in `encoded` from which the messages' blocks follow
     encoded: bytes = field(repr=False)  # the exact bytes that are hashed, sent and stored
     digest: Digest = GENESIS
 
     # Only in a round that changes the members.
     members: tuple[Member, ...] = ()
-    expelled: bytes = b""  # the SHA-256 of a removed node's public key, which is refused from now on (invariant 86)
+    revoked_key: bytes = b""  # the SHA-256 of a removed node's public key, which is refused from now on (invariant 86)
     level: int = 0  # the new level of the log format, if this round raises it
 
     @property
     def blocks(self) -> bytes:
         """The blocks of all messages, concatenated."""
-        return self.encoded[self.body :]
+        return self.encoded[self.blocks_start :]
 
 
 class Turn(NamedTuple):
@@ -144,7 +144,7 @@ class Turn(NamedTuple):
     number: int
     writer: NodeId
     first: int
-    last: int
+    stop: int
     start: int
     end: int
 
@@ -155,7 +155,7 @@ new_turn: Callable[[Iterable[Any]], Turn] = partial(tuple.__new__, Turn)
 # --- messages between peers: each has a term, which the receiver compares with its own first (invariant 6) ---
 
 
-@value
+@value_class
 class VoteRequest:
     """Raft's RequestVote: a candidate asks for a vote in `term`. With `pre`, it only asks whether it would get one.
 
@@ -169,7 +169,7 @@ class VoteRequest:
     handover: bool = False
 
 
-@value
+@value_class
 class VoteReply:
     """The reply to a `VoteRequest`.
 
@@ -178,13 +178,13 @@ class VoteReply:
     """
 
     term: int
-    asked: int
+    requested_term: int
     pre: bool
     granted: bool
     journal: bytes = ANY_JOURNAL
 
 
-@value
+@value_class
 class Ballot:
     """Raft's AppendEntries: the leader proposes `rounds`, which follow round `prev_index`. Without rounds it is a heartbeat.
 
@@ -203,7 +203,7 @@ class Ballot:
     rounds: tuple[Round, ...]
 
 
-class No(IntEnum):
+class VoteResult(IntEnum):
     """The result of checking a ballot: YES, or the reason for rejecting it."""
 
     YES = 0
@@ -217,7 +217,7 @@ class No(IntEnum):
     MEMBERS = 8  # the list of members changes more than one voter
 
 
-@value
+@value_class
 class Vote:
     """The reply to a `Ballot`, sent after its rounds are fsynced.
 
@@ -228,11 +228,11 @@ class Vote:
     term: int
     request: int
     index: int
-    reason: No
+    reason: VoteResult
     journal: bytes = ANY_JOURNAL
 
 
-@value
+@value_class
 class Forward:
     """A node passes its clients' messages to the leader, in order. The leader drops duplicates (invariant 35)."""
 
@@ -240,7 +240,7 @@ class Forward:
     messages: tuple[Message, ...]
 
 
-@value
+@value_class
 class Grant:
     """The permission to write a turn. Only decided rounds are granted, and `digest` proves that both nodes hold the same round.
 
@@ -255,7 +255,7 @@ class Grant:
     absent: frozenset[NodeId]
 
 
-@value
+@value_class
 class Written:
     """A writer's report that turn `turn` of a round and all before it are in the file. `is_last`: so is the whole round.
 
@@ -267,10 +267,10 @@ class Written:
     digest: Digest
     turn: int
     attempt: int
-    last: bool
+    is_last: bool
 
 
-@value
+@value_class
 class TurnRefused:
     """A writer cannot write its turn. With `short`, the file ends before the turn's start, and the leader has to repair it."""
 
@@ -281,7 +281,7 @@ class TurnRefused:
     short: bool
 
 
-@value
+@value_class
 class ReadRequest:
     """A node asks the leader how far the log is decided. `number` identifies the request."""
 
@@ -289,7 +289,7 @@ class ReadRequest:
     number: int
 
 
-@value
+@value_class
 class ReadReply:
     """The reply to a `ReadRequest`: the rounds up to `round` are decided and in the file.
 
@@ -303,7 +303,7 @@ class ReadReply:
     digest: Digest
 
 
-@value
+@value_class
 class Invite:
     """Tells a node who the members are, and their addresses. A node listed as a learner may join with an empty journal."""
 
@@ -311,22 +311,22 @@ class Invite:
     members: tuple[Member, ...]
 
 
-@value
-class Joins:
+@value_class
+class JoinRequest:
     """An invited node tells the leader the id of its journal."""
 
     term: int
     journal: bytes
 
 
-@value
-class TakeOver:
+@value_class
+class TimeoutNow:
     """The leader asks a node that has its whole log to start an election at once (thesis section 3.10)."""
 
     term: int
 
 
-@value
+@value_class
 class Compacted:
     """The leader has deleted its log up to this round. A node that lacks the round has to fetch a checkpoint."""
 
@@ -335,11 +335,11 @@ class Compacted:
     digest: Digest
 
 
-@value
+@value_class
 class Fetch:
-    """Asks for `size` bytes at `offset` of the checkpoint of a round, or of the file if `checkpoint` is `THE_FILE`.
+    """Asks for `size` bytes at `offset` of the checkpoint of a round, or of the file if `checkpoint` is `FETCH_FILE`.
 
-    A size of 0 asks for the newest checkpoint. With `THE_ROUNDS`, it asks for about `size` bytes of decided rounds, starting
+    A size of 0 asks for the newest checkpoint. With `FETCH_ROUNDS`, it asks for about `size` bytes of decided rounds, starting
     with round `offset`.
     """
 
@@ -349,8 +349,8 @@ class Fetch:
     size: int
 
 
-@value
-class Piece:
+@value_class
+class FetchReply:
     """The reply to a `Fetch`. `data` is short if the sender lacks it. `total` is the checkpoint's size or a round count."""
 
     term: int
@@ -372,15 +372,15 @@ PeerMessage = (
     | ReadRequest
     | ReadReply
     | Invite
-    | Joins
-    | TakeOver
+    | JoinRequest
+    | TimeoutNow
     | Compacted
     | Fetch
-    | Piece
+    | FetchReply
 )
 
 
-@value
+@value_class
 class HardState:
     """Raft's persistent state apart from the log. It is fsynced before any message that depends on it is sent (invariant 1).
 

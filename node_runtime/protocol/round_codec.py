@@ -30,7 +30,7 @@ from node_runtime.protocol.messages import (
     Round,
     SessionSpans,
 )
-from node_runtime.protocol.wire import Reader, column_bytes, name_bytes
+from node_runtime.protocol.wire import Reader, encode_columns, encode_name
 
 MAX_ROUND_MESSAGES = 65_536
 _ROUND = struct.Struct("<QQ16sBQQHI")  # index, term, parent, policy, offset, size, number of sessions, number of messages
@@ -66,10 +66,10 @@ def encode_round(index: int, term: int, parent: Digest, policy: Policy, offset: 
     size = block_bytes + len(SEPARATOR) if messages else 0
 
     header = _ROUND.pack(index, term, parent, policy, offset, size, len(sessions.names), len(messages))
-    encoded_names = map(name_bytes, sessions.names)
+    encoded_names = map(encode_name, sessions.names)
     encoded_spans = map(_SPAN.pack, sessions.firsts, sessions.counts)
     encoded_sessions = map(add, encoded_names, encoded_spans)
-    columns = column_bytes(times, nodes, session_indexes, lengths)
+    columns = encode_columns(times, nodes, session_indexes, lengths)
     encoded = b"".join((header, *encoded_sessions, columns, *blocks))
     return Round(
         index=index,
@@ -83,9 +83,9 @@ def encode_round(index: int, term: int, parent: Digest, policy: Policy, offset: 
         sessions=sessions,
         times=times,
         nodes=nodes,
-        session_of=session_indexes,
+        session_indexes=session_indexes,
         lengths=lengths,
-        body=len(encoded) - block_bytes,
+        blocks_start=len(encoded) - block_bytes,
         encoded=encoded,
         digest=digest_of(encoded),
     )
@@ -109,7 +109,7 @@ def _index_sessions(messages: Sequence[Message]) -> tuple[SessionSpans, array[in
     return SessionSpans(names, first_seqs, counts), session_indexes
 
 
-def encode_member_round(last: Round, term: int, members: tuple[Member, ...], expelled: bytes = b"", level: int = 0) -> Round:
+def encode_member_round(last: Round, term: int, members: tuple[Member, ...], revoked_key: bytes = b"", level: int = 0) -> Round:
     """Build the round after `last` that changes the members. It has no messages, and the whole new list instead of blocks.
 
     The list may be preceded by a new level of the log format, and by the revoked key of a removed node.
@@ -118,8 +118,8 @@ def encode_member_round(last: Round, term: int, members: tuple[Member, ...], exp
     encoded = _ROUND.pack(index, term, last.digest, last.policy, last.end, 0, 0, 0)
     if level:
         encoded += _LEVEL_TAG
-    if expelled:
-        encoded += _REVOKED_KEY_TAG + expelled
+    if revoked_key:
+        encoded += _REVOKED_KEY_TAG + revoked_key
     encoded += encode_members(members)
     return Round(
         index=index,
@@ -133,13 +133,13 @@ def encode_member_round(last: Round, term: int, members: tuple[Member, ...], exp
         sessions=SessionSpans(),
         times=array("q"),
         nodes=array("H"),
-        session_of=array("I"),
+        session_indexes=array("I"),
         lengths=array("I"),
-        body=len(encoded),
+        blocks_start=len(encoded),
         encoded=encoded,
         digest=digest_of(encoded),
         members=members,
-        expelled=expelled,
+        revoked_key=revoked_key,
         level=level,
     )
 
@@ -148,7 +148,7 @@ def encode_members(members: Iterable[Member]) -> bytes:
     """Encode a list of members, as it appears at the end of a round or of an invitation."""
     encoded = b""
     for member in members:
-        encoded += _MEMBER.pack(member.seat, member.voter, member.journal, len(member.address))
+        encoded += _MEMBER.pack(member.node_id, member.voter, member.journal, len(member.address))
         encoded += member.address.encode("ascii")
     return encoded
 
@@ -170,7 +170,7 @@ def decode_members(data: bytes) -> tuple[Member, ...]:
         if len(address) != length or not _ADDRESS.match(address):
             raise PeerProtocolError("a member has no valid address")
         members.append(Member(node_id, journal, voter, address.decode("ascii")))
-    node_ids = [member.seat for member in members]
+    node_ids = [member.node_id for member in members]
     if node_ids != sorted(set(node_ids)) or not any(member.voter for member in members) or max(node_ids) >= MAX_NODES:
         raise PeerProtocolError("invalid list of members")
     return tuple(members)
@@ -182,14 +182,14 @@ def decode_round(encoded: bytes) -> Round:
     Raises: PeerProtocolError.
     """
     reader = Reader(encoded)
-    index, term, parent, policy, offset, size, session_count, count = reader.take(_ROUND)
+    index, term, parent, policy, offset, size, session_count, count = reader.read_struct(_ROUND)
     if policy >= len(_POLICIES):
         raise PeerProtocolError(f"round {index} is of a kind that only later versions of votesync know")
     if count > MAX_ROUND_MESSAGES:
         raise PeerProtocolError("a round has too many messages")
-    sessions = SessionSpans(*reader.names(session_count, _SPAN_FIELDS))
-    times, nodes, session_indexes, lengths = reader.columns("qHII", count)
-    blocks_start = reader.at
+    sessions = SessionSpans(*reader.read_names(session_count, _SPAN_FIELDS))
+    times, nodes, session_indexes, lengths = reader.read_columns("qHII", count)
+    blocks_start = reader.position
 
     members: tuple[Member, ...] = ()
     revoked_key = b""
@@ -233,13 +233,13 @@ def _is_consistent(round_: Round) -> bool:
     if not round_.count or not names:
         return not (round_.count or names or round_.size)
 
-    block_bytes = len(round_.encoded) - round_.body
+    block_bytes = len(round_.encoded) - round_.blocks_start
     if sum(round_.lengths) != block_bytes or round_.size != block_bytes + len(SEPARATOR):
         return False
 
     # Each session has as many messages as it says. Counting is slow, so the common case is tested first.
-    has_one_message_each = counts.count(1) == len(counts) and round_.session_of == _ASCENDING[: len(counts)]
-    if not has_one_message_each and dict(Counter(round_.session_of)) != dict(enumerate(counts)):
+    has_one_message_each = counts.count(1) == len(counts) and round_.session_indexes == _ASCENDING[: len(counts)]
+    if not has_one_message_each and dict(Counter(round_.session_indexes)) != dict(enumerate(counts)):
         return False
 
     return (
@@ -276,15 +276,17 @@ def digest_of(encoded: bytes) -> Digest:
 def messages_of(round_: Round) -> Iterator[Message]:
     """Yield the messages of a round in order."""
     next_seqs = list(round_.sessions.firsts)
-    start = round_.body
-    for time, node, session_index, length in zip(round_.times, round_.nodes, round_.session_of, round_.lengths, strict=True):
+    start = round_.blocks_start
+    for time, node, session_index, length in zip(
+        round_.times, round_.nodes, round_.session_indexes, round_.lengths, strict=True
+    ):
         session = round_.sessions.names[session_index]
         yield Message(time, node, session, next_seqs[session_index], round_.encoded[start : start + length])
         start += length
         next_seqs[session_index] += 1
 
 
-def rendered(round_: Round) -> bytes:
+def file_bytes_of(round_: Round) -> bytes:
     """Return the bytes of a round in the shared file."""
     return round_.blocks + SEPARATOR if round_.size else b""
 
@@ -303,8 +305,8 @@ def read_rounds(reader: Reader, count: int) -> tuple[Round, ...]:
 
     Raises: PeerProtocolError.
     """
-    rounds = [decode_round(bytes(reader.chunk())) for _ in range(count)]
-    reader.end()
+    rounds = [decode_round(bytes(reader.read_chunk())) for _ in range(count)]
+    reader.expect_end()
     return tuple(rounds)
 
 

@@ -9,7 +9,7 @@ T = TypeVar("T")
 
 
 @dataclass_transform(frozen_default=True, field_specifiers=(field,))
-def value(cls: type[T]) -> type[T]:
+def value_class(cls: type[T]) -> type[T]:
     """Make a class a dataclass with slots, which the type checker treats as frozen.
 
     It is not frozen at run time, because that would make instances four times as expensive to create.

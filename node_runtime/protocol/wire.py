@@ -21,33 +21,33 @@ class Reader:
 
     def __init__(self, data: bytes) -> None:
         self._data = data
-        self.at = 0
+        self.position = 0
 
-    def take(self, layout: struct.Struct) -> tuple[Any, ...]:
+    def read_struct(self, layout: struct.Struct) -> tuple[Any, ...]:
         """Read the fields of a struct."""
-        if self.at + layout.size > len(self._data):
+        if self.position + layout.size > len(self._data):
             raise PeerProtocolError("truncated data")
-        values = layout.unpack_from(self._data, self.at)
-        self.at += layout.size
+        values = layout.unpack_from(self._data, self.position)
+        self.position += layout.size
         return values
 
-    def chunk(self) -> bytes:
+    def read_chunk(self) -> bytes:
         """Read a byte string that is preceded by its length in 4 bytes."""
-        start = self.at + 4
-        self.at = start + int.from_bytes(self._data[self.at : start], "little")
-        if max(start, self.at) > len(self._data):
+        start = self.position + 4
+        self.position = start + int.from_bytes(self._data[self.position : start], "little")
+        if max(start, self.position) > len(self._data):
             raise PeerProtocolError("truncated data")
-        return self._data[start : self.at]
+        return self._data[start : self.position]
 
-    def names(self, count: int, behind: str = "") -> list[tuple[Any, ...]]:
+    def read_names(self, count: int, field_codes: str = "") -> list[tuple[Any, ...]]:
         """Read `count` records: a name as `encode_name` writes it, followed by fields with the `struct` codes in `field_codes`.
 
         Return columns: first the names, then one column for each field.
         """
         # A round may have thousands of sessions. So find the lengths first, and then unpack all records in a single call.
         data = self._data
-        position = self.at
-        fixed_size = 1 + struct.calcsize(f"<{behind}")  # the length byte and the fields
+        position = self.position
+        fixed_size = 1 + struct.calcsize(f"<{field_codes}")  # the length byte and the fields
         lengths = []
         try:
             for _ in range(count):
@@ -55,51 +55,51 @@ class Reader:
                 lengths.append(length)
                 position += length + fixed_size
             name_formats = map(_NAME_FORMATS.__getitem__, lengths)
-            layout = "<" + behind.join([*name_formats, ""])  # the empty string adds the fields after the last name
-            values = struct.Struct(layout).unpack_from(data, self.at)
+            layout = "<" + field_codes.join([*name_formats, ""])  # the empty string adds the fields after the last name
+            values = struct.Struct(layout).unpack_from(data, self.position)
         except (LookupError, struct.error):
             raise PeerProtocolError("a session name is truncated or has an invalid length") from None
-        self.at = position
+        self.position = position
 
-        width = 1 + len(behind)
+        width = 1 + len(field_codes)
         names = values[::width]
         if not b"".join(names).isascii():
             raise PeerProtocolError("a session name is not ASCII")
         field_columns = [values[column::width] for column in range(1, width)]
         return [tuple(map(bytes.decode, names)), *field_columns]
 
-    def columns(self, typecodes: str, count: int) -> list[array[int]]:
+    def read_columns(self, typecodes: str, count: int) -> list[array[int]]:
         """Read one column of `count` integers for each `array` type code, as `encode_columns` writes them."""
         columns = [array(typecode) for typecode in typecodes]
         for column in columns:
-            start = self.at
-            self.at += count * column.itemsize
-            if self.at > len(self._data):
+            start = self.position
+            self.position += count * column.itemsize
+            if self.position > len(self._data):
                 raise PeerProtocolError("truncated data")
-            column.frombytes(self._data[start : self.at])
+            column.frombytes(self._data[start : self.position])
             if not _IS_LITTLE_ENDIAN:
                 column.byteswap()
         return columns
 
-    def rest(self) -> bytes:
+    def read_rest(self) -> bytes:
         """Read all remaining bytes."""
-        start = self.at
-        self.at = len(self._data)
+        start = self.position
+        self.position = len(self._data)
         return self._data[start:]
 
-    def end(self) -> None:
+    def expect_end(self) -> None:
         """Check that all bytes have been read."""
-        if self.at != len(self._data):
+        if self.position != len(self._data):
             raise PeerProtocolError("unexpected bytes at the end")
 
 
 @lru_cache(maxsize=4096)
-def name_bytes(name: str) -> bytes:
+def encode_name(name: str) -> bytes:
     """Encode a session's name, preceded by its length in one byte."""
     return bytes((len(name),)) + name.encode("ascii")
 
 
-def column_bytes(*columns: array[int]) -> bytes:
+def encode_columns(*columns: array[int]) -> bytes:
     """Encode columns of integers, one column after the other, in little-endian order."""
     if not _IS_LITTLE_ENDIAN:
         columns = tuple([array(column.typecode, column) for column in columns])

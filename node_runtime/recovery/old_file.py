@@ -8,12 +8,12 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
-from node_runtime.disk.storage import Storage, opened
+from node_runtime.disk.storage import Storage, open_file
 from node_runtime.protocol.blocks import CONTROL, SEPARATOR, SESSION
-from node_runtime.protocol.checkpoint import Stretch
+from node_runtime.protocol.checkpoint import HashedRange
 from node_runtime.protocol.codec import MAX_FRAME
 from node_runtime.protocol.messages import MAX_NODES, MAX_TIME, Message, Round
-from node_runtime.protocol.round_codec import rendered
+from node_runtime.protocol.round_codec import file_bytes_of
 
 TEXT_SESSION = "recovered-text"  # for lines of the text protocol, whose sessions are not in the file
 
@@ -35,7 +35,7 @@ class OldFile:
 
         Raises: OSError.
         """
-        with opened(self.storage, self.path) as handle:
+        with open_file(self.storage, self.path) as handle:
             return self.storage.pread(handle, size, offset)
 
     def read_round(self, offset: int) -> bytes:
@@ -59,7 +59,7 @@ class OldFile:
         Raises: OSError.
         """
         written = self.read(round_.offset, round_.size).partition(b"\0")[0]
-        return not rendered(round_).startswith(written)
+        return not file_bytes_of(round_).startswith(written)
 
 
 def longest_continuation(files: Iterable[OldFile], last_decided: Round) -> OldFile | None:
@@ -67,20 +67,20 @@ def longest_continuation(files: Iterable[OldFile], last_decided: Round) -> OldFi
 
     Raises: OSError.
     """
-    expected = rendered(last_decided)
+    expected = file_bytes_of(last_decided)
     matching = [file for file in files if file.read(last_decided.offset, last_decided.size) == expected]
     return max(matching, key=lambda file: file.size, default=None)
 
 
-def read_hashed(files: Iterable[OldFile], part: Stretch) -> tuple[bytes, bool]:
+def read_verified_range(files: Iterable[OldFile], file_range: HashedRange) -> tuple[bytes, bool]:
     """Return a range of the file and whether it matches its hash. If no copy matches, return the longest version.
 
     Raises: OSError.
     """
     longest = b""
     for file in files:
-        data = file.read(part.start, part.end - part.start)
-        if hashlib.sha256(data).digest() == part.sha256:
+        data = file.read(file_range.start, file_range.end - file_range.start)
+        if hashlib.sha256(data).digest() == file_range.sha256:
             return data, True
         longest = max(longest, data, key=len)
     return longest, False

@@ -9,10 +9,10 @@ from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from itertools import chain
 
-from node_runtime.disk.checkpoint_files import FETCHED
-from node_runtime.disk.data_dir import PROMISED_NAME
+from node_runtime.disk.checkpoint_files import FETCHED_DRAFT
+from node_runtime.disk.data_dir import WATERMARK_NAME
 from node_runtime.disk.journal import Journal
-from node_runtime.disk.storage import Storage, opened, write_all
+from node_runtime.disk.storage import Storage, open_file, write_all
 from node_runtime.protocol.checkpoint import Checkpoint, encode_head, seal
 from node_runtime.protocol.config import NodeConfig
 from node_runtime.protocol.messages import ANY_JOURNAL, HardState, Member, Round
@@ -39,7 +39,7 @@ class NewNode:
 
 
 @dataclass(frozen=True, slots=True)
-class Rebuilt:
+class RebuildResult:
     """The log of the new cluster, and the identities of its journals by node."""
 
     salvage: Salvage
@@ -66,14 +66,14 @@ class _JournalWriter(LogSink):
         for data in chain([head], sessions):
             hasher.update(data)
             for journal in self._journals:
-                journal.checkpoints.write_draft(FETCHED, offset, data)
+                journal.checkpoints.write_draft(FETCHED_DRAFT, offset, data)
             offset += len(data)
         for journal in self._journals:
             files = journal.checkpoints
-            files.write_draft(FETCHED, offset, seal(hasher))
-            draft = files.examine(f"{files.directory}/{FETCHED}")
+            files.write_draft(FETCHED_DRAFT, offset, seal(hasher))
+            draft = files.read_and_verify(f"{files.directory}/{FETCHED_DRAFT}")
             assert draft is not None, "the checkpoint was sealed just now"
-            journal.install(draft)
+            journal.install_checkpoint(draft)
 
     def add_round(self, round_: Round) -> None:
         self._rounds.append(round_)
@@ -93,14 +93,14 @@ class _JournalWriter(LogSink):
 
 def rebuild(
     survivor: Survivor | None, files: Sequence[OldFile], nodes: Sequence[NewNode], storage: Storage, output: str
-) -> Rebuilt:
+) -> RebuildResult:
     """Write the journals of `nodes`, and the matching file to `output`. Everything is durable on return.
 
     Raises: NodeError, OSError.
     """
     with ExitStack() as stack:
         journals = {node.config.node: stack.enter_context(closing(_create_journal(node))) for node in nodes}
-        handle = stack.enter_context(opened(storage, output, create=True))
+        handle = stack.enter_context(open_file(storage, output, create=True))
         writer = _JournalWriter(list(journals.values()), storage, handle)
         salvage = Salvage(files, writer)
         salvage.run(survivor, nodes[0].config.policy)
@@ -112,9 +112,9 @@ def rebuild(
         for journal in journals.values():
             journal.save_state(HardState(salvage.log.last.term))
     for node in nodes:  # fsync the watermarks, or later damage could be mistaken for a torn write (invariant 21)
-        with opened(node.storage, f"{node.config.data_dir}/{PROMISED_NAME}") as watermark:
+        with open_file(node.storage, f"{node.config.data_dir}/{WATERMARK_NAME}") as watermark:
             node.storage.fdatasync(watermark)
-    return Rebuilt(salvage, identities)
+    return RebuildResult(salvage, identities)
 
 
 def _create_journal(node: NewNode) -> Journal:
@@ -131,30 +131,30 @@ def _replace_members(salvage: Salvage, nodes: Sequence[NewNode], identities: Map
     term = log.last.term + 1
     initial_members = tuple([Member(node_id, ANY_JOURNAL, True) for node_id in sorted(nodes[0].config.peers)])
     old = log.members or initial_members
-    addresses = {member.seat: member.address for member in old}
+    addresses = {member.node_id: member.address for member in old}
     new = []
     for node in nodes:
         node_id = node.config.node
         new.append(Member(node_id, identities[node_id], True, addresses.get(node_id) or node.address))
-    for members in member_lists(old, new):
+    for members in membership_steps(old, new):
         salvage.add(encode_member_round(log.last, term, members))
     for node in nodes:
         if node.old_key:
             salvage.add(encode_member_round(log.last, term, log.members, node.old_key))
 
 
-def member_lists(old: Sequence[Member], new: Sequence[Member]) -> Iterator[tuple[Member, ...]]:
+def membership_steps(old: Sequence[Member], new: Sequence[Member]) -> Iterator[tuple[Member, ...]]:
     """Yield member lists from `old` to `new` that differ by one voter each, which later nodes verify (invariant 79)."""
-    voters = {member.seat: member for member in old if member.voter}
+    voters = {member.node_id: member for member in old if member.voter}
     if len(voters) == 1:  # a list must not be empty, so add a placeholder before the only voter leaves
         placeholder = 1 if 0 in voters else 0
         voters[placeholder] = Member(placeholder, _NO_JOURNAL, True)
         yield tuple(sorted(voters.values()))
     for member in new:
-        if voters.pop(member.seat, None) is not None:
+        if voters.pop(member.node_id, None) is not None:
             yield tuple(sorted(voters.values()))
-        voters[member.seat] = member
+        voters[member.node_id] = member
         yield tuple(sorted(voters.values()))
-    for leaving in sorted(voters.keys() - {member.seat for member in new}):
+    for leaving in sorted(voters.keys() - {member.node_id for member in new}):
         del voters[leaving]
         yield tuple(sorted(voters.values()))

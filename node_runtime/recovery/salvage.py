@@ -15,8 +15,8 @@ from node_runtime.disk.checkpoint_files import CheckpointFile, CheckpointFiles
 from node_runtime.errors import SharedFileError
 from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.messages import Policy, Round
-from node_runtime.protocol.round_codec import rendered
-from node_runtime.recovery.old_file import OldFile, longest_continuation, parse_messages, read_hashed
+from node_runtime.protocol.round_codec import file_bytes_of
+from node_runtime.recovery.old_file import OldFile, longest_continuation, parse_messages, read_verified_range
 from node_runtime.recovery.survivors import Survivor
 
 
@@ -36,7 +36,7 @@ class LogSink(Protocol):
         return
 
 
-class Discard(LogSink):
+class DiscardingSink(LogSink):
     """A sink that keeps nothing."""
 
 
@@ -60,10 +60,10 @@ class Salvage:
         undecided: list[Round] = []
         last_decided = ORIGIN
         if survivor is not None:
-            checkpoints = survivor.journal.checkpoints()
+            checkpoints = survivor.journal.load_checkpoints()
             if checkpoints.base is not None:
                 self._start_at(checkpoints, checkpoints.base)
-            undecided = survivor.journal.read(checkpoints, self.add)
+            undecided = survivor.journal.read_rounds(checkpoints, self.add)
             last_decided = survivor.last_decided
         file = longest_continuation(self._files, last_decided)
         self._add_undecided(undecided, file)
@@ -72,13 +72,13 @@ class Salvage:
 
     def add(self, round_: Round) -> None:
         """Append a round, which counts as decided from now on."""
-        self.log.restore(round_.index - 1, [round_], round_.index)
-        self._sink.write_file(round_.offset, rendered(round_))
+        self.log.replay_frame(round_.index - 1, [round_], round_.index)
+        self._sink.write_file(round_.offset, file_bytes_of(round_))
         self._sink.add_round(round_)
 
     def _start_at(self, checkpoints: CheckpointFiles, base: CheckpointFile) -> None:
-        for file_range in base.checkpoint.stretches():
-            data, is_intact = read_hashed(self._files, file_range)
+        for file_range in base.checkpoint.hashed_ranges():
+            data, is_intact = read_verified_range(self._files, file_range)
             if len(data) < file_range.end - file_range.start:
                 raise SharedFileError(
                     f"the journals are compacted up to byte {base.round.end:,}, and no copy of the file goes beyond byte"
@@ -87,8 +87,8 @@ class Salvage:
             if not is_intact:
                 self.damaged.append(range(file_range.start, file_range.end))
             self._sink.write_file(file_range.start, data)
-        self.log.start_at(base.checkpoint, checkpoints.sessions(base), base.round)
-        self._sink.start_at(base.checkpoint, checkpoints.sessions(base))
+        self.log.reset_to_checkpoint(base.checkpoint, checkpoints.read_sessions(base), base.round)
+        self._sink.start_at(base.checkpoint, checkpoints.read_sessions(base))
 
     def _add_undecided(self, rounds: Sequence[Round], file: OldFile | None) -> None:
         """Keep undecided rounds unless the file contradicts them: the lost nodes may have acknowledged them."""
@@ -102,9 +102,9 @@ class Salvage:
 
     def _add_from_file(self, file: OldFile, policy: Policy) -> None:
         log = self.log
-        while messages := parse_messages(file.read_round(log.last.end), log.sessions.last):
+        while messages := parse_messages(file.read_round(log.last.end), log.sessions.last_seq):
             round_ = build_round(log.last, max(log.last.term, 1), policy, messages)
-            is_complete = file.read(round_.offset, round_.size) == rendered(round_)
+            is_complete = file.read(round_.offset, round_.size) == file_bytes_of(round_)
             self.from_file += round_.count
             self.add(round_)
             if not is_complete:

@@ -9,7 +9,7 @@ from tests.component import local_projects as toy
 from tests.waiting import LOOPS, run, until
 from votesync_cli.engines.local.engine import LocalEngine
 from votesync_cli.project.compose_file import load, render
-from votesync_cli.project.sources import find
+from votesync_cli.project.sources import find_sources
 from votesync_cli.project.spec import ClusterSpec
 
 
@@ -34,7 +34,7 @@ def project(tmp_path):
     """Five nodes into which faults can be injected; nothing of it runs."""
     file = tmp_path / "compose.yml"
     file.write_text(render(ClusterSpec(cluster="c", nodes=5, faults=True, image="i", uid=1, gid=1)))
-    return load(find(file, {}), "c")
+    return load(find_sources(file, {}), "c")
 
 
 @pytest.fixture

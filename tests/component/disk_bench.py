@@ -15,8 +15,8 @@ from node_runtime.protocol.messages import GENESIS, Message, Policy, Round
 from node_runtime.protocol.round_codec import encode_round
 from tests.simulation.disk import SimDisk
 
-TAG = b"cluster1"
-SEGMENT = 64 * 1024
+CLUSTER_TAG = b"cluster1"
+SEGMENT_BYTES = 64 * 1024
 
 
 def make_rounds(count: int, *, after: Round | None = None, term: int = 1, messages: int = 2, text: str = "") -> list[Round]:
@@ -39,7 +39,7 @@ def make_rounds(count: int, *, after: Round | None = None, term: int = 1, messag
     return rounds
 
 
-class Bench(Protocol):
+class DiskFixture(Protocol):
     """A directory on a real or simulated disk, whose files a test can read and damage directly."""
 
     root: str
@@ -60,37 +60,37 @@ class Bench(Protocol):
         """Return the sorted names in a directory."""
 
 
-class OsBench:
+class RealDiskFixture:
     """A real directory."""
 
     def __init__(self, root: str) -> None:
         self.root = root
 
     def mount(self) -> Storage:
-        """See `Bench`."""
+        """See `DiskFixture`."""
         return OsStorage()
 
     def get(self, path: str) -> bytes:
-        """See `Bench`."""
+        """See `DiskFixture`."""
         with open(path, "rb") as file:
             return file.read()
 
     def put(self, path: str, data: bytes) -> None:
-        """See `Bench`."""
+        """See `DiskFixture`."""
         os.makedirs(os.path.dirname(path), exist_ok=True)
         with open(path, "wb") as file:
             file.write(data)
 
     def remove(self, path: str) -> None:
-        """See `Bench`."""
+        """See `DiskFixture`."""
         os.unlink(path)
 
     def names(self, path: str) -> list[str]:
-        """See `Bench`."""
+        """See `DiskFixture`."""
         return sorted(os.listdir(path))
 
 
-class SimBench:
+class SimulatedDiskFixture:
     """A directory of a simulated disk."""
 
     def __init__(self, seed: int) -> None:
@@ -98,28 +98,28 @@ class SimBench:
         self.disk = SimDisk(random.Random(seed))
 
     def mount(self) -> Storage:
-        """See `Bench`."""
+        """See `DiskFixture`."""
         return self.disk.mount()
 
     def get(self, path: str) -> bytes:
-        """See `Bench`."""
+        """See `DiskFixture`."""
         return self.disk.content(path)
 
     def put(self, path: str, data: bytes) -> None:
-        """See `Bench`."""
+        """See `DiskFixture`."""
         self.disk.put(path, data)
 
     def remove(self, path: str) -> None:
-        """See `Bench`."""
+        """See `DiskFixture`."""
         self.disk.mount().unlink(path)
 
     def names(self, path: str) -> list[str]:
-        """See `Bench`."""
+        """See `DiskFixture`."""
         return self.disk.mount().listdir(path)
 
 
 @dataclass
-class Replayed:
+class ReplayResult:
     """Collects what a journal's replay reports. `cuts` has the last round kept by each overwrite."""
 
     rounds: list[Round] = field(default_factory=list)
@@ -137,15 +137,15 @@ class Replayed:
 
 
 def open_journal(
-    storage: Storage, root: str, *, tag: bytes = TAG, node: int = 0, segment: int = SEGMENT
-) -> tuple[Journal, Replayed]:
+    storage: Storage, root: str, *, tag: bytes = CLUSTER_TAG, node: int = 0, segment: int = SEGMENT_BYTES
+) -> tuple[Journal, ReplayResult]:
     """Open a journal. Return it and the result of its replay."""
-    replayed = Replayed()
+    replayed = ReplayResult()
     journal = Journal.open(storage, root, tag, node, segment, replayed.on_frame)
     return journal, replayed
 
 
-def fill(storage: Storage, root: str, rounds: Sequence[Round], *, segment: int = SEGMENT) -> list[int]:
+def write_journal(storage: Storage, root: str, rounds: Sequence[Round], *, segment: int = SEGMENT_BYTES) -> list[int]:
     """Write a journal in term 9 with one round per frame. Return the end offset of each frame in its segment."""
     journal, _ = open_journal(storage, root, segment=segment)
     journal.save_state(HardState(9, 1))

@@ -111,7 +111,7 @@ class FakeDocker:
         """Return an engine that uses this socket."""
         import docker
 
-        return DockerEngine(docker.APIClient(base_url=self.host, version="1.41"), rootless=False, own_kernel=True)
+        return DockerEngine(docker.APIClient(base_url=self.host, version="1.41"), rootless=False, shares_kernel=True)
 
     def __enter__(self):
         self._server = _Server(str(self.directory / "docker.sock"), Exchange)

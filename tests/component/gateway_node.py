@@ -8,13 +8,13 @@ from typing import Any
 
 from node_runtime.net.client_port import Replies
 from node_runtime.net.gateway import Gateway
-from node_runtime.protocol.blocks import is_same, native_block
+from node_runtime.protocol.blocks import is_same_message, native_block
 from node_runtime.protocol.client_lines import ok_line
 from node_runtime.protocol.config import Address, NodeConfig
 from node_runtime.protocol.messages import Message
 
 
-class OneNode:
+class FakeNode:
     """Decides each batch of messages as one round if `is_deciding`. Otherwise it queues up to `room` messages."""
 
     def __init__(
@@ -35,9 +35,9 @@ class OneNode:
         self._round = 0
         self._size = 0
         config = NodeConfig(node, cluster, Address("127.0.0.1", port), Address("127.0.0.1", 0), {}, "", "", **settings)
-        self.gateway = Gateway(config, self, half_line_s=half_line_s)
+        self.gateway = Gateway(config, self, line_timeout_s=half_line_s)
 
-    async def __aenter__(self) -> OneNode:
+    async def __aenter__(self) -> FakeNode:
         await self.gateway.start()
         return self
 
@@ -74,13 +74,13 @@ class OneNode:
                 self.file.append(message)
                 self.content += message.block
                 self._size += len(message.block)
-            elif not any(is_same(message.block, old.block) for old in self.file if old.session == message.session):
+            elif not any(is_same_message(message.block, old.block) for old in self.file if old.session == message.session):
                 client.failed(message.session, message.seq, "conflict", "this number has another message", False)
                 continue
             rows.setdefault((message.session, client, not is_new), []).append(row)
         self.queue.clear()
         for (session, client, again), answered in rows.items():
-            client.committed(session, answered, again=again)
+            client.committed(session, answered, is_duplicate=again)
         self.gateway.flush()
 
     def write(self, *texts: str) -> None:
@@ -89,7 +89,7 @@ class OneNode:
         self._size = len(self.content)
         self.gateway.flush()
 
-    def outage(self) -> str:
+    def outage_reason(self) -> str:
         return ""
 
     def ask_last_seq(self, session: str, answer: Callable[[int | None], None]) -> None:
@@ -107,7 +107,7 @@ class OneNode:
     def can_take(self, *, more: bool = False) -> bool:
         return len(self.queue) < self.room
 
-    def waiting(self) -> int:
+    def queue_length(self) -> int:
         return len(self.queue)
 
     def has_leader(self) -> bool:

@@ -9,8 +9,8 @@ from dataclasses import replace
 import psutil
 
 from tests.ports import RESERVED
-from votesync_cli.engines.local.processes import marked
-from votesync_cli.project.project_files import make_directory, user_of
+from votesync_cli.engines.local.processes import find_marked_processes
+from votesync_cli.project.project_files import make_directory, service_user
 from votesync_cli.project.services import ComposeProject, Healthcheck, Mount, Service
 
 # Announces its start, then waits forever; on SIGTERM it prints "bye" and exits with 0.
@@ -56,7 +56,7 @@ def start_all(engine, project):
     engine.prepare(project)
     for service in project.services:
         for mount in service.volumes:
-            make_directory(mount.source, user_of(service))
+            make_directory(mount.source, service_user(service))
         engine.create(project, service)
     engine.close()
 
@@ -89,7 +89,7 @@ def is_alive(pid):
 
 def sweep(directory):
     """Stop everything that a test left running under a directory, and report it."""
-    left = marked(f"{directory}/")
+    left = find_marked_processes(f"{directory}/")
     for process in left:
         os.kill(process.pid, signal.SIGKILL)
     assert left == [], "nothing may be left running"

@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from node_runtime.net.faults import FaultPanel, LinkFaults
-from votesync_cli.engines.base import Engine, LogLine, Observed
+from node_runtime.net.faults import FaultController, LinkFaults
+from votesync_cli.engines.base import Engine, LogLine, ServiceState
 from votesync_cli.errors import CommandFailed
 
 
@@ -46,11 +46,11 @@ class MemoryEngine(Engine):
     def create(self, project, service):
         name = service.name
         nodes = range(len(project.nodes))
-        observed = Observed(name, service.role, service.id, "running", config_hash=service.config_hash)
+        observed = ServiceState(name, service.role, service.id, "running", config_hash=service.config_hash)
         self.services[name] = self.after_create(service) if self.after_create else observed
         if service.role == "node":
             self.links[name] = LinkFaults(service.id, nodes)
-            self.panels[name] = FaultPanel(self.links[name], nodes, allowed=True, disturb=lambda _: None)
+            self.panels[name] = FaultController(self.links[name], nodes, allowed=True, on_change=lambda _: None)
         self._call("create", name)
 
     def start(self, project, name):
@@ -72,7 +72,7 @@ class MemoryEngine(Engine):
         self._call("remove", name)
         self.services.pop(name, None)
 
-    def discard(self, project, names=None):
+    def discard_remote_data(self, project, names=None):
         self._call("discard", project.name)
         return ()
 
@@ -81,14 +81,14 @@ class MemoryEngine(Engine):
         self.prepared = False
         return []
 
-    def fetch(self, project):
+    def fetch_files(self, project):
         self._call("fetch", project.name)
         return ()
 
     def observe(self, project):
         return list(self.services.values())
 
-    def logs(self, project, names, *, follow, since, sieve=None):
+    def logs(self, project, names, *, follow, since, line_filter=None):
         return (LogLine(name, f"line {number} of {name}") for name in names for number in range(self.lines))
 
     def last_lines(self, project, name, count):
@@ -97,10 +97,10 @@ class MemoryEngine(Engine):
     def raw_log(self, project, name):
         return (line.line.encode() + b"\n" for line in self.logs(project, [name], follow=False, since=None))
 
-    def run(self, project, name, command, stdin=b"", timeout=10.0):
+    def run_command(self, project, name, command, stdin=b"", timeout=10.0):
         raise CommandFailed(f"{name} runs nothing.", "It is in memory only.")
 
-    def admin(self, project, name, request, timeout=5.0):
+    def admin_request(self, project, name, request, timeout=5.0):
         running = {node.service: node.id for node in self.observe(project) if (node.role, node.state) == ("node", "running")}
         if name not in running:
             raise CommandFailed(f"{name} is not running.", "Start it.")
@@ -128,4 +128,4 @@ class MemoryEngine(Engine):
         """Return the nodes that receive this node's messages."""
         sender = self.links[project.nodes[node].name]
         others = [(other.id, self.links[other.name]) for other in project.nodes if other.id != node]
-        return {other for other, links in others if sender.plan(other, 0) and not links.deaf_to(node, 0)}
+        return {other for other, links in others if sender.plan_delays(other, 0) and not links.drops_from(node, 0)}

@@ -12,7 +12,7 @@ from node_runtime.net.faults import FaultRequest, LinkFaults
 from node_runtime.net.faulty_transport import FaultyTransport
 from node_runtime.net.transport import Transport
 from node_runtime.protocol.config import Address, NodeConfig, TlsFiles
-from node_runtime.protocol.messages import ANY_JOURNAL, No, NodeId, PeerMessage, Vote
+from node_runtime.protocol.messages import ANY_JOURNAL, NodeId, PeerMessage, Vote, VoteResult
 from tests.ports import free_ports
 from tests.waiting import LIMIT
 
@@ -28,7 +28,7 @@ def free_addresses(count: int) -> dict[NodeId, Address]:
 
 def vote(number: int) -> Vote:
     """A small, distinguishable message."""
-    return Vote(1, number, number, No.YES)
+    return Vote(1, number, number, VoteResult.YES)
 
 
 class Peer:
@@ -112,7 +112,7 @@ def peers_of(count: int, kind: type[Peer] = Peer, **options: Any) -> list[Peer]:
     return [kind(node, addresses, **options) for node in addresses]
 
 
-class Stranger:
+class RawConnection:
     """A raw connection to a node's peer port."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -120,7 +120,7 @@ class Stranger:
         self.writer = writer
 
     @classmethod
-    async def dial(cls, address: Address, *first: bytes) -> Stranger:
+    async def dial(cls, address: Address, *first: bytes) -> RawConnection:
         connection = cls(*await asyncio.open_connection(address.host, address.port))
         await connection.say(*first)
         return connection
@@ -147,7 +147,7 @@ class Stranger:
         self.writer.close()
 
 
-def close_all(connections: Sequence[Stranger]) -> None:
+def close_all(connections: Sequence[RawConnection]) -> None:
     """Close the connections."""
     for connection in connections:
         connection.close()

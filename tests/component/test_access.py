@@ -6,9 +6,9 @@ import pytest
 
 from tests.component.local_projects import node, project
 from tests.e2e.workspace import Workspace
-from votesync_cli.commands.access import _guard_output, client_addresses
-from votesync_cli.common import Common
-from votesync_cli.engines.base import Observed
+from votesync_cli.commands.access import _make_stdout_private, client_addresses
+from votesync_cli.common import GlobalOptions
+from votesync_cli.engines.base import ServiceState
 from votesync_cli.engines.context import read_project
 from votesync_cli.project.services import Port
 
@@ -16,16 +16,16 @@ from votesync_cli.project.services import Port
 def test_a_stopped_container_is_listed_where_it_will_be_published(tmp_path):
     made = project(tmp_path, *[node(tmp_path, each, ports=(Port(5000, 5900 + each, "0.0.0.0"),)) for each in range(2)])
     observed = [
-        Observed("cluster_sync_1", "node", 0, "running", client_address="127.0.0.1:5900"),
-        Observed("cluster_sync_2", "node", 1, "exited"),
-        Observed("client_1", "client", 0, "running"),
+        ServiceState("cluster_sync_1", "node", 0, "running", client_address="127.0.0.1:5900"),
+        ServiceState("cluster_sync_2", "node", 1, "exited"),
+        ServiceState("client_1", "client", 0, "running"),
     ]
     assert dict(client_addresses(made, observed, "lab", is_open=True)) == {"0": "lab:5900", "1": "lab:5901"}
 
 
 def test_a_node_whose_port_the_engine_chooses_is_left_out_while_it_is_stopped(tmp_path):
     made = project(tmp_path, node(tmp_path, 0, ports=(Port(5000, 0),)), node(tmp_path, 1))
-    observed = [Observed(f"cluster_sync_{each + 1}", "node", each, "exited") for each in range(2)]
+    observed = [ServiceState(f"cluster_sync_{each + 1}", "node", each, "exited") for each in range(2)]
     assert dict(client_addresses(made, observed, None, is_open=True)) == {}
 
 
@@ -34,7 +34,7 @@ def test_the_file_that_gets_the_token_is_closed_to_others(tmp_path):
         (tmp_path / name).write_text(before)
         (tmp_path / name).chmod(0o644)
         with (tmp_path / name).open("a") as out, contextlib.redirect_stdout(out):
-            _guard_output()
+            _make_stdout_private()
         assert (tmp_path / name).stat().st_mode & 0o777 == mode
 
 
@@ -54,5 +54,5 @@ def test_rule_114_reads_without_a_token_are_for_this_machine_unless_the_operator
         (workspace.directory / "compose.override.yml").write_text(f"services:\n  cluster_sync_1:\n    {override}\n")
     workspace.cli("generate", "--engine", "local", "--nodes", "1", *words)
     with contextlib.chdir(workspace.directory):
-        nodes = read_project(Common()).nodes
+        nodes = read_project(GlobalOptions()).nodes
     assert nodes[0].environment.get("OPEN_READS") == open_reads

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from node_runtime.net import control
-from node_runtime.net.admin import Admin
+from node_runtime.net.admin import AdminServer
 from tests.component.test_admin import Driver, config_in
 from tests.waiting import run
 
@@ -33,7 +33,7 @@ def ctl_in(directory: Path, driver: Driver, *argv: str) -> int:
     codes: list[int] = []
 
     async def main() -> None:
-        admin = Admin(config_in(directory), driver)
+        admin = AdminServer(config_in(directory), driver)
         admin.start()
         codes.append(await asyncio.to_thread(control.main, ["--data-dir", str(directory), *argv]))
         admin.close()

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from node_runtime.protocol.config import TlsFiles
-from node_runtime.tls import TlsError, client_context, identity, server_context
+from node_runtime.tls import TlsError, client_context, peer_identity, server_context
 from votesync_cli.project.authority import open_authority
 from votesync_cli.project.services import ComposeProject
 
@@ -26,7 +26,7 @@ def shake_hands(server, client):
                 secured.sendall(b"welcome")
             else:
                 assert secured.recv(7) == b"welcome"  # before that, a client does not know whether it got in
-            return identity(secured)
+            return peer_identity(secured)
 
     with ThreadPoolExecutor(2) as pool:
         served = pool.submit(side, ends[0], server, is_server=True)
@@ -40,8 +40,8 @@ def authority(tmp_path):
 
 
 def test_both_sides_learn_who_the_other_is(authority):
-    zero, operator = authority.node(0), authority.operator()
-    client, server = shake_hands(server_context(zero), client_context(operator.ca, operator))
+    zero, operator = authority.node_certificate(0), authority.operator_certificate()
+    client, server = shake_hands(server_context(zero), client_context(operator.ca_file, operator))
     assert client[:3] == ("lab", "operator", 0)
     assert server[:3] == ("lab", "node", 0)
 
@@ -50,8 +50,8 @@ def test_the_hash_of_a_public_key_is_the_one_that_openssl_prints(authority):
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes, serialization
 
-    one = authority.node(1)
-    peer = shake_hands(server_context(authority.node(0)), client_context(one.ca, one))[0]
+    one = authority.node_certificate(1)
+    peer = shake_hands(server_context(authority.node_certificate(0)), client_context(one.ca_file, one))[0]
     key = x509.load_pem_x509_certificate(Path(one.cert).read_bytes()).public_key()
     digest = hashes.Hash(hashes.SHA256())
     digest.update(key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo))
@@ -60,22 +60,22 @@ def test_the_hash_of_a_public_key_is_the_one_that_openssl_prints(authority):
 
 def test_without_a_certificate_of_this_authority_nobody_gets_in(authority, tmp_path):
     (tmp_path / "other").mkdir()
-    other = open_authority(tmp_path / "other", "lab").node(1)
-    server = server_context(authority.node(0))
+    other = open_authority(tmp_path / "other", "lab").node_certificate(1)
+    server = server_context(authority.node_certificate(0))
     for files in (None, other):
         with pytest.raises((ssl.SSLError, ConnectionError)):
-            shake_hands(server, client_context(str(authority.ca), files))
+            shake_hands(server, client_context(str(authority.ca_file), files))
 
 
 def test_guests_need_none_where_they_are_welcome(authority):
-    server = server_context(authority.node(0), guests=True)
+    server = server_context(authority.node_certificate(0), allow_anonymous=True)
     with pytest.raises(TlsError, match="no certificate was shown"):
-        shake_hands(server, client_context(str(authority.ca)))
+        shake_hands(server, client_context(str(authority.ca_file)))
 
 
 def test_strict_verifiers_accept_the_certificates(authority):
-    one = authority.node(1)
-    server, client = server_context(authority.node(0)), client_context(one.ca, one)
+    one = authority.node_certificate(1)
+    server, client = server_context(authority.node_certificate(0)), client_context(one.ca_file, one)
     for context in (server, client):
         context.verify_flags |= ssl.VERIFY_X509_STRICT
     assert shake_hands(server, client)[0][:3] == ("lab", "node", 1)
@@ -83,10 +83,10 @@ def test_strict_verifiers_accept_the_certificates(authority):
 
 def test_asked_again_the_authority_has_the_same_certificates_and_a_renewed_seat_has_a_new_key(tmp_path):
     first = open_authority(tmp_path, "lab")
-    before, token = [Path(path).read_bytes() for path in first.node(3)], first.token.read_bytes()
+    before, token = [Path(path).read_bytes() for path in first.node_certificate(3)], first.token_file.read_bytes()
     again = open_authority(tmp_path, "lab")
-    assert [Path(path).read_bytes() for path in again.node(3)] == before
-    assert again.token.read_bytes() == token
+    assert [Path(path).read_bytes() for path in again.node_certificate(3)] == before
+    assert again.token_file.read_bytes() == token
     renewed = [Path(path).read_bytes() for path in again.renew(3)]
     assert renewed[0] == before[0]
     assert renewed[1] != before[1]
@@ -94,8 +94,8 @@ def test_asked_again_the_authority_has_the_same_certificates_and_a_renewed_seat_
 
 
 def test_only_the_owner_can_read_what_lies_there(authority, tmp_path):
-    authority.node(0)
-    authority.operator()
+    authority.node_certificate(0)
+    authority.operator_certificate()
     for directory, _, names in os.walk(tmp_path / "tls"):
         for name in names:
             assert stat.S_IMODE(os.stat(Path(directory, name)).st_mode) == 0o600, name
@@ -104,26 +104,26 @@ def test_only_the_owner_can_read_what_lies_there(authority, tmp_path):
 
 
 def test_only_the_authority_has_its_key(authority, tmp_path):
-    secret = (authority.ca.parent / "key.pem").read_bytes()
-    authority.node(0)
-    authority.operator()
+    secret = (authority.ca_file.parent / "key.pem").read_bytes()
+    authority.node_certificate(0)
+    authority.operator_certificate()
     holders = [path for path in (tmp_path / "tls").rglob("*") if path.is_file() and path.read_bytes() == secret]
-    assert holders == [authority.ca.parent / "key.pem"]
+    assert holders == [authority.ca_file.parent / "key.pem"]
 
 
 def test_a_missing_file_is_named(authority):
     with pytest.raises(TlsError, match=r"cannot use /nowhere for TLS"):
-        server_context(TlsFiles(str(authority.ca), "/nowhere", "/nowhere"))
+        server_context(TlsFiles(str(authority.ca_file), "/nowhere", "/nowhere"))
 
 
 def test_without_a_compose_file_the_operator_keeps_the_key(tmp_path):
     bare = ComposeProject("lab", tmp_path, tmp_path / "compose.yml", ())
-    before = open_authority(bare.state_dir, "another-name").operator()
-    assert open_authority(bare.state_dir, bare.cluster).operator() == before
+    before = open_authority(bare.state_dir, "another-name").operator_certificate()
+    assert open_authority(bare.state_dir, bare.cluster).operator_certificate() == before
 
 
 def test_keys_that_a_copy_made_readable_for_others_are_guarded_again(tmp_path):
-    open_authority(tmp_path, "lab").node(0)
+    open_authority(tmp_path, "lab").node_certificate(0)
     for path in (tmp_path / "tls").rglob("*"):
         path.chmod(0o755 if path.is_dir() else 0o644)  # as git, archives and some copies leave them
     open_authority(tmp_path, "lab")
@@ -140,23 +140,25 @@ def test_a_directory_that_another_thread_renames_meanwhile_is_no_error(authority
         return scandir(path)
 
     monkeypatch.setattr(os, "scandir", too_late)
-    assert open_authority(tmp_path, "lab").ca == authority.ca
+    assert open_authority(tmp_path, "lab").ca_file == authority.ca_file
 
 
 def test_rule_114_nodes_of_an_earlier_version_get_a_read_token_that_clients_do_not_have(tmp_path):
     authority = open_authority(tmp_path, "lab")
-    node = Path(authority.node(0).key).parent
-    write_token = authority.token.read_bytes()
+    node = Path(authority.node_certificate(0).key).parent
+    write_token = authority.token_file.read_bytes()
     (node / "read_token").unlink()
-    shutil.rmtree(authority.read_token.parent)
+    shutil.rmtree(authority.read_token_file.parent)
 
-    open_authority(tmp_path, "lab").node(0)
-    read_token = authority.read_token.read_bytes()
-    assert (node / "read_token").read_bytes() == read_token != write_token == authority.token.read_bytes()
+    open_authority(tmp_path, "lab").node_certificate(0)
+    read_token = authority.read_token_file.read_bytes()
+    assert (node / "read_token").read_bytes() == read_token != write_token == authority.token_file.read_bytes()
     assert (node / "read_token").stat().st_mode & 0o777 == 0o600
-    for directory in (authority.clients, authority.monitoring, Path(authority.client(0).key).parent):
+    for directory in (authority.clients_dir, authority.monitoring_dir, Path(authority.client_certificate(0).key).parent):
         assert all(read_token.strip() not in path.read_bytes() for path in directory.iterdir())
 
-    shutil.rmtree(authority.clients)
-    open_authority(tmp_path, "lab").node(0)
-    assert (node / "read_token").read_bytes() == authority.read_token.read_bytes() != read_token, "both are revoked together"
+    shutil.rmtree(authority.clients_dir)
+    open_authority(tmp_path, "lab").node_certificate(0)
+    assert (node / "read_token").read_bytes() == authority.read_token_file.read_bytes() != read_token, (
+        "both are revoked together"
+    )

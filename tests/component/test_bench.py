@@ -8,23 +8,23 @@ from typing import Any
 import pytest
 
 from node_runtime.client import bench, bench_history
-from node_runtime.client.bench_history import Notes
-from node_runtime.client.bench_lanes import Plan
-from tests.component.gateway_node import OneNode
+from node_runtime.client.bench_history import SessionRecord
+from node_runtime.client.bench_lanes import BenchPlan
+from tests.component.gateway_node import FakeNode
 from tests.component.test_example_client import verified
 from votesync_cli.verify.verdict import Status
 
 HISTORY_RULES = {"no-loss", "no-duplicate", "no-invention", "real-time"}
 
 
-def load(plan: Plan, nodes: list[OneNode], name: str) -> Any:
+def load(plan: BenchPlan, nodes: list[FakeNode], name: str) -> Any:
     return asyncio.to_thread(bench.run, plan, [node.address for node in nodes], name)
 
 
 @pytest.mark.parametrize(("clients", "in_flight"), [(1, 1), (5, 1), (3, 64)])
 async def test_counted_messages_are_in_the_file(clients, in_flight):
-    async with OneNode(0) as first, OneNode(1) as second:
-        plan = Plan(clients, in_flight, 16, 0.3, 0.1)
+    async with FakeNode(0) as first, FakeNode(1) as second:
+        plan = BenchPlan(clients, in_flight, 16, 0.3, 0.1)
         report = await load(plan, [first, second], "b")
         written = [*first.file, *second.file]
         assert report["acked"] == len(written) > 0
@@ -38,11 +38,11 @@ async def test_counted_messages_are_in_the_file(clients, in_flight):
 
 
 async def test_a_client_continues_at_the_next_node_and_verify_knows_it(tmp_path):
-    async with OneNode(1) as stays:
-        goes = OneNode(0)
+    async with FakeNode(1) as stays:
+        goes = FakeNode(0)
         await goes.gateway.start()
         stays.last = goes.last  # both nodes know the sessions, as a cluster does
-        plan = Plan(1, 4, 16, 1.0, 0.0)
+        plan = BenchPlan(1, 4, 16, 1.0, 0.0)
         addresses = [goes.address, stays.address]
         running = asyncio.ensure_future(asyncio.to_thread(bench.run, plan, addresses, "b", nodes=[0, 1], history=tmp_path))
         while len(goes.file) < 20:
@@ -60,10 +60,10 @@ async def test_a_client_continues_at_the_next_node_and_verify_knows_it(tmp_path)
 
 
 def test_of_a_benchmark_that_wrote_too_much_the_first_messages_are_checked(tmp_path):
-    notes = Notes("bench-1.0", 4, capacity=10)
+    notes = SessionRecord("bench-1.0", 4, capacity=10)
     for first in (1, 7, 13):
-        notes.sent(first, 6, first, 0)
-        notes.acked(first + 5)
+        notes.record_sent(first, 6, first, 0)
+        notes.record_acked(first + 5)
     bench_history.write(tmp_path, "bench-1", [notes])
     blocks = [
         f"Container 0 \nMensagem: client bench-1.0 time: {(seq - 1) // 6 * 6 + 1} - message: {seq:04}\n".encode()
@@ -78,7 +78,7 @@ def test_of_a_benchmark_that_wrote_too_much_the_first_messages_are_checked(tmp_p
 
 
 async def test_the_program_prints_one_json_line():
-    async with OneNode(0) as node:
+    async with FakeNode(0) as node:
         words = ["--node", str(node.address), "--clients", "2", "--for", "0.2", "--warm-up", "0"]
         command = [sys.executable, "-m", "node_runtime", "bench", *words]
         process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)

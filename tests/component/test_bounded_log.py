@@ -9,7 +9,7 @@ import pytest
 from node_runtime.bounded_log import BoundedLog
 from node_runtime.protocol import votelog
 from node_runtime.protocol.votelog import Event
-from votesync_cli.engines.local.logs import pieces
+from votesync_cli.engines.local.logs import read_chunks
 
 MOST = 384 * 1024
 ROUNDS = 5_000
@@ -34,7 +34,7 @@ def log(tmp_path):
 
 def _read(path: Path) -> list[Event]:
     with path.open("rb") as stream:
-        lines = b"".join(pieces(stream, 4096)).splitlines()
+        lines = b"".join(read_chunks(stream, 4096)).splitlines()
     return [event for event in map(votelog.decode, lines) if event is not None]
 
 

@@ -10,10 +10,10 @@ import pytest
 
 from tests.component.memory_engine import MemoryEngine
 from tests.waiting import until
-from votesync_cli.chaos.judge import how_far
+from votesync_cli.chaos.judge import describe_progress
 from votesync_cli.chaos.plan import PlannedFault
 from votesync_cli.chaos.run import ChaosRun
-from votesync_cli.commands.chaos import refuse_half
+from votesync_cli.commands.chaos import require_all_nodes_running
 from votesync_cli.engines.base import NodeStatus
 from votesync_cli.errors import CommandFailed, Interrupted
 from votesync_cli.progress import redirect_progress
@@ -44,16 +44,16 @@ def all_run(engine: MemoryEngine) -> bool:
 )
 def test_each_fault_hits_its_targets_and_is_undone(project, kind, target, calls):
     chaos, engine = run(project, step(1, kind, target))
-    chaos.carry_out()
+    chaos.execute()
     assert engine.calls == calls
     assert all_run(engine)
     assert [outcome.skipped for outcome in chaos.outcomes] == [""]
-    assert [json.loads(line)["step"] for line in chaos.journal.read_text().splitlines()] == [1]
+    assert [json.loads(line)["step"] for line in chaos.outcome_log.read_text().splitlines()] == [1]
 
 
 def test_link_faults_are_sent_to_every_node_and_healed_at_the_end(project):
     chaos, engine = run(project, step(1, "drop", "minority"))
-    chaos.carry_out()
+    chaos.execute()
     faults = [(name, request) for name, request in engine.asked if request["op"] == "fault"]
     assert {name for name, _ in faults} == {f"cluster_sync_{number}" for number in range(1, 6)}
     assert [request["from"] for _, request in faults[:2]] == [[3, 4], [0, 1, 2]]
@@ -62,7 +62,7 @@ def test_link_faults_are_sent_to_every_node_and_healed_at_the_end(project):
 
 def test_a_target_that_is_already_down_is_skipped(project):
     chaos, engine = run(project, step(1, "kill", "one", 0.0, 0.2), step(2, "pause", "one", 0.1, 0.3))
-    chaos.carry_out()
+    chaos.execute()
     assert engine.calls == ["kill cluster_sync_5", "start cluster_sync_5"]
     assert {outcome.number: outcome.skipped for outcome in chaos.outcomes} == {1: "", 2: "the target is already down"}
 
@@ -70,7 +70,7 @@ def test_a_target_that_is_already_down_is_skipped(project):
 def test_without_a_leader_a_fault_on_the_leader_is_skipped(project):
     chaos, engine = run(project, step(1, "kill", "leader"))
     engine.leader = None
-    chaos.carry_out()
+    chaos.execute()
     assert engine.calls == []
     assert [outcome.skipped for outcome in chaos.outcomes] == ["there is no leader right now"]
 
@@ -84,7 +84,7 @@ def test_an_interrupted_run_heals_its_faults(project):
     )
     engine.faults["kill client_5"] = KeyboardInterrupt()
     with pytest.raises(Interrupted, match="the faults are healed, and the cluster keeps running"):
-        chaos.carry_out()
+        chaos.execute()
     assert all_run(engine)
     assert [request["op"] for _, request in engine.asked] == ["heal"] * 5
     assert {outcome.number for outcome in chaos.outcomes} == {1, 2, 3}
@@ -103,7 +103,7 @@ def test_a_terminated_run_heals_its_faults(project, number):
     ending.start()
     try:
         with pytest.raises(Interrupted):
-            chaos.carry_out()
+            chaos.execute()
         assert signal.getsignal(number) == signal.SIG_DFL
     finally:
         signal.signal(number, inherited)
@@ -113,14 +113,14 @@ def test_a_terminated_run_heals_its_faults(project, number):
 
 def test_nodes_that_do_not_converge_are_reported_with_their_progress():
     behind = NodeStatus("cluster_sync_1", 0, "running", {"decided": 7, "written": 99, "queue": -6})
-    text = how_far([behind, NodeStatus("cluster_sync_2", 1, "exited", None)])
+    text = describe_progress([behind, NodeStatus("cluster_sync_2", 1, "exited", None)])
     assert text == "cluster_sync_1: round 7, byte 99, queue -6; cluster_sync_2: no answer"
 
 
 def test_a_fault_that_the_engine_cannot_inject_is_recorded_and_the_run_continues(project):
     chaos, engine = run(project, step(1, "kill", "one"), step(2, "kill", "leader", 0.05))
     engine.faults["kill cluster_sync_5"] = CommandFailed("The engine is on strike.", "Wait.")
-    chaos.carry_out()
+    chaos.execute()
     assert {outcome.number: outcome.skipped for outcome in chaos.outcomes} == {1: "The engine is on strike.", 2: ""}
 
 
@@ -129,41 +129,41 @@ def test_an_unexpected_node_exit_is_recorded_and_a_finished_client_is_restarted(
     engine._call("exit", "cluster_sync_1", "exited", 1)
     engine._call("exit", "client_2", "exited", 0)
     engine.calls.clear()
-    chaos.carry_out()
-    assert chaos.ended_alone == {"cluster_sync_1": "cluster_sync_1 exited unexpectedly with exit code 1"}
+    chaos.execute()
+    assert chaos.unexpected_exits == {"cluster_sync_1": "cluster_sync_1 exited unexpectedly with exit code 1"}
     assert engine.calls == ["start client_2"]
 
 
 def test_a_node_that_joined_during_the_run_may_leave_again(project):
     chaos, engine = run(project)
     engine.services["cluster_sync_6"] = replace(engine.services["cluster_sync_5"], service="cluster_sync_6", state="exited")
-    chaos.carry_out()
-    assert chaos.ended_alone == {}
+    chaos.execute()
+    assert chaos.unexpected_exits == {}
 
 
 def test_a_failed_restart_of_a_node_is_retried_and_reported(project):
     chaos, engine = run(project, step(1, "kill", "one"))
     engine.faults["start cluster_sync_5"] = CommandFailed("Its port was taken.", "Wait.")
     with redirect_progress(lambda line: "could not be started: Its port was taken." in line and engine.faults.clear()):
-        chaos.carry_out()
+        chaos.execute()
     assert engine.calls == ["kill cluster_sync_5", "start cluster_sync_5", "start cluster_sync_5"]
-    assert chaos.not_started == {}
+    assert chaos.start_errors == {}
     assert all_run(engine)
 
 
 def test_chaos_refuses_a_cluster_with_a_node_down(project):
     _, engine = run(project)
-    refuse_half(project, engine.observe(project))
+    require_all_nodes_running(project, engine.observe(project))
     engine.kill(project, "cluster_sync_2")
     engine.remove(project, "cluster_sync_5")
     with pytest.raises(CommandFailed, match=r"node 1 exited, node 4 missing") as caught:
-        refuse_half(project, engine.observe(project))
+        require_all_nodes_running(project, engine.observe(project))
     assert "votesync up" in caught.value.hint
 
 
 def test_the_end_of_a_delay_does_not_restart_a_killed_node(project):
     chaos, engine = run(project, step(1, "kill", "one", 0.0, 0.5), step(2, "delay", "all", 0.0, 0.1))
-    chaos.carry_out()
+    chaos.execute()
     ends = {outcome.number: outcome.ended for outcome in chaos.outcomes}
     assert engine.calls == ["kill cluster_sync_5", "start cluster_sync_5"]
     assert ends[2] < ends[1]

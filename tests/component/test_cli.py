@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from tests.cli import python, votesync
-from votesync_cli.app import VERBS
-from votesync_cli.engines.choice import alone
-from votesync_cli.flags import seconds
+from votesync_cli.app import COMMANDS
+from votesync_cli.engines.choice import project_lock
+from votesync_cli.flags import parse_timeout
 from votesync_cli.project.services import ComposeProject
 
 MAIN = ("-m", "votesync_cli")
@@ -20,7 +20,7 @@ MAIN = ("-m", "votesync_cli")
 @pytest.mark.parametrize(
     ("words", "shown", "heavy"),
     [
-        ([], VERBS, {"rich", "yaml", "jinja2", "docker", "asyncio"}),
+        ([], COMMANDS, {"rich", "yaml", "jinja2", "docker", "asyncio"}),
         (["up"], ["Create and start"], {"pydantic", "docker", "urllib3"}),
     ],
 )
@@ -309,7 +309,7 @@ def test_up_reports_ignored_keys_of_an_edited_file(tmp_path):
 
 
 def test_a_concurrent_up_of_a_project_fails_immediately_and_names_the_other(tmp_path):
-    with alone(ComposeProject("twice", tmp_path, tmp_path / "compose.yml", ())):
+    with project_lock(ComposeProject("twice", tmp_path, tmp_path / "compose.yml", ())):
         done = votesync(tmp_path, "-p", "twice", "up", "--nodes", "1", "--engine", "local", code=4)
     assert f"starting or removing project twice (process {os.getpid()})" in done.stderr
     assert not list((tmp_path / ".votesync").glob("up-*")), "the lock leaves nothing behind"
@@ -323,7 +323,7 @@ def test_a_compose_file_that_notepad_saved_unchanged_is_still_ours(tmp_path):
 
 
 def test_a_timeout_may_have_a_unit():
-    assert [seconds(text) for text in ("90", "1m30s", "500ms", "0s", "1e2")] == [90, 90, 0.5, 0, 100]
+    assert [parse_timeout(text) for text in ("90", "1m30s", "500ms", "0s", "1e2")] == [90, 90, 0.5, 0, 100]
 
 
 def test_without_the_docker_sdk_the_local_engine_is_used(tmp_path):

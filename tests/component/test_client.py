@@ -17,18 +17,18 @@ from node_runtime.client.history import History
 from node_runtime.client.load import run_batch
 from node_runtime.errors import ClientProtocolError
 from node_runtime.protocol.config import Address, LoadConfig
-from tests.component.gateway_node import OneNode
+from tests.component.gateway_node import FakeNode
 from tests.waiting import eventually
 
 
-def texts(node: OneNode) -> list[str]:
+def texts(node: FakeNode) -> list[str]:
     return [message.block.decode().rstrip("\n").rpartition("message: ")[2] for message in node.file]
 
 
 class Relay:
     """Acts as a second node of the same cluster, or as a failing network: forwards to a node until it is cut."""
 
-    def __init__(self, node: OneNode) -> None:
+    def __init__(self, node: FakeNode) -> None:
         self.node = node
         self.is_mute = False  # forwards requests but holds back the replies
         self.connections = 0
@@ -66,7 +66,7 @@ class Relay:
 
 
 async def test_append_waits_for_the_ack():
-    async with OneNode() as node, Client([node.address], "c1", nodes=[7]) as client:
+    async with FakeNode() as node, Client([node.address], "c1", nodes=[7]) as client:
         assert await client.append("hello", 5) == Ack(1, 1, 0, 7)
         assert (await client.append("world")).seq == 2
         assert texts(node) == ["hello", "world"]
@@ -74,7 +74,7 @@ async def test_append_waits_for_the_ack():
 
 
 async def test_rule_38_an_invalid_message_is_rejected_locally_and_uses_no_number():
-    async with OneNode() as node, Client([node.address], "c1") as client:
+    async with FakeNode() as node, Client([node.address], "c1") as client:
         for text in ("a\nb", "\ud800", "x" * 20_000):
             with pytest.raises(ClientProtocolError):
                 await client.append(text)
@@ -85,7 +85,7 @@ async def test_rule_38_an_invalid_message_is_rejected_locally_and_uses_no_number
 
 @pytest.mark.parametrize("window", [1, 7, 1000])
 async def test_many_tasks_share_a_session_within_the_window(window):
-    async with OneNode() as node, Client([node.address], "c1", window=window) as client:
+    async with FakeNode() as node, Client([node.address], "c1", window=window) as client:
         node.is_deciding = False
         tasks = [asyncio.ensure_future(client.append(str(number))) for number in range(100)]
         most = 0
@@ -101,7 +101,7 @@ async def test_many_tasks_share_a_session_within_the_window(window):
 
 
 async def test_an_append_that_times_out_frees_its_place_in_the_queue():
-    async with OneNode() as node, Client([node.address], "c1") as client:
+    async with FakeNode() as node, Client([node.address], "c1") as client:
         node.is_deciding = False
         first = asyncio.ensure_future(client.append("a"))
         await eventually(lambda: node.queue)
@@ -116,7 +116,7 @@ async def test_an_append_that_times_out_frees_its_place_in_the_queue():
 
 async def test_promise_2_lost_acks_cause_no_duplicates(tmp_path):
     history = History(tmp_path / "h.jsonl", "c1")
-    async with OneNode() as node, Relay(node) as one, Relay(node) as two:
+    async with FakeNode() as node, Relay(node) as one, Relay(node) as two:
         addresses = [one.address, two.address]
         async with Client(addresses, "c1", window=50, history=history, last_seq=0, silence_s=0.3) as client:
             for number in range(400):
@@ -139,7 +139,7 @@ async def test_promise_2_lost_acks_cause_no_duplicates(tmp_path):
 
 
 async def test_a_client_leaves_a_silent_node():
-    async with OneNode() as node, OneNode() as other:
+    async with FakeNode() as node, FakeNode() as other:
         node.is_deciding = False
         async with Client([node.address, other.address], "c1", last_seq=0, silence_s=0.2, patience_s=0.1) as client:
             assert (await client.append("a")).node == 1
@@ -147,14 +147,14 @@ async def test_a_client_leaves_a_silent_node():
 
 
 async def test_a_client_leaves_a_node_without_a_leader():
-    async with OneNode() as node, OneNode() as other:
+    async with FakeNode() as node, FakeNode() as other:
         node.leader = False
         async with Client([node.address, other.address], "c1", last_seq=0, patience_s=0.1) as client:
             assert (await client.append("a")).node == 1
 
 
 async def test_a_client_gives_its_own_node_time_to_start():
-    async with OneNode() as node, OneNode() as other:
+    async with FakeNode() as node, FakeNode() as other:
         node.leader = False
         async with Client([node.address, other.address], "c1", last_seq=0) as client:
             pending = asyncio.ensure_future(client.append("a"))
@@ -164,7 +164,7 @@ async def test_a_client_gives_its_own_node_time_to_start():
 
 
 async def test_a_client_returns_to_its_own_node():
-    async with OneNode() as node, Relay(node) as own, Relay(node) as other:
+    async with FakeNode() as node, Relay(node) as own, Relay(node) as other:
         own.is_mute = True
         async with Client([own.address, other.address], "c1", last_seq=0, silence_s=0.2, patience_s=0.1) as client:
             assert (await client.append("1")).node == 1
@@ -175,7 +175,7 @@ async def test_a_client_returns_to_its_own_node():
 
 
 async def test_a_second_client_continues_the_sessions_numbers():
-    async with OneNode() as node:
+    async with FakeNode() as node:
         for number in range(3):
             async with Client([node.address], "c1") as client:
                 assert (await client.append(str(number))).seq == number + 1
@@ -183,7 +183,7 @@ async def test_a_second_client_continues_the_sessions_numbers():
 
 async def test_rule_37_without_an_answer_the_outcome_is_unknown_not_failed(tmp_path):
     history = History(tmp_path / "h.jsonl", "c1")
-    async with OneNode() as node:
+    async with FakeNode() as node:
         node.is_deciding = False
         client = Client([node.address], "c1", window=3, history=history, last_seq=0)
         await client.start()
@@ -205,7 +205,7 @@ async def test_rule_37_without_an_answer_the_outcome_is_unknown_not_failed(tmp_p
 # --- the load of a container ---
 
 
-def load_config(node: OneNode, shared: Path, **changes: Any) -> LoadConfig:
+def load_config(node: FakeNode, shared: Path, **changes: Any) -> LoadConfig:
     return LoadConfig(id=2, nodes=((2, node.address),), session="2", shared_dir=str(shared), **changes)
 
 
@@ -214,7 +214,7 @@ def events_of(config: LoadConfig) -> list[dict[str, Any]]:
 
 
 async def test_two_batches_in_sequence(tmp_path):
-    async with OneNode(node=2) as node:
+    async with FakeNode(node=2) as node:
         reports: list[dict[str, object]] = []
         for batch in range(2):
             config = load_config(node, tmp_path, messages=5)
@@ -227,7 +227,7 @@ async def test_two_batches_in_sequence(tmp_path):
 
 
 async def test_an_interrupted_batch_continues_with_the_same_messages(tmp_path):
-    async with OneNode(node=2) as node:
+    async with FakeNode(node=2) as node:
         config = load_config(node, tmp_path, messages=20, in_flight=4)
         node.is_deciding = False
         stop = asyncio.Event()
@@ -251,7 +251,7 @@ async def test_an_interrupted_batch_continues_with_the_same_messages(tmp_path):
 
 @pytest.mark.parametrize(("messages", "total"), [(30, 34), (2, 6), (0, 4), (20, 20)])
 async def test_another_number_of_messages_ends_an_interrupted_batch_and_loses_none_of_it(tmp_path, messages, total):
-    async with OneNode(node=2) as node:
+    async with FakeNode(node=2) as node:
         await interrupt(node, load_config(node, tmp_path, messages=20, in_flight=4))
         config = load_config(node, tmp_path, messages=messages)
         assert await run_batch(config, asyncio.Event(), lambda _: None)
@@ -260,7 +260,7 @@ async def test_another_number_of_messages_ends_an_interrupted_batch_and_loses_no
 
 
 async def test_a_batch_keeps_its_end_though_its_history_was_shortened(tmp_path):
-    async with OneNode(node=2) as node:
+    async with FakeNode(node=2) as node:
         config = load_config(node, tmp_path, messages=20, in_flight=4)
         await interrupt(node, config)
         config.history.write_text(config.history.read_text().partition("\n")[0] + "\n")  # a power cut
@@ -281,7 +281,7 @@ async def interrupt(node, config):
 
 
 async def test_a_client_whose_history_is_an_older_copy_goes_on_behind_what_the_nodes_know(tmp_path):
-    async with OneNode(node=2) as node:
+    async with FakeNode(node=2) as node:
         config = load_config(node, tmp_path, messages=6)
         assert await run_batch(config, asyncio.Event(), lambda _: None)
         lines = config.history.read_text().splitlines(keepends=True)
@@ -291,7 +291,7 @@ async def test_a_client_whose_history_is_an_older_copy_goes_on_behind_what_the_n
 
 
 async def test_the_rate_is_limited(tmp_path):
-    async with OneNode(node=2) as node:
+    async with FakeNode(node=2) as node:
         reports: list[dict[str, Any]] = []
         config = load_config(node, tmp_path, messages=22, rate=100.0)  # 21 pauses; the first one ends in step with others
         assert await run_batch(config, asyncio.Event(), reports.append)
@@ -300,7 +300,7 @@ async def test_the_rate_is_limited(tmp_path):
 
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGTERM, 143), (signal.SIGINT, 130)])
 async def test_the_process_exits_cleanly_on_a_signal(tmp_path, number, code):
-    async with OneNode(node=0) as node:
+    async with FakeNode(node=0) as node:
         node.is_deciding = False
         env = {**os.environ, "ID": "0", "NODES": f"0={node.address}", "SHARED_DIR": str(tmp_path), "MESSAGES": "3"}
         process = await asyncio.create_subprocess_exec(sys.executable, "-m", "node_runtime", "client", env=env)
@@ -312,7 +312,7 @@ async def test_the_process_exits_cleanly_on_a_signal(tmp_path, number, code):
 
 
 async def test_the_history_of_a_killed_process_has_everything_it_sent(tmp_path):
-    async with OneNode(node=0) as node:
+    async with FakeNode(node=0) as node:
         env = {**os.environ, "ID": "0", "NODES": f"0={node.address}", "SHARED_DIR": str(tmp_path)}
         env |= {"MESSAGES": "1000000", "IN_FLIGHT": "100"}
         command = (sys.executable, "-m", "node_runtime", "client")

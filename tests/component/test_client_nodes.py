@@ -136,7 +136,7 @@ async def test_rule_52_clients_leave_descriptors_for_healthchecks_and_peers(tmp_
         node = await asyncio.create_subprocess_exec(*command, env={**os.environ, **config.to_env()}, stdout=log, stderr=log)
     try:
         crowd = [await connect(address) for _ in range(250)]
-        while not control.ask(config.data_dir, {"op": "status"})["refused"]:
+        while not control.send_request(config.data_dir, {"op": "status"})["refused"]:
             await asyncio.sleep(0.01)
         assert node.returncode is None
         for _, writer in crowd:

@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from tests.cli import python, votesync, with_program
+from tests.cli import install_script, python, votesync
 from tests.waiting import LIMIT
 
 ROLES = {"leader", "follower", "writer", "minority", "majority", "all"}
@@ -41,7 +41,7 @@ def place(tmp_path):
 
 
 def environment(place):
-    path = with_program(place)
+    path = install_script(place)
     return {**os.environ, "PATH": path, "HOME": str(place), "TERM": "dumb", "PS1": "> ", "XDG_CONFIG_HOME": str(place)}
 
 

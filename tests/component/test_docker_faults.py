@@ -13,12 +13,12 @@ import pytest
 
 from tests.cli import python, votesync
 from tests.component.docker_api import FakeDocker
-from votesync_cli.engines.docker.connection import other_machine
+from votesync_cli.engines.docker.connection import remote_engine_address
 from votesync_cli.engines.docker.create import Isolation, create_request
 from votesync_cli.engines.docker.engine import DockerEngine
-from votesync_cli.engines.docker.fitness import unfit
+from votesync_cli.engines.docker.fitness import plain_compose_warnings
 from votesync_cli.engines.docker.labels import PROJECT, SERVICE, WORKING_DIR
-from votesync_cli.engines.docker.sdk_errors import fault_from_text
+from votesync_cli.engines.docker.sdk_errors import error_from_text
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.project.services import Build, ComposeProject, Mount, Port, Service
 
@@ -160,14 +160,14 @@ def test_a_name_conflict_is_reported_with_the_other_container(fake, tmp_path):
     ],
 )
 def test_engine_errors_are_translated(explanation, message):
-    made = fault_from_text(explanation, "dance")
+    made = error_from_text(explanation, "dance")
     assert (made.message, made.exit_code) == (message, 4)
     assert made.hint
 
 
 @pytest.mark.parametrize("state", ["paused, unpause the container before exec", "already paused", "not paused", "not running"])
 def test_a_wrong_state_is_a_command_failure_not_an_environment_fault(state):
-    error = fault_from_text(f"Container abc is {state}", "run")
+    error = error_from_text(f"Container abc is {state}", "run")
     assert isinstance(error, CommandFailed)
     assert error.message == f"Docker could not run: it is {state.partition(',')[0]}."
 
@@ -240,7 +240,7 @@ def test_a_container_killed_by_the_oom_killer_is_recognized(fake, tmp_path):
     fake.on("GET", "/containers/json", [{"Id": "c1", "State": "exited", "Labels": labels}])
     fake.on("GET", "/containers/c1/json", {"Id": "c1", "Config": config, "State": state, "NetworkSettings": {}})
     [container] = fake.engine().observe(project(tmp_path))
-    assert (container.state, container.exit_code, container.starved) == ("exited", 137, True)
+    assert (container.state, container.exit_code, container.oom_killed) == ("exited", 137, True)
 
 
 def test_an_unknown_context_is_rejected_instead_of_using_the_default(tmp_path):
@@ -276,16 +276,16 @@ def test_directories_that_the_engine_does_not_see_are_named_before_anything_is_b
 )
 def test_an_engine_on_another_machine_is_recognized(monkeypatch, host, is_other):
     monkeypatch.setenv("DOCKER_HOST", host)
-    assert other_machine() == (host if is_other else "")
+    assert remote_engine_address() == (host if is_other else "")
 
 
 def test_a_file_that_does_not_fit_the_engine_is_explained(tmp_path):
     old, new = mounting(tmp_path, user="1000:1000"), mounting(tmp_path, user="0:0", security_opt=("label=disable",))
     strict = Isolation(rootless=True, selinux=True)
-    user, label = unfit(old, strict)
+    user, label = plain_compose_warnings(old, strict)
     assert "`user` from 1000:1000" in user
     assert "label=disable" in label
-    assert list(unfit(new, strict)) == list(unfit(old, Isolation())) == []
+    assert list(plain_compose_warnings(new, strict)) == list(plain_compose_warnings(old, Isolation())) == []
     request = create_request(old, old.nodes[0], strict, image_id="", compose_hash="")
     assert (request["User"], request["HostConfig"]["SecurityOpt"]) == ("0:0", ["label=disable"])
 

@@ -12,13 +12,13 @@ from hypothesis import strategies as st
 from tests.component.docker_api import FakeDocker, frame, stamp
 from tests.waiting import LIMIT
 from votesync_cli.engines.docker import labels
-from votesync_cli.engines.docker.logs import Bookmark, unframed, whole_lines
+from votesync_cli.engines.docker.logs import LogPosition, lines_from_frames, strip_frame_headers
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.project.services import ComposeProject, Service
 
 
 def texts(frames, bookmark=None):
-    made = (bookmark or Bookmark()).unread(whole_lines("a", map(str.encode, frames)))
+    made = (bookmark or LogPosition()).unread(lines_from_frames("a", map(str.encode, frames)))
     return [line.line for line in made]
 
 
@@ -33,7 +33,7 @@ def test_a_last_line_without_newline_counts():
 
 def test_lines_are_not_repeated_and_a_clock_set_back_loses_none():
     frames = [f"{stamp(1)} old\n", f"{stamp(2)} old too\n", f"{stamp(3)} new\n", f"{stamp(1)} newer\n"]
-    bookmark = Bookmark()
+    bookmark = LogPosition()
     assert texts(frames[:2], bookmark) == ["old", "old too"]
     assert texts(frames, bookmark) == ["new", "newer"]
 
@@ -41,12 +41,12 @@ def test_lines_are_not_repeated_and_a_clock_set_back_loses_none():
 @given(st.lists(st.tuples(st.integers(0, 3), st.sampled_from("abc")), max_size=12), st.integers(0, 12))
 def test_lines_of_the_same_second_are_told_apart_by_what_they_say(lines, place):
     frames = [f"2026-11-23T23:00:0{second}Z {text}\n" for second, text in sorted(lines, key=lambda line: line[0])]
-    bookmark = Bookmark()
+    bookmark = LogPosition()
     assert [*texts(frames[:place], bookmark), *texts(frames, bookmark)] == texts(frames)
 
 
 def test_invalid_utf8_does_not_stop_the_log():
-    assert [line.line for line in whole_lines("a", [stamp(1).encode() + b" a\xff\xfe\n"])] == ["a\ufffd\ufffd"]
+    assert [line.line for line in lines_from_frames("a", [stamp(1).encode() + b" a\xff\xfe\n"])] == ["a\ufffd\ufffd"]
 
 
 @given(
@@ -59,7 +59,7 @@ def test_lines_survive_any_splitting(lines):
     for number, (text, size) in enumerate(lines):
         data, prefix = text.encode() + b"\n", f"{stamp(number)} ".encode()
         frames += [prefix + data[start : start + size] for start in range(0, len(data), size)]
-    assert [line.line for line in whole_lines("a", frames)] == [text for text, _ in lines]
+    assert [line.line for line in lines_from_frames("a", frames)] == [text for text, _ in lines]
 
 
 @given(st.lists(st.binary(max_size=40), max_size=8), st.integers(1, 50))
@@ -67,16 +67,16 @@ def test_the_raw_log_survives_any_splitting_of_its_frames(bodies, step):
     heads = [bytes([1 + number % 2, 0, 0, 0]) + len(body).to_bytes(4, "big") for number, body in enumerate(bodies)]
     stream = b"".join(head + body for head, body in zip(heads, bodies, strict=True))
     pieces = (stream[place : place + step] for place in range(0, len(stream), step))
-    assert b"".join(unframed(pieces)) == b"".join(bodies)
+    assert b"".join(strip_frame_headers(pieces)) == b"".join(bodies)
 
 
 def test_the_raw_log_of_a_container_with_a_terminal_has_no_frames():
-    assert b"".join(unframed([b'{"ts":', b"1}\n", b"more\n"])) == b'{"ts":1}\nmore\n'
+    assert b"".join(strip_frame_headers([b'{"ts":', b"1}\n", b"more\n"])) == b'{"ts":1}\nmore\n'
 
 
 def test_engine_times_are_read_with_any_precision_in_every_zone():
     frames = [f"1970-01-01T{time} x\n".encode() for time in ("00:00:01.000005001Z", "01:00:01.5+01:00", "00:00:02Z")]
-    assert [line.ts for line in whole_lines("a", frames)] == [1.000005, 1.5, 2.0]
+    assert [line.ts for line in lines_from_frames("a", frames)] == [1.000005, 1.5, 2.0]
 
 
 class Container:

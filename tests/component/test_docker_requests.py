@@ -18,8 +18,8 @@ from votesync_cli.engines.docker.create import Isolation, create_request
 from votesync_cli.engines.docker.engine import DockerEngine
 from votesync_cli.engines.docker.fitness import check_mounts
 from votesync_cli.engines.docker.image import ensure_images
-from votesync_cli.engines.docker.sdk_errors import fault_from_text, translated
-from votesync_cli.engines.swarm.manager import Manager
+from votesync_cli.engines.docker.sdk_errors import error_from_text, translate_sdk_errors
+from votesync_cli.engines.swarm.manager import SwarmManager
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.project.services import Mount
 
@@ -118,7 +118,7 @@ def test_the_dockerfile_of_a_user_is_built_as_the_file_says_and_with_the_logins_
 def test_a_service_of_a_swarm_is_created_although_the_helper_fails(fake, tmp_path):
     fake.on("POST", "/services/create", {"ID": "s1"})
     with connected(tmp_path, {"credsStore": "missing"}) as api:
-        Manager(api).create("a", {"task_template": {"ContainerSpec": {"Image": "img"}}})
+        SwarmManager(api).create("a", {"task_template": {"ContainerSpec": {"Image": "img"}}})
     assert fake.asked[-1] == "POST /services/create"
 
 
@@ -151,7 +151,7 @@ def test_a_stream_that_is_cut_within_an_event_is_no_internal_error(fake, tmp_pat
 
 
 def test_a_bug_of_votesync_is_not_blamed_on_docker():
-    with pytest.raises(KeyError), translated("dance"):
+    with pytest.raises(KeyError), translate_sdk_errors("dance"):
         {}["key"]
 
 
@@ -199,7 +199,7 @@ def test_services_opt_out_of_userns_remap_and_the_user_is_told(fake, tmp_path, o
         requests.append(json.loads(exchange.body))
         exchange.say({"Id": "c1"})
 
-    monkeypatch.setattr("votesync_cli.engines.docker.config_hash.COMPOSES", ())
+    monkeypatch.setattr("votesync_cli.engines.docker.config_hash.COMPOSE_COMMANDS", ())
     fake.on("GET", "/info", {"SecurityOptions": options})
     fake.on("POST", "/containers/create", create)
     fake.on("POST", "/(networks/create|containers/c1/start)", {})
@@ -246,4 +246,4 @@ def test_the_check_of_the_mounts_sends_the_paths_that_the_containers_get(fake, t
     ],
 )
 def test_complaints_about_a_setup_are_translated(explanation, message):
-    assert fault_from_text(explanation, "create a").message == message
+    assert error_from_text(explanation, "create a").message == message

@@ -14,7 +14,7 @@ from tests.component.docker_api import FakeDocker
 from tests.sshd import HOST, ssh_server
 from tests.waiting import until
 from votesync_cli.engines.docker.connection import open_api
-from votesync_cli.engines.docker.sdk_errors import translated
+from votesync_cli.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.engines.docker.ssh import ssh_command
 from votesync_cli.errors import EnvironmentFault
 
@@ -82,7 +82,11 @@ def test_an_engine_that_hangs_times_out_and_leaves_no_process(server, fake):
     fake.on("GET", "/networks", lambda _: done.wait())
     api, _ = open_api(1)
     api.timeout = 0.1
-    with contextlib.closing(api), pytest.raises(EnvironmentFault, match="did not respond in time"), translated("list"):
+    with (
+        contextlib.closing(api),
+        pytest.raises(EnvironmentFault, match="did not respond in time"),
+        translate_sdk_errors("list"),
+    ):
         api.networks()
     until(lambda: not ssh_clients(server), "ssh has ended")
     done.set()

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.config import Address
-from tests.component.gateway_node import OneNode
+from tests.component.gateway_node import FakeNode
 from tests.component.test_client import Relay, texts
 from tests.waiting import eventually
 from votesync_cli.verify.check import Evidence, check
@@ -31,7 +31,7 @@ def verified(directory: Path, blocks: list[bytes]) -> Report:
 
 
 async def test_promise_2_each_line_is_written_once_although_a_node_dies_with_its_replies(tmp_path):
-    async with OneNode() as node, Relay(node) as one, Relay(node) as two:
+    async with FakeNode() as node, Relay(node) as one, Relay(node) as two:
         node.is_deciding = False
         client = await start(one.address, two.address, history=tmp_path)
         talk = asyncio.create_task(client.communicate("".join(f"{number}\n" for number in range(250)).encode()))
@@ -51,7 +51,7 @@ async def test_promise_2_each_line_is_written_once_although_a_node_dies_with_its
 
 
 async def test_an_invalid_line_is_reported():
-    async with OneNode() as node:
+    async with FakeNode() as node:
         client = await start(node.address)
         _, complaints = await client.communicate(b"a\nb\x1bc\nd\n")
         assert complaints.startswith(b"line 2: message: has a control character")

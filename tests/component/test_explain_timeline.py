@@ -15,7 +15,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from tests import cli
-from tests.unit.run_maker import RunMaker, disordered_story, story, verdict_rows
+from tests.unit.run_maker import FakeCluster, disordered_sample_run, sample_run, verdict_rows
 from tests.waiting import LIMIT
 from votesync_cli.runs import store
 
@@ -24,7 +24,7 @@ from votesync_cli.runs import store
 def run(tmp_path, monkeypatch):
     """A recorded run outside any project."""
     monkeypatch.chdir(tmp_path)
-    return story().keep(tmp_path / "run")
+    return sample_run().write_run(tmp_path / "run")
 
 
 def votesync(*arguments: object, code: int = 0):
@@ -65,13 +65,13 @@ def test_a_missing_item_is_reported_with_the_available_ones(run, what, code, say
 
 def test_a_round_that_was_never_decided_is_told_and_not_its_neighbour(tmp_path):
     """Node 0 proposes three rounds that nobody hears; two leaders begin their terms in the place of the first two."""
-    maker = RunMaker()
+    maker = FakeCluster()
     maker.round(1)
-    maker.propose_in_vain(3, [maker.send(0), maker.send(2)])
+    maker.propose_lost_rounds(3, [maker.send(0), maker.send(2)])
     maker.elect(2)
     maker.elect(1)
     assert maker.round(3) == 5
-    run = maker.keep(tmp_path / "run")
+    run = maker.write_run(tmp_path / "run")
     for index in (3, 4):
         row = json.loads(votesync("explain", f"r{index}", "--run", run, "--json").stdout)
         assert (row["round"], row["file"], row["turns"]) == (index, None, [])
@@ -103,17 +103,17 @@ def gone(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / ".env").write_text("COMPOSE_PROJECT_NAME=lab\n")
     votesync("generate", "--nodes", 5)
-    maker, at = RunMaker(), datetime(2026, 11, 24, tzinfo=UTC)
+    maker, at = FakeCluster(), datetime(2026, 11, 24, tzinfo=UTC)
     continues, begins = "", 0
     for _ in range(2):
         maker.round(1, 0, 3)
-        path = store.make(tmp_path / ".votesync" / "runs", at)
-        maker.keep(path)
+        path = store.create_run_directory(tmp_path / ".votesync" / "runs", at)
+        maker.write_run(path)
         run = store.Run(path, "lab", "local", 5, 5, at, kept=at, ended=at, size=len(maker.file), final=True)
         continues = store.write_run(replace(run, continues=continues, begins_at=begins)).name
         begins, at = len(maker.file), at + timedelta(hours=1)
         maker.logs = {node: [] for node in maker.logs}
-    maker.keep(tmp_path / "shared_data")
+    maker.write_run(tmp_path / "shared_data")
     return tmp_path
 
 
@@ -179,10 +179,12 @@ def test_the_last_rounds_can_be_selected(run):
 
 def test_the_last_rounds_of_a_busy_cluster_are_those_that_their_leader_tells_of(tmp_path):
     """The logs are read one after the other: that of a follower has votes on newer rounds."""
-    maker = story()
+    maker = sample_run()
     for index in range(7, 20):
-        maker.say(4, "vote", after=1, first=index, round=index, digest=f"new{index}", ok=True, reason="yes", persist_us=300)
-    run = maker.keep(tmp_path / "run")
+        maker.log_event(
+            4, "vote", after=1, first=index, round=index, digest=f"new{index}", ok=True, reason="yes", persist_us=300
+        )
+    run = maker.write_run(tmp_path / "run")
     assert rounds_drawn("--run", run, "-n", 2) == {4, 6}
 
 
@@ -231,7 +233,7 @@ def _read_until(descriptor: int, wanted: bytes) -> bytes:
 
 
 def test_a_page_that_is_written_window_by_window_has_the_data_of_the_whole_run(tmp_path, monkeypatch):
-    run = disordered_story().keep(tmp_path / "run")
+    run = disordered_sample_run().write_run(tmp_path / "run")
     (tmp_path / "verdict.jsonl").write_text("".join(json.dumps(row) + "\n" for row in verdict_rows(8)))
 
     def write_page():

@@ -11,30 +11,30 @@ import pytest
 
 from node_runtime.protocol.votelog import encode
 from tests.cli import ROOT, python
-from tests.unit.run_maker import RunMaker, story
+from tests.unit.run_maker import FakeCluster, sample_run
 from tests.waiting import LIMIT, until
 from votesync_cli.engines.base import LogLine
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.runs.following import LogThread
-from votesync_cli.streams import reader_is_gone
-from votesync_cli.views.follow import LastRounds, Show, follow_logs, read_all
+from votesync_cli.runs.following import LogReaderThread
+from votesync_cli.streams import is_pipe_closed
+from votesync_cli.views.follow import Backlog, TailPipeline, follow_logs, print_logs_to_end
 from votesync_cli.votes.rounds import RoundView
 from votesync_cli.votes.sampling import Sampler
 from votesync_cli.votes.stream import Selection, VoteStream
 
 
 def made(rounds: int = 3) -> list[LogLine]:
-    maker = RunMaker(3)
-    maker.burst(rounds)
-    return [LogLine(f"cluster_sync_{event['node'] + 1}", encode(event).decode()) for event in maker.merged()]
+    maker = FakeCluster(3)
+    maker.run_overlapping_rounds(rounds)
+    return [LogLine(f"cluster_sync_{event['node'] + 1}", encode(event).decode()) for event in maker.merged_events()]
 
 
 class Kept(list):
     """An output that keeps what it is told."""
 
-    items = list.extend
+    print_items = list.extend
 
-    def sampled(self, sampler: Sampler) -> None:
+    def print_sampling_note(self, sampler: Sampler) -> None:
         raise AssertionError("a few rounds are not sampled")
 
     def finish(self) -> None:
@@ -44,29 +44,29 @@ class Kept(list):
         return [item.round for item in self if isinstance(item, RoundView)]
 
 
-def show_to(output: Kept, keep: int | None = None) -> Show:
-    return Show(VoteStream(range(3)), Selection(), output, LastRounds(keep))
+def show_to(output: Kept, keep: int | None = None) -> TailPipeline:
+    return TailPipeline(VoteStream(range(3)), Selection(), output, Backlog(keep))
 
 
 def test_all_events_are_read_and_other_lines_are_skipped():
     kept = Kept()
     lines = [LogLine("cluster_sync_1", "Traceback: no event"), *made(5)]
-    assert read_all(iter(lines), show_to(kept)) == 0
+    assert print_logs_to_end(iter(lines), show_to(kept)) == 0
     assert kept.rounds() == [2, 3, 4, 5, 6]
 
 
 def test_an_empty_result_is_reported(capsys):
     kept = Kept()
-    show = Show(VoteStream(range(3)), Selection(events=frozenset({"timeout"})), kept, LastRounds(None))
-    assert read_all(iter(made()), show) == 0
+    show = TailPipeline(VoteStream(range(3)), Selection(events=frozenset({"timeout"})), kept, Backlog(None))
+    assert print_logs_to_end(iter(made()), show) == 0
     assert (kept.rounds(), capsys.readouterr().err) == ([], "No matching rounds or events.\n")
 
 
 def test_the_number_of_last_rounds_is_respected_while_new_ones_are_written():
     kept = Kept()
     show = show_to(kept, 2)
-    show.began = 0.0  # whatever the logs say was written after `tail` began
-    assert read_all(iter(made(5)), show) == 0
+    show.live_from = 0.0  # whatever the logs say was written after `tail` began
+    assert print_logs_to_end(iter(made(5)), show) == 0
     assert kept.rounds() == [5, 6]
 
 
@@ -82,7 +82,7 @@ def test_rounds_that_were_written_after_the_leaders_log_was_read_are_left_out(wr
         asked.append(last)
         return written
 
-    assert read_all(iter(early), show_to(kept), by_now) == 0
+    assert print_logs_to_end(iter(early), show_to(kept), by_now) == 0
     assert (asked, kept.rounds()) == ([6], shown)
 
 
@@ -120,7 +120,7 @@ def test_an_endless_stream_of_lines_does_not_block_the_output():
         while True:
             yield from made(1)
 
-    reader = LogThread(lines(), Sampler())
+    reader = LogReaderThread(lines(), Sampler())
     reader.start()
     until(lambda: list(reader.lines(0.1)), "a look at the lines to end with some")
 
@@ -128,9 +128,9 @@ def test_an_endless_stream_of_lines_does_not_block_the_output():
 def test_a_closed_pipe_is_detected():
     reading, writing = os.pipe()
     with os.fdopen(writing, "w") as stream:
-        assert not reader_is_gone(stream)
+        assert not is_pipe_closed(stream)
         os.close(reading)
-        assert reader_is_gone(stream)
+        assert is_pipe_closed(stream)
 
 
 FOLLOWER = """
@@ -178,7 +178,7 @@ def test_json_into_head_ends_even_without_new_lines(program):
 
 
 def test_a_recorded_run_ends_quietly_on_a_closed_pipe(tmp_path):
-    run = story().keep(tmp_path / "run")
+    run = sample_run().write_run(tmp_path / "run")
     reading, writing = os.pipe()
     os.close(reading)
     with os.fdopen(writing, "wb") as gone:

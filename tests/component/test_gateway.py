@@ -16,12 +16,12 @@ from node_runtime.net import gateway, inboxes
 from node_runtime.net.client_connection import MAX_UNREAD, ClientConnection, ConnectionState
 from node_runtime.net.pacing import FIRST_SLICE, FREE_BURST, SLICE
 from node_runtime.protocol.client_lines import MAX_LINE
-from tests.component.gateway_node import OneNode
+from tests.component.gateway_node import FakeNode
 from tests.component.peer_bench import each_loop
 from tests.waiting import LIMIT, eventually
 
 
-async def connect(node: OneNode) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+async def connect(node: FakeNode) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     return await asyncio.open_connection(node.address.host, node.address.port)
 
 
@@ -35,7 +35,7 @@ async def replies(reader: asyncio.StreamReader, count: int) -> list[dict[str, An
 
 
 async def test_a_conversation_as_in_the_documentation():
-    async with OneNode(node=1) as node:
+    async with FakeNode(node=1) as node:
         reader, writer = await connect(node)
         writer.write(b'{"op":"append","session":"c2","seq":1,"time":368186,"message":"3"}\n')
         assert await reader.readline() == b'{"ok":true,"session":"c2","seq":1,"round":1,"offset":0}\n'
@@ -48,7 +48,7 @@ async def test_a_conversation_as_in_the_documentation():
 
 
 async def test_pipelined_requests_are_answered_after_a_half_close():
-    async with OneNode() as node:
+    async with FakeNode() as node:
         node.is_deciding = False
         reader, writer = await connect(node)
         writer.write(b"".join(line(seq) for seq in range(1, 101))[:-1])
@@ -62,7 +62,7 @@ async def test_pipelined_requests_are_answered_after_a_half_close():
 
 
 async def test_the_text_protocol_supports_a_half_close_too():
-    async with OneNode() as node:
+    async with FakeNode() as node:
         node.is_deciding = False
         reader, writer = await connect(node)
         writer.write(b"client/id{2}/timestamp{1}/message{a}client/id{2}/timestamp{2}/message{b}")
@@ -76,7 +76,7 @@ async def test_the_text_protocol_supports_a_half_close_too():
 
 
 async def test_the_first_bytes_may_arrive_one_by_one():
-    async with OneNode() as node:
+    async with FakeNode() as node:
         for data, answer in ((b"client/id{2}/timestamp{1}/message{a}", b"comm"), (line(1), b'{"ok')):
             reader, writer = await connect(node)
             for byte in data:
@@ -89,7 +89,7 @@ async def test_the_first_bytes_may_arrive_one_by_one():
 
 @pytest.mark.parametrize("data", [b"hello\n", b"x" * (4 * MAX_LINE), b"[" * 60_000 + b"\n", b"\x16\x03\x01\n"])
 async def test_rule_52_garbage_gets_one_error_line_then_the_connection_closes(data):
-    async with OneNode() as node:
+    async with FakeNode() as node:
         reader, writer = await connect(node)
         writer.write(data)
         answer = await reader.read()
@@ -102,7 +102,7 @@ async def test_rule_52_garbage_gets_one_error_line_then_the_connection_closes(da
 
 @pytest.mark.parametrize("data", [b'{"op":', b"clie", b"client/id{2}/timest"])
 async def test_rule_52_an_incomplete_line_has_a_deadline_but_an_idle_connection_has_none(data):
-    async with OneNode() as node:
+    async with FakeNode() as node:
         idle_reader, idle = await connect(node)
         reader, writer = await connect(node)
         writer.write(data)
@@ -115,7 +115,7 @@ async def test_rule_52_an_incomplete_line_has_a_deadline_but_an_idle_connection_
 
 
 async def test_rule_52_single_bytes_do_not_extend_the_deadline():
-    async with OneNode() as node:
+    async with FakeNode() as node:
         reader, writer = await connect(node)
         ended = asyncio.ensure_future(reader.read())
         while not ended.done():
@@ -128,7 +128,7 @@ async def test_rule_52_single_bytes_do_not_extend_the_deadline():
 async def test_rule_52_the_connection_that_has_been_silent_the_longest_makes_room(monkeypatch):
     """A program that opens connections and never closes them locks nobody out."""
     monkeypatch.setattr(gateway, "MAX_CONNECTIONS", 3)
-    async with OneNode() as node:
+    async with FakeNode() as node:
         node.is_deciding = False
         waiting, leaked, new = [await connect(node) for _ in range(3)]
         waiting[1].write(line(1))
@@ -149,8 +149,8 @@ async def test_rule_52_the_connection_that_has_been_silent_the_longest_makes_roo
 
 
 async def test_rule_52_half_lines_together_have_a_budget(monkeypatch):
-    monkeypatch.setattr(inboxes, "INBOXES", 200_000)
-    async with OneNode(half_line_s=LIMIT) as node:
+    monkeypatch.setattr(inboxes, "REQUEST_BUFFERS", 200_000)
+    async with FakeNode(half_line_s=LIMIT) as node:
         text = "x" * 16_000
         pairs = ",".join(f'[1,"{text}"]' for _ in range(4))
         clients = [await connect(node) for _ in range(30)]
@@ -159,7 +159,7 @@ async def test_rule_52_half_lines_together_have_a_budget(monkeypatch):
             writer.write(whole[:-1])
         memory = node.gateway.inboxes
         await eventually(lambda: memory.is_over_budget and len(memory.waiting) > 10)
-        assert memory.held < 200_000 + 64 * 1024 + 30 * 4096
+        assert memory.total_bytes < 200_000 + 64 * 1024 + 30 * 4096
         reader, writer = await connect(node)
         writer.write(line(1))
         assert (await replies(reader, 1))[0]["ok"], "small requests are none of it"
@@ -172,25 +172,25 @@ async def test_rule_52_half_lines_together_have_a_budget(monkeypatch):
 
 
 async def test_rule_52_a_client_whose_request_the_node_did_not_read_is_not_blamed(monkeypatch):
-    monkeypatch.setattr(inboxes, "INBOXES", 0)
-    monkeypatch.setattr(gateway, "_HURRIED_S", LIMIT)
-    async with OneNode(half_line_s=LIMIT) as node:
+    monkeypatch.setattr(inboxes, "REQUEST_BUFFERS", 0)
+    monkeypatch.setattr(gateway, "_OVER_BUDGET_LINE_TIMEOUT_S", LIMIT)
+    async with FakeNode(half_line_s=LIMIT) as node:
         (_, stalled), (reader, writer) = await connect(node), await connect(node)
         stalled.write(b'{"op":')
-        await eventually(lambda: node.gateway.inboxes.held)
+        await eventually(lambda: node.gateway.inboxes.total_bytes)
         writer.write(line(1, "x" * 16_000))
         await eventually(lambda: node.gateway.inboxes.waiting)
-        node.gateway.expect(*node.gateway.inboxes.waiting, 0)
+        node.gateway.set_deadline(*node.gateway.inboxes.waiting, 0)
         assert json.loads(await reader.read())["code"] == "busy"
         for one in (stalled, writer):
             one.close()
 
 
 async def test_rule_52_requests_of_rate_limited_clients_count_towards_the_budget(monkeypatch):
-    async with OneNode() as node:
+    async with FakeNode() as node:
         held = []
         monkeypatch.setattr(ClientConnection, "_is_limited", lambda _: True)
-        monkeypatch.setattr(node.gateway.pacer, "enqueue", lambda *_, **__: held.append(node.gateway.inboxes.held))
+        monkeypatch.setattr(node.gateway.pacer, "enqueue", lambda *_, **__: held.append(node.gateway.inboxes.total_bytes))
         _, writer = await connect(node)
         writer.write(line(1))
         await eventually(lambda: held)
@@ -199,7 +199,7 @@ async def test_rule_52_requests_of_rate_limited_clients_count_towards_the_budget
 
 
 async def test_rule_17_a_full_queue_stops_reading_without_loss():
-    async with OneNode(room=100) as node:
+    async with FakeNode(room=100) as node:
         node.is_deciding = False
         reader, writer = await connect(node)
         total = 20_000
@@ -238,7 +238,7 @@ async def never_reading(node):
                 await asyncio.sleep(0.001)
 
         flooding = asyncio.ensure_future(flood())
-        await eventually(lambda: connection.state is ConnectionState.CHOKED or flooding.done())
+        await eventually(lambda: connection.state is ConnectionState.WRITE_BLOCKED or flooding.done())
         flooding.cancel()
         await asyncio.gather(flooding, return_exceptions=True)
         yield connection
@@ -246,20 +246,20 @@ async def never_reading(node):
 
 
 async def test_rule_52_a_client_that_never_reads_is_not_read_either():
-    async with OneNode(half_line_s=LIMIT) as node, never_reading(node) as connection:
+    async with FakeNode(half_line_s=LIMIT) as node, never_reading(node) as connection:
         assert 0 < connection.unread() < MAX_UNREAD
 
 
 async def test_rule_52_clients_together_may_leave_only_so_much_unread(monkeypatch):
     monkeypatch.setattr(gateway, "REPLIES", 100_000)
-    async with OneNode(half_line_s=LIMIT) as node, never_reading(node):
+    async with FakeNode(half_line_s=LIMIT) as node, never_reading(node):
         period = node.gateway.period
         await eventually(lambda: node.gateway.period > period)
         assert node.refused == ["slow_reader"]
 
 
 async def test_a_client_that_vanishes_leaves_nothing_behind():
-    async with OneNode() as node:
+    async with FakeNode() as node:
         node.is_deciding = False
         _, writer = await connect(node)
         writer.write(line(1) + line(2) + b'{"op"')
@@ -274,7 +274,7 @@ async def test_a_client_that_vanishes_leaves_nothing_behind():
 async def test_rule_52_a_client_that_hangs_up_before_it_is_refused_does_not_end_the_node():
     errors: list[dict[str, Any]] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
-    async with OneNode() as node:
+    async with FakeNode() as node:
         with socket.create_connection((node.address.host, node.address.port)) as client:
             client.sendall(b"\n" * 20 + b"garbage\n")  # so many requests that it has hung up when the last one is read
         await eventually(lambda: errors or (node.refused and not node.gateway.connections))
@@ -283,7 +283,7 @@ async def test_rule_52_a_client_that_hangs_up_before_it_is_refused_does_not_end_
 
 
 async def test_close_flushes_pending_replies():
-    node = OneNode()
+    node = FakeNode()
     await node.gateway.start()
     reader, writer = await connect(node)
     writer.write(line(1))
@@ -294,11 +294,11 @@ async def test_close_flushes_pending_replies():
 
 
 async def test_clients_that_are_turned_away_are_let_in_again_later():
-    async with OneNode() as node:
+    async with FakeNode() as node:
         reader, writer = await connect(node)
         writer.write(line(1))
         await replies(reader, 1)
-        node.gateway.turn_away(True)
+        node.gateway.reject_clients(True)
         with contextlib.suppress(ConnectionResetError):
             assert await reader.read() == b""
         writer.close()
@@ -306,7 +306,7 @@ async def test_clients_that_are_turned_away_are_let_in_again_later():
         with contextlib.suppress(ConnectionResetError):
             assert await other.read() == b""
         writer.close()
-        node.gateway.turn_away(False)
+        node.gateway.reject_clients(False)
         reader, writer = await connect(node)
         writer.write(line(2))
         assert (await replies(reader, 1))[0]["ok"]
@@ -314,8 +314,8 @@ async def test_clients_that_are_turned_away_are_let_in_again_later():
 
 
 async def test_a_port_in_use_raises_an_oserror():
-    async with OneNode() as node:
-        other = OneNode(port=node.address.port)
+    async with FakeNode() as node:
+        other = FakeNode(port=node.address.port)
         with pytest.raises(OSError, match="address already in use"):
             await other.gateway.start()
 
@@ -330,7 +330,7 @@ async def most_in_a_turn(count: Callable[[], int], done: Callable[[], bool]) -> 
 
 
 async def test_rule_61_appends_are_answered_before_a_flood_of_questions_is_worked_off():
-    async with OneNode() as node:
+    async with FakeNode() as node:
         reader, writer = await connect(node)
         flood = [await connect(node) for _ in range(16)]
         await eventually(lambda: node.gateway.connections == 17)
@@ -351,7 +351,7 @@ async def test_rule_61_appends_are_answered_before_a_flood_of_questions_is_worke
 
 
 async def test_rule_61_whoever_asks_too_much_is_answered_later_but_answered():
-    async with OneNode() as node:
+    async with FakeNode() as node:
         reader, writer = await connect(node)
         writer.write(b'{"op":"status"}\n' * 300 + line(1))
         answering = asyncio.ensure_future(replies(reader, 301))
@@ -362,7 +362,7 @@ async def test_rule_61_whoever_asks_too_much_is_answered_later_but_answered():
 
 
 async def test_rule_61_appends_are_answered_before_a_flood_of_appends_is_worked_off():
-    async with OneNode() as node:
+    async with FakeNode() as node:
         reader, writer = await connect(node)
         writer.write(line(1))
         assert (await replies(reader, 1))[0]["ok"]
@@ -380,7 +380,7 @@ async def test_rule_61_appends_are_answered_before_a_flood_of_appends_is_worked_
 
 @each_loop
 async def test_rule_61_connections_are_accepted_a_few_at_a_time():
-    async with OneNode() as node:
+    async with FakeNode() as node:
         clients = [socket.create_connection((node.address.host, node.address.port)) for _ in range(100)]
         assert node.gateway.connections == 0
         gateway_ = node.gateway
@@ -390,7 +390,7 @@ async def test_rule_61_connections_are_accepted_a_few_at_a_time():
 
 
 async def test_rule_61_one_connection_a_message_is_no_flood():
-    async with OneNode() as node:
+    async with FakeNode() as node:
         for number in range(100):
             reader, writer = await connect(node)
             writer.write(line(1, session=f"s{number}"))
@@ -404,7 +404,7 @@ async def test_rule_61_one_connection_a_message_is_no_flood():
 @each_loop
 async def test_rule_61_connections_that_hung_up_in_the_queue_count_for_nothing():
     """Clients that come and go quickly make a node careful with new ones; these it has never had."""
-    async with OneNode() as node:
+    async with FakeNode() as node:
         address = node.address.host, node.address.port
         for number in range(100):
             with socket.create_connection(address) as client:
@@ -421,7 +421,7 @@ async def test_rule_61_who_comes_back_with_many_others_is_limited_until_its_firs
     monkeypatch,
 ):
     """After a node's restart, all of its clients connect at once."""
-    async with OneNode() as node:
+    async with FakeNode() as node:
         limited: list[bool] = []
         enqueue = node.gateway.pacer.enqueue
 
@@ -466,7 +466,7 @@ def seed_client(number: int, messages: int, address: tuple[str, int], asleep: th
 
 
 async def test_five_of_the_seeds_clients_at_once():
-    async with OneNode() as node:
+    async with FakeNode() as node:
         node.leader = False
         asleep = threading.Event()
         address = (node.address.host, node.address.port)

@@ -13,7 +13,7 @@ from node_runtime.protocol.budget import READ_CHUNK
 from node_runtime.protocol.config import Address, NodeConfig
 from node_runtime.protocol.messages import MAX_MESSAGE
 from node_runtime.tls import monitoring_token
-from tests.component.gateway_node import OneNode
+from tests.component.gateway_node import FakeNode
 from tests.component.peer_bench import each_loop
 from tests.waiting import eventually
 
@@ -62,7 +62,7 @@ async def ask(node, **request):
 
 
 async def test_a_read_as_in_the_documentation():
-    async with OneNode() as node, Client(node) as client:
+    async with FakeNode() as node, Client(node) as client:
         node.write("hello")
         client.writer.write(b'{"op":"read"}\n')
         client.writer.write_eof()
@@ -74,7 +74,7 @@ async def test_a_read_as_in_the_documentation():
 
 @each_loop
 async def test_a_long_log_comes_in_whole_blocks():
-    async with OneNode() as node, Client(node) as client:
+    async with FakeNode() as node, Client(node) as client:
         node.write(*['é"\\\t€' * 50, "Container 0 ", "\t" * MAX_MESSAGE] * 100)
         client.send()
         chunks, last = await client.receive_chunks()
@@ -87,7 +87,7 @@ async def test_a_long_log_comes_in_whole_blocks():
 @each_loop
 async def test_a_following_reader_gets_new_messages_and_learns_that_its_node_is_cut_off(monkeypatch):
     monkeypatch.setattr(readers, "CONFIRM_EVERY_S", 0.01)
-    async with OneNode() as node, Client(node) as client:
+    async with FakeNode() as node, Client(node) as client:
         assert await client.ask(follow=True) == {"ok": True, "end": 0}
         assert await client.receive() == {"ok": True, "end": 0}, "a quiet log is confirmed again and again"
         node.write("new")
@@ -104,7 +104,7 @@ async def test_a_following_reader_gets_new_messages_and_learns_that_its_node_is_
 
 async def test_new_messages_do_not_wait_for_the_next_confirmation(monkeypatch):
     monkeypatch.setattr(readers, "CONFIRM_EVERY_S", 3600)
-    async with OneNode() as node, Client(node) as client:
+    async with FakeNode() as node, Client(node) as client:
         await client.ask(follow=True)
         for text in "abc":
             node.write(text)
@@ -125,14 +125,14 @@ async def test_new_messages_do_not_wait_for_the_next_confirmation(monkeypatch):
     ],
 )
 async def test_a_read_that_cannot_be_served_says_why(request_, code):
-    async with OneNode() as node:
+    async with FakeNode() as node:
         node.write("hello")
         assert (await ask(node, **request_))["code"] == code
 
 
 @pytest.mark.parametrize("damage", [b"", b"\xff" * 20 + b"\n", b"\0" * 20 + b"\n"])
 async def test_a_file_that_is_short_or_no_text_sends_the_reader_to_another_node(damage):
-    async with OneNode() as node:
+    async with FakeNode() as node:
         node.write("hello")
         node.content[-21:] = damage
         reply = await ask(node)
@@ -141,23 +141,23 @@ async def test_a_file_that_is_short_or_no_text_sends_the_reader_to_another_node(
 
 @each_loop
 async def test_a_reader_that_stalls_holds_one_chunk_and_delays_nobody():
-    async with OneNode() as node, Client(node) as stalled, Client(node) as other:
+    async with FakeNode() as node, Client(node) as stalled, Client(node) as other:
         node.write(*["x" * 1000] * 4000)
         stalled.send()
-        await eventually(lambda: any(connection.unread() for connection in node.gateway.readers.streams))
+        await eventually(lambda: any(connection.unsent_bytes() for connection in node.gateway.readers.streams))
         other.send()
         chunks, _ = await other.receive_chunks()
         assert b"".join(chunks) == node.content
         assert (await ask(node, **APPEND))["ok"]
         (connection,) = node.gateway.readers.streams
-        assert connection.unread() <= READ_CHUNK + 1000
+        assert connection.unsent_bytes() <= READ_CHUNK + 1000
         chunks, last = await stalled.receive_chunks()
         assert b"".join(chunks) == node.content[: last["end"]]
 
 
 async def test_the_reader_that_stalled_first_is_disconnected_when_they_hold_too_much(monkeypatch):
     monkeypatch.setattr(readers, "READERS", 0)
-    async with OneNode() as node, Client(node) as client:
+    async with FakeNode() as node, Client(node) as client:
         node.write(*["x" * 1000] * 4000)
         client.send()
         await eventually(lambda: "slow_reader" in node.refused)
@@ -167,11 +167,11 @@ async def test_the_reader_that_stalled_first_is_disconnected_when_they_hold_too_
 async def test_readers_pause_between_their_turns_while_messages_wait(monkeypatch):
     """A busy machine only makes the pauses longer."""
     monkeypatch.setattr(readers, "_SLICE_TICKS", 1)  # one chunk in each turn
-    async with OneNode() as node, Client(node) as writer, Client(node) as client:
+    async with FakeNode() as node, Client(node) as writer, Client(node) as client:
         node.write(*["x" * MAX_MESSAGE] * 50)
         node.is_deciding = False
         writer.send(**APPEND)
-        await eventually(node.waiting)
+        await eventually(node.queue_length)
         began = time.monotonic()
         client.send()
         chunks, _ = await client.receive_chunks()
@@ -181,7 +181,7 @@ async def test_readers_pause_between_their_turns_while_messages_wait(monkeypatch
 
 async def test_readers_leave_room_for_writers(monkeypatch):
     monkeypatch.setattr(readers, "MAX_READERS", 1)
-    async with OneNode() as node:
+    async with FakeNode() as node:
         async with Client(node) as first:
             await first.ask(follow=True)
             reply = await ask(node)
@@ -195,7 +195,7 @@ def node_with_tokens(directory, *, has_read_token=True):
     (directory / "token").write_text(WRITE_TOKEN)
     if has_read_token:
         (directory / "read_token").write_text(READ_TOKEN + "\n")
-    return OneNode(token_file=str(directory / "token"), open_reads=True)
+    return FakeNode(token_file=str(directory / "token"), open_reads=True)
 
 
 @pytest.mark.parametrize("has_read_token", [True, False])
@@ -224,7 +224,7 @@ async def test_rule_114_the_read_token_lets_a_client_read_but_not_write(tmp_path
 
 @pytest.mark.parametrize(("open_reads", "code"), [(False, "read_denied"), (True, None)])
 async def test_rule_114_without_tokens_a_node_that_other_machines_may_reach_serves_reads_only_if_told_to(open_reads, code):
-    async with OneNode() as node:
+    async with FakeNode() as node:
         exposed = NodeConfig(0, "test", Address("0.0.0.0", 0), Address("0.0.0.0", 0), {}, "", "", open_reads=open_reads)
         node.gateway.readers = Gateway(exposed, node).readers  # the test itself listens on loopback only
         assert (await ask(node)).get("code") == code

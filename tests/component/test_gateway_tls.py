@@ -13,11 +13,11 @@ from node_runtime.client.link import ask_last_seq
 from node_runtime.errors import ClientProtocolError
 from node_runtime.net import gateway
 from node_runtime.protocol.client_lines import append_requests, hello_request
-from node_runtime.tls import client_context, read_token
-from tests.component.gateway_node import OneNode
+from node_runtime.tls import client_context, load_token
+from tests.component.gateway_node import FakeNode
 from tests.component.peer_bench import each_loop
 from tests.waiting import eventually
-from votesync_cli.project.authority import Authority, open_authority
+from votesync_cli.project.authority import CertificateAuthority, open_authority
 
 
 @pytest.fixture(scope="module")
@@ -25,16 +25,16 @@ def authority(tmp_path_factory):
     return open_authority(tmp_path_factory.mktemp("doors"), "test")
 
 
-def guarded(authority: Authority, patience: float = 60.0) -> OneNode:
+def guarded(authority: CertificateAuthority, patience: float = 60.0) -> FakeNode:
     """A node that waits so many seconds for the rest of a handshake or of a request."""
-    return OneNode(half_line_s=patience, tls=authority.node(0), token_file=str(authority.token))
+    return FakeNode(half_line_s=patience, tls=authority.node_certificate(0), token_file=str(authority.token_file))
 
 
-def credentials_of(authority: Authority) -> Credentials:
-    return Credentials.from_env({"TLS_CA": str(authority.ca), "CLIENT_TOKEN_FILE": str(authority.token)})
+def credentials_of(authority: CertificateAuthority) -> Credentials:
+    return Credentials.from_env({"TLS_CA": str(authority.ca_file), "CLIENT_TOKEN_FILE": str(authority.token_file)})
 
 
-async def say(node: OneNode, context: ssl.SSLContext | None, *requests: bytes) -> list[dict[str, Any]]:
+async def say(node: FakeNode, context: ssl.SSLContext | None, *requests: bytes) -> list[dict[str, Any]]:
     """The replies to requests on one connection, up to its end or as many as there are requests."""
     reader, writer = await asyncio.open_connection(node.address.host, node.address.port, ssl=context)
     writer.write(b"".join(requests))
@@ -72,7 +72,7 @@ async def test_rule_87_without_the_token_nothing_is_answered(authority):
     }
     async with guarded(authority) as node:
         for number, (request, code) in enumerate(requests.items(), 1):
-            replies = await say(node, client_context(str(authority.ca)), request, append)
+            replies = await say(node, client_context(str(authority.ca_file)), request, append)
             assert [reply["code"] for reply in replies] == [code]
             assert node.refused == list(requests.values())[:number]
         assert node.file == []
@@ -107,7 +107,7 @@ async def test_a_plain_client_at_a_tls_port_is_refused_with_a_reason(authority):
 
 
 async def test_the_text_protocol_has_no_token_and_is_refused_where_one_is_wanted(authority):
-    async with OneNode(token_file=str(authority.token)) as node:
+    async with FakeNode(token_file=str(authority.token_file)) as node:
         reader, writer = await asyncio.open_connection(node.address.host, node.address.port)
         writer.write(b"client/id{2}/timestamp{1}/message{x}")
         assert (await reader.read()).startswith(b"error: this node requires a token")
@@ -133,7 +133,7 @@ async def test_rule_52_without_the_token_nobody_keeps_a_connection_open(authorit
     credentials = credentials_of(authority)
     async with guarded(authority, 0.3) as node, Client([node.address], "c", credentials=credentials) as client:
         await client.append("a client that was let in may be idle")
-        context = client_context(str(authority.ca))
+        context = client_context(str(authority.ca_file))
         reader, writer = await asyncio.open_connection(node.address.host, node.address.port, ssl=context)
         while not node.refused and not reader.at_eof():
             writer.write(b"\n")
@@ -161,7 +161,7 @@ async def test_rule_52_one_connection_too_many_does_not_end_the_node(authority, 
 
 @each_loop
 async def test_a_flood_of_wrong_tokens_stops_no_client(authority):
-    context = client_context(str(authority.ca))
+    context = client_context(str(authority.ca_file))
     async with guarded(authority) as node, Client([node.address], "c", credentials=credentials_of(authority)) as client:
 
         async def guess():
@@ -180,4 +180,4 @@ async def test_a_flood_of_wrong_tokens_stops_no_client(authority):
 def test_a_token_that_could_be_guessed_is_not_taken(tmp_path):
     (tmp_path / "token").write_text("secret\n")
     with pytest.raises(Exception, match="could be guessed"):
-        read_token(str(tmp_path / "token"))
+        load_token(str(tmp_path / "token"))

@@ -6,8 +6,8 @@ from node_runtime.client.history import History
 from node_runtime.protocol.config import Address
 from tests.waiting import LIMIT
 from votesync_cli.lab.grade.clients import JsonClient
-from votesync_cli.lab.grade.crowd import Crowd
-from votesync_cli.lab.grade.reader import FileReader
+from votesync_cli.lab.grade.crowd import ClientGroup
+from votesync_cli.lab.grade.reader import FileWatcher
 from votesync_cli.lab.grade.scenarios import Phase
 
 
@@ -23,19 +23,19 @@ class AnsweredLate(JsonClient):
 
 def test_twins_can_be_stopped_between_two_messages(tmp_path):
     nodes = {node: Address("127.0.0.1", 1) for node in range(3)}
-    reader = FileReader(tmp_path / "output.txt")
+    reader = FileWatcher(tmp_path / "output.txt")
     clients = [AnsweredLate(nodes, History(tmp_path / f"{node}.jsonl", f"c{node}"), reader, 1.5) for node in nodes]
-    crowd = Crowd(clients, Phase(manner="twins"))
+    crowd = ClientGroup(clients, Phase(behavior="twins"))
     assert all(AnsweredLate.asked.acquire(timeout=LIMIT) for _ in range(2 * len(clients)))
-    assert [draft.seq for draft in crowd.end()] == [2, 2, 2]
+    assert [draft.seq for draft in crowd.stop()] == [2, 2, 2]
     assert crowd.answers == 3
     for client in clients:
         client.close()
 
 
 def test_a_reader_names_the_first_byte_that_has_changed(tmp_path):
-    reader = FileReader(file := tmp_path / "output.txt")
+    reader = FileWatcher(file := tmp_path / "output.txt")
     for text in "abc", "abcdef", "abXdefg", "a":
         file.write_text(text)
-        reader.look()
-    assert [sight.what.partition("from ")[2] for sight in reader.sights] == ["byte 2 on: 'cdef'", "byte 1 on: 'bXdefg'"]
+        reader.check_prefix()
+    assert [sight.what.partition("from ")[2] for sight in reader.violations] == ["byte 2 on: 'cdef'", "byte 1 on: 'bXdefg'"]

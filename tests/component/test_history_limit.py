@@ -3,7 +3,7 @@
 import json
 
 from node_runtime.client.history import History, read_progress
-from node_runtime.client.load import _is_asked_for
+from node_runtime.client.load import _has_configured_size
 from node_runtime.protocol.blocks import native_block, render_round
 from node_runtime.protocol.config import LoadConfig
 from votesync_cli.verify.check import Evidence, check
@@ -37,7 +37,7 @@ def test_a_long_history_keeps_what_a_restarted_client_needs(tmp_path):
         progress = read_progress(lines, "0")
     assert (progress.acked, progress.last, progress.complete) == (1_197, 5_000, False)
     assert list(progress.pending) == [1_198, 1_199, 1_200]
-    assert _is_asked_for(config, 5_000), "it is still the same batch"
+    assert _has_configured_size(config, 5_000), "it is still the same batch"
 
 
 def test_messages_without_an_answer_are_never_cut_off(tmp_path):

@@ -6,27 +6,27 @@ from tests.component.memory_engine import MemoryEngine
 from tests.component.test_follow import Kept, made, show_to
 from tests.projects import generated
 from tests.waiting import LIMIT
-from votesync_cli.engines.clients import how_to_go_on, why_quiet
+from votesync_cli.engines.clients import idle_clients_hint, idle_clients_reason
 from votesync_cli.views.follow import follow_logs
 from votesync_cli.votes.sampling import Sampler
 
 
 def test_a_cluster_is_quiet_once_all_clients_have_finished(tmp_path):
     engine, project = MemoryEngine(), generated(tmp_path, 2, clients=2)
-    assert why_quiet(engine, project) == "", "they are not created yet"
+    assert idle_clients_reason(engine, project) == "", "they are not created yet"
     for service in project.services:
         engine.create(project, service)
     engine.stop(project, "client_1")
-    assert how_to_go_on(engine, project) == "", "one client still sends"
+    assert idle_clients_hint(engine, project) == "", "one client still sends"
     engine.stop(project, "client_2")
-    assert why_quiet(engine, project) == "All 2 clients have finished."
-    assert "  votesync start clients -p demo " in how_to_go_on(engine, project), "the command finds this cluster"
+    assert idle_clients_reason(engine, project) == "All 2 clients have finished."
+    assert "  votesync start clients -p demo " in idle_clients_hint(engine, project), "the command finds this cluster"
     engine.kill(project, "client_2")
-    assert why_quiet(engine, project) == "No client is running (1 of 2 have finished)."
+    assert idle_clients_reason(engine, project) == "No client is running (1 of 2 have finished)."
 
 
 def test_without_clients_only_sending_is_suggested(tmp_path):
-    advice = how_to_go_on(MemoryEngine(), generated(tmp_path, 2, clients=0))
+    advice = idle_clients_hint(MemoryEngine(), generated(tmp_path, 2, clients=0))
     assert advice.startswith("This cluster has no clients.")
     assert "votesync send" in advice
     assert "start clients" not in advice

@@ -15,7 +15,7 @@ def lab(project):
 
 
 def fault(lab: MemoryEngine, project: ComposeProject, *words: str) -> tuple[str, ...]:
-    return inject.inject_into(lab, project, words, None, None).page
+    return inject.inject_fault(lab, project, words, None, None).page
 
 
 def test_a_new_partition_replaces_the_previous_one(lab, project):

@@ -4,39 +4,48 @@ import random
 
 import pytest
 
-from node_runtime.disk.frames import Owner, encode_frame
+from node_runtime.disk.frames import JournalOwner, encode_frame
 from node_runtime.disk.journal import HardState
 from node_runtime.disk.term_file import SLOT_BYTES
 from node_runtime.errors import JournalError, JournalGone, NewerFormatError
 from node_runtime.protocol.messages import Round
 from node_runtime.protocol.round_codec import pack_rounds
-from tests.component.disk_bench import SEGMENT, TAG, Bench, OsBench, SimBench, fill, make_rounds, open_journal
+from tests.component.disk_bench import (
+    CLUSTER_TAG,
+    SEGMENT_BYTES,
+    DiskFixture,
+    RealDiskFixture,
+    SimulatedDiskFixture,
+    make_rounds,
+    open_journal,
+    write_journal,
+)
 
 
 @pytest.fixture(params=["os", "sim"])
 def bench(request, tmp_path):
-    return OsBench(str(tmp_path / "n")) if request.param == "os" else SimBench(1)
+    return RealDiskFixture(str(tmp_path / "n")) if request.param == "os" else SimulatedDiskFixture(1)
 
 
 def test_a_new_journal_is_fresh_until_something_is_promised(bench):
     for _ in range(2):
         journal, replayed = open_journal(bench.mount(), bench.root)
-        assert journal.fresh
+        assert journal.is_fresh
         assert not journal.recovering
         assert (journal.state, journal.last_index, replayed.rounds) == (HardState(), 0, [])
         journal.close()
     journal, _ = open_journal(bench.mount(), bench.root)
     journal.save_state(HardState(1, 0))
-    assert not journal.fresh
+    assert not journal.is_fresh
     journal.close()
     journal, _ = open_journal(bench.mount(), bench.root)
-    assert not journal.fresh
+    assert not journal.is_fresh
     journal.close()
 
 
 def test_rounds_and_hints_survive_a_restart(bench):
     rounds = make_rounds(20)
-    fill(bench.mount(), bench.root, rounds)
+    write_journal(bench.mount(), bench.root, rounds)
     journal, replayed = open_journal(bench.mount(), bench.root)
     assert replayed.rounds == rounds
     assert (journal.last_index, replayed.decided, journal.synced_hint) == (20, 20, rounds[-1].offset)
@@ -81,7 +90,7 @@ def test_rule_23_the_stored_decided_index_is_never_above_the_last_round(bench):
     journal.close()
 
 
-def plant(bench: Bench, frame: bytes, place: int) -> None:
+def plant(bench: DiskFixture, frame: bytes, place: int) -> None:
     """Put a valid frame into the first segment that the journal itself would never write."""
     path = f"{bench.root}/journal/00000001.log"
     data = bench.get(path)
@@ -139,8 +148,8 @@ def test_a_frame_larger_than_a_segment_gets_a_larger_one(bench):
     small = make_rounds(3)
     large = make_rounds(3, after=small[-1], messages=300, text="y" * 400)
     after = make_rounds(3, after=large[-1])
-    assert len(large[0].encoded) > SEGMENT
-    fill(bench.mount(), bench.root, small + large + after)
+    assert len(large[0].encoded) > SEGMENT_BYTES
+    write_journal(bench.mount(), bench.root, small + large + after)
     journal, replayed = open_journal(bench.mount(), bench.root)
     assert replayed.rounds == small + large + after
     assert journal.read(5, 1) == large[1:2]
@@ -156,7 +165,7 @@ def test_rule_27_a_second_process_is_rejected(bench):
 
 
 def test_rule_27_another_cluster_or_node_is_refused(bench):
-    fill(bench.mount(), bench.root, make_rounds(2))
+    write_journal(bench.mount(), bench.root, make_rounds(2))
     with pytest.raises(JournalError, match="another cluster"):
         open_journal(bench.mount(), bench.root, tag=b"cluster2")
     with pytest.raises(JournalError, match="belongs to node 0, but this is node 3"):
@@ -165,8 +174,8 @@ def test_rule_27_another_cluster_or_node_is_refused(bench):
 
 
 def test_rule_27_a_foreign_segment_is_refused(bench):
-    fill(bench.mount(), bench.root, make_rounds(2))
-    other = SimBench(2)
+    write_journal(bench.mount(), bench.root, make_rounds(2))
+    other = SimulatedDiskFixture(2)
     journal, _ = open_journal(other.mount(), other.root, tag=b"cluster2")
     journal.close()
     bench.put(f"{bench.root}/journal/00000001.log", other.get(f"{other.root}/journal/00000001.log"))
@@ -175,7 +184,7 @@ def test_rule_27_a_foreign_segment_is_refused(bench):
 
 
 def test_rule_28_a_missing_file_stops_the_node(bench):
-    fill(bench.mount(), bench.root, make_rounds(2))
+    write_journal(bench.mount(), bench.root, make_rounds(2))
     state, segment = f"{bench.root}/state", f"{bench.root}/journal/00000001.log"
     kept = bench.get(state)
     for gone in (b"", None):
@@ -196,7 +205,7 @@ def test_rule_28_a_journal_that_is_removed_or_replaced_while_in_use_promises_not
     journal, _ = open_journal(bench.mount(), bench.root)
     journal.save_state(HardState(1))
     journal.append(0, make_rounds(1), 0, 0)
-    journal.check_in_place()
+    journal.check_not_replaced()
     path, rounds = f"{bench.root}/{lost}", make_rounds(2)
     copy = bench.get(path)
     bench.remove(path)
@@ -206,7 +215,7 @@ def test_rule_28_a_journal_that_is_removed_or_replaced_while_in_use_promises_not
         with pytest.raises(JournalGone, match=r"removed or replaced while this node was running.*git stash pop"):
             journal.save_state(HardState(2)) if lost == "state" else journal.append(1, rounds[1:], 0, 0)
     with pytest.raises(JournalGone):
-        journal.check_in_place()
+        journal.check_not_replaced()
     journal.close()
 
 
@@ -218,7 +227,7 @@ def test_rule_28_a_node_that_has_promised_nothing_needs_no_watermark(bench):
     bench.put(f"{bench.root}/promised", b"VSWM" + b"\xff" * 12)
     for _ in range(2):
         journal, _ = open_journal(bench.mount(), bench.root)
-        assert journal.fresh
+        assert journal.is_fresh
         assert not journal.recovering
         journal.close()
 
@@ -226,7 +235,7 @@ def test_rule_28_a_node_that_has_promised_nothing_needs_no_watermark(bench):
 @pytest.mark.parametrize("name", ["state", "promised", "journal/00000001.log"])
 def test_a_file_of_a_later_version_is_not_taken_for_a_damaged_one(bench, name):
     """Its checksum is not where this version looks for it."""
-    fill(bench.mount(), bench.root, make_rounds(2))
+    write_journal(bench.mount(), bench.root, make_rounds(2))
     path = f"{bench.root}/{name}"
     later = bytearray(bench.get(path))
     for start in range(0, len(later), SLOT_BYTES) if name == "state" else [0]:
@@ -238,7 +247,7 @@ def test_a_file_of_a_later_version_is_not_taken_for_a_damaged_one(bench, name):
 
 
 def test_a_damaged_version_number_is_damage(bench):
-    fill(bench.mount(), bench.root, make_rounds(2))
+    write_journal(bench.mount(), bench.root, make_rounds(2))
     for path in (f"{bench.root}/state", f"{bench.root}/journal/00000001.log"):
         data = bytearray(bench.get(path))
         data[4] ^= 4
@@ -247,7 +256,7 @@ def test_a_damaged_version_number_is_damage(bench):
 
 
 def test_rule_28_one_damaged_state_slot_is_repaired_and_two_stop_the_node(bench):
-    fill(bench.mount(), bench.root, make_rounds(2))
+    write_journal(bench.mount(), bench.root, make_rounds(2))
     path = f"{bench.root}/state"
     good = bench.get(path)
     for place in (0, 20, 60, 4096, 4130):
@@ -275,8 +284,8 @@ def test_an_outdated_state_file_is_detected(bench):
 def test_a_valid_frame_after_a_gap_stops_replay(bench):
     """Rule 22: such a frame can only come from a bug, so the test writes it itself."""
     rounds = make_rounds(4)
-    end = fill(bench.mount(), bench.root, rounds[:2])[-1]
-    plant(bench, encode_frame(Owner(TAG, 0).seed, 3, 0, 0, 3, 1, pack_rounds(rounds[3:])), end)
+    end = write_journal(bench.mount(), bench.root, rounds[:2])[-1]
+    plant(bench, encode_frame(JournalOwner(CLUSTER_TAG, 0).checksum_seed, 3, 0, 0, 3, 1, pack_rounds(rounds[3:])), end)
     with pytest.raises(JournalError, match="invariant 22"):
         open_journal(bench.mount(), bench.root)
 
@@ -285,7 +294,7 @@ def test_a_valid_frame_after_a_gap_stops_replay(bench):
 def test_reads_find_every_live_round_after_cuts_of_any_depth(seed):
     """Shallow and deep cuts over many segments; a read from any round gives the live ones, before and after a restart."""
     rng = random.Random(seed)
-    bench = SimBench(seed)
+    bench = SimulatedDiskFixture(seed)
     journal, _ = open_journal(bench.mount(), bench.root)
     journal.save_state(HardState(100))
     live: list[Round] = []

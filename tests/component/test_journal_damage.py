@@ -6,12 +6,20 @@ from itertools import pairwise
 
 import pytest
 
-from node_runtime.disk.frames import Owner, encode_promised
+from node_runtime.disk.frames import JournalOwner, encode_watermark
 from node_runtime.disk.journal import HardState
 from node_runtime.errors import JournalError
 from node_runtime.protocol.messages import ANY_JOURNAL, MAX_NODES, Member, Round
 from node_runtime.protocol.round_codec import encode_member_round
-from tests.component.disk_bench import TAG, Bench, OsBench, SimBench, fill, make_rounds, open_journal
+from tests.component.disk_bench import (
+    CLUSTER_TAG,
+    DiskFixture,
+    RealDiskFixture,
+    SimulatedDiskFixture,
+    make_rounds,
+    open_journal,
+    write_journal,
+)
 
 Damage = Callable[[bytes], bytes]
 MEMBER_BYTES = 19  # of a member without an address
@@ -19,23 +27,23 @@ MEMBER_BYTES = 19  # of a member without an address
 
 @pytest.fixture(params=["os", "sim"])
 def bench(request, tmp_path):
-    return OsBench(str(tmp_path / "n")) if request.param == "os" else SimBench(1)
+    return RealDiskFixture(str(tmp_path / "n")) if request.param == "os" else SimulatedDiskFixture(1)
 
 
-def segment(bench: Bench, number: int = 1) -> str:
+def segment(bench: DiskFixture, number: int = 1) -> str:
     return f"{bench.root}/journal/{number:08d}.log"
 
 
-def rewind_promise(bench: Bench, rounds: list[Round]) -> None:
+def rewind_promise(bench: DiskFixture, rounds: list[Round]) -> None:
     """Make the last frame one whose fdatasync never returned: the watermark is the one from before it."""
-    bench.put(f"{bench.root}/promised", encode_promised(Owner(TAG, 0).seed, len(rounds) - 1))
+    bench.put(f"{bench.root}/promised", encode_watermark(JournalOwner(CLUSTER_TAG, 0).checksum_seed, len(rounds) - 1))
 
 
-def broken_files(bench: Bench) -> list[str]:
+def broken_files(bench: DiskFixture) -> list[str]:
     return [name for name in bench.names(f"{bench.root}/journal") if ".broken" in name]
 
 
-def check(bench: Bench, rounds: list[Round], kept: int, recovering: bool) -> None:
+def check(bench: DiskFixture, rounds: list[Round], kept: int, recovering: bool) -> None:
     """The journal holds exactly the first `kept` rounds, takes more, and stays as it is after that."""
     journal, replayed = open_journal(bench.mount(), bench.root)
     assert replayed.rounds == rounds[:kept]
@@ -62,7 +70,7 @@ def test_a_journal_with_a_round_of_a_later_version_is_left_as_it_is(bench):
     rounds = make_rounds(2)
     known = encode_member_round(rounds[-1], rounds[-1].term, (Member(0, ANY_JOURNAL, True),))
     later = known.encoded[:-MEMBER_BYTES] + bytes((MAX_NODES,)) + known.encoded[-MEMBER_BYTES:]
-    fill(bench.mount(), bench.root, [*rounds, replace(known, encoded=later)])
+    write_journal(bench.mount(), bench.root, [*rounds, replace(known, encoded=later)])
     before = bench.get(segment(bench))
     with pytest.raises(JournalError, match=r"only later versions of votesync know. Use the votesync version that wrote it"):
         open_journal(bench.mount(), bench.root)
@@ -72,7 +80,7 @@ def test_a_journal_with_a_round_of_a_later_version_is_left_as_it_is(bench):
 
 def test_rule_20_a_torn_tail_is_cut_at_every_byte(bench):
     rounds = make_rounds(4)
-    ends = fill(bench.mount(), bench.root, rounds)
+    ends = write_journal(bench.mount(), bench.root, rounds)
     path = segment(bench)
     data = bench.get(path)
     rewind_promise(bench, rounds)
@@ -95,7 +103,7 @@ def test_rule_20_a_torn_tail_is_cut_at_every_byte(bench):
 
 def test_rule_20_a_torn_tail_with_its_first_sector_missing_is_cut(bench):
     rounds = make_rounds(4, messages=40)
-    ends = fill(bench.mount(), bench.root, rounds)
+    ends = write_journal(bench.mount(), bench.root, rounds)
     data = bench.get(segment(bench))
     hole = ends[2] + 512
     bench.put(segment(bench), data[: ends[2]] + bytes(512) + data[hole:])
@@ -106,7 +114,7 @@ def test_rule_20_a_torn_tail_with_its_first_sector_missing_is_cut(bench):
 
 def test_rule_21_a_torn_promised_tail_is_corruption(bench):
     rounds = make_rounds(4)
-    ends = fill(bench.mount(), bench.root, rounds)
+    ends = write_journal(bench.mount(), bench.root, rounds)
     data = bench.get(segment(bench))
     bench.put(segment(bench), data[: ends[3] - 30] + bytes(len(data) - ends[3] + 30))
     check(bench, rounds, 3, recovering=True)
@@ -114,7 +122,7 @@ def test_rule_21_a_torn_promised_tail_is_corruption(bench):
 
 def test_rule_21_a_flipped_bit_in_any_record_is_corruption(bench):
     rounds = make_rounds(4)
-    ends = [64, *fill(bench.mount(), bench.root, rounds)]
+    ends = [64, *write_journal(bench.mount(), bench.root, rounds)]
     path = segment(bench)
     data = bench.get(path)
     files = {name: bench.get(f"{bench.root}/{name}") for name in ("state", "promised")}
@@ -133,8 +141,8 @@ def test_rule_21_a_flipped_bit_in_any_record_is_corruption(bench):
 
 def test_rule_21_corruption_with_an_old_watermark_is_detected_by_the_next_frame(bench):
     rounds = make_rounds(4)
-    ends = fill(bench.mount(), bench.root, rounds)
-    bench.put(f"{bench.root}/promised", encode_promised(Owner(TAG, 0).seed, 0))
+    ends = write_journal(bench.mount(), bench.root, rounds)
+    bench.put(f"{bench.root}/promised", encode_watermark(JournalOwner(CLUSTER_TAG, 0).checksum_seed, 0))
     data = bench.get(segment(bench))
     bench.put(segment(bench), data[: ends[1] + 9] + b"?" + data[ends[1] + 10 :])
     check(bench, rounds, 2, recovering=True)
@@ -160,7 +168,7 @@ def flip_header(data: bytes) -> bytes:
 @pytest.mark.parametrize("number", [1, 2, 3])
 def test_rule_21_damage_to_a_segment_preserves_everything_before_it(bench, damage, number):
     rounds = make_rounds(60, text="z" * 1500)
-    fill(bench.mount(), bench.root, rounds)
+    write_journal(bench.mount(), bench.root, rounds)
     assert len(bench.names(f"{bench.root}/journal")) >= 3
     path = segment(bench, number)
     data = bench.get(path)
@@ -181,7 +189,7 @@ def test_rule_21_damage_to_a_segment_preserves_everything_before_it(bench, damag
 
 def test_rule_21_a_missing_middle_segment_is_corruption(bench):
     rounds = make_rounds(60, text="z" * 1500)
-    fill(bench.mount(), bench.root, rounds)
+    write_journal(bench.mount(), bench.root, rounds)
     bench.remove(segment(bench, 2))
     journal, replayed = open_journal(bench.mount(), bench.root)
     assert journal.recovering
@@ -193,7 +201,7 @@ def test_rule_21_a_missing_middle_segment_is_corruption(bench):
 
 def test_rule_21_swapped_records_are_detected(bench):
     rounds = make_rounds(5)
-    ends = fill(bench.mount(), bench.root, rounds)
+    ends = write_journal(bench.mount(), bench.root, rounds)
     data = bench.get(segment(bench))
     swapped = data[: ends[0]] + data[ends[1] : ends[2]] + data[ends[0] : ends[1]] + data[ends[2] :]
     assert swapped != data
@@ -203,9 +211,9 @@ def test_rule_21_swapped_records_are_detected(bench):
 
 def test_rule_21_a_restored_older_copy_is_detected_by_the_watermark(bench):
     rounds = make_rounds(6)
-    fill(bench.mount(), bench.root, rounds[:3])
+    write_journal(bench.mount(), bench.root, rounds[:3])
     old = bench.get(segment(bench))
-    fill(bench.mount(), bench.root, [])
+    write_journal(bench.mount(), bench.root, [])
     journal, _ = open_journal(bench.mount(), bench.root)
     journal.append(3, rounds[3:], 0, 0)
     journal.close()
@@ -215,14 +223,14 @@ def test_rule_21_a_restored_older_copy_is_detected_by_the_watermark(bench):
 
 def test_rule_21_without_a_watermark_any_damage_counts_as_corruption(bench):
     rounds = make_rounds(3)
-    fill(bench.mount(), bench.root, rounds)
+    write_journal(bench.mount(), bench.root, rounds)
     bench.remove(f"{bench.root}/promised")
     check(bench, rounds, 3, recovering=True)
 
 
 def test_an_empty_last_segment_with_a_damaged_header_is_recreated(bench):
     rounds = make_rounds(3)
-    fill(bench.mount(), bench.root, rounds)
+    write_journal(bench.mount(), bench.root, rounds)
     bench.put(segment(bench, 2), b"rubbish")
     check(bench, rounds, 3, recovering=False)
     assert broken_files(bench) == ["00000002.log.broken"]
@@ -230,18 +238,18 @@ def test_an_empty_last_segment_with_a_damaged_header_is_recreated(bench):
 
 def test_rule_19_a_length_beyond_the_segment_takes_no_memory(bench):
     rounds = make_rounds(3)
-    ends = fill(bench.mount(), bench.root, rounds)
+    ends = write_journal(bench.mount(), bench.root, rounds)
     data = bytearray(bench.get(segment(bench)))
     data[ends[1] + 8 : ends[1] + 12] = b"\xff\xff\xff\x7f"
     bench.put(segment(bench), bytes(data))
     check(bench, rounds, 2, recovering=True)
-    if isinstance(bench, SimBench):
+    if isinstance(bench, SimulatedDiskFixture):
         assert bench.disk.largest_read <= 2 * 1024 * 1024
 
 
 def test_damage_at_run_time_stops_the_reader(bench):
     rounds = make_rounds(60, text="z" * 1500)
-    fill(bench.mount(), bench.root, rounds)
+    write_journal(bench.mount(), bench.root, rounds)
     journal, _ = open_journal(bench.mount(), bench.root)
     data = bench.get(segment(bench, 1))
     bench.put(segment(bench, 1), data[:100] + b"!!" + data[102:])

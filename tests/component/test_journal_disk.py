@@ -17,7 +17,7 @@ from node_runtime.node import Node
 from node_runtime.protocol.config import NodeConfig
 from node_runtime.protocol.messages import GENESIS, Ballot, Round
 from node_runtime.startup import open_node
-from tests.component.disk_bench import SEGMENT, TAG, SimBench, make_rounds, open_journal
+from tests.component.disk_bench import CLUSTER_TAG, SEGMENT_BYTES, SimulatedDiskFixture, make_rounds, open_journal
 from tests.component.peer_bench import free_addresses
 from tests.simulation.disk import SimDisk
 from tests.waiting import run
@@ -32,7 +32,7 @@ class Session:
 
     def __init__(self, seed: int) -> None:
         self.rng = random.Random(seed)
-        self.bench = SimBench(seed)
+        self.bench = SimulatedDiskFixture(seed)
         self.states = [HardState()]  # the last is promised, or (when one more was tried) one of the last two
         self.logs: list[list[Round]] = [[]]
 
@@ -79,7 +79,7 @@ def test_a_crash_loses_no_promised_data(seed):
     session.start()
 
 
-def open_state(bench: SimBench) -> HardState:
+def open_state(bench: SimulatedDiskFixture) -> HardState:
     journal, _ = open_journal(bench.mount(), bench.root)
     found = journal.state
     journal.close()
@@ -89,7 +89,7 @@ def open_state(bench: SimBench) -> HardState:
 @pytest.mark.parametrize("seed", range(20))
 def test_a_crash_during_creation_leaves_a_fresh_journal(seed):
     for after in range(1, 30):
-        bench = SimBench(seed)
+        bench = SimulatedDiskFixture(seed)
         kind = random.Random(seed * 100 + after).choice(("open", "pwrite", "fdatasync", "rename", "fsync_dir", "allocate"))
         bench.disk.fail(kind, errno.EIO, after=after)
         try:
@@ -98,7 +98,7 @@ def test_a_crash_during_creation_leaves_a_fresh_journal(seed):
             bench.disk.crash()
         bench.disk.faults.clear()
         journal, replayed = open_journal(bench.mount(), bench.root)
-        assert journal.fresh
+        assert journal.is_fresh
         assert replayed.rounds == []
         journal.close()
 
@@ -107,7 +107,7 @@ def test_a_crash_during_creation_leaves_a_fresh_journal(seed):
 @pytest.mark.parametrize("after", range(1, 14))
 def test_a_crash_during_recovery_is_recoverable(kind, after):
     """Rule 21: `recovering` is durable before anything is truncated, so a second crash cannot hide the corruption."""
-    bench = SimBench(after)
+    bench = SimulatedDiskFixture(after)
     rounds = make_rounds(60, text="z" * 1500)
     journal, _ = open_journal(bench.mount(), bench.root)
     journal.save_state(HardState(9, 1))
@@ -130,7 +130,7 @@ def test_a_crash_during_recovery_is_recoverable(kind, after):
 
 @pytest.mark.parametrize("kind", ["pwrite", "fdatasync"])
 def test_rule_24_a_failed_write_is_never_retried(kind):
-    bench = SimBench(3)
+    bench = SimulatedDiskFixture(3)
     rounds = make_rounds(4)
     journal, _ = open_journal(bench.mount(), bench.root)
     journal.append(0, rounds[:1], 0, 0)
@@ -150,7 +150,7 @@ def test_rule_24_a_failed_write_is_never_retried(kind):
 
 def test_rule_24_a_restart_rewrites_the_uncertain_tail():
     """After a failed fsync the page cache shows bytes that the disk does not have, and says that they are clean."""
-    bench = SimBench(4)
+    bench = SimulatedDiskFixture(4)
     rounds = make_rounds(3)
     storage = bench.disk.mount()
     journal, _ = open_journal(storage, bench.root)
@@ -169,7 +169,7 @@ def test_rule_24_a_restart_rewrites_the_uncertain_tail():
 
 
 def test_rule_24_a_restart_rewrites_the_uncertain_vote():
-    bench = SimBench(5)
+    bench = SimulatedDiskFixture(5)
     storage = bench.disk.mount()
     journal, _ = open_journal(storage, bench.root)
     bench.disk.fail("fdatasync", errno.EIO, path="state")
@@ -182,7 +182,7 @@ def test_rule_24_a_restart_rewrites_the_uncertain_vote():
 
 
 def test_rule_25_a_full_disk_stops_the_node_with_a_hint_and_a_restart_continues():
-    bench = SimBench(6)
+    bench = SimulatedDiskFixture(6)
     storage = bench.disk.mount()
     rounds = make_rounds(200, text="w" * 900)
     journal, _ = open_journal(storage, bench.root)
@@ -209,7 +209,7 @@ def test_rule_25_a_full_disk_stops_the_node_with_a_hint_and_a_restart_continues(
 
 @pytest.mark.parametrize("error", [errno.ENOSPC, errno.EDQUOT])
 def test_rule_25_without_room_for_a_segment_the_same_call_may_be_made_again(error):
-    bench = SimBench(6)
+    bench = SimulatedDiskFixture(6)
     rounds = make_rounds(200, text="w" * 900)
     journal, _ = open_journal(bench.mount(), bench.root)
     journal.save_state(HardState(1))
@@ -232,7 +232,7 @@ def test_rule_25_without_room_for_a_segment_the_same_call_may_be_made_again(erro
 
 @pytest.mark.parametrize("seed", range(8))
 def test_rule_25_short_writes_are_completed(seed):
-    bench = SimBench(seed)
+    bench = SimulatedDiskFixture(seed)
     rounds = make_rounds(30)
     journal, _ = open_journal(bench.mount(), bench.root)
     bench.disk.fail("pwrite", 0, times=10_000)
@@ -248,7 +248,7 @@ def test_rule_25_short_writes_are_completed(seed):
 
 
 def test_rule_26_the_name_of_a_new_segment_is_durable_before_its_use():
-    bench = SimBench(8)
+    bench = SimulatedDiskFixture(8)
     journal, _ = open_journal(bench.mount(), bench.root)
     journal.save_state(HardState(1))
     bench.disk.calls.clear()
@@ -264,7 +264,7 @@ def test_rule_26_the_name_of_a_new_segment_is_durable_before_its_use():
 
 
 def test_an_append_is_one_write_and_one_fdatasync():
-    bench = SimBench(9)
+    bench = SimulatedDiskFixture(9)
     journal, _ = open_journal(bench.mount(), bench.root)
     rounds = make_rounds(3)
     bench.disk.calls.clear()
@@ -277,7 +277,7 @@ def test_an_append_is_one_write_and_one_fdatasync():
 
 
 def test_rule_01_the_second_copy_of_the_vote_is_written_after_the_first_is_durable():
-    bench = SimBench(13)
+    bench = SimulatedDiskFixture(13)
     journal, _ = open_journal(bench.mount(), bench.root)
     bench.disk.calls.clear()
     journal.save_state(HardState(1, 0))
@@ -285,7 +285,7 @@ def test_rule_01_the_second_copy_of_the_vote_is_written_after_the_first_is_durab
 
 
 def test_a_failed_open_releases_every_handle_and_the_lock():
-    bench = SimBench(10)
+    bench = SimulatedDiskFixture(10)
     open_journal(bench.mount(), bench.root)[0].close()
     storage = bench.disk.mount()
     with pytest.raises(JournalError):
@@ -298,7 +298,7 @@ def test_a_failed_open_releases_every_handle_and_the_lock():
 
 
 def test_a_kill_preserves_written_data_and_releases_the_lock():
-    bench = SimBench(11)
+    bench = SimulatedDiskFixture(11)
     storage = bench.disk.mount()
     journal, _ = open_journal(storage, bench.root)
     journal.save_state(HardState(1))
@@ -309,8 +309,8 @@ def test_a_kill_preserves_written_data_and_releases_the_lock():
 
 def test_replay_keeps_memory_flat():
     """The index has an entry per 64 KiB of journal and replay holds no rounds."""
-    bench = SimBench(12)
-    journal, _ = open_journal(bench.mount(), bench.root, segment=4 * SEGMENT)
+    bench = SimulatedDiskFixture(12)
+    journal, _ = open_journal(bench.mount(), bench.root, segment=4 * SEGMENT_BYTES)
     journal.save_state(HardState(1))
     for round_ in make_rounds(1500, text="u" * 400):
         journal.append(round_.index - 1, (round_,), 0, 0)
@@ -320,7 +320,12 @@ def test_replay_keeps_memory_flat():
     journal.close()
     seen: list[int] = []
     journal = Journal.open(
-        bench.mount(), bench.root, TAG, 0, SEGMENT, lambda after, rounds, _: seen.extend(round_.index for round_ in rounds)
+        bench.mount(),
+        bench.root,
+        CLUSTER_TAG,
+        0,
+        SEGMENT_BYTES,
+        lambda after, rounds, _: seen.extend(round_.index for round_ in rounds),
     )
     assert len(seen) == 1500
     assert len(journal._map) <= entries

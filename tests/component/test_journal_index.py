@@ -5,14 +5,14 @@ from typing import NamedTuple
 
 import pytest
 
-from node_runtime.disk.index import FramePlace, RoundMap
+from node_runtime.disk.index import FramePosition, RoundMap
 
 
 class Stored(NamedTuple):
     number: int
     first: int
     last: int
-    place: FramePlace
+    place: FramePosition
 
 
 @pytest.mark.parametrize("seed", range(10))
@@ -27,8 +27,8 @@ def test_the_map_agrees_with_a_plain_list(seed):
         after = max(0, last - rng.randrange(1, 40)) if rng.random() < 0.2 else last
         size = rng.choice((1000, 20_000, 70_000))
         if after < last:
-            known.cut(number, after)
-        frame = Stored(number, after + 1, after + rng.randint(1, 4), FramePlace(1, offset))
+            known.record_overwrite(number, after)
+        frame = Stored(number, after + 1, after + rng.randint(1, 4), FramePosition(1, offset))
         last = frame.last
         known.add(frame.first, frame.last, 1, offset, size)
         frames.append(frame)
@@ -41,10 +41,10 @@ def test_the_map_agrees_with_a_plain_list(seed):
             assert place <= held.place
             between = [other for other in frames if place <= other.place < held.place and other.number in live_numbers(live)]
             assert not between or held.place.offset - between[0].place.offset < 64 * 1024 + 70_000
-            assert index <= known.live_to(held.number)
+            assert index <= known.last_live_round(held.number)
         for other in frames:
             for index in range(other.first, other.last + 1):
-                assert (index <= known.live_to(other.number)) is (live.get(index) is other)
+                assert (index <= known.last_live_round(other.number)) is (live.get(index) is other)
     assert len(known) <= len(live)
 
 

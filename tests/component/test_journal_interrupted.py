@@ -12,11 +12,11 @@ from node_runtime.disk.journal import HardState, Journal
 from node_runtime.disk.shared_file import SharedFile
 from node_runtime.errors import DiskError
 from node_runtime.protocol.messages import Round
-from tests.component.disk_bench import SimBench, make_rounds, open_journal
+from tests.component.disk_bench import SimulatedDiskFixture, make_rounds, open_journal
 from tests.simulation.disk import SimDisk
 
 
-def dies_at(bench: SimBench, kind: str, after: int, path: str = "") -> None:
+def dies_at(bench: SimulatedDiskFixture, kind: str, after: int, path: str = "") -> None:
     """The next process dies in its `after`-th call of this kind; the machine keeps running."""
     bench.disk.fail(kind, errno.EIO, after=after, path=path)
 
@@ -29,7 +29,7 @@ def append_all(journal: Journal, rounds: list[Round]) -> None:
 
 @pytest.mark.parametrize("seed", range(12))
 def test_rule_26_a_restart_syncs_the_name_of_an_unsynced_segment(seed):
-    bench = SimBench(seed)
+    bench = SimulatedDiskFixture(seed)
     rounds = make_rounds(60, text="z" * 1500)
     storage = bench.disk.mount()
     journal, _ = open_journal(storage, bench.root)
@@ -51,7 +51,7 @@ def test_rule_26_a_restart_syncs_the_name_of_an_unsynced_segment(seed):
 
 @pytest.mark.parametrize("seed", range(12))
 def test_rule_26_a_restart_syncs_the_name_of_the_state_file(seed):
-    bench = SimBench(seed)
+    bench = SimulatedDiskFixture(seed)
     for after in (2, 1):  # the first process dies at its second one, for the state file; the next one at its first
         storage = bench.disk.mount()
         dies_at(bench, "fsync_dir", after, bench.root)
@@ -69,7 +69,7 @@ def test_rule_26_a_restart_syncs_the_name_of_the_state_file(seed):
 @pytest.mark.parametrize("kind", ["open", "pwrite", "fdatasync", "rename", "fsync_dir", "allocate"])
 @pytest.mark.parametrize("after", range(1, 12))
 def test_rule_21_an_interrupted_recovery_is_resumed(kind, after):
-    bench = SimBench(after)
+    bench = SimulatedDiskFixture(after)
     storage = bench.disk.mount()
     journal, _ = open_journal(storage, bench.root)
     journal.save_state(HardState(9, 1))

@@ -5,14 +5,14 @@ from typing import Any
 
 import pytest
 
-from node_runtime.net.faults import FaultPanel, LinkFaults
-from node_runtime.net.kept_faults import forget, keep, kept
+from node_runtime.net.faults import FaultController, LinkFaults
+from node_runtime.net.kept_faults import load_faults, remove_faults, save_faults
 
 SECOND = 1_000_000
 
 
-def panel() -> FaultPanel:
-    return FaultPanel(LinkFaults(0, range(3)), range(3), allowed=True, disturb=lambda _: None)
+def panel() -> FaultController:
+    return FaultController(LinkFaults(0, range(3)), range(3), allowed=True, on_change=lambda _: None)
 
 
 FAULTS: list[dict[str, Any]] = [
@@ -27,33 +27,33 @@ FAULTS: list[dict[str, Any]] = [
 def test_a_fault_is_the_same_after_a_restart_less_the_time_that_has_passed(request_, tmp_path):
     path, before, after = str(tmp_path / "faults"), panel(), panel()
     assert before.handle({"op": "fault", **request_}, 100 * SECOND)["applied"]
-    keep(path, before.requests(101 * SECOND), 101 * SECOND)
-    after.restore(kept(path, 103 * SECOND), 103 * SECOND)
+    save_faults(path, before.requests(101 * SECOND), 101 * SECOND)
+    after.restore(load_faults(path, 103 * SECOND), 103 * SECOND)
     assert after.handle({"op": "faults"}, 103 * SECOND) == before.handle({"op": "faults"}, 103 * SECOND)
-    assert len(kept(path, 106 * SECOND)) == ("for_ms" not in request_), "its time is over"
+    assert len(load_faults(path, 106 * SECOND)) == ("for_ms" not in request_), "its time is over"
 
 
 def test_a_container_that_was_made_anew_has_none(tmp_path):
     path = tmp_path / "faults"
-    keep(str(path), FAULTS, 0)
-    assert len(kept(str(path), 0)) == 4
+    save_faults(str(path), FAULTS, 0)
+    assert len(load_faults(str(path), 0)) == 4
     path.write_text(json.dumps(json.loads(path.read_text()) | {"machine": "a1b2c3d4e5f6"}))
-    assert not kept(str(path), 0)
+    assert not load_faults(str(path), 0)
 
 
 def test_a_node_that_is_down_is_healed_too(tmp_path):
     path = tmp_path / "faults"
-    keep(str(path), FAULTS, 0)
-    forget(str(path), {"cut", "eio"})
-    assert [fault["kind"] for fault in kept(str(path), 0)] == ["delay", "skew"]
-    forget(str(path))
+    save_faults(str(path), FAULTS, 0)
+    remove_faults(str(path), {"cut", "eio"})
+    assert [fault["kind"] for fault in load_faults(str(path), 0)] == ["delay", "skew"]
+    remove_faults(str(path))
     assert not path.exists()
-    forget(str(path))
+    remove_faults(str(path))
 
 
 def test_what_another_version_wrote_harms_nobody(tmp_path):
     path = tmp_path / "faults"
-    keep(str(path), [{"kind": "melt", "from": [0]}, FAULTS[0] | {"from": [0]}], 0)
-    assert [rule["kind"] for rule in panel().restore(kept(str(path), 0), 0)] == ["cut"]
+    save_faults(str(path), [{"kind": "melt", "from": [0]}, FAULTS[0] | {"from": [0]}], 0)
+    assert [rule["kind"] for rule in panel().restore(load_faults(str(path), 0), 0)] == ["cut"]
     path.write_text("[]")
-    assert not kept(str(path), 0)
+    assert not load_faults(str(path), 0)

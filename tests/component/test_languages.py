@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from node_runtime.protocol.config import Address
-from tests.component.gateway_node import OneNode
+from tests.component.gateway_node import FakeNode
 from tests.component.test_client import Relay, texts
 from tests.waiting import eventually
 
@@ -30,7 +30,7 @@ async def start(name: str, *nodes: Address) -> Process:
 
 @pytest.mark.parametrize("name", COMMANDS)
 async def test_promise_2_each_line_is_written_once_although_the_answer_to_one_is_lost(name):
-    async with OneNode() as node, Relay(node) as one, Relay(node) as two:
+    async with FakeNode() as node, Relay(node) as one, Relay(node) as two:
         node.is_deciding = False
         client = await start(name, one.address, two.address)
         talk = asyncio.create_task(client.communicate("\n".join(LINES).encode()))
@@ -47,7 +47,7 @@ async def test_promise_2_each_line_is_written_once_although_the_answer_to_one_is
 
 @pytest.mark.parametrize("name", COMMANDS)
 async def test_a_line_that_can_never_be_written_ends_the_program(name):
-    async with OneNode() as node:
+    async with FakeNode() as node:
         client = await start(name, node.address)
         _, complaints = await client.communicate(b"a\n" + b"b" * 20_000 + b"\nc\n")
         assert client.returncode == 1

@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from node_runtime.net.control import ask
+from node_runtime.net.control import send_request
 from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.config import Address, NodeConfig, Tunables
 from tests.ports import free_ports
@@ -86,7 +86,7 @@ class Trio:
 
     def admin(self, node: int, request: dict[str, object]) -> dict[str, Any]:
         """One request to a node's admin socket, which must be granted."""
-        reply = ask(self._configs[node].data_dir, request, BOUND_S)
+        reply = send_request(self._configs[node].data_dir, request, BOUND_S)
         assert reply["ok"], reply
         return reply
 

@@ -8,12 +8,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from votesync_cli.common import Common
-from votesync_cli.lab.demo.process import Command
+from votesync_cli.common import GlobalOptions
+from votesync_cli.lab.demo.process import RunningCommand
 from votesync_cli.live.checker import FileChecker
-from votesync_cli.live.chronicle import Chronicle
+from votesync_cli.live.chronicle import RoundFeed
 from votesync_cli.live.command import run_votesync
-from votesync_cli.live.hub import Hub
+from votesync_cli.live.hub import EventHub
 
 PASSED = subprocess.CompletedProcess([], 0, '{"verdict": "PASS", "blocks": 1, "rounds": 1}\n', "")
 
@@ -41,8 +41,8 @@ def test_a_check_without_a_verdict_is_not_green_and_the_next_one_counts(failure,
             raise outcome
         return outcome
 
-    hub = Hub()
-    checker = FileChecker(run_verify, SimpleNamespace(chronicle=Chronicle(lambda *_: [])), hub)
+    hub = EventHub()
+    checker = FileChecker(run_verify, SimpleNamespace(chronicle=RoundFeed(lambda *_: [])), hub)
     proofs = []
     while outcomes:
         checker.check()
@@ -54,7 +54,7 @@ def test_a_check_without_a_verdict_is_not_green_and_the_next_one_counts(failure,
 def test_the_page_and_the_demo_import_no_file_of_the_project(tmp_path):
     for module in ("secrets", "json"):
         (tmp_path / f"{module}.py").write_text("open('imported', 'w').close()")
-    common = Common("class", tmp_path / "compose.yml", "local", no_color=True, plain=False)
+    common = GlobalOptions("class", tmp_path / "compose.yml", "local", no_color=True, plain=False)
     assert run_votesync(common, ["send", "--help"]).returncode == 0
-    assert Command("votesync send --help", tmp_path).finish().code == 0
+    assert RunningCommand("votesync send --help", tmp_path).finish().exit_code == 0
     assert not (tmp_path / "imported").exists()

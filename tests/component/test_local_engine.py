@@ -143,7 +143,7 @@ def test_pause_and_unpause(local, waiter):
     with pytest.raises(CommandFailed, match="is paused"):
         local.start(waiter, "cluster_sync_1")
     with pytest.raises(CommandFailed, match="is paused"):
-        local.admin(waiter, "cluster_sync_1", {"op": "status"})
+        local.admin_request(waiter, "cluster_sync_1", {"op": "status"})
     local.unpause(waiter, "cluster_sync_1")
     assert seen(local, waiter).state == "running"
     with pytest.raises(CommandFailed, match="not paused"):
@@ -258,10 +258,10 @@ def test_health_uses_dockers_terms(local, launch, tmp_path):
         assert seen(local, made).health == "healthy"
         answers.join()
     with pytest.raises(CommandFailed, match="does not respond"):
-        local.admin(made, "cluster_sync_1", {"op": "status"})
+        local.admin_request(made, "cluster_sync_1", {"op": "status"})
     local.kill(made, "cluster_sync_1")
     assert seen(local, made).health == ""
-    left = Path(control.own_place(str(directory)))
+    left = Path(control.socket_directory(str(directory)))
     left.mkdir(mode=0o700)
     remove_all(local, made)
     assert not left.exists(), "what a killed node left is gone"
@@ -270,16 +270,16 @@ def test_health_uses_dockers_terms(local, launch, tmp_path):
 def test_run_has_the_services_environment_and_addresses(local, waiter):
     address = seen(local, waiter).client_address
     code = "import os,sys; print(os.environ['DATA_DIR'], sys.argv[1], sys.stdin.read()); sys.exit(3)"
-    done = local.run(waiter, "cluster_sync_1", ["python", "-c", code, f"cluster_sync_1:{RESERVED[0]}"], stdin=b"hello")
-    assert done.code == 3
+    done = local.run_command(waiter, "cluster_sync_1", ["python", "-c", code, f"cluster_sync_1:{RESERVED[0]}"], stdin=b"hello")
+    assert done.exit_code == 3
     assert done.stdout.decode().split() == [str(waiter.services[0].data_dir), address, "hello"]
     with pytest.raises(TimedOut):
-        local.run(waiter, "cluster_sync_1", ["python", "-c", "input()\nwhile True: pass"], stdin=b"\n", timeout=0.3)
+        local.run_command(waiter, "cluster_sync_1", ["python", "-c", "input()\nwhile True: pass"], stdin=b"\n", timeout=0.3)
     with pytest.raises(CommandFailed, match="Cannot run"):
-        local.run(waiter, "cluster_sync_1", ["no-such-program"])
+        local.run_command(waiter, "cluster_sync_1", ["no-such-program"])
     local.kill(waiter, "cluster_sync_1")
     with pytest.raises(CommandFailed, match="is not running"):
-        local.run(waiter, "cluster_sync_1", ["python", "-c", ""])
+        local.run_command(waiter, "cluster_sync_1", ["python", "-c", ""])
 
 
 def test_a_command_that_cannot_run_exits_with_127_and_logs_why(local, launch, tmp_path):

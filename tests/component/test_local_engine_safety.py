@@ -30,9 +30,16 @@ from tests.ports import RESERVED, free_port
 from votesync_cli.engines import choice
 from votesync_cli.engines.local import state
 from votesync_cli.engines.local.engine import LocalEngine
-from votesync_cli.engines.local.ports import Reservations
-from votesync_cli.engines.local.processes import MarkedProcess, look, make_mark, marked, send_signal, service_of
-from votesync_cli.engines.local.state import Damaged
+from votesync_cli.engines.local.ports import PortReservations
+from votesync_cli.engines.local.processes import (
+    MarkedProcess,
+    find_marked_processes,
+    inspect_process,
+    make_marker,
+    send_signal,
+    service_of,
+)
+from votesync_cli.engines.local.state import DamagedStateFile
 from votesync_cli.engines.plan import plan
 from votesync_cli.errors import CommandFailed
 
@@ -112,8 +119,8 @@ def test_a_reused_pid_is_left_alone(local, waiter):
 
 
 def test_another_start_of_the_same_service_is_not_signalled(local, waiter):
-    here = look(pid_of(local, waiter))
-    assert not send_signal(here._replace(mark=here.mark + "0"), signal.SIGKILL)
+    here = inspect_process(pid_of(local, waiter))
+    assert not send_signal(here._replace(marker=here.marker + "0"), signal.SIGKILL)
     assert seen(local, waiter).state == "running"
 
 
@@ -133,11 +140,11 @@ def test_a_damaged_state_file_is_reported_and_down_still_works(local, launch, tm
     made = launch(node(tmp_path, 0), service("client_1", WAITER, tmp_path))
     pids = [pid_of(local, made, one.name) for one in made.services]
     file_of(made).write_text(damage)
-    with pytest.raises(Damaged, match=r"state\.json is damaged") as caught:
+    with pytest.raises(DamagedStateFile, match=r"state\.json is damaged") as caught:
         local.prepare(made)
     assert caught.value.exit_code == 4
     assert "votesync down" in caught.value.hint
-    with pytest.raises(Damaged):
+    with pytest.raises(DamagedStateFile):
         local.start(made, "cluster_sync_1")
     assert [(one.service, one.role, one.id, one.state) for one in sorted(local.observe(made), key=lambda one: one.service)] == [
         ("client_1", "client", 0, "running"),
@@ -213,13 +220,13 @@ def test_concurrent_ups_never_choose_the_same_port(tmp_path):
 
 
 def test_a_port_is_reserved_for_one_project_of_all_users_of_the_machine(tmp_path, monkeypatch):
-    one, other = Reservations(), Reservations()
+    one, other = PortReservations(), PortReservations()
     for user, reservations, is_first in (("one", one, True), ("other", other, False)):
         (tmp_path / user).mkdir()
         monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / user))
-        assert reservations.take(f"/home/{user}", RESERVED[0]) is is_first
+        assert reservations.reserve(f"/home/{user}", RESERVED[0]) is is_first
     one.release()
-    assert other.take("/home/other", RESERVED[0])
+    assert other.reserve("/home/other", RESERVED[0])
     other.release()
 
 
@@ -250,7 +257,7 @@ def test_a_copy_of_a_running_project_does_not_own_its_services(local, launch, tm
     for place, expected in ("one", ["toy"]), ("two", []):
         other = project(tmp_path / place, name="other")
         (other.state_dir / "engine-toy").write_text("local\n")
-        assert choice.others(other) == expected, "only where it runs"
+        assert choice.other_projects(other) == expected, "only where it runs"
     remove_all(local, copy)
     assert seen(local, made).state == "running"
 
@@ -285,12 +292,12 @@ def test_the_state_file_is_written_atomically(local, tmp_path):
 @pytest.mark.usefixtures("system")
 def test_the_two_processes_of_a_service_are_distinguished(local, waiter):
     local.pause(waiter, "cluster_sync_1")
-    processes = marked(make_mark(str(file_of(waiter).parent), "cluster_sync_1", ""))
-    assert sorted((one.is_service, one.is_stopped) for one in processes) == [(False, False), (True, True)]
+    processes = find_marked_processes(make_marker(str(file_of(waiter).parent), "cluster_sync_1", ""))
+    assert sorted((one.is_main, one.is_stopped) for one in processes) == [(False, False), (True, True)]
 
 
 def test_a_process_mark_works_with_unusual_directory_names():
-    assert service_of(MarkedProcess(1, make_mark("/a b|c", "client_1", "ff"), is_service=True, is_stopped=False)) == "client_1"
+    assert service_of(MarkedProcess(1, make_marker("/a b|c", "client_1", "ff"), is_main=True, is_stopped=False)) == "client_1"
 
 
 def test_what_runs_is_found_on_its_engine_though_all_notes_are_gone(local, progress, tmp_path, monkeypatch):
@@ -312,9 +319,9 @@ def test_of_two_projects_that_want_a_port_at_once_only_one_gets_it():
 
     def take(reservations, owner):
         together.wait()
-        return reservations.take(owner, port)
+        return reservations.reserve(owner, port)
 
-    both = Reservations(), Reservations()
+    both = PortReservations(), PortReservations()
     with ThreadPoolExecutor(2) as pool:
         for _ in range(200):
             taken = sorted(pool.map(take, both, ("/gone/one", "/gone/other")))

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 import votesync
-from node_runtime.client.log_handler import one_line
-from node_runtime.protocol.blocks import text_fault
+from node_runtime.client.log_handler import to_single_line
+from node_runtime.protocol.blocks import find_text_problem
 from tests.cli import votesync as votesync_in
 from tests.waiting import until
 from votesync_cli import Cluster
@@ -272,7 +272,7 @@ def test_a_handler_never_blocks_and_says_what_it_dropped(tmp_path):
 
 @pytest.mark.parametrize("text", ["a\r\nb\x1b[31m", "é" * 10_000, "\ud800", "tab\tand space"])
 def test_any_record_becomes_a_line_that_nodes_take(text):
-    assert text_fault(one_line(text).replace("\t", " ")) is None
+    assert find_text_problem(to_single_line(text).replace("\t", " ")) is None
 
 
 def test_importing_it_costs_nothing(tmp_path):

@@ -11,7 +11,7 @@ import pytest
 
 import votesync
 from node_runtime.errors import ConfigError
-from tests.component.gateway_node import OneNode
+from tests.component.gateway_node import FakeNode
 from tests.ports import free_port
 from tests.waiting import LIMIT, until
 from votesync_cli import Cluster
@@ -207,7 +207,7 @@ async def test_messages_move_up_behind_one_that_timed_out_before_any_node_had_it
         with pytest.raises(votesync.NotWritten):
             await posts.pop(0)
         posts.append(log.post("d"))
-        async with OneNode(port=port):
+        async with FakeNode(port=port):
             assert [(entry.text, entry.seq) for entry in await asyncio.gather(*posts)] == [("b", 1), ("c", 2), ("d", 3)]
 
 

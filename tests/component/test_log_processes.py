@@ -13,8 +13,8 @@ import pytest
 import votesync
 from node_runtime.client import background, places
 from node_runtime.client.credentials import Access, Credentials
-from node_runtime.client.places import ClusterPlace
-from tests.component.gateway_node import OneNode
+from node_runtime.client.places import ClusterLocation
+from tests.component.gateway_node import FakeNode
 from tests.component.test_client import Relay
 from tests.component.test_client import texts as texts_of_node
 from tests.component.test_gateway_tls import credentials_of, guarded
@@ -184,7 +184,7 @@ async def test_records_that_waited_when_their_handler_was_closed_are_written_wit
     handler = votesync.LogHandler(f"127.0.0.1:{port}")
     handler.handle(logging.makeLogRecord({"msg": "early"}))
     handler.close()
-    async with OneNode(port=port) as node:
+    async with FakeNode(port=port) as node:
         handler.handle(logging.makeLogRecord({"msg": "late"}))
         await eventually(lambda: len(node.file) == 2)
         await asyncio.to_thread(handler.close)
@@ -192,7 +192,7 @@ async def test_records_that_waited_when_their_handler_was_closed_are_written_wit
 
 
 async def test_a_message_whose_call_timed_out_goes_on_being_sent_without_another_call():
-    async with OneNode() as node, Relay(node) as relay:
+    async with FakeNode() as node, Relay(node) as relay:
         log = votesync.open(f"localhost:{relay.address.port}", timeout=LIMIT)
         await asyncio.to_thread(log.append, "first")
         node.is_deciding = False
@@ -234,7 +234,7 @@ async def test_a_blocking_log_speaks_tls_and_names_wrong_credentials(tmp_path, m
     messages = ["x" * 16_000] * 100
 
     def append(credentials, **options):
-        monkeypatch.setattr(places, "locate", lambda _: ClusterPlace(Access("test", ((0, node.address),), credentials)))
+        monkeypatch.setattr(places, "locate", lambda _: ClusterLocation(Access("test", ((0, node.address),), credentials)))
         with votesync.open("anywhere", timeout=LIMIT, **options) as log:
             log.append_all(messages)
 

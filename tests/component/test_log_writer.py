@@ -24,7 +24,7 @@ LINE = b"x" * 999 + b"\n"
 
 def test_rule_70_unread_lines_are_buffered_up_to_a_limit_and_in_order():
     reader, writer = os.pipe()
-    log = LogWriter(writer, most=200_000)
+    log = LogWriter(writer, max_buffered=200_000)
     accepted = [number for number in range(1000) if log.write(b"%06d" % number + LINE)]
     assert 150 < len(accepted) < 300, "the limit and the buffer of a pipe"
     assert accepted[:150] == list(range(150)), "nothing is rejected while there is room"
@@ -78,7 +78,7 @@ def test_rule_70_close_waits_for_a_reader_only_while_it_makes_progress():
     log = LogWriter(writer)
     for _ in range(200):
         log.write(LINE)
-    log.close(patience=0.05)
+    log.close(timeout=0.05)
     assert log.buffered > 0
     with os.fdopen(reader, "rb") as output:  # a rest would be written to whatever gets this descriptor next
         assert all(output.readline() == LINE for _ in range(200))
@@ -90,7 +90,7 @@ def test_rule_70_a_full_disk_is_retried_without_blocking(tmp_path):
     output = os.open("/dev/full", os.O_WRONLY)
     log = LogWriter(output, retry_seconds=0.001)
     assert log.write(LINE)
-    log.close(patience=0.02)
+    log.close(timeout=0.02)
     assert log.buffered == len(LINE)
     file = os.open(tmp_path / "log", os.O_WRONLY | os.O_CREAT)
     os.dup2(file, output)  # space becomes available

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from node_runtime.core.consensus import Core
-from node_runtime.disk.shared_file import REPLACED
+from node_runtime.disk.shared_file import REPLACED_MARKER
 from node_runtime.disk.storage import OsStorage
 from node_runtime.errors import JournalError
 from node_runtime.protocol.config import Address, NodeConfig
@@ -45,14 +45,14 @@ def test_rule_64_a_node_that_has_never_voted_remembers_its_members(tmp_path, mem
 
 def test_rule_64_addresses_may_change(tmp_path):
     opened(tmp_path, 3)
-    assert opened(tmp_path, 3, port=7000).state.nodes == (0, 1, 2)
+    assert opened(tmp_path, 3, port=7000).state.voters == (0, 1, 2)
 
 
 def test_rule_64_a_journal_without_members_adopts_the_configured_ones(tmp_path):
     with tarfile.open(OLD) as archive:
         archive.extractall(tmp_path, filter="data")
     log = opened(tmp_path, 3).state.log
-    assert (log.last.end, log.sessions.last("old"), log.sessions.last("older")) == (902, 5, 3)
+    assert (log.last.end, log.sessions.last_seq("old"), log.sessions.last_seq("older")) == (902, 5, 3)
     refused(tmp_path, 5)
 
 
@@ -60,8 +60,8 @@ def test_the_only_first_member_is_still_replaced_after_a_restart(tmp_path):
     """As a first member with an empty journal, it would elect itself, and answer clients without the others."""
     mark = tmp_path / "shared/.votesync/load/node_0"
     mark.parent.mkdir(parents=True)
-    mark.write_bytes(REPLACED)
-    assert [opened(tmp_path, 1, node=0).state.seat.is_new for _ in range(2)] == [True, True]
+    mark.write_bytes(REPLACED_MARKER)
+    assert [opened(tmp_path, 1, node=0).state.identity.is_new for _ in range(2)] == [True, True]
 
 
 def test_rule_64_restarts_cannot_enlarge_a_cluster(tmp_path):

@@ -10,16 +10,16 @@ from pathlib import Path
 
 import pytest
 
-from node_runtime.metrics import Facts, metrics_of
+from node_runtime.metrics import NodeStats, render_metrics
 from node_runtime.net.monitoring import prefers_plain_text, to_prometheus_text
-from node_runtime.tls import NODE_NAME, read_token
-from tests.component.gateway_node import OneNode
+from node_runtime.tls import NODE_NAME, load_token
+from tests.component.gateway_node import FakeNode
 from tests.scenarios.harness import Group
 from tests.waiting import eventually
 from votesync_cli.project.authority import open_authority
 
 
-async def say(node: OneNode, *pieces: bytes) -> str:
+async def say(node: FakeNode, *pieces: bytes) -> str:
     """What a node answers until it closes the connection."""
     reader, writer = await asyncio.open_connection(node.address.host, node.address.port)
     for piece in pieces:
@@ -40,7 +40,7 @@ def request(port: int, method: str, path: str, headers: Mapping[str, str]) -> tu
 
 
 async def test_requests_are_answered_as_http_wants_it():
-    async with OneNode() as node:
+    async with FakeNode() as node:
 
         async def ask(method, path):
             return await asyncio.to_thread(request, node.address.port, method, path, {"X-Other": "1"})
@@ -73,7 +73,7 @@ async def test_requests_are_answered_as_http_wants_it():
     ],
 )
 async def test_each_connection_gets_one_answer(pieces, status):
-    async with OneNode() as node:
+    async with FakeNode() as node:
         answer = await say(node, *pieces)
         assert answer.startswith(f"HTTP/1.1 {status} ")
         assert answer.count("Content-Length") == 1
@@ -83,8 +83,8 @@ async def test_each_connection_gets_one_answer(pieces, status):
 async def test_with_tls_a_tool_shows_a_token_that_does_not_let_it_write(tmp_path):
     """It checks the certificate as every program does: by the authority, and a host name."""
     authority = open_authority(tmp_path, "test")
-    context = ssl.create_default_context(cafile=str(authority.monitoring / "ca.pem"))
-    token = (authority.monitoring / "token").read_text("ascii")
+    context = ssl.create_default_context(cafile=str(authority.monitoring_dir / "ca.pem"))
+    token = (authority.monitoring_dir / "token").read_text("ascii")
 
     async def say(node, text):
         reader, writer = await asyncio.open_connection("127.0.0.1", node.address.port, ssl=context, server_hostname=NODE_NAME)
@@ -93,8 +93,8 @@ async def test_with_tls_a_tool_shows_a_token_that_does_not_let_it_write(tmp_path
         writer.close()
         return answer.decode()
 
-    async with OneNode(tls=authority.node(0), token_file=str(authority.token)) as node:
-        for shown, status in ((token, 200), (read_token(str(authority.token)), 200), ("x" * 64, 401), ("é", 401)):
+    async with FakeNode(tls=authority.node_certificate(0), token_file=str(authority.token_file)) as node:
+        for shown, status in ((token, 200), (load_token(str(authority.token_file)), 200), ("x" * 64, 401), ("é", 401)):
             answer = await say(node, f"GET /health HTTP/1.1\r\nAuthorization: Bearer {shown}\r\n\r\n")
             assert answer.startswith(f"HTTP/1.1 {status} "), answer
         assert (await say(node, "GET /metrics HTTP/1.1\r\n\r\n")).startswith("HTTP/1.1 401 ")
@@ -118,8 +118,8 @@ def test_the_format_of_metrics_follows_the_accept_field(accept, is_plain):
 
 
 def plain_metrics():
-    facts = Facts("c", True, 1, 1, 0, {("client", "garbage"): 1}, {1: True}, {})
-    return to_prometheus_text(metrics_of(Group().elect().state, facts))
+    facts = NodeStats("c", True, 1, 1, 0, {("client", "garbage"): 1}, {1: True}, {})
+    return to_prometheus_text(render_metrics(Group().elect().state, facts))
 
 
 def test_in_the_older_format_each_family_is_named_like_its_samples():

@@ -11,28 +11,28 @@ import termios
 import pytest
 
 from votesync_cli.commands import doctor, status
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.base import NodeStatus
-from votesync_cli.insight.snapshot import Meter, board
-from votesync_cli.result import Answer, Result
+from votesync_cli.insight.snapshot import RoundMeter, build_snapshot
+from votesync_cli.result import CommandResult, Result
 from votesync_cli.views.page import show_result
-from votesync_cli.views.tail import TailTable
-from votesync_cli.views.terminal import console
-from votesync_cli.views.top import watch
+from votesync_cli.views.tail import TailPrinter
+from votesync_cli.views.terminal import create_console
+from votesync_cli.views.top import print_changes
 from votesync_cli.votes.rounds import RoundView
 
 SAID = {"role": "follower", "term": 3, "leader": 0, "decided": 7, "last": 9, "written": 512, "queue": 1, "healthy": True}
-STATUS = status.listing("p", tuple(NodeStatus(f"cluster_sync_{n + 1}", n, "running", SAID) for n in range(3)))
+STATUS = status.status_table("p", tuple(NodeStatus(f"cluster_sync_{n + 1}", n, "running", SAID) for n in range(3)))
 
 
-def shown(result: Result, columns: int, monkeypatch: pytest.MonkeyPatch, look: Common | None = None) -> list[str]:
+def shown(result: Result, columns: int, monkeypatch: pytest.MonkeyPatch, look: GlobalOptions | None = None) -> list[str]:
     """What it looks like on a terminal of so many columns."""
     monkeypatch.setenv("COLUMNS", str(columns))
     monkeypatch.setenv("TERM", "xterm-256color")
     main, terminal = pty.openpty()
     fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("HHHH", 24, columns, 0, 0))
     with os.fdopen(terminal, "w", encoding="utf-8") as stream:
-        show_result(result, look or Common(no_color=True), stream)
+        show_result(result, look or GlobalOptions(no_color=True), stream)
     return written(main).replace("\r\n", "\n").splitlines()
 
 
@@ -56,13 +56,13 @@ def test_no_word_is_broken_and_no_line_is_too_long(columns, monkeypatch):
 
 def test_a_long_last_column_is_wrapped_not_truncated(monkeypatch):
     mend = "Say in many words what has to be done about it, and where, and by whom, and after that run it again."
-    lines = shown(doctor.checklist([doctor.Check("disk", False, "full", mend)]), 60, monkeypatch)
+    lines = shown(doctor.summarize_checks([doctor.Check("disk", False, "full", mend)]), 60, monkeypatch)
     assert max(len(line.rstrip()) for line in lines) <= 60
     assert " ".join(" ".join(line.split()) for line in lines[1:]).split()[3:] == mend.split()
 
 
 def test_plain_sentences_wrap_at_words(monkeypatch):
-    lines = shown(STATUS, 60, monkeypatch, Common(no_color=True, plain=True))
+    lines = shown(STATUS, 60, monkeypatch, GlobalOptions(no_color=True, plain=True))
     assert max(map(len, lines)) <= 60
     assert " ".join(lines).split()[:4] == ["node", "0:", "role", "follower;"]
     assert sum(line.split().count("follower;") for line in lines) == 3
@@ -72,8 +72,8 @@ def test_plain_sentences_wrap_at_words(monkeypatch):
 def test_in_a_pipe_the_table_of_rounds_is_as_wide_as_columns_says(columns, widest, monkeypatch):
     monkeypatch.setenv("COLUMNS", columns)
     stream = io.StringIO()
-    output = TailTable(console(stream, color=False), range(5), frozenset())
-    output.items([RoundView(number, "aa", "written", 1, 0, 0.0, 1, 0, 60) for number in range(3)])
+    output = TailPrinter(create_console(stream, color=False), range(5), frozenset())
+    output.print_items([RoundView(number, "aa", "written", 1, 0, 0.0, 1, 0, 60) for number in range(3)])
     assert widest / 2 < max(map(len, stream.getvalue().splitlines())) <= widest
 
 
@@ -81,27 +81,27 @@ def test_in_a_pipe_sentences_wrap_only_where_columns_is_set_and_never_with_plain
     def widest(columns, look):
         monkeypatch.setenv("COLUMNS", columns)
         stream = io.StringIO()
-        show_result(Answer(("word " * 50,), ()), look, stream)
+        show_result(CommandResult(("word " * 50,), ()), look, stream)
         return max(map(len, stream.getvalue().splitlines()))
 
-    assert widest("60", Common()) <= 60
-    assert widest("", Common()) >= 249
-    assert widest("60", Common(plain=True)) >= 249
+    assert widest("60", GlobalOptions()) <= 60
+    assert widest("", GlobalOptions()) >= 249
+    assert widest("60", GlobalOptions(plain=True)) >= 249
 
 
 def test_colours_are_used_only_on_request(monkeypatch):
     monkeypatch.delenv("NO_COLOR", raising=False)
-    assert any("\x1b[" in line for line in shown(STATUS, 80, monkeypatch, Common()))
-    assert not any("\x1b" in line for line in shown(STATUS, 80, monkeypatch, Common(no_color=True)))
-    assert not any("\x1b" in line for line in shown(STATUS, 80, monkeypatch, Common(no_color=True, plain=True)))
+    assert any("\x1b[" in line for line in shown(STATUS, 80, monkeypatch, GlobalOptions()))
+    assert not any("\x1b" in line for line in shown(STATUS, 80, monkeypatch, GlobalOptions(no_color=True)))
+    assert not any("\x1b" in line for line in shown(STATUS, 80, monkeypatch, GlobalOptions(no_color=True, plain=True)))
 
 
 def test_where_nothing_is_redrawn_a_live_view_says_what_has_changed(capsys):
     def made(role):
         nodes = (NodeStatus(f"cluster_sync_{n + 1}", n, "running", {**SAID, "role": role}) for n in range(3))
-        return board("lab", tuple(nodes), Meter(), 0.0)
+        return build_snapshot("lab", tuple(nodes), RoundMeter(), 0.0)
 
-    watch([made("follower"), made("follower"), made("candidate")], Common(no_color=True, plain=True))
+    print_changes([made("follower"), made("follower"), made("candidate")], GlobalOptions(no_color=True, plain=True))
     lines = capsys.readouterr().out.splitlines()
     assert lines[0] == "lab: no leader, 3 of 3 nodes healthy"
     assert lines[-3:] == [f"node {n}: candidate, healthy" for n in range(3)]

@@ -3,7 +3,7 @@
 import asyncio
 import socket
 
-from node_runtime.clock import busy_ticks
+from node_runtime.clock import cpu_ticks
 from node_runtime.net.listener import AcceptPacing, Listener
 from node_runtime.net.pacing import SLICE, Pacer
 from tests.waiting import eventually
@@ -14,8 +14,8 @@ async def test_rule_61_limited_connections_share_a_slice():
     served: list[int] = []
 
     class Waiting:
-        def work(self, most=SLICE):
-            served.append(most)
+        def process_requests(self, limit=SLICE):
+            served.append(limit)
             return 1
 
         def is_waiting(self):
@@ -39,7 +39,7 @@ async def test_rule_61_who_asks_one_thing_after_the_other_hardly_waits():
     pacer = Pacer(lambda: 0, lambda: False)
 
     class Polling:
-        def work(self, most=SLICE):
+        def process_requests(self, limit=SLICE):
             loop.call_soon(lambda: pauses.append(pacer._limited_from - loop.time()))
             return 1
 
@@ -56,8 +56,8 @@ async def test_rule_61_who_asks_one_thing_after_the_other_hardly_waits():
 async def test_rule_61_a_slow_machine_takes_less_of_a_backlog_while_others_append():
     class Costly:
         def work(self, most=SLICE):
-            until = busy_ticks() + 1000
-            while busy_ticks() < until:
+            until = cpu_ticks() + 1000
+            while cpu_ticks() < until:
                 continue
             self.ended = asyncio.get_running_loop().time()
             return 0

@@ -8,13 +8,13 @@ import sys
 import pytest
 
 from node_runtime.disk.data_dir import JOURNAL_DIR, LOCK_NAME
-from node_runtime.disk.shared_file import MARK_DIR, OUTPUT_NAME, REPLACED
+from node_runtime.disk.shared_file import MARKER_DIR, OUTPUT_NAME, REPLACED_MARKER
 from node_runtime.disk.term_file import STATE_NAME
 from node_runtime.protocol.config import parse_peers
 from tests.cli import python
 from tests.projects import generated
-from votesync_cli.actions.draft import drafted
-from votesync_cli.common import Common
+from votesync_cli.actions.draft import draft_compose_file
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines import choice
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
 from votesync_cli.flags import ClusterOptions
@@ -28,18 +28,18 @@ def project(tmp_path):
 
 def has_run(project, output=b""):
     """What nodes leave behind."""
-    marks = project.shared_dir / MARK_DIR / project.cluster
+    marks = project.shared_dir / MARKER_DIR / project.cluster
     marks.mkdir(parents=True)
     (project.shared_dir / OUTPUT_NAME).write_bytes(output)
     for node in project.nodes:
         (node.data_dir / JOURNAL_DIR).mkdir(parents=True)
         (node.data_dir / STATE_NAME).write_bytes(b"state")
         (marks / f"node_{node.id}").write_bytes(b"mark")
-    journals.note_members(project)
+    journals.record_member_count(project)
 
 
 def test_the_file_names_match_those_of_the_node():
-    assert (services.OUTPUT, project_files.MARKS, journals.LOCK) == (OUTPUT_NAME, MARK_DIR, LOCK_NAME)
+    assert (services.OUTPUT_FILE, project_files.MARKERS_DIR, journals.LOCK) == (OUTPUT_NAME, MARKER_DIR, LOCK_NAME)
 
 
 def test_a_missing_or_empty_output_belongs_to_no_cluster(project):
@@ -59,7 +59,7 @@ def test_a_foreign_output_is_rejected_with_both_solutions(project):
     assert "move it yourself" in caught.value.hint
     assert caught.value.exit_code == 1
     with pytest.raises(CheckFailed, match="its journals were taken away") as caught:
-        journals.check_journals(project, up=True)
+        journals.check_journals(project, is_running=True)
     assert "`votesync down`, then `votesync up --fresh`" in caught.value.hint
 
 
@@ -99,18 +99,18 @@ def test_rule_18_a_different_number_of_nodes_is_rejected(project, tmp_path, node
 
 
 def test_without_journals_any_number_of_nodes_is_accepted(project, tmp_path):
-    journals.note_members(project)
+    journals.record_member_count(project)
     other = generated(tmp_path, 5)
     journals.check_journals(other)
-    journals.note_members(other)
+    journals.record_member_count(other)
     has_run(generated(tmp_path, 5), b"ours")
     journals.check_journals(other)
 
 
 def draft(directory, nodes, *, anew=False, **more):
     """What `up --nodes`, or `generate` if `anew`, makes of the file in this directory."""
-    common, file = Common(project="demo", file=directory / "compose.yml"), directory / "compose.yml"
-    made = drafted(common, ClusterOptions(nodes=nodes, **more), force=False, anew=anew)
+    common, file = GlobalOptions(project="demo", file=directory / "compose.yml"), directory / "compose.yml"
+    made = draft_compose_file(common, ClusterOptions(nodes=nodes, **more), force=False, from_defaults=anew)
     file.write_text(made.text)
     return made.project
 
@@ -130,7 +130,7 @@ def test_the_first_members_are_those_of_the_journals_whatever_the_file_said_mean
     hashes = [node.config_hash for node in three.nodes]
     assert [node.config_hash for node in draft(tmp_path, 5, anew=True).nodes[:3]] == hashes, "`generate` restarts nobody"
     assert [node.config_hash for node in draft(tmp_path, 3).nodes] == hashes, "nor does going back"
-    journals.note_members(draft(tmp_path, 5))
+    journals.record_member_count(draft(tmp_path, 5))
     (tmp_path / "compose.yml").unlink()
     assert [node.config_hash for node in draft(tmp_path, 4).nodes[:3]] == hashes, "even if the file is lost"
 
@@ -151,15 +151,15 @@ def test_a_minority_does_not_wait_for_a_majority_that_nobody_starts(tmp_path):
         journals.check_majority(two, ())
     assert "`votesync up --nodes 5`, then `votesync up --nodes 2`" in caught.value.hint
     journals.check_majority(two, {node.name for node in five.nodes})
-    journals.note_members(two)
+    journals.record_member_count(two)
     with pytest.raises(CheckFailed, match="The cluster has 5 nodes"):  # the change was interrupted before it was complete
         journals.check_majority(two, ())
     journals.check_majority(draft(tmp_path, 3), ())
 
 
 def test_without_journals_a_cluster_starts_with_any_number_of_nodes(tmp_path):
-    journals.note_members(draft(tmp_path, 5))
-    journals.forget_members(draft(tmp_path, 5))
+    journals.record_member_count(draft(tmp_path, 5))
+    journals.clear_member_count(draft(tmp_path, 5))
     assert "first" not in draft(tmp_path, 2).settings
 
 
@@ -194,29 +194,29 @@ def test_the_journals_of_nodes_that_are_not_in_the_file_any_more_are_removed_too
 
 def test_another_journal_may_take_the_place_of_a_retired_one_though_somebody_removed_the_marks(project):
     """Without a mark, the new node would take itself for a first member, and could not be invited."""
-    journals.retire(project, "node_2", 2)
-    assert (project.shared_dir / MARK_DIR / project.cluster / "node_2").read_bytes() == REPLACED
+    journals.retire_journal(project, "node_2", 2)
+    assert (project.shared_dir / MARKER_DIR / project.cluster / "node_2").read_bytes() == REPLACED_MARKER
 
 
 def test_a_running_cluster_has_to_be_removed_before_a_fresh_start(project):
     has_run(project, b"ours")
     with pytest.raises(CheckFailed) as caught:
-        journals.check_journals(generated(project.directory, 5), up=True)
+        journals.check_journals(generated(project.directory, 5), is_running=True)
     assert "run `votesync down`, then `votesync up --nodes 5 --fresh`" in caught.value.hint
 
 
 def test_another_cluster_on_the_same_journals_is_reported(project):
     has_run(project, b"ours")
-    journals.check_free(project, set())
+    journals.check_journals_unlocked(project, set())
     directory = project.nodes[1].data_dir
     (project.state_dir / "engine-first").write_text("local\n")
     with (directory / LOCK_NAME).open("wb") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # as a node does for as long as it lives
         with pytest.raises(CheckFailed, match=r"Another cluster \(first\) is using") as caught:
-            journals.check_free(project, {project.nodes[0].name})
+            journals.check_journals_unlocked(project, {project.nodes[0].name})
         assert "votesync down -p first" in caught.value.hint
-        journals.check_free(project, {node.name for node in project.nodes})
-    journals.check_free(project, set())
+        journals.check_journals_unlocked(project, {node.name for node in project.nodes})
+    journals.check_journals_unlocked(project, set())
 
 
 def test_a_fresh_start_without_files_is_silent(project):
@@ -234,8 +234,8 @@ def test_git_leaves_the_keys_and_journals_alone(tmp_path):
     (state / "tls").mkdir(parents=True)  # as released versions left it
     (state / "tls" / "key.pem").write_text("secret")
     git("add", "-A")
-    assert "git rm -r -q --cached .votesync" in project_files.open_state_dir(state)
-    assert project_files.open_state_dir(state) == "", "once is enough"
+    assert "git rm -r -q --cached .votesync" in project_files.ensure_state_dir(state)
+    assert project_files.ensure_state_dir(state) == "", "once is enough"
     git("rm", "-r", "-q", "--cached", ".votesync")
     git("add", "-A")
     assert git("status", "--short") == ""
@@ -260,11 +260,11 @@ def test_a_lock_names_its_holder_and_is_released_with_it(tmp_path):
     with subprocess.Popen([sys.executable, "-c", code, str(lock)], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
         assert holder.stdout.readline() == b"held\n"
         busy = pytest.raises(EnvironmentFault, match=rf"^Somebody is busy \(process {holder.pid}\)")
-        with busy, project_files.locked(lock, 0.0, "Somebody is busy"):
+        with busy, project_files.hold_lock(lock, 0.0, "Somebody is busy"):
             pytest.fail("it is taken")
         holder.kill()
         holder.wait()
-    with project_files.locked(lock, 0.0, "Somebody is busy"):
+    with project_files.hold_lock(lock, 0.0, "Somebody is busy"):
         assert lock.read_text() == f"{os.getpid()}\n"
 
 
@@ -281,10 +281,10 @@ def test_a_lock_file_that_sudo_left_to_root_can_be_locked(tmp_path):
 
 
 def test_the_last_engine_of_a_project_is_preferred_but_not_required(project, progress):
-    choice.note_engine(project, "local")
+    choice.record_engine(project, "local")
     assert choice.select("auto", project).name == "local"
-    choice.note_engine(project, None)
-    assert choice.noted_engine(project) is None
+    choice.record_engine(project, None)
+    assert choice.recorded_engine(project) is None
     assert choice.select("auto", project).name == "local"
     assert progress == [], "it is what one expects"
     with pytest.raises(UsageError, match="Unknown engine 'podman'"):
@@ -292,9 +292,9 @@ def test_the_last_engine_of_a_project_is_preferred_but_not_required(project, pro
 
 
 def test_an_edited_file_of_another_version_names_the_image_to_upgrade_to(tmp_path, capfd):
-    common = Common(file=tmp_path / "compose.yml", engine="local")
-    draft = drafted(common, {}, force=False)
+    common = GlobalOptions(file=tmp_path / "compose.yml", engine="local")
+    draft = draft_compose_file(common, {}, force=False)
     for image, is_outdated in (draft.project.image, False), ("votesync-node:0123456789ab", True), ("mine:1", False):
         common.file.write_text(draft.text.replace(draft.project.image, image) + "# edited\n")
-        drafted(common, {}, force=False)
+        draft_compose_file(common, {}, force=False)
         assert (f"set `image` to {draft.project.image}" in capfd.readouterr().err) is is_outdated

@@ -9,7 +9,7 @@ import pytest
 from tests.compose.cases import CASES
 from tests.compose.real import ANSWERS, ask_compose, find_compose
 from votesync_cli.project.compose_file import load, render
-from votesync_cli.project.sources import find
+from votesync_cli.project.sources import find_sources
 from votesync_cli.project.spec import ClusterSpec
 
 pytestmark = pytest.mark.long
@@ -40,7 +40,7 @@ def test_a_generated_file_means_the_same_after_compose_has_rewritten_it(compose,
     done = subprocess.run([*compose, "-p", "demo", "config"], cwd=tmp_path, capture_output=True, check=False)
     assert (done.returncode, done.stderr) == (0, b"")
     (tmp_path / "all.yml").write_bytes(done.stdout)
-    generated = load(find(tmp_path / "compose.yml", {}), "demo")
-    rewritten = load(find(tmp_path / "all.yml", {}), "demo")
+    generated = load(find_sources(tmp_path / "compose.yml", {}), "demo")
+    rewritten = load(find_sources(tmp_path / "all.yml", {}), "demo")
     assert rewritten.services == generated.services
     assert rewritten.notes == ()

@@ -13,12 +13,12 @@ import pytest
 
 from tests.component.local_projects import node, project, service
 from tests.component.memory_engine import MemoryEngine
-from votesync_cli.actions.draft import drafted
+from votesync_cli.actions.draft import draft_compose_file
 from votesync_cli.actions.faults import record_fault
 from votesync_cli.actions.remove import stop_all
-from votesync_cli.actions.start import as_it_ran
+from votesync_cli.actions.start import previous_project
 from votesync_cli.chaos.inject import FaultDone, heal_nodes
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.base import LogLine
 from votesync_cli.engines.plan import Operation
 from votesync_cli.engines.rollout import Rollout
@@ -27,9 +27,9 @@ from votesync_cli.flags import ClusterOptions
 from votesync_cli.project import project_files
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs import gather, recorder, store
-from votesync_cli.runs.case import Case
-from votesync_cli.runs.gather import Budget
-from votesync_cli.runs.recorder import Beginning
+from votesync_cli.runs.case import RunEvidence
+from votesync_cli.runs.gather import CopyBudget
+from votesync_cli.runs.recorder import RunStart
 from votesync_cli.verify.check import check
 
 NOON = datetime(2026, 11, 24, 12, 0, 0, tzinfo=UTC)
@@ -45,7 +45,7 @@ class Engine(MemoryEngine):
         self.hangs: set[str] = set()
         self.let_go = threading.Event()
 
-    def logs(self, project, names, *, follow, since, sieve=None) -> Iterator[LogLine]:
+    def logs(self, project, names, *, follow, since, line_filter=None) -> Iterator[LogLine]:
         for name in names:
             yield from (LogLine(name, f"line {number} of {name}") for number in range(self.lines))
             if name in self.trouble:
@@ -82,14 +82,14 @@ def engine(lab):
 
 
 def files(run: store.Run) -> set[str]:
-    return {name for name, _ in store.files_of(run.path) if name != store.LOCK}
+    return {name for name, _ in store.walk_files(run.path) if name != store.LOCK}
 
 
 def test_a_finished_run_has_all_evidence(lab, engine):
-    opened = recorder.open_run(lab, "memory", {"nodes": 2}, Beginning(NOON, 0))
+    opened = recorder.open_run(lab, "memory", {"nodes": 2}, RunStart(NOON, 0))
     assert opened.name == "2026-11-24T12-00-00Z"
-    recorder.note_deed(lab, "kill", "cluster_sync_1")
-    run = recorder.finish(engine, lab)
+    recorder.record_manual_action(lab, "kill", "cluster_sync_1")
+    run = recorder.finish_run(engine, lab)
     assert run.path == opened.path
     assert (run.state, run.messages, run.rounds, run.missing) == ("kept", 3, 3, ())
     logs = {"votes/cluster_sync_1.log", "votes/cluster_sync_2.log", "clients/client_1.log", "history/client_1.jsonl"}
@@ -101,14 +101,14 @@ def test_a_finished_run_has_all_evidence(lab, engine):
     assert (settings["asked"], settings["engine"]) == ({"nodes": 2}, "memory")
     assert (run.path.parent / "latest").resolve() == run.path.resolve()
     assert store.read_run(run.path) == run
-    assert store.current(lab) is None
+    assert store.current_run(lab) is None
     (lab.shared_dir / "output.txt").write_text("something else")
     assert (run.path / "output.txt").read_text() == BLOCK * 3
 
 
 def test_a_run_whose_cluster_has_grown_is_complete(lab, engine):
-    recorder.open_run(replace(lab, services=lab.nodes[:1]), "memory", {}, Beginning(NOON, 0))
-    run = recorder.finish(engine, lab)
+    recorder.open_run(replace(lab, services=lab.nodes[:1]), "memory", {}, RunStart(NOON, 0))
+    run = recorder.finish_run(engine, lab)
     assert (run.nodes, store.has_all_votes(run)) == (2, True)
 
 
@@ -121,27 +121,27 @@ def test_rule_71_is_judged_in_a_recorded_run_which_stores_only_a_copy_that_diffe
         path.write_text(text)
     run = recorder.record_run(Engine(), made, end=True)
     assert [name for name in files(run) if name.startswith("copies/")] == ["copies/node_2.txt"] * differs
-    case = Case.recorded(run.path)
-    verdict = check(case.file, case.evidence(), case.size).verdicts[-1]
+    case = RunEvidence.from_recorded_run(run.path)
+    verdict = check(case.file, case.read_for_checker(), case.size).verdicts[-1]
     assert (verdict.rule, verdict.detail) == ("copies", "4 copies, behind: node 1, node 2, node 3")
     what = verdict.counterexample.what if verdict.counterexample is not None else ""
     assert what == ("the copy of node 2 differs from the others at byte 10" if differs else "")
 
 
 def test_a_run_that_ends_with_a_change_to_copies_has_the_shared_file(tmp_path):
-    common = Common(project="lab", file=tmp_path / "compose.yml")
-    made = drafted(common, ClusterOptions(nodes=2), force=False)
-    assert as_it_ran(common, made.project) is made.project
+    common = GlobalOptions(project="lab", file=tmp_path / "compose.yml")
+    made = draft_compose_file(common, ClusterOptions(nodes=2), force=False)
+    assert previous_project(common, made.project) is made.project
     (tmp_path / "compose.yml").write_text(made.text)
-    copies = drafted(common, ClusterOptions(copies=True), force=False).project
+    copies = draft_compose_file(common, ClusterOptions(copies=True), force=False).project
     (tmp_path / "shared_data").mkdir()
     (tmp_path / "shared_data" / "output.txt").write_text(BLOCK)
-    begun = recorder.begin(Engine(), as_it_ran(common, copies), [], anew=True)
+    begun = recorder.prepare_run_start(Engine(), previous_project(common, copies), [], is_new_cluster=True)
     assert begun.size == len(BLOCK), "the next run continues the file"
 
 
 def test_a_run_records_manual_faults_and_repairs(lab, engine):
-    opened = recorder.open_run(lab, "memory", {"nodes": 2}, Beginning(NOON, 0))
+    opened = recorder.open_run(lab, "memory", {"nodes": 2}, RunStart(NOON, 0))
     for done in (FaultDone("cut 0 -> 1", (0,), {}), heal_nodes(engine, lab, []), FaultDone("cut 1 -> 0", (), {})):
         record_fault(lab, done)
     noted = [json.loads(line)["what"] for line in (opened.path / "faults.jsonl").read_text().splitlines()]
@@ -151,15 +151,15 @@ def test_a_run_records_manual_faults_and_repairs(lab, engine):
 def test_a_cluster_without_a_run_gets_one(lab, engine):
     run = recorder.record_run(engine, lab)
     assert run.state == "open"
-    assert store.current(lab) == run
+    assert store.current_run(lab) == run
     again = recorder.record_run(engine, lab, end=True)
     assert again.path == run.path
     assert again.state == "kept"
 
 
 def test_a_run_whose_cluster_disappeared_is_lost_and_continued_by_the_next(lab):
-    first = recorder.open_run(lab, "memory", {}, Beginning(NOON, 0))
-    second = recorder.open_run(lab, "memory", {}, Beginning(NOON, 99))
+    first = recorder.open_run(lab, "memory", {}, RunStart(NOON, 0))
+    second = recorder.open_run(lab, "memory", {}, RunStart(NOON, 99))
     assert [run.state for run in store.all_runs(first.path.parent)] == ["lost", "open"]
     assert second.continues == first.name
 
@@ -181,7 +181,7 @@ def test_files_that_cannot_be_fetched_are_listed_and_the_rest_is_kept(lab, engin
 
 def test_recording_does_not_wait_for_a_hanging_engine(lab, engine):
     engine.hangs.add("cluster_sync_1")
-    run = recorder.record_run(engine, lab, end=True, budget=Budget(1 << 30, time.monotonic() + 2))
+    run = recorder.record_run(engine, lab, end=True, budget=CopyBudget(1 << 30, time.monotonic() + 2))
     assert any("cluster_sync_1" in what and "in time" in what for what in run.missing)
     assert "votes/cluster_sync_1.log" not in files(run)
     assert {"votes/cluster_sync_2.log", "output.txt", "history/client_1.jsonl"} <= files(run)
@@ -189,7 +189,7 @@ def test_recording_does_not_wait_for_a_hanging_engine(lab, engine):
 
 def test_omitted_evidence_is_listed(lab, engine):
     engine.lines = 1000
-    run = recorder.record_run(engine, lab, end=True, budget=Budget(len(BLOCK) * 3 + 900, time.monotonic() + 60))
+    run = recorder.record_run(engine, lab, end=True, budget=CopyBudget(len(BLOCK) * 3 + 900, time.monotonic() + 60))
     assert "output.txt" in files(run), "it comes before all else"
     log = (run.path / "votes" / "cluster_sync_1.log").read_text()
     assert log.endswith("of cluster_sync_1\n")
@@ -201,7 +201,7 @@ def test_omitted_evidence_is_listed(lab, engine):
 def test_a_directory_that_cannot_be_written_causes_one_warning(lab, engine, capsys):
     lab.state_dir.mkdir(exist_ok=True)
     (lab.state_dir / "runs").write_text("not a directory")
-    assert recorder.finish(engine, lab) is None
+    assert recorder.finish_run(engine, lab) is None
     note = capsys.readouterr().err
     assert note.startswith("note: the run is not recorded: ")
     assert note.count("\n") == 1
@@ -248,39 +248,39 @@ def test_a_second_recording_never_loses_evidence(lab, engine):
 
 @pytest.mark.parametrize("is_left", [True, False])
 def test_nodes_that_a_failed_change_leaves_have_a_run(lab, engine, *, is_left):
-    first = recorder.open_run(lab, "memory", {}, Beginning(NOON, 0))
-    begun = recorder.begin(engine, lab, [Operation("recreate", "cluster_sync_2", "node")], anew=False)
+    first = recorder.open_run(lab, "memory", {}, RunStart(NOON, 0))
+    begun = recorder.prepare_run_start(engine, lab, [Operation("recreate", "cluster_sync_2", "node")], is_new_cluster=False)
     engine.faults["prepare lab"] = KeyboardInterrupt()
     for name in ("cluster_sync_2",) if is_left else ("cluster_sync_1", "cluster_sync_2"):
         engine.remove(lab, name)
-    with pytest.raises(KeyboardInterrupt), recorder.open_after(engine, lab, {}, begun):
+    with pytest.raises(KeyboardInterrupt), recorder.open_run_afterwards(engine, lab, {}, begun):
         engine.prepare(lab)
-    following = store.current(lab)
+    following = store.current_run(lab)
     assert (following is not None) == is_left
-    assert following is None or [run.name for run in store.before(following)] == [first.name]
+    assert following is None or [run.name for run in store.continued_runs(following)] == [first.name]
 
 
 def test_the_last_log_lines_of_a_recreated_node_belong_to_the_old_run(lab, engine):
-    recorder.open_run(lab, engine.name, {}, Beginning(NOON))
+    recorder.open_run(lab, engine.name, {}, RunStart(NOON))
     again = [Operation("recreate", one.name, "node", "configuration changed") for one in lab.nodes]
-    begun = recorder.begin(engine, lab, again, anew=False)
+    begun = recorder.prepare_run_start(engine, lab, again, is_new_cluster=False)
     engine.lines = 30  # the cluster goes on until its nodes are removed
-    raising = Rollout(engine, lab, time.monotonic() + 60, before_removal=partial(recorder.last_words, engine, lab, begun))
+    raising = Rollout(engine, lab, time.monotonic() + 60, before_removal=partial(recorder.save_final_log, engine, lab, begun))
     engine.calls.clear()
-    raising.carry_out(again)
+    raising.execute(again)
     assert engine.calls == [f"{verb} {one.name}" for one in lab.nodes for verb in ("stop", "remove", "create")]
-    logs = {path.name: path.read_text().count("\n") for path in (begun.ended.path / store.VOTES).iterdir()}
+    logs = {path.name: path.read_text().count("\n") for path in (begun.ended_run.path / store.VOTES).iterdir()}
     assert logs == {"cluster_sync_1.log": 30, "cluster_sync_2.log": 30}
-    assert not list(begun.ended.path.glob(f"{store.DRAFT}*"))
+    assert not list(begun.ended_run.path.glob(f"{store.STAGING_PREFIX}*"))
 
 
 def test_concurrent_recordings_do_not_interfere(lab, engine, capsys):
-    run = recorder.open_run(lab, "memory", {}, Beginning(NOON, 0))
-    with project_files.locked(run.path / store.LOCK, 0.0, "busy"), pytest.MonkeyPatch.context() as patch:
+    run = recorder.open_run(lab, "memory", {}, RunStart(NOON, 0))
+    with project_files.hold_lock(run.path / store.LOCK, 0.0, "busy"), pytest.MonkeyPatch.context() as patch:
         patch.setattr(recorder, "LOCK_WAIT", 0.1)
-        assert recorder.finish(engine, lab) is None
+        assert recorder.finish_run(engine, lab) is None
     assert f"is being recorded (process {os.getpid()})" in capsys.readouterr().err
-    assert recorder.finish(engine, lab) is not None
+    assert recorder.finish_run(engine, lab) is not None
 
 
 def test_down_stops_clients_then_nodes_and_reports_failures(lab, engine):

@@ -70,7 +70,7 @@ class Link:
     def heal(self) -> None:
         for faults in self.relay.faults.values():
             faults.heal()
-        self.relay.disturb()
+        self.relay.resume_streams()
 
 
 async def test_a_link_refuses_connections_while_its_node_is_down():
@@ -257,8 +257,8 @@ async def test_a_node_that_hung_up_before_delayed_data_arrives_does_not_end_the_
             await eventually(lambda: link.heard == b"1\n")
             link.fault("cut", 1, 0)  # so the link does not see that the node hangs up
             link.fault("delay", 0, 1, amount=50)
-            link.relay.disturb()
-            link.hang_up()
+            link.relay.resume_streams()
+            link.close()
             writer.write(b"2\n")
             writer.write_eof()
             await eventually(lambda: bool(errors) or len(link.relay.streams) < 2)

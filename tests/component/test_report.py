@@ -10,7 +10,7 @@ import pytest
 from verify_maker import write_history
 
 from tests import cli
-from tests.unit.run_maker import RunMaker, disordered_story, story
+from tests.unit.run_maker import FakeCluster, disordered_sample_run, sample_run
 
 EVIL = '<img src=x onerror="alert(1)">'
 
@@ -19,7 +19,7 @@ EVIL = '<img src=x onerror="alert(1)">'
 def run(tmp_path, monkeypatch):
     """A recorded run in a directory with a space in its name, outside any project."""
     monkeypatch.chdir(tmp_path)
-    return story().keep(tmp_path / "a run")
+    return sample_run().write_run(tmp_path / "a run")
 
 
 def votesync(*arguments: object, code: int = 0):
@@ -132,7 +132,7 @@ def test_missing_evidence_is_reported_in_its_section(run, gone, says, and_not):
 
 
 def test_an_idle_cluster_has_a_report_too(tmp_path):
-    run = RunMaker().keep(tmp_path / "run")
+    run = FakeCluster().write_run(tmp_path / "run")
     votesync("report", "--run", run, "--markdown", run / "r.md", "--html", run / "r.html")
     assert "No round was written" in Page(run / "r.html").text
     assert "NOT CHECKED" in (run / "r.md").read_text("utf-8")
@@ -156,7 +156,7 @@ def test_torn_and_foreign_lines_are_passed_over(run):
 
 
 def test_a_violation_is_shown_with_its_lines_and_a_diagram(tmp_path):
-    run = disordered_story().keep(tmp_path / "run")
+    run = disordered_sample_run().write_run(tmp_path / "run")
     done = votesync("report", "--run", run, "--markdown", run / "r.md", "--html", run / "r.html")  # 0: verify is what judges
     assert "violates order" in done.stdout
     page = Page(run / "r.html")
@@ -180,14 +180,14 @@ def test_the_report_has_the_hints_that_verify_prints(run):
 
 
 def test_user_text_is_escaped(tmp_path):
-    maker = story()
-    maker.say(1, "refused", port="client", reason=EVIL, count=1)
+    maker = sample_run()
+    maker.log_event(1, "refused", port="client", reason=EVIL, count=1)
     maker.fault(2, EVIL, 10_000)
-    maker.note(EVIL, "invoke", seq=1, time=1, text=EVIL, node=0)
+    maker.log_history(EVIL, "invoke", seq=1, time=1, text=EVIL, node=0)
     maker.now += 10
-    maker.note(EVIL, "ok", seq=1, round=9, offset=0)
+    maker.log_history(EVIL, "ok", seq=1, round=9, offset=0)
     kept = maker.histories.pop(EVIL)
-    run = maker.keep(tmp_path / "<b> & co")
+    run = maker.write_run(tmp_path / "<b> & co")
     write_history(run / "history" / "evil.jsonl", kept)
     with (run / "output.txt").open("a", encoding="utf-8") as file:
         file.write(f"Container 0 \nMensagem: client 7 time: 5 - message: {EVIL}\n{EVIL}\n{'#' * 56}\n")

@@ -12,8 +12,8 @@ from tests.unit.test_membership import members
 from votesync_cli.actions.start import execute_plan, refuse_outage
 from votesync_cli.commands.wait import await_clients
 from votesync_cli.engines import membership, rolling
-from votesync_cli.engines.base import Observed
-from votesync_cli.engines.plan import changes, plan
+from votesync_cli.engines.base import ServiceState
+from votesync_cli.engines.plan import effective_operations, plan
 from votesync_cli.engines.rollout import Rollout
 from votesync_cli.errors import CommandFailed, EnvironmentFault, Interrupted, TimedOut, VotesyncError
 
@@ -37,7 +37,7 @@ def up(engine, project, *, limit=20.0, rollback=True, wait=True):
 def test_clients_start_after_the_nodes_are_ready(engine, project):
     up(engine, project)
     assert engine.calls == ["prepare demo", *(f"create {service.name}" for service in project.services)]
-    assert changes(plan(project, engine.observe(project))) == ()
+    assert effective_operations(plan(project, engine.observe(project))) == ()
 
 
 @pytest.mark.parametrize("place", range(6))
@@ -77,9 +77,9 @@ def test_a_node_that_somebody_else_has_just_resumed_needs_nothing(engine, projec
     run = Rollout(engine, project, time.monotonic() + 20)
     engine.faults["unpause cluster_sync_2"] = CommandFailed("It is not paused.", "Nothing needs to be done.")
     with pytest.raises(CommandFailed, match="not paused"):
-        run.carry_out(steps)  # it is paused, so the engine's error is about something else
+        run.execute(steps)  # it is paused, so the engine's error is about something else
     engine.services["cluster_sync_2"] = replace(engine.services["cluster_sync_2"], state="running")
-    run.carry_out(steps)
+    run.execute(steps)
 
 
 def test_a_rollback_continues_after_a_failed_step(engine, project, capfd):
@@ -120,8 +120,10 @@ def test_a_second_ctrl_c_explains_how_to_remove_the_rest(engine, project):
 def ended(role, code):
     def observed(service):
         if service.role == role and service.id == 1:
-            return Observed(service.name, service.role, service.id, "exited", config_hash=service.config_hash, exit_code=code)
-        return Observed(service.name, service.role, service.id, "running", config_hash=service.config_hash)
+            return ServiceState(
+                service.name, service.role, service.id, "exited", config_hash=service.config_hash, exit_code=code
+            )
+        return ServiceState(service.name, service.role, service.id, "running", config_hash=service.config_hash)
 
     return observed
 
@@ -138,7 +140,7 @@ def test_a_failed_service_is_reported_with_its_last_lines(engine, project, role,
 
 
 def test_an_oom_kill_is_distinguished_from_a_manual_kill(engine, project):
-    engine.after_create = lambda service: replace(ended("node", 137)(service), starved=service.id == 1)
+    engine.after_create = lambda service: replace(ended("node", 137)(service), oom_killed=service.id == 1)
     engine.leader = None
     with pytest.raises(EnvironmentFault, match="cluster_sync_2 was killed: out of memory") as caught:
         up(engine, project)
@@ -189,8 +191,8 @@ class Outdated(MemoryEngine):
         super().create(project, service)
         self.answers[service.name] = list(self.rejoining)
 
-    def admin(self, project, name, request, timeout=5.0):
-        status = super().admin(project, name, request, timeout)
+    def admin_request(self, project, name, request, timeout=5.0):
+        status = super().admin_request(project, name, request, timeout)
         if self.answers.get(name):
             self.calls.append(f"await {name}")
             return status | self.answers[name].pop(0)
@@ -265,12 +267,12 @@ def test_a_change_of_members_does_not_wait_for_a_node_that_has_ended(monkeypatch
     engine.kill(project, "cluster_sync_4")
     monkeypatch.setattr(membership, "_fetch_members", lambda *_: None)
     with pytest.raises(CommandFailed, match="cluster_sync_4 exited with exit code 137"):
-        membership.converge(engine, project, run.deadline, lambda _: None, check=partial(run.check_alive, "node"))
+        membership.change_members(engine, project, run.deadline, lambda _: None, check=partial(run.check_alive, "node"))
 
 
 def test_a_replacement_that_was_interrupted_behind_the_removal_goes_on(monkeypatch, tmp_path):
     seen, retired = iter([members(0, 1), members(0, 1, 2)]), list[int]()
     monkeypatch.setattr(membership, "_fetch_members", lambda *_: next(seen))
     monkeypatch.setattr(membership, "_request_change", lambda *_: "")
-    membership.converge(None, generated(tmp_path), time.monotonic() + 60, retired.append, lost=[2])
+    membership.change_members(None, generated(tmp_path), time.monotonic() + 60, retired.append, lost=[2])
     assert retired == [2]

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from votesync_cli.runs import store
-from votesync_cli.runs.case import Case
+from votesync_cli.runs.case import RunEvidence
 from votesync_cli.runs.pack import pack_run
 from votesync_cli.runs.results import size_notice
 from votesync_cli.runs.sharing import MIN_BYTES, share_files
@@ -21,7 +21,7 @@ SEGMENT = "journals/cluster_sync_1/journal/00000001.log"
 def record(directory, files):
     """Record a run with these files, as the recorder does."""
     earlier = store.all_runs(directory)
-    run = store.Run(store.make(directory, store.now()), "lab", "local", 1, 1, store.now())
+    run = store.Run(store.create_run_directory(directory, store.now()), "lab", "local", 1, 1, store.now())
     for name, content in files.items():
         (run.path / name).parent.mkdir(parents=True, exist_ok=True)
         (run.path / name).write_bytes(content)
@@ -43,7 +43,7 @@ def test_three_runs_take_the_space_of_one(runs):
 
 def test_an_older_run_is_read_and_packed_as_it_was_recorded(runs, tmp_path):
     assert json.loads((runs[0].path / "run.json").read_text())["format"] == 2
-    case = Case.recorded(runs[0].path)
+    case = RunEvidence.from_recorded_run(runs[0].path)
     assert case.file.read_bytes() == (case.history / "client_1.jsonl").read_bytes() == LARGE
     assert json.loads((runs[0].path / "run.json").read_text())["format"] == 1
 

@@ -14,11 +14,11 @@ import pytest
 
 from node_runtime.protocol.block_parser import BLOCK_START, ROUND_END
 from node_runtime.protocol.blocks import native_block, render_round
-from tests.unit.run_maker import story
+from tests.unit.run_maker import sample_run
 from votesync_cli.errors import EnvironmentFault, UsageError
 from votesync_cli.runs import store
-from votesync_cli.runs.gather import Budget, copy, copy_journal
-from votesync_cli.runs.pack import archive_name, pack_run, unpacked
+from votesync_cli.runs.gather import CopyBudget, copy_file, copy_journal
+from votesync_cli.runs.pack import archive_name, pack_run, unpack_archive
 from votesync_cli.votes.blocks import LineCounter
 
 NOON = datetime(2026, 11, 24, 12, 0, 0, tzinfo=UTC)
@@ -27,9 +27,9 @@ NOON = datetime(2026, 11, 24, 12, 0, 0, tzinfo=UTC)
 @pytest.fixture
 def run(tmp_path):
     """A run with every kind of evidence."""
-    path = store.make(tmp_path / "runs", NOON)
+    path = store.create_run_directory(tmp_path / "runs", NOON)
     path.rmdir()
-    story().keep(path)
+    sample_run().write_run(path)
     journal = path / store.JOURNALS / "cluster_sync_1" / "journal"
     journal.mkdir(parents=True)
     (journal / "00000001.log").write_bytes(b"VSJL" + bytes(4092))
@@ -37,8 +37,8 @@ def run(tmp_path):
     return store.write_run(store.Run(path, "lab", "local", 5, 5, NOON, NOON, NOON))
 
 
-def few(size: int) -> Budget:
-    return Budget(size, time.monotonic() + 60)
+def few(size: int) -> CopyBudget:
+    return CopyBudget(size, time.monotonic() + 60)
 
 
 # --- copying ---
@@ -52,17 +52,17 @@ def test_a_growing_file_is_copied_up_to_its_initial_size(tmp_path):
 
     (tmp_path / "from").write_bytes(b"0123456789")
     budget = few(100)
-    assert copy(tmp_path / "from", tmp_path / "to", budget, what="it", count=Growing())
+    assert copy_file(tmp_path / "from", tmp_path / "to", budget, what="it", count=Growing())
     assert (tmp_path / "to").read_bytes() == b"0123456789"
     assert budget.bytes == 90
 
 
 @pytest.mark.parametrize(
-    "budget", [Budget(9, time.monotonic() + 60), Budget(1000, time.monotonic() - 1)], ids=["large", "late"]
+    "budget", [CopyBudget(9, time.monotonic() + 60), CopyBudget(1000, time.monotonic() - 1)], ids=["large", "late"]
 )
 def test_oversized_or_late_evidence_is_omitted_with_a_note(tmp_path, budget):
     (tmp_path / "from").write_bytes(b"0123456789")
-    assert not copy(tmp_path / "from", tmp_path / "to", budget, what="it")
+    assert not copy_file(tmp_path / "from", tmp_path / "to", budget, what="it")
     assert not (tmp_path / "to").exists()
     assert "it (10 bytes)" in budget.missing[0]
 
@@ -71,7 +71,7 @@ def test_a_link_is_not_copied(tmp_path):
     (tmp_path / "secret").write_text("secret")
     (tmp_path / "from").symlink_to(tmp_path / "secret")
     with pytest.raises(OSError, match="symbolic links"):
-        copy(tmp_path / "from", tmp_path / "to", few(100), what="it")
+        copy_file(tmp_path / "from", tmp_path / "to", few(100), what="it")
 
 
 def test_a_journal_is_copied_without_its_unused_space(tmp_path):
@@ -107,8 +107,8 @@ def test_blocks_and_rounds_are_counted_across_chunk_boundaries(step):
 def test_the_same_run_always_gives_the_same_archive(run, tmp_path):
     first = pack_run(run, tmp_path / "one.tar.gz", force=False)
     moved = store.read_run(run.path.rename(tmp_path / run.name))
-    (moved.path / store.MARKER).touch()
-    (moved.path / store.MARKER).chmod(0o600)
+    (moved.path / store.RUN_FILE).touch()
+    (moved.path / store.RUN_FILE).chmod(0o600)
     again = pack_run(moved, tmp_path / "two.tar.gz", force=False)
     assert first.sha256 == again.sha256 == hashlib.sha256((tmp_path / "one.tar.gz").read_bytes()).hexdigest()
     assert first.size == (tmp_path / "one.tar.gz").stat().st_size
@@ -121,10 +121,10 @@ def test_the_same_run_always_gives_the_same_archive(run, tmp_path):
 
 def test_an_archive_survives_a_round_trip(run, tmp_path):
     pack_run(run, tmp_path / "run.tar.gz", force=False)
-    out = unpacked(tmp_path / "run.tar.gz")
-    assert unpacked(tmp_path / "run.tar.gz") == out, "once is enough"
-    before = {name: (run.path / name).read_bytes() for name, _ in store.files_of(run.path) if name != store.LOCK}
-    assert {name: (out / name).read_bytes() for name, _ in store.files_of(out)} == before
+    out = unpack_archive(tmp_path / "run.tar.gz")
+    assert unpack_archive(tmp_path / "run.tar.gz") == out, "once is enough"
+    before = {name: (run.path / name).read_bytes() for name, _ in store.walk_files(run.path) if name != store.LOCK}
+    assert {name: (out / name).read_bytes() for name, _ in store.walk_files(out)} == before
     record = store.read_run(out)
     assert record.to_json() == run.to_json()
 
@@ -200,7 +200,7 @@ def test_a_malicious_archive_is_rejected_without_leftovers(tmp_path, entries, mo
     (tmp_path / "tmp").mkdir()
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "tmp"))
     with pytest.raises(UsageError, match="is not an archive of a votesync run"):
-        unpacked(archive(tmp_path / "bad.tar.gz", *entries))
+        unpack_archive(archive(tmp_path / "bad.tar.gz", *entries))
     assert list((tmp_path / "tmp").iterdir()) == []
     assert not Path("/tmp/votesync-escaped").exists()
 
@@ -211,7 +211,7 @@ def test_an_oversized_file_or_header_is_rejected_before_it_is_read(tmp_path, kin
     entry.type, entry.size = kind, size
     (tmp_path / "bomb.tar.gz").write_bytes(gzip.compress(entry.tobuf() + bytes(1 << 20)))
     with pytest.raises(UsageError, match="it is too large"):
-        unpacked(tmp_path / "bomb.tar.gz")
+        unpack_archive(tmp_path / "bomb.tar.gz")
 
 
 @pytest.mark.parametrize("is_chain", [True, False])
@@ -226,7 +226,7 @@ def test_many_headers_do_not_fill_the_memory(tmp_path, is_chain):
         out.write(tarfile.TarInfo("run/x").tobuf() + bytes(10240))
     tracemalloc.start()
     with pytest.raises(UsageError, match="it is too large"):
-        unpacked(tmp_path / "bomb.tar.gz")
+        unpack_archive(tmp_path / "bomb.tar.gz")
     peak = tracemalloc.get_traced_memory()[1]
     tracemalloc.stop()
     assert peak < 2 << 20
@@ -241,4 +241,4 @@ def test_a_truncated_or_damaged_archive_and_any_other_file_are_rejected(run, tmp
     for data in (whole[: len(whole) // 2], whole[:-9], flipped, longer, *others):
         (tmp_path / "cut.tar.gz").write_bytes(data)
         with pytest.raises(UsageError, match="is not an archive of a votesync run"):
-            unpacked(tmp_path / "cut.tar.gz")
+            unpack_archive(tmp_path / "cut.tar.gz")

@@ -7,24 +7,24 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from node_runtime.disk.shared_file import PrefixCheck, Repair, SharedFile, claim
+from node_runtime.disk.shared_file import PrefixCheck, RepairResult, SharedFile, claim_file
 from node_runtime.disk.storage import OsStorage
 from node_runtime.errors import FileDiskError, NewerFormatError, SharedFileError
-from node_runtime.protocol.round_codec import rendered
-from tests.component.disk_bench import Bench, OsBench, SimBench, make_rounds
+from node_runtime.protocol.round_codec import file_bytes_of
+from tests.component.disk_bench import DiskFixture, RealDiskFixture, SimulatedDiskFixture, make_rounds
 
 
 @pytest.fixture(params=["os", "sim"])
 def bench(request, tmp_path):
-    return OsBench(str(tmp_path / "n")) if request.param == "os" else SimBench(1)
+    return RealDiskFixture(str(tmp_path / "n")) if request.param == "os" else SimulatedDiskFixture(1)
 
 
-def output(bench: Bench) -> str:
+def output(bench: DiskFixture) -> str:
     return f"{bench.root}/output.txt"
 
 
 def test_the_file_is_created_empty_and_world_readable(tmp_path):
-    bench = OsBench(str(tmp_path / "shared"))
+    bench = RealDiskFixture(str(tmp_path / "shared"))
     file = SharedFile.open(bench.mount(), bench.root)
     assert file.size() == 0
     assert (tmp_path / "shared" / "output.txt").stat().st_mode & 0o777 == 0o644
@@ -61,7 +61,7 @@ def test_a_removed_file_is_reopened(bench):
     bench.remove(output(bench))
     assert file.write(5, b"67") == 0
     assert bench.get(output(bench)) == b""
-    assert file.repair(0, [b"12345", b"67"]) == Repair(0, 7, 7)
+    assert file.repair(0, [b"12345", b"67"]) == RepairResult(0, 7, 7)
     assert bench.get(output(bench)) == b"1234567"
 
 
@@ -83,7 +83,7 @@ def chunks(data: bytes, size: int) -> Iterator[bytes]:
 
 @pytest.mark.parametrize("size", [7, 4096, 10_000, 1 << 20])
 def test_rule_44_a_repair_writes_only_the_differences(bench, size):
-    truth = b"".join(rendered(round_) for round_ in make_rounds(300))
+    truth = b"".join(file_bytes_of(round_) for round_ in make_rounds(300))
     wrong = bytearray(truth[: len(truth) - 5000])
     wrong[9000] ^= 1
     wrong[9003] ^= 1
@@ -91,57 +91,57 @@ def test_rule_44_a_repair_writes_only_the_differences(bench, size):
     bench.put(output(bench), bytes(wrong))
     file = SharedFile.open(bench.mount(), bench.root)
     repair = file.repair(100, chunks(truth[100:], size))
-    assert (repair.start, repair.end, repair.short) == (100, len(truth), None)
+    assert (repair.start, repair.end, repair.truncated_size) == (100, len(truth), None)
     assert 5000 + 102 <= repair.changed <= 5000 + 104 + 64
     assert bench.get(output(bench)) == truth
-    assert file.repair(0, chunks(truth, size)) == Repair(0, len(truth), 0)
+    assert file.repair(0, chunks(truth, size)) == RepairResult(0, len(truth), 0)
 
 
 def test_rule_40_a_repair_leaves_later_bytes_alone(bench):
     bench.put(output(bench), b"abXdef more that this node does not know")
     file = SharedFile.open(bench.mount(), bench.root)
-    assert file.repair(0, [b"abc", b"def"]) == Repair(0, 6, 1)
+    assert file.repair(0, [b"abc", b"def"]) == RepairResult(0, 6, 1)
     assert bench.get(output(bench)) == b"abcdef more that this node does not know"
 
 
 def test_rule_41_a_repair_never_leaves_a_hole(bench):
     bench.put(output(bench), b"abc")
     file = SharedFile.open(bench.mount(), bench.root)
-    assert file.repair(5, [b"fgh"]) == Repair(5, 5, 0, short=3)
+    assert file.repair(5, [b"fgh"]) == RepairResult(5, 5, 0, truncated_size=3)
     assert bench.get(output(bench)) == b"abc"
 
 
 def test_a_shorter_file_is_a_valid_prefix(bench):
     rounds = make_rounds(50)
-    truth = b"".join(map(rendered, rounds))
+    truth = b"".join(map(file_bytes_of, rounds))
     for length in (0, 1, rounds[9].end, rounds[9].end + 17, len(truth)):
         bench.put(output(bench), truth[:length])
         check = PrefixCheck(SharedFile.open(bench.mount(), bench.root))
         for round_ in rounds:
-            check.feed(round_.offset, rendered(round_))
+            check.feed(round_.offset, file_bytes_of(round_))
         assert check.mismatch_at is None
         assert check.size == length
 
 
 def test_a_file_longer_than_the_log_is_not_a_mismatch(bench):
     rounds = make_rounds(5)
-    bench.put(output(bench), b"".join(map(rendered, rounds)) + b"more")
+    bench.put(output(bench), b"".join(map(file_bytes_of, rounds)) + b"more")
     check = PrefixCheck(SharedFile.open(bench.mount(), bench.root))
     for round_ in rounds:
-        check.feed(round_.offset, rendered(round_))
+        check.feed(round_.offset, file_bytes_of(round_))
     assert check.mismatch_at is None
 
 
 def test_the_first_mismatch_is_reported_and_reset_by_a_truncation(bench):
     rounds = make_rounds(50)
-    truth = bytearray(b"".join(map(rendered, rounds)))
+    truth = bytearray(b"".join(map(file_bytes_of, rounds)))
     place = rounds[20].offset + 3
     truth[place] ^= 1
     truth[place + 500] ^= 1
     bench.put(output(bench), bytes(truth))
     check = PrefixCheck(SharedFile.open(bench.mount(), bench.root))
     for round_ in rounds:
-        check.feed(round_.offset, rendered(round_))
+        check.feed(round_.offset, file_bytes_of(round_))
     assert check.mismatch_at == place
     check.feed(rounds[21].offset, bytes(truth[rounds[21].offset : rounds[21].end]))
     assert check.mismatch_at == place
@@ -150,9 +150,15 @@ def test_the_first_mismatch_is_reported_and_reset_by_a_truncation(bench):
 
 
 def take(
-    bench: Bench, node: int, identity: bytes, *, fresh: bool, cluster: str = "c1", replace: Callable[[], None] | None = None
+    bench: DiskFixture,
+    node: int,
+    identity: bytes,
+    *,
+    fresh: bool,
+    cluster: str = "c1",
+    replace: Callable[[], None] | None = None,
 ) -> None:
-    claim(
+    claim_file(
         bench.mount(),
         f"{bench.root}/.votesync/{cluster}",
         f"{bench.root}/output.txt",
@@ -254,16 +260,16 @@ def test_a_file_replaced_during_fsync_is_closed_afterwards(tmp_path, ends):
 
 
 def test_rule_25_short_writes_are_completed():
-    bench = SimBench(2)
+    bench = SimulatedDiskFixture(2)
     file = SharedFile.open(bench.mount(), bench.root)
     bench.disk.fail("pwrite", 0, times=100)
     assert file.write(0, b"x" * 1000) is None
-    assert file.repair(0, [b"y" * 1000]) == Repair(0, 1000, 1000)
+    assert file.repair(0, [b"y" * 1000]) == RepairResult(0, 1000, 1000)
     assert bench.get(output(bench)) == b"y" * 1000
 
 
 def test_rule_60_a_reopened_file_does_not_report_earlier_failures():
-    bench = SimBench(3)
+    bench = SimulatedDiskFixture(3)
     files = [SharedFile.open(bench.mount(), bench.root) for _ in range(3)]
     files[0].write(0, b"abc")
     bench.disk.fail_write_back(output(bench))
@@ -281,7 +287,7 @@ def test_rule_60_a_reopened_file_does_not_report_earlier_failures():
 
 
 def test_rule_60_a_file_with_an_unusable_descriptor_is_reopened():
-    bench = SimBench(3)
+    bench = SimulatedDiskFixture(3)
     file = SharedFile.open(bench.mount(), bench.root)
     bench.disk.fail("pwrite", errno.ESTALE)
     with pytest.raises(FileDiskError):
@@ -293,7 +299,7 @@ def test_rule_60_a_file_with_an_unusable_descriptor_is_reopened():
 
 def test_rule_45_a_rewriting_repair_restores_what_a_failed_fsync_lost():
     for rewrite in (False, True):
-        bench = SimBench(4)
+        bench = SimulatedDiskFixture(4)
         storage = bench.disk.mount()
         file = SharedFile.open(storage, bench.root)
         file.write(0, b"durable ")
@@ -304,7 +310,7 @@ def test_rule_45_a_rewriting_repair_restores_what_a_failed_fsync_lost():
             file.sync()
         storage.kill()
         file = SharedFile.open(bench.mount(), bench.root)
-        assert file.repair(8, [b"doubtful"], rewrite=rewrite) == Repair(8, 16, 0)
+        assert file.repair(8, [b"doubtful"], rewrite=rewrite) == RepairResult(8, 16, 0)
         file.sync()
         bench.disk.crash()
         assert (bench.get(output(bench)) == b"durable doubtful") is rewrite
@@ -312,7 +318,7 @@ def test_rule_45_a_rewriting_repair_restores_what_a_failed_fsync_lost():
 
 def test_rule_26_a_new_file_survives_a_crash():
     for seed in range(10):
-        bench = SimBench(seed)
+        bench = SimulatedDiskFixture(seed)
         SharedFile.open(bench.mount(), bench.root)
         bench.disk.crash()
         assert output(bench) in bench.disk.names
@@ -320,7 +326,7 @@ def test_rule_26_a_new_file_survives_a_crash():
 
 def test_a_claim_survives_a_crash():
     for seed in range(20):
-        bench = SimBench(seed)
+        bench = SimulatedDiskFixture(seed)
         SharedFile.open(bench.mount(), bench.root)
         take(bench, 2, b"a" * 16, fresh=True)
         bench.disk.crash()

@@ -4,14 +4,14 @@ import os
 
 import pytest
 
-from votesync_cli.actions.input_lines import line_batches
+from votesync_cli.actions.input_lines import read_line_batches
 from votesync_cli.errors import UsageError
 
 
 def test_lines_are_sent_before_the_input_ends():
     source, sink = os.pipe()
     os.write(sink, b"one\ntw")
-    batches = line_batches(source)
+    batches = read_line_batches(source)
     assert next(batches) == b"one\n"
     os.write(sink, b"o\n\nlast")
     assert next(batches) == b"two\n\n"
@@ -27,19 +27,19 @@ def test_texts_arrive_in_utf_8_whatever_wrote_them(tmp_path, encoding, start):
     file, text = tmp_path / "text", "Größe;\tJörg\n\nEnde"
     file.write_bytes(start + text.encode(encoding))
     with file.open("rb") as source:
-        assert b"".join(line_batches(source.fileno(), None if start else encoding)).decode() == f"{text}\n"
+        assert b"".join(read_line_batches(source.fileno(), None if start else encoding)).decode() == f"{text}\n"
     file.write_bytes("eins\nzwei\n\x81".encode("latin-1"))
     with file.open("rb") as source, pytest.raises(UsageError, match=r"Line 3 is not cp1252"):
-        list(line_batches(source.fileno(), "cp1252"))
+        list(read_line_batches(source.fileno(), "cp1252"))
     with file.open("rb") as source, pytest.raises(UsageError, match="no encoding 'hex'"):
-        list(line_batches(source.fileno(), "hex"))
+        list(read_line_batches(source.fileno(), "hex"))
 
 
 def test_a_large_file_is_split_without_loss(tmp_path):
     file = tmp_path / "many.txt"
     file.write_bytes(b"".join(b"%d\n" % number for number in range(1_000_000)))
     with file.open("rb") as source:
-        batches = list(line_batches(source.fileno()))
+        batches = list(read_line_batches(source.fileno()))
     assert len(batches) > 1
     assert all(piece.endswith(b"\n") for piece in batches)
     assert b"".join(batches) == file.read_bytes()
@@ -47,4 +47,4 @@ def test_a_large_file_is_split_without_loss(tmp_path):
 
 def test_an_endless_line_is_rejected_before_it_fills_the_memory():
     with open("/dev/zero", "rb") as endless, pytest.raises(UsageError, match="too long"):
-        next(line_batches(endless.fileno()))
+        next(read_line_batches(endless.fileno()))

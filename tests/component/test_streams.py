@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 from tests.windows.session import run
-from votesync_cli.app import VERBS
+from votesync_cli.app import COMMANDS
 
 TEXT = "smile 😀, café ✓, 日本"
 
@@ -25,10 +25,10 @@ def test_every_verb_says_that_the_current_directory_was_deleted(tmp_path):
     gone.mkdir()
     with contextlib.chdir(gone):
         gone.rmdir()
-        results = [run([verb]) for verb in VERBS]
+        results = [run([verb]) for verb in COMMANDS]
     strange = [one for one in results if one["code"] not in {0, 2, 4} or "internal error" in str(one["err"])]
     assert not strange, strange
-    assert sum("The current directory no longer exists." in str(one["err"]) for one in results) > len(VERBS) / 2
+    assert sum("The current directory no longer exists." in str(one["err"]) for one in results) > len(COMMANDS) / 2
 
 
 def test_closed_streams_are_treated_as_empty(tmp_path):

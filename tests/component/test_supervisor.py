@@ -20,12 +20,12 @@ from node_runtime.tls import client_context
 from tests.ports import free_port, free_ports
 from tests.projects import generated
 from tests.waiting import until
-from votesync_cli.engines.local.logs import pieces
+from votesync_cli.engines.local.logs import read_chunks
 from votesync_cli.engines.swarm import mirror
-from votesync_cli.engines.swarm.deployed import Deployed
+from votesync_cli.engines.swarm.deployed import SwarmService
 from votesync_cli.engines.swarm.engine import SwarmEngine
-from votesync_cli.engines.swarm.link import SupervisorLink, connected
-from votesync_cli.engines.swarm.logs import mirrored_log, sync_log
+from votesync_cli.engines.swarm.link import SupervisorConnection, connect_supervisor
+from votesync_cli.engines.swarm.logs import log_copy_path, sync_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
 from votesync_cli.project.authority import open_authority
 from votesync_cli.project.services import ComposeProject
@@ -61,18 +61,18 @@ def _listens(port: int) -> bool:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-def _log(link: SupervisorLink) -> bytes:
+def _log(link: SupervisorConnection) -> bytes:
     return link.ask("read", file=link.ask("look").header["log"]).body
 
 
-def _log_end(link: SupervisorLink) -> bytes:
+def _log_end(link: SupervisorConnection) -> bytes:
     about = link.ask("look").header
     return link.ask("read", file=about["log"], start=about["log_size"] - 500).body
 
 
 def test_it_signals_its_child_and_tells_what_became_of_it(begin):
     port = begin(sys.executable, "-c", TALKER)
-    with connected("127.0.0.1", port, "toy", None) as link:
+    with connect_supervisor("127.0.0.1", port, "toy", None) as link:
         until(lambda: _log(link) == b"up\nhere\n", "both outputs are in the log")
         pid = link.ask("look").header["pid"]
         assert link.ask("pause").header["state"] == "paused"
@@ -91,7 +91,7 @@ def test_it_signals_its_child_and_tells_what_became_of_it(begin):
 def test_a_child_whose_journal_is_missing_waits_for_the_operator(begin, tmp_path):
     for has_journal in (False, True):
         port = begin(sys.executable, "-c", TALKER, START_IF="data/state")
-        with connected("127.0.0.1", port, "toy", None) as link:
+        with connect_supervisor("127.0.0.1", port, "toy", None) as link:
             assert link.ask("look").header["state"] == ("running" if has_journal else "created")
             assert link.ask("start").header["state"] == "running"
         (tmp_path / "state" / "data").mkdir(exist_ok=True)
@@ -100,7 +100,7 @@ def test_a_child_whose_journal_is_missing_waits_for_the_operator(begin, tmp_path
 
 def test_a_child_that_ignores_sigterm_is_killed_after_its_grace_period(begin):
     port = begin(sys.executable, "-c", STUBBORN)
-    with connected("127.0.0.1", port, "toy", None) as link:
+    with connect_supervisor("127.0.0.1", port, "toy", None) as link:
         until(lambda: _log(link) == b"up\n", "it ignores the signal")
         link.ask("pause")
         assert link.ask("stop", timeout=0.1).header["exit_code"] == 137
@@ -108,7 +108,7 @@ def test_a_child_that_ignores_sigterm_is_killed_after_its_grace_period(begin):
 
 def test_a_supervisor_that_is_stopped_stops_its_child(begin, tmp_path):
     port = begin(sys.executable, "-c", TALKER)
-    with connected("127.0.0.1", port, "toy", None) as link:
+    with connect_supervisor("127.0.0.1", port, "toy", None) as link:
         pid = link.ask("look").header["pid"]
     parent = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
     os.kill(parent, signal.SIGTERM)
@@ -126,7 +126,7 @@ def _only_node(state: Path) -> tuple[dict[str, str], int]:
 def test_a_node_that_takes_the_place_of_another_one_is_no_first_member(begin, tmp_path, joins):
     settings, _ = _only_node(tmp_path / "state")
     port = begin(sys.executable, "-m", "node_runtime", "node", START_IF="data/state", **settings)
-    with connected("127.0.0.1", port, "node 0", None) as link:
+    with connect_supervisor("127.0.0.1", port, "node 0", None) as link:
         link.ask("start", joins=joins)
         until(lambda: b'"event":"start"' in _log(link), "it has started")
         assert (b'"joins":true' in _log(link)) is joins
@@ -136,7 +136,7 @@ def test_a_node_answers_through_it_and_its_files_can_be_copied(begin, tmp_path):
     state = tmp_path / "state"
     settings, client = _only_node(state)
     port = begin(sys.executable, "-m", "node_runtime", "node", **settings)
-    with connected("127.0.0.1", port, "node 0", None) as link:
+    with connect_supervisor("127.0.0.1", port, "node 0", None) as link:
 
         def is_healthy():
             try:
@@ -150,7 +150,7 @@ def test_a_node_answers_through_it_and_its_files_can_be_copied(begin, tmp_path):
         assert (sent.header["code"], json.loads(sent.body)["ok"]) == (0, True), sent
         link.ask("stop")
         for remote in mirror.remote_files(link):
-            mirror.fetch(link, remote, tmp_path / "copy" / remote.name)
+            mirror.fetch_file(link, remote, tmp_path / "copy" / remote.name)
     for name in ("shared/output.txt", "data/journal/00000001.log", "data/state"):
         original, copy = state / name, tmp_path / "copy" / name
         assert copy.read_bytes() == original.read_bytes()
@@ -160,8 +160,8 @@ def test_a_node_answers_through_it_and_its_files_can_be_copied(begin, tmp_path):
 
 def test_a_copied_log_grows_and_begins_anew_with_the_service(begin, tmp_path):
     port = begin(sys.executable, "-c", TALKER)
-    copy = mirrored_log(tmp_path / "logs", "toy")
-    with connected("127.0.0.1", port, "toy", None) as link:
+    copy = log_copy_path(tmp_path / "logs", "toy")
+    with connect_supervisor("127.0.0.1", port, "toy", None) as link:
         until(lambda: _log(link) == b"up\nhere\n", "it has started")
         assert sync_log(link, tmp_path / "logs", "toy") == 8
         assert sync_log(link, tmp_path / "logs", "toy") == 0
@@ -169,7 +169,7 @@ def test_a_copied_log_grows_and_begins_anew_with_the_service(begin, tmp_path):
         link.ask("start")
         until(lambda: sync_log(link, tmp_path / "logs", "toy", 1.0) or copy.read_bytes() == b"up\nhere\n" * 2, "it grows")
     port = begin(sys.executable, "-c", "print('anew')", RUN="b")
-    with connected("127.0.0.1", port, "toy", None) as link:
+    with connect_supervisor("127.0.0.1", port, "toy", None) as link:
         until(lambda: sync_log(link, tmp_path / "logs", "toy", 1.0) or copy.read_bytes() == b"anew\n", "another log")
 
 
@@ -178,10 +178,10 @@ def test_a_copy_of_a_log_keeps_what_its_supervisor_has_thinned_out(begin, tmp_pa
     logs = tmp_path / "logs"
 
     def lines():
-        with mirrored_log(logs, "toy").open("rb") as stream:
-            return [int(line) for line in b"".join(pieces(stream, 1 << 16)).split() if len(line) == 100]
+        with log_copy_path(logs, "toy").open("rb") as stream:
+            return [int(line) for line in b"".join(read_chunks(stream, 1 << 16)).split() if len(line) == 100]
 
-    with connected("127.0.0.1", port, "toy", None) as link:
+    with connect_supervisor("127.0.0.1", port, "toy", None) as link:
         until(lambda: sync_log(link, logs, "toy"), "something is copied")
         before = lines()
         assert before[0] == 0
@@ -202,7 +202,7 @@ def test_a_copy_that_is_over_its_limit_loses_what_its_supervisor_has_thinned_out
     for path in (log, copy):
         path.parent.mkdir(exist_ok=True)
         path.write_bytes(text)
-    with connected("127.0.0.1", begin(RUN="a", LOG_BYTES=str(1 << 18)), "toy", None) as link:
+    with connect_supervisor("127.0.0.1", begin(RUN="a", LOG_BYTES=str(1 << 18)), "toy", None) as link:
         until(lambda: link.ask("look").header["thinned"], "the log is thinned out")
         sync_log(link, copy.parent, "toy")
         assert copy.read_bytes() == text
@@ -213,7 +213,7 @@ def test_a_copy_that_is_over_its_limit_loses_what_its_supervisor_has_thinned_out
 
 def test_files_are_written_only_for_a_service_that_has_never_run(begin, tmp_path):
     state = tmp_path / "state" / "data" / "state"
-    with connected("127.0.0.1", begin(sys.executable, "-c", "pass", START_IF="data/state"), "toy", None) as link:
+    with connect_supervisor("127.0.0.1", begin(sys.executable, "-c", "pass", START_IF="data/state"), "toy", None) as link:
         link.ask("write", b"ab", file="data/state", start=0, length=4)
         assert not state.exists(), "an incomplete file has no name"
         link.ask("write", b"cd", file="data/state", start=4, length=3, last=True)
@@ -232,7 +232,7 @@ def test_files_are_written_only_for_a_service_that_has_never_run(begin, tmp_path
 def test_it_serves_its_own_files_and_programs_only(begin, tmp_path, request_):
     (tmp_path / "secret").write_text("key")
     port = begin()
-    with connected("127.0.0.1", port, "toy", None) as link, pytest.raises(CommandFailed, match="refused"):
+    with connect_supervisor("127.0.0.1", port, "toy", None) as link, pytest.raises(CommandFailed, match="refused"):
         link.ask(str(request_.pop("op")), **request_)
 
 
@@ -240,7 +240,7 @@ def test_a_program_that_takes_too_long_is_given_up(begin):
     port = begin(sys.executable, "-c", TALKER)
     nowhere = free_port()
     words = ["client", "send", "--session", "s", "--node", f"0=127.0.0.1:{nowhere}", "--timeout", "30"]
-    with connected("127.0.0.1", port, "toy", None) as link, pytest.raises(TimedOut):
+    with connect_supervisor("127.0.0.1", port, "toy", None) as link, pytest.raises(TimedOut):
         link.ask("run", b"hello\n", 0.5, command=words)
 
 
@@ -251,25 +251,25 @@ def test_without_certificates_it_does_not_listen_to_other_machines(begin):
 
 def test_only_the_operator_of_its_cluster_gets_in(begin, tmp_path):
     own, other = open_authority(tmp_path / "own", "lab"), open_authority(tmp_path / "other", "lab")
-    port = begin(BIND="0.0.0.0", CLUSTER="lab", **dict(zip(TLS_VARIABLES, own.node(0), strict=True)))
+    port = begin(BIND="0.0.0.0", CLUSTER="lab", **dict(zip(TLS_VARIABLES, own.node_certificate(0), strict=True)))
 
     def look(files):
-        with connected("127.0.0.1", port, "toy", client_context(own.operator().ca, files)) as link:
+        with connect_supervisor("127.0.0.1", port, "toy", client_context(own.operator_certificate().ca, files)) as link:
             return str(link.ask("look").header["state"])
 
-    assert look(own.operator()) == "created"
-    for stranger in (own.node(1), other.operator()):
+    assert look(own.operator_certificate()) == "created"
+    for stranger in (own.node_certificate(1), other.operator_certificate()):
         with pytest.raises(EnvironmentFault):
             look(stranger)
-    with pytest.raises(EnvironmentFault), connected("127.0.0.1", port, "toy", None) as link:
+    with pytest.raises(EnvironmentFault), connect_supervisor("127.0.0.1", port, "toy", None) as link:
         link.ask("look")
 
 
 def test_half_open_handshakes_do_not_keep_the_operator_out(begin, tmp_path):
     own = open_authority(tmp_path / "own", "lab")
-    port = begin(CLUSTER="lab", **dict(zip(TLS_VARIABLES, own.node(0), strict=True)))
+    port = begin(CLUSTER="lab", **dict(zip(TLS_VARIABLES, own.node_certificate(0), strict=True)))
     crowd = [socket.create_connection(("127.0.0.1", port)) for _ in range(MAX_CONNECTIONS + 10)]
-    with connected("127.0.0.1", port, "toy", client_context(str(own.ca), own.operator())) as link:
+    with connect_supervisor("127.0.0.1", port, "toy", client_context(str(own.ca_file), own.operator_certificate())) as link:
         assert link.ask("look").header["state"] == "created"
     for stranger in crowd:
         stranger.close()
@@ -277,11 +277,14 @@ def test_half_open_handshakes_do_not_keep_the_operator_out(begin, tmp_path):
 
 def test_a_service_cannot_answer_for_another_one(begin, tmp_path):
     own = open_authority(tmp_path / "own", "lab")
-    port = begin(CLUSTER="lab", **dict(zip(TLS_VARIABLES, own.node(1), strict=True)))
-    context = client_context(str(own.ca), own.operator())
-    with connected("127.0.0.1", port, "node 1", context, ("node", 1)) as link:
+    port = begin(CLUSTER="lab", **dict(zip(TLS_VARIABLES, own.node_certificate(1), strict=True)))
+    context = client_context(str(own.ca_file), own.operator_certificate())
+    with connect_supervisor("127.0.0.1", port, "node 1", context, ("node", 1)) as link:
         assert link.ask("look").header["state"] == "created"
-    with pytest.raises(EnvironmentFault, match="other than"), connected("127.0.0.1", port, "node 0", context, ("node", 0)):
+    with (
+        pytest.raises(EnvironmentFault, match="other than"),
+        connect_supervisor("127.0.0.1", port, "node 0", context, ("node", 0)),
+    ):
         pass
 
 
@@ -291,17 +294,17 @@ def test_half_a_reply_is_none():
         there.sendall(b'{"ok":true,"length":10,"body":10}\nhalf')
         there.shutdown(socket.SHUT_WR)
         with pytest.raises(EnvironmentFault, match="the reply is incomplete"):
-            SupervisorLink(here, "toy").ask("read", file="shared/output.txt")
+            SupervisorConnection(here, "toy").ask("read", file="shared/output.txt")
 
 
 class OneService:
     """A manager whose swarm has one service, and perhaps its mark."""
 
-    def __init__(self, service: Deployed) -> None:
+    def __init__(self, service: SwarmService) -> None:
         self.services = [service]
         self.marked = set[str]()
 
-    def deployed(self, project: ComposeProject, patience: float) -> list[Deployed]:
+    def deployed(self, project: ComposeProject, patience: float) -> list[SwarmService]:
         return self.services
 
     def marks(self, project: ComposeProject, kind: str) -> set[str]:
@@ -325,17 +328,17 @@ def project(tmp_path):
 
 def _engine(project: ComposeProject, begin: Begin, *command: str) -> tuple[SwarmEngine, OneService]:
     """An engine whose swarm has a supervisor for that node."""
-    keys = open_authority(project.state_dir, "lab").node(0)
+    keys = open_authority(project.state_dir, "lab").node_certificate(0)
     port = begin(*command, START_IF="data/state", CLUSTER="lab", **dict(zip(TLS_VARIABLES, keys, strict=True)))
-    manager = OneService(Deployed("cluster_sync_1", "node", 0, "", "vm1", "127.0.0.1", port, "running"))
+    manager = OneService(SwarmService("cluster_sync_1", "node", 0, "", "vm1", "127.0.0.1", port, "running"))
     return SwarmEngine(cast(Any, manager)), manager
 
 
 @pytest.mark.parametrize("has_journal", [False, True])
 def test_a_first_start_that_is_undone_before_there_is_a_journal_loses_none(begin, project, has_journal):
     engine, manager = _engine(project, begin, sys.executable, "-c", TALKER)
-    engine.seats.begin_soon(project, "cluster_sync_1", "a")
-    engine.seats.close()
+    engine.first_starts.start_in_background(project, "cluster_sync_1", "a")
+    engine.first_starts.close()
     assert manager.marked == {"cluster_sync_1"}
     if has_journal:
         (project.directory / "state" / "data").mkdir()
@@ -347,30 +350,30 @@ def test_a_first_start_that_is_undone_before_there_is_a_journal_loses_none(begin
 def test_a_new_node_is_not_mistaken_for_the_one_before_whose_container_is_still_ending(begin, project, monkeypatch):
     monkeypatch.setattr("votesync_cli.engines.swarm.seats._START_TIMEOUT", 0.3)
     engine, manager = _engine(project, begin, sys.executable, "-c", TALKER)
-    engine.seats.begin_soon(project, "cluster_sync_1", "another run")
-    engine.seats.close()
+    engine.first_starts.start_in_background(project, "cluster_sync_1", "another run")
+    engine.first_starts.close()
     assert manager.marked == set()
-    with engine.supervisors.link(project, "cluster_sync_1") as link:
+    with engine.supervisors.connect(project, "cluster_sync_1") as link:
         assert link.ask("look").header["state"] == "created"
 
 
 def test_who_follows_the_file_gets_only_what_is_new(begin, project):
     engine, _ = _engine(project, begin)
-    assert engine.news(project, 0, 0.0) == b""
+    assert engine.read_remote_output(project, 0, 0.0) == b""
     output = project.directory / "state" / "shared" / "output.txt"
     output.parent.mkdir()
     output.write_bytes(b"first round\n")
-    assert engine.news(project, 0, 0.0) == b"first round\n"
+    assert engine.read_remote_output(project, 0, 0.0) == b"first round\n"
     with output.open("ab") as stream:
         stream.write(b"second round\n")
-    assert engine.news(project, 12, 0.0) == b"second round\n"
-    assert engine.news(project, 25, 0.0) == b""
+    assert engine.read_remote_output(project, 12, 0.0) == b"second round\n"
+    assert engine.read_remote_output(project, 25, 0.0) == b""
 
 
 def test_a_log_that_lost_its_end_with_the_power_is_copied_again(begin, tmp_path):
     port = begin(RUN="a")
-    log, copy = tmp_path / "state" / "log-a", mirrored_log(tmp_path / "logs", "toy")
-    with connected("127.0.0.1", port, "toy", None) as link:
+    log, copy = tmp_path / "state" / "log-a", log_copy_path(tmp_path / "logs", "toy")
+    with connect_supervisor("127.0.0.1", port, "toy", None) as link:
         for text in (b"one\ntwo\nthree\n", b"one\ntwo\n", b"one\ntwo\nstarted again\nfour\n"):
             log.write_bytes(text)
             sync_log(link, tmp_path / "logs", "toy")

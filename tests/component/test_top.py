@@ -11,12 +11,12 @@ from textual.pilot import Pilot
 from textual.worker import WorkerFailed
 
 from tests.component.memory_engine import MemoryEngine
-from tests.unit.run_maker import RunMaker
+from tests.unit.run_maker import FakeCluster
 from tests.waiting import LIMIT, eventually, run
 from votesync_cli.actions.watch import ClusterControls
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines import choice
-from votesync_cli.engines.base import LogLine, Observed
+from votesync_cli.engines.base import LogLine, ServiceState
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.views.live.cluster import TopApp
 from votesync_cli.views.live.reading import Lines
@@ -29,15 +29,15 @@ class Voting(MemoryEngine):
 
     def __init__(self, project: ComposeProject) -> None:
         super().__init__(project, project.nodes, leader=1, decided=31, last=31, written=4000, queue=0)
-        maker = RunMaker(5, leader=1)
-        maker.burst(30)
+        maker = FakeCluster(5, leader=1)
+        maker.run_overlapping_rounds(30)
         self.written = {f"cluster_sync_{node + 1}": maker.log_lines(node) for node in maker.logs}
         self.followed = self.is_gone = False
 
-    def observe(self, project: ComposeProject) -> Sequence[Observed]:
+    def observe(self, project: ComposeProject) -> Sequence[ServiceState]:
         return [] if self.is_gone else super().observe(project)
 
-    def logs(self, project, names, *, follow, since, sieve=None) -> Iterator[LogLine]:
+    def logs(self, project, names, *, follow, since, line_filter=None) -> Iterator[LogLine]:
         if follow and self.followed:  # what has been read does not come again
             return
         self.followed = self.followed or follow
@@ -101,7 +101,7 @@ def drive(lab: Voting, project: ComposeProject, test: Test, size: tuple[int, int
     """Open the app on a terminal of this size, wait for the first votes, and run a test."""
 
     async def session() -> None:
-        app = NotedApp(ClusterControls(Common(file=project.file), lab, project, 0.1))
+        app = NotedApp(ClusterControls(GlobalOptions(file=project.file), lab, project, 0.1))
         async with app.run_test(size=size, notifications=True) as pilot:
             seen = Seen(app, pilot)
             await seen.sees("leader", "writers")
@@ -172,7 +172,7 @@ def test_enter_reads_on(lab, project):
         await seen.sees("■ ballot", "node 4", "r12")
         lines = seen.app.screen.query_one(Lines)
         await seen.press("n", "n", "p")
-        assert lines.rows[lines.scroll_offset.y].begins
+        assert lines.rows[lines.scroll_offset.y].starts_round
         await seen.press("q", "question_mark")
         await seen.sees("Kill the selected nodes, as a crash would")
 

@@ -8,8 +8,15 @@ import pytest
 
 from node_runtime.clock import steady_ticks
 from node_runtime.net.peer_link import MAX_QUEUE, STALLED_SWEEPS
-from node_runtime.net.peers import USER_TIMEOUT_MS, tune
-from node_runtime.protocol.codec import MAX_FRAME, encode_answer, encode_early_hello, encode_frame, encode_hello, to_early
+from node_runtime.net.peers import USER_TIMEOUT_MS, configure_socket
+from node_runtime.protocol.codec import (
+    MAX_FRAME,
+    encode_frame,
+    encode_hello,
+    encode_hello_answer,
+    encode_legacy_hello,
+    to_legacy_frame,
+)
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import Forward, Message, PeerMessage
 from tests.component.peer_bench import FaultyPeer, Peer, each_loop, free_addresses, peers_of, vote
@@ -142,14 +149,14 @@ async def test_rule_89_a_node_of_the_first_release_is_spoken_to_in_its_own_versi
         own.setblocking(False)
         async with one:
             await loop.sock_connect(own, (one.address.host, one.address.port))
-            own.send(encode_early_hello(tag, 1) + to_early(encode_frame(tag, 1, vote(1))))
+            own.send(encode_legacy_hello(tag, 1) + to_legacy_frame(encode_frame(tag, 1, vote(1))))
             await eventually(lambda: one.messages == [(1, vote(1))])
             for _ in range(2):
                 (await loop.sock_accept(server))[0].close()  # a hello of another version
             first, bulk = [(await loop.sock_accept(server))[0] for _ in range(2)]
             await eventually(one.linked)
             one.say(1, vote(2))
-            frames = encode_early_hello(tag, 0) + to_early(encode_frame(tag, 0, vote(2)))
+            frames = encode_legacy_hello(tag, 0) + to_legacy_frame(encode_frame(tag, 0, vote(2)))
             heard = b""
             while len(heard) < len(frames):
                 heard += await loop.sock_recv(first, 1000)
@@ -172,7 +179,7 @@ async def test_connections_send_small_frames_at_once_and_notice_a_peer_that_vani
     with socket.create_server(("127.0.0.1", 0)) as server:
         _, writer = await asyncio.open_connection(*server.getsockname())
         wire: Any = writer.transport
-        tune(wire)
+        configure_socket(wire)
         sock = wire.get_extra_info("socket")
         assert sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
         assert sock.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
@@ -226,12 +233,12 @@ async def test_a_slow_reader_is_not_disconnected():
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65_536)
             one.say(1, *[big(1_000_000)] * 3)
             for _ in range(2 * STALLED_SWEEPS):
-                before = link.queued()
-                while link.queued() >= before:
+                before = link.queued_bytes()
+                while link.queued_bytes() >= before:
                     await events.sock_recv(connection, 10_000)
                     await asyncio.sleep(0)
                 link.sweep()
-                assert link.queued() > 0
+                assert link.queued_bytes() > 0
             assert one.links == [(1, True)]
             connection.close()
             bulk.close()
@@ -243,7 +250,7 @@ async def dialled_by(one: Peer, server: socket.socket) -> tuple[socket.socket, s
     server.setblocking(False)
     urgent, bulk = (await loop.sock_accept(server))[0], (await loop.sock_accept(server))[0]
     for connection in (urgent, bulk):
-        connection.send(encode_answer(one.config.cluster_tag, 1))
+        connection.send(encode_hello_answer(one.config.cluster_tag, 1))
     await eventually(lambda: one.linked())
     return urgent, bulk
 
@@ -327,8 +334,8 @@ async def test_rule_85_a_link_is_not_up_before_the_other_side_has_said_welcome()
     one, _ = peers_of(2)
     answers = {
         b"HTTP/1.1 400 Bad Request\r\n\r\n": "no votesync node answers there (wrong magic number)",
-        encode_answer(one.config.cluster_tag, 1, "not today"): "refused this node: not today",
-        encode_answer(one.config.cluster_tag, 2): "is at another address: node 2 answers there",
+        encode_hello_answer(one.config.cluster_tag, 1, "not today"): "refused this node: not today",
+        encode_hello_answer(one.config.cluster_tag, 2): "is at another address: node 2 answers there",
     }
     with socket.create_server(("127.0.0.1", one.config.peers[1].port)) as server:
         server.setblocking(False)
@@ -357,7 +364,7 @@ class Faulty(Peer):
 async def test_rule_85_a_link_whose_second_connection_has_ended_is_not_up():
     addresses = free_addresses(2)
     one = Peer(0, addresses)
-    welcome = encode_answer(one.config.cluster_tag, 1)
+    welcome = encode_hello_answer(one.config.cluster_tag, 1)
     ended = asyncio.Event()
     wires: list[asyncio.StreamWriter] = []
 

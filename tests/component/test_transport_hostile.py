@@ -11,12 +11,20 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node_runtime.net.peers import FIRST_FRAME_SWEEPS, HALF_FRAME_SWEEPS, PER_PEER, STRANGERS, Inbound, PeerPort, Reports
+from node_runtime.net.peers import (
+    FIRST_FRAME_SWEEPS,
+    MAX_CONNECTIONS_PER_PEER,
+    MAX_UNIDENTIFIED,
+    PARTIAL_FRAME_SWEEPS,
+    EventReporter,
+    InboundConnection,
+    PeerServer,
+)
 from node_runtime.protocol import codec
-from node_runtime.protocol.codec import read_answer
+from node_runtime.protocol.codec import read_hello_answer
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import ANY_JOURNAL, Forward, Message
-from tests.component.peer_bench import CLUSTER, Peer, Stranger, close_all, each_loop, free_addresses, peers_of, vote
+from tests.component.peer_bench import CLUSTER, Peer, RawConnection, close_all, each_loop, free_addresses, peers_of, vote
 from tests.waiting import eventually, run
 
 TAG = Peer(0, {0: Address("127.0.0.1", 1)}).config.cluster_tag
@@ -54,7 +62,7 @@ async def test_rule_51_an_invalid_peer_is_rejected_with_a_reason_and_harms_no_ot
     async with one, two, three:
         await eventually(lambda: two.linked())
         for number, (data, reason) in enumerate(REFUSED.values()):
-            stranger = await Stranger.dial(one.address, data)
+            stranger = await RawConnection.dial(one.address, data)
             await stranger.hung_up_on()
             stranger.close()
             await eventually(lambda number=number: len(one.refused) > number)
@@ -69,7 +77,7 @@ async def test_rule_51_an_invalid_peer_is_rejected_with_a_reason_and_harms_no_ot
 async def test_rule_51_frames_before_a_broken_one_are_delivered_and_later_ones_are_not():
     one, _ = peers_of(2)
     async with one:
-        stranger = await Stranger.dial(one.address, frame(1) + frame(2) + frame(3)[:-1] + b"\x77" + frame(4))
+        stranger = await RawConnection.dial(one.address, frame(1) + frame(2) + frame(3)[:-1] + b"\x77" + frame(4))
         await stranger.hung_up_on()
         assert one.heard(1) == [vote(1), vote(2)]
         stranger.close()
@@ -79,8 +87,8 @@ async def test_rule_51_an_announced_length_allocates_no_memory():
     one, _ = peers_of(2)
     async with one:
         before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-        strangers = [await Stranger.dial(one.address, header(codec.MAX_FRAME)) for _ in range(PER_PEER)]
-        await eventually(lambda: one.transport.links()[1].inbound == PER_PEER)
+        strangers = [await RawConnection.dial(one.address, header(codec.MAX_FRAME)) for _ in range(MAX_CONNECTIONS_PER_PEER)]
+        await eventually(lambda: one.transport.links()[1].inbound == MAX_CONNECTIONS_PER_PEER)
         assert resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before < 8 * 1024  # KiB; one such frame
         close_all(strangers)
 
@@ -88,11 +96,11 @@ async def test_rule_51_an_announced_length_allocates_no_memory():
 async def test_rule_89_a_node_without_a_version_in_common_is_named_with_what_to_do():
     one, _ = peers_of(2)
     async with one:
-        later = await Stranger.dial(one.address, codec.encode_hello(TAG, 1, 9, 12))
+        later = await RawConnection.dial(one.address, codec.encode_hello(TAG, 1, 9, 12))
         await later.hung_up_on()
-        assert one.transport.unspoken[1].endswith("but this node version 4: update this one")
-        updated = await Stranger.dial(one.address, codec.encode_hello(TAG, 1))
-        await eventually(lambda: not one.transport.unspoken)
+        assert one.transport.incompatible_peers[1].endswith("but this node version 4: update this one")
+        updated = await RawConnection.dial(one.address, codec.encode_hello(TAG, 1))
+        await eventually(lambda: not one.transport.incompatible_peers)
         close_all([later, updated])
 
 
@@ -100,7 +108,7 @@ async def test_a_frame_may_arrive_byte_by_byte():
     one, _ = peers_of(2)
     async with one:
         data = frame(1) + frame(2)
-        stranger = await Stranger.dial(one.address, *(data[place : place + 1] for place in range(len(data))))
+        stranger = await RawConnection.dial(one.address, *(data[place : place + 1] for place in range(len(data))))
         await eventually(lambda: len(one.messages) == 2)
         assert one.heard(1) == [vote(1), vote(2)]
         stranger.close()
@@ -117,7 +125,7 @@ class Wire:
         return self.sock if name == "socket" else None
 
     def write(self, data: bytes) -> None:
-        assert read_answer(data, TAG)[:3] == (0, ANY_JOURNAL, "")
+        assert read_hello_answer(data, TAG)[:3] == (0, ANY_JOURNAL, "")
 
     def abort(self) -> None:
         self.aborted = True
@@ -128,10 +136,10 @@ class Wire:
 def test_segment_boundaries_do_not_matter(sizes, cuts):
     async def main():  # Hypothesis calls no coroutines
         peer = Peer(0, free_addresses(2))
-        port = PeerPort(peer.config, peer, Reports(peer))
+        port = PeerServer(peer.config, peer, EventReporter(peer))
         messages = [Forward(number, (Message(1, 0, "c", 1, b"x" * (size + 1)),)) for number, size in enumerate(sizes)]
         data = codec.encode_hello(TAG, 1) + b"".join(codec.encode_frame(TAG, 1, message) for message in messages)
-        inbound = Inbound(port)
+        inbound = InboundConnection(port)
         with socket.socket() as sock:
             wire: Any = Wire(sock)
             inbound.connection_made(wire)
@@ -150,10 +158,10 @@ async def test_rule_52_an_incomplete_frame_times_out_but_an_idle_connection_does
     one, two = peers_of(2, sweep_seconds=0.03)
     async with one, two:
         await eventually(lambda: two.linked())
-        silent = await Stranger.dial(one.address)
-        half_header = await Stranger.dial(one.address, frame(1)[:5])
-        half_frame = await Stranger.dial(one.address, frame(1) + frame(2)[:-1])
-        idle = await Stranger.dial(one.address, codec.encode_hello(TAG, 1))
+        silent = await RawConnection.dial(one.address)
+        half_header = await RawConnection.dial(one.address, frame(1)[:5])
+        half_frame = await RawConnection.dial(one.address, frame(1) + frame(2)[:-1])
+        idle = await RawConnection.dial(one.address, codec.encode_hello(TAG, 1))
         for stranger in (silent, half_header, half_frame):
             await stranger.hung_up_on()
         assert one.refused == ["no complete frame in time"] * 3
@@ -168,13 +176,13 @@ async def test_rule_52_an_incomplete_frame_times_out_but_an_idle_connection_does
 async def test_rule_52_unidentified_connections_are_limited_and_never_block_a_peer():
     one, two = peers_of(2)
     async with one:
-        crowd = [await Stranger.dial(one.address) for _ in range(150)]
+        crowd = [await RawConnection.dial(one.address) for _ in range(150)]
         async with two:
             await eventually(lambda: two.linked() and one.linked())
-            crowd += [await Stranger.dial(one.address) for _ in range(150)]
+            crowd += [await RawConnection.dial(one.address) for _ in range(150)]
             two.say(0, vote(1))
             await eventually(lambda: one.messages)
-            await eventually(lambda: sum(stranger.open for stranger in crowd) <= PER_PEER + STRANGERS)
+            await eventually(lambda: sum(stranger.open for stranger in crowd) <= MAX_CONNECTIONS_PER_PEER + MAX_UNIDENTIFIED)
             assert any(stranger.open for stranger in crowd)
             assert two.links == [(0, True)]
         close_all(crowd)
@@ -186,15 +194,15 @@ async def test_rule_53_impostors_of_a_peer_are_limited_and_do_not_disconnect_it(
     one, two = peers_of(2, sweep_seconds=0.03)
     async with one, two:
         await eventually(lambda: two.linked())
-        impostors: list[Stranger] = []
+        impostors: list[RawConnection] = []
         for number in range(12):
             two.say(0, vote(number))  # the real one is never the most silent
             await eventually(lambda number=number: vote(number) in one.heard(1))
-            impostors.append(await Stranger.dial(one.address, frame(1000 + number)))
+            impostors.append(await RawConnection.dial(one.address, frame(1000 + number)))
             await eventually(lambda number=number: vote(1000 + number) in one.heard(1))
-            assert one.transport.links()[1].inbound <= PER_PEER
+            assert one.transport.links()[1].inbound <= MAX_CONNECTIONS_PER_PEER
             await asyncio.sleep(0.04)
-        await eventually(lambda: sum(impostor.open for impostor in impostors) <= PER_PEER - 1)
+        await eventually(lambda: sum(impostor.open for impostor in impostors) <= MAX_CONNECTIONS_PER_PEER - 1)
         assert two.links == [(0, True)]
         real = [vote(number) for number in range(12)]
         assert [message for message in one.heard(1) if message in real] == real
@@ -204,9 +212,9 @@ async def test_rule_53_impostors_of_a_peer_are_limited_and_do_not_disconnect_it(
 async def test_rule_53_a_returning_peer_is_accepted_despite_its_dead_connections():
     one, _ = peers_of(2)
     async with one:
-        dead = [await Stranger.dial(one.address, frame(number)) for number in range(PER_PEER)]
-        await eventually(lambda: len(one.messages) == PER_PEER)
-        fresh = await Stranger.dial(one.address, frame(100))
+        dead = [await RawConnection.dial(one.address, frame(number)) for number in range(MAX_CONNECTIONS_PER_PEER)]
+        await eventually(lambda: len(one.messages) == MAX_CONNECTIONS_PER_PEER)
+        fresh = await RawConnection.dial(one.address, frame(100))
         await dead[0].hung_up_on()
         await fresh.say(frame(101))
         await eventually(lambda: vote(101) in one.heard(1))
@@ -219,10 +227,10 @@ async def test_rule_53_a_returning_peer_is_accepted_despite_its_dead_connections
 async def test_rule_52_a_busy_peer_with_partial_frames_is_not_disconnected():
     one, _ = peers_of(2, sweep_seconds=0.02)
     async with one:
-        stranger = await Stranger.dial(one.address, frame(0)[:20])
+        stranger = await RawConnection.dial(one.address, frame(0)[:20])
         number = 0
         began = time.monotonic()
-        while time.monotonic() - began < 0.02 * (HALF_FRAME_SWEEPS + FIRST_FRAME_SWEEPS) * 3:
+        while time.monotonic() - began < 0.02 * (PARTIAL_FRAME_SWEEPS + FIRST_FRAME_SWEEPS) * 3:
             number += 1
             await stranger.say(frame(number - 1)[20:] + frame(number)[:20])
             await eventually(lambda: len(one.messages) >= number)  # noqa: B023 — awaited in its own turn
@@ -234,8 +242,8 @@ async def test_rule_52_a_busy_peer_with_partial_frames_is_not_disconnected():
 async def test_rule_53_the_old_and_the_new_connection_of_a_peer_both_deliver():
     one, _ = peers_of(2)
     async with one:
-        old = await Stranger.dial(one.address, frame(1))
-        new = await Stranger.dial(one.address, frame(2))
+        old = await RawConnection.dial(one.address, frame(1))
+        new = await RawConnection.dial(one.address, frame(2))
         await eventually(lambda: len(one.messages) == 2)
         await old.say(frame(3))
         await new.say(frame(4))

@@ -9,14 +9,14 @@ from typing import Any, cast
 
 import pytest
 
-from node_runtime.net.peer_link import STALLED_SWEEPS, Outbound
+from node_runtime.net.peer_link import STALLED_SWEEPS, OutboundConnection
 from node_runtime.protocol.codec import encode_frame, encode_hello
 from node_runtime.protocol.config import Address, TlsFiles
 from node_runtime.protocol.messages import Forward, Message, PeerMessage
-from node_runtime.tls import client_context, identity
+from node_runtime.tls import client_context, peer_identity
 from tests.component.peer_bench import ANSWER, CLUSTER, Peer, each_loop, free_addresses, vote
 from tests.waiting import eventually
-from votesync_cli.project.authority import Authority, open_authority
+from votesync_cli.project.authority import CertificateAuthority, open_authority
 
 
 @pytest.fixture(scope="module")
@@ -30,9 +30,9 @@ def another(tmp_path_factory):
     return open_authority(tmp_path_factory.mktemp("another"), CLUSTER)
 
 
-def peers(authority: Authority, count: int = 2) -> list[Peer]:
+def peers(authority: CertificateAuthority, count: int = 2) -> list[Peer]:
     addresses = free_addresses(count)
-    return [Peer(node, addresses, tls=authority.node(node)) for node in addresses]
+    return [Peer(node, addresses, tls=authority.node_certificate(node)) for node in addresses]
 
 
 async def dial(address: Address, context: ssl.SSLContext, *frames: bytes) -> bytes:
@@ -67,13 +67,13 @@ async def test_peers_exchange_messages_of_every_size_over_tls(authority):
 
 @each_loop
 async def test_rule_86_whoever_is_no_member_is_refused_with_a_reason(authority, another, tmp_path):
-    two = authority.node(2)
-    operator, stranger = authority.operator(), another.node(1)
+    two = authority.node_certificate(2)
+    operator, stranger = authority.operator_certificate(), another.node(1)
     cases: list[tuple[str, TlsFiles | None, str]] = [
-        (str(authority.ca), None, "no certificate was shown"),
-        (str(authority.ca), stranger, "the certificate is not of this cluster's authority"),
-        (two.ca, two, "node 2 of cluster bench claims to be node 1"),
-        (operator.ca, operator, "operator 0 of cluster bench claims to be node 1"),
+        (str(authority.ca_file), None, "no certificate was shown"),
+        (str(authority.ca_file), stranger, "the certificate is not of this cluster's authority"),
+        (two.ca_file, two, "node 2 of cluster bench claims to be node 1"),
+        (operator.ca_file, operator, "operator 0 of cluster bench claims to be node 1"),
     ]
     one, member = peers(authority)
     tag = one.config.cluster_tag
@@ -126,7 +126,7 @@ async def test_what_a_peer_said_cannot_be_replayed(authority):
     one, two = peers(authority)
     recordings: list[bytearray] = []
     async with recorded(one.address, recordings) as detour, one:
-        two = Peer(1, {0: detour, 1: two.address}, tls=authority.node(1))
+        two = Peer(1, {0: detour, 1: two.address}, tls=authority.node_certificate(1))
         async with two:
             await eventually(two.linked)
             two.say(0, vote(1))
@@ -148,11 +148,11 @@ async def test_rule_86_a_former_member_is_cut_off_and_its_key_opens_nothing_any_
     async with one, two, three:
         await eventually(lambda: one.linked() and two.linked() and three.linked())
         _, writer = await asyncio.open_connection(
-            two.address.host, two.address.port, ssl=client_context(str(authority.ca), one.config.tls)
+            two.address.host, two.address.port, ssl=client_context(str(authority.ca_file), one.config.tls)
         )
-        key = identity(writer.get_extra_info("ssl_object")).key
+        key = peer_identity(writer.get_extra_info("ssl_object")).key
         writer.close()
-        one.transport.expel(frozenset({key}))
+        one.transport.revoke_keys(frozenset({key}))
         await eventually(lambda: not one.linked(1) and not two.linked(0))
         await eventually(lambda: "refused this node: the certificate is that of a former node 1" in " ".join(two.refused))
         assert one.linked(2)
@@ -186,7 +186,7 @@ async def test_a_member_that_sends_garbage_is_hung_up_on(authority):
     tls = two.config.tls
     async with one:
         answer = await dial(
-            one.address, client_context(str(authority.ca), tls), encode_hello(one.config.cluster_tag, 1), b"x" * 5000
+            one.address, client_context(str(authority.ca_file), tls), encode_hello(one.config.cluster_tag, 1), b"x" * 5000
         )
         assert answer.startswith(ANSWER)
         assert one.refused == ["not a votesync peer (wrong magic number)"]
@@ -207,6 +207,6 @@ class Clogged:
 
 
 async def test_rule_52_a_peer_that_does_not_read_is_noticed_through_tls_too():
-    connection = Outbound(cast(Any, SimpleNamespace(hello=b"x" * 30)), bulk=False)
+    connection = OutboundConnection(cast(Any, SimpleNamespace(hello=b"x" * 30)), bulk=False)
     connection._transport = cast(Any, Clogged())
     assert [connection.is_stalled() for _ in range(STALLED_SWEEPS)] == [False] * (STALLED_SWEEPS - 1) + [True]

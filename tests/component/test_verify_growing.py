@@ -8,7 +8,7 @@ from verify_maker import file_of, good_rounds, write_histories
 from tests.component.local_projects import node, project
 from tests.component.memory_engine import MemoryEngine
 from tests.waiting import LIMIT
-from votesync_cli.runs.case import Case
+from votesync_cli.runs.case import RunEvidence
 from votesync_cli.verify.check import check
 
 MORE = good_rounds(6, sessions=2)
@@ -29,7 +29,7 @@ def copies(tmp_path):
 
 
 def verdicts(case):
-    return {verdict.rule: str(verdict.status) for verdict in check(case.file, case.evidence(), case.size).verdicts}
+    return {verdict.rule: str(verdict.status) for verdict in check(case.file, case.read_for_checker(), case.size).verdicts}
 
 
 def write(project, node, rounds):
@@ -47,25 +47,25 @@ def test_the_copy_is_chosen_after_the_histories_are_measured(copies):
         write(copies, node, MORE[:rounds])
         return ()
 
-    engine.fetch = fetch
-    case = Case.live(copies, engine)
+    engine.fetch_files = fetch
+    case = RunEvidence.from_project(copies, engine)
     assert (case.file, case.size) == (copies.outputs[0], len(file_of(MORE[:5])))
     assert verdicts(case)["no-loss"] == "PASS"
 
 
 def test_what_is_acknowledged_after_the_file_was_measured_is_not_lost(copies):
-    case = Case.live(copies, None)
+    case = RunEvidence.from_project(copies, None)
     write(copies, 1, MORE)
     assert (case.size, verdicts(case)["no-loss"]) == (len(file_of(ROUNDS)), "PASS")
 
 
 def test_what_was_acknowledged_before_and_is_in_no_copy_is_lost(copies):
     write_histories(copies.shared_dir / "history", MORE)
-    assert verdicts(Case.live(copies, None))["no-loss"] == "FAIL"
+    assert verdicts(RunEvidence.from_project(copies, None))["no-loss"] == "FAIL"
 
 
 def test_a_copy_that_stays_behind_has_lost_nothing(copies):
-    assert verdicts(Case.live(copies, None, file=copies.outputs[0]))["no-loss"] != "FAIL"
+    assert verdicts(RunEvidence.from_project(copies, None, file=copies.outputs[0]))["no-loss"] != "FAIL"
 
 
 def test_a_round_that_is_being_written_is_waited_for(copies):
@@ -74,6 +74,6 @@ def test_a_round_that_is_being_written_is_waited_for(copies):
         stream.write(whole[:-20])
         late = threading.Timer(0.1, stream.write, [whole[-20:]])
         late.start()
-        case = Case.live(copies, None, patience=LIMIT)
+        case = RunEvidence.from_project(copies, None, wait_seconds=LIMIT)
         late.join()
     assert case.size == len(whole)

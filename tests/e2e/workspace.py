@@ -7,7 +7,7 @@ import sys
 
 from tests.cli import ROOT, votesync
 from votesync_cli.project.compose_file import load
-from votesync_cli.project.sources import find
+from votesync_cli.project.sources import find_sources
 
 
 class Workspace:
@@ -25,7 +25,7 @@ class Workspace:
 
     @property
     def project(self):
-        return load(find(self.directory / "compose.yml", {}), self.name)
+        return load(find_sources(self.directory / "compose.yml", {}), self.name)
 
     @property
     def environment(self):

@@ -15,16 +15,16 @@ from typing import Any
 from node_runtime.client.history import read_progress
 from node_runtime.errors import JournalError, PeerProtocolError
 from node_runtime.net import control
-from node_runtime.net.admin import Admin
-from node_runtime.net.faults import FaultPanel, LinkFaults
-from node_runtime.net.native_protocol import NativeTalk
-from node_runtime.net.text_protocol import PREFIX, TextTalk
+from node_runtime.net.admin import AdminServer
+from node_runtime.net.faults import FaultController, LinkFaults
+from node_runtime.net.native_protocol import JsonHandler
+from node_runtime.net.text_protocol import PREFIX, TextHandler
 from node_runtime.protocol import blocks as records
 from node_runtime.protocol import codec, round_codec, votelog
 from node_runtime.protocol.checkpoint import Checkpoint, decode_head, encode_head
 from node_runtime.protocol.config import NodeConfig
 from node_runtime.protocol.messages import GENESIS, Message, Policy
-from tests.component.disk_bench import SimBench, fill, make_rounds, open_journal
+from tests.component.disk_bench import SimulatedDiskFixture, make_rounds, open_journal, write_journal
 from votesync_cli.chaos.fault_words import parse_fault
 from votesync_cli.errors import UsageError
 from votesync_cli.verify.reader import BlockBatch, FileEnd, read_blocks
@@ -121,13 +121,13 @@ def round_(data: bytes) -> None:
 def native(data: bytes) -> None:
     """Feed the bytes in chunks to the JSON Lines protocol."""
     node = FakeNode()
-    handler = NativeTalk(0, node, node)
+    handler = JsonHandler(0, node, node)
     rest = b""
     for chunk in _chunks(data):
         if not node.is_closed:
             rest = handler.feed(rest + chunk)
     if not node.is_closed:
-        handler.end(rest)
+        handler.feed_eof(rest)
     for reply in node.replies:
         assert isinstance(json.loads(reply), dict)
 
@@ -135,7 +135,7 @@ def native(data: bytes) -> None:
 def text(data: bytes) -> None:
     """Feed the bytes in chunks to the legacy text protocol. Every submitted message is decided at once."""
     node = FakeNode()
-    handler = TextTalk("t0-1", 0, node, node)
+    handler = TextHandler("t0-1", 0, node, node)
     rest = b""
     decided = 0
     for chunk in _chunks(PREFIX + data):
@@ -151,15 +151,15 @@ def record(data: bytes) -> None:
     """Parse the bytes as a body, and round-trip them as a message's text."""
     body = data.decode(errors="surrogateescape")
     records.parse_body(body)
-    if records.text_fault(body) is None:
+    if records.find_text_problem(body) is None:
         assert records.parse_body(records.native_body("c", 1, body)) == records.Body("c", "1", body)
 
 
 def journal(data: bytes) -> None:
     """Corrupt a journal with the bytes. It must open with a prefix of its rounds, or refuse to open."""
-    bench = SimBench(1)
+    bench = SimulatedDiskFixture(1)
     rounds = make_rounds(6)
-    fill(bench.mount(), bench.root, rounds)
+    write_journal(bench.mount(), bench.root, rounds)
     path = f"{bench.root}/journal/00000001.log"
     bad = bytearray(bench.get(path))
     if data[:1] == b"\xff":
@@ -215,7 +215,7 @@ def evidence(data: bytes) -> None:
 def admin(data: bytes) -> None:
     """Send the bytes as a line to the admin socket."""
     config = NodeConfig.from_env(_ENVIRONMENT)
-    panel = FaultPanel(LinkFaults(0, config.peers), config.peers, allowed=True, disturb=lambda faults: None)
+    panel = FaultController(LinkFaults(0, config.peers), config.peers, allowed=True, on_change=lambda faults: None)
 
     class Port:
         """A fake node behind the admin socket."""
@@ -235,7 +235,7 @@ def admin(data: bytes) -> None:
             """Pass the request to the real fault panel."""
             return panel.handle(request, 0)
 
-    reply = Admin(config, Port()).answer(data)
+    reply = AdminServer(config, Port()).answer(data)
     assert json.loads(json.dumps(reply))["ok"] in (True, False)
 
 
@@ -245,7 +245,7 @@ def words(data: bytes) -> None:
     with contextlib.suppress(UsageError):
         parse_fault(arguments, range(5), lambda role: [0])
     with contextlib.suppress(control._UsageError):
-        control._request(arguments)
+        control._parse_request(arguments)
 
 
 def _chunks(data: bytes) -> list[bytes]:

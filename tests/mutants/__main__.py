@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from tests.mutants.catalogue import MUTANTS
 from tests.mutants.mutant import PatchError
-from tests.mutants.runner import Broken, Limits, Verdict, check_baseline, judge
+from tests.mutants.runner import BaselineError, Limits, Verdict, check_baseline, run_mutant
 
 NAME_WIDTH = max(len(mutant.name) for mutant in MUTANTS)
 RULE_WIDTH = max(len(mutant.rule) for mutant in MUTANTS)
@@ -53,14 +53,14 @@ def main(arguments: list[str]) -> int:
     try:
         check_baseline(chosen, limits)
         with ThreadPoolExecutor(options.jobs) as pool:
-            verdicts = list(shown(pool.map(lambda mutant: judge(mutant, limits), chosen)))
-    except (PatchError, Broken) as error:
+            verdicts = list(print_verdicts(pool.map(lambda mutant: run_mutant(mutant, limits), chosen)))
+    except (PatchError, BaselineError) as error:
         print(f"error: {error}", file=sys.stderr)
         return 2
     return conclude(verdicts)
 
 
-def shown(verdicts: Iterable[Verdict]) -> Iterable[Verdict]:
+def print_verdicts(verdicts: Iterable[Verdict]) -> Iterable[Verdict]:
     """Print each verdict as it arrives, and yield it."""
     for verdict in verdicts:
         print(row(verdict), flush=True)

@@ -16,7 +16,7 @@ MUTANTS = (
         "a node is healthy while nothing reaches its file",
         "99",
         "core/health.py",
-        "if core.upto.answered < progress.awaited and progress.awaited_since < cutoff:",
+        "if core.upto.answered < progress.awaited_round and progress.awaited_since < cutoff:",
         "if False:",
     ),
     mutant(
@@ -40,7 +40,7 @@ MUTANTS = (
         "if problem is None or problem.code == NO_QUORUM:",
         "if True:",
     ),
-    mutant("a rolled-back follower is stuck", "100", "core/replication.py", "        progress.match = 0\n", ""),
+    mutant("a rolled-back follower is stuck", "100", "core/replication.py", "        progress.match_index = 0\n", ""),
     mutant(
         "a rolled-back follower votes for a candidate without the decided rounds",
         "101",
@@ -80,14 +80,14 @@ MUTANTS = (
         "a patch outlives the frames that it points to",
         "102",
         "disk/replay.py",
-        "if patch.resume.frame > end.number + 1]",
+        "if patch.resume.frame > end.frame_number + 1]",
         "if False]",
     ),
     mutant(
         "a leader ends at damage that a member needs",
         "102",
         "core/replication.py",
-        "core.log.round_if_sound(index) is not None for index in indexes",
+        "core.log.round_if_intact(index) is not None for index in indexes",
         "core.log.round(index) is not None for index in indexes",
     ),
     mutant(
@@ -116,8 +116,8 @@ MUTANTS = (
         "a fetched checkpoint replaces rounds without a check of the copy",
         "105",
         "checkpoints/fetching.py",
-        "draft.checkpoint.stretches(checked_end)",
-        "draft.checkpoint.stretches(durable_end)",
+        "draft.checkpoint.hashed_ranges(checked_end)",
+        "draft.checkpoint.hashed_ranges(durable_end)",
     ),
     mutant(
         "a client waits for ever for a damaged part of the file",

@@ -27,7 +27,7 @@ MUTANTS = (
         "compacted bytes are taken from any copy",
         "110",
         OLD_FILE,
-        "hashlib.sha256(data).digest() == part.sha256",
+        "hashlib.sha256(data).digest() == file_range.sha256",
         "data",
         TESTS,
     ),
@@ -39,18 +39,25 @@ MUTANTS = (
         '}" if False else',
         TESTS,
     ),
-    Mutant("a recovered cluster keeps its old members", "111", REBUILD, "in member_lists(old, new):", "in [old]:", TESTS),
+    Mutant("a recovered cluster keeps its old members", "111", REBUILD, "in membership_steps(old, new):", "in [old]:", TESTS),
     Mutant(
         "a recovery exchanges a voter in one step",
         "111",
         REBUILD,
-        "if voters.pop(member.seat, None) is not None:",
+        "if voters.pop(member.node_id, None) is not None:",
         "if False:",
         TESTS,
     ),
     Mutant(
-        "a bare majority is recovered", "112", SURVIVORS, "len(self.able) >= majority(", "len(self.able) > majority(", TESTS
+        "a bare majority is recovered",
+        "112",
+        SURVIVORS,
+        "len(self.able_to_vote) >= majority(",
+        "len(self.able_to_vote) > majority(",
+        TESTS,
     ),
-    Mutant("a damaged journal counts as a vote", "112", SURVIVORS, " or scan.verdict(end) is Tail.ROT", "", TESTS),
+    Mutant(
+        "a damaged journal counts as a vote", "112", SURVIVORS, " or scan.classify_tail(end) is TailState.CORRUPT", "", TESTS
+    ),
     Mutant("an empty journal counts as the lost one", "112", SURVIVORS, "member.journal == survivor.identity", "True", TESTS),
 )

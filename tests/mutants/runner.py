@@ -50,7 +50,7 @@ class Verdict:
         return bool(self.test or self.checker)
 
 
-class Broken(Exception):
+class BaselineError(Exception):
     """The unpatched code does not pass, so the mutants cannot be judged."""
 
 
@@ -65,13 +65,13 @@ def check_baseline(mutants: list[Mutant], limits: Limits) -> None:
         tests = sorted({test for mutant in mutants for test in mutant.tests})
         found = _run_tests(root, tests, BASELINE_SECONDS) if limits.tests else ""
         if found:
-            raise Broken(f"without any patch {found} fails. Fix that first.")
+            raise BaselineError(f"without any patch {found} fails. Fix that first.")
         run = _run_seeds(root, 20, limits.seconds)
         if run.checker:
-            raise Broken(f"without any patch seed {run.seed} fails: {run.text}. Fix that first.")
+            raise BaselineError(f"without any patch seed {run.seed} fails: {run.text}. Fix that first.")
 
 
-def judge(mutant: Mutant, limits: Limits) -> Verdict:
+def run_mutant(mutant: Mutant, limits: Limits) -> Verdict:
     """Run one mutant.
 
     Raises: PatchError.
@@ -109,7 +109,7 @@ def _run_tests(root: Path, tests: list[str], seconds: float = TEST_SECONDS) -> s
         return ""
     match = _FAILED.search(result.stdout)
     if match is None:
-        raise Broken(f"the tests {tests} could not be run: {(result.stdout + result.stderr)[-500:]}")
+        raise BaselineError(f"the tests {tests} could not be run: {(result.stdout + result.stderr)[-500:]}")
     return match[1].removeprefix("tests/")
 
 

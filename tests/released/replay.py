@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import typer
 
-from votesync_cli.app import app, load_verb
+from votesync_cli.app import app, load_command
 
 HERE = Path(__file__).parent
 RELEASES = sorted(path.parent.name for path in HERE.glob("*/cli-cases.json"))
@@ -66,7 +66,7 @@ def fields(rows):
 @cache
 def verb(*names):
     """Click's command for `votesync`, a verb, or a verb's own verb, with the context in which it is called."""
-    command = typer.main.get_command(app) if not names else load_verb(names[0]) if len(names) == 1 else _inner(*names)
+    command = typer.main.get_command(app) if not names else load_command(names[0]) if len(names) == 1 else _inner(*names)
     parent = verb(*names[:-1])[1] if names else None
     settings = {"parent": parent, "info_name": names[-1] if names else "votesync", **command.context_settings}
     return command, command.context_class(command, **settings)

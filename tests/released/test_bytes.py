@@ -7,13 +7,13 @@ import pytest
 
 from node_runtime.disk.frames import (
     JOURNAL_VERSION,
-    SEGMENT_HEADER,
+    SEGMENT_HEADER_BYTES,
     FrameReader,
     encode_frame,
     encode_segment_header,
-    owner_of,
+    read_segment_owner,
 )
-from node_runtime.protocol.round_codec import encode_round, messages_of, pack_rounds, rendered, unpack_rounds
+from node_runtime.protocol.round_codec import encode_round, file_bytes_of, messages_of, pack_rounds, unpack_rounds
 from tests.released.replay import unpack
 
 
@@ -34,20 +34,22 @@ def test_a_journal_and_its_file_are_written_as_the_release_did(name, tmp_path):
     for path in project.glob(".votesync/data/*/journal/*.log"):
         data = path.read_bytes()
         version, number, first = struct.unpack_from("<4xH10xQQ", data)
-        owner = owner_of(data[:SEGMENT_HEADER], str(path))
+        owner = read_segment_owner(data[:SEGMENT_HEADER_BYTES], str(path))
         assert owner is not None
         if version == JOURNAL_VERSION:
-            assert encode_segment_header(owner, number, first) == data[:SEGMENT_HEADER], "the form changed, its number did not"
+            assert encode_segment_header(owner, number, first) == data[:SEGMENT_HEADER_BYTES], (
+                "the form changed, its number did not"
+            )
         reader: Any = Stored(data)
-        frames = list(FrameReader(reader, 0, len(data), owner.seed).frames(SEGMENT_HEADER))
+        frames = list(FrameReader(reader, 0, len(data), owner.checksum_seed).frames(SEGMENT_HEADER_BYTES))
         assert frames, "a journal full of rounds reads as an empty one"
         for frame in frames:
-            rounds = unpack_rounds(frame.payload, frame.held)
+            rounds = unpack_rounds(frame.payload, frame.round_count)
             if version == JOURNAL_VERSION:
-                again = encode_frame(owner.seed, *frame[2:7], pack_rounds(rounds))
+                again = encode_frame(owner.checksum_seed, *frame[2:7], pack_rounds(rounds))
                 assert again == data[frame.start : frame.end], "the form changed, its number did not"
             for one in rounds:
-                text = rendered(one)
+                text = file_bytes_of(one)
                 assert written[one.offset : one.offset + len(text)] in (text, b""), f"round {one.index} reads differently"
                 if messages := list(messages_of(one)):
                     same = encode_round(one.index, one.term, one.parent, one.policy, one.offset, messages)

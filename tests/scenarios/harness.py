@@ -11,9 +11,8 @@ from typing import Any
 from node_runtime.core.answers import Accepted, Refused
 from node_runtime.core.consensus import Core
 from node_runtime.core.log import Log
-from node_runtime.core.state import Follower, Leader, Limits, Seat, Timing
+from node_runtime.core.state import Follower, Identity, Leader, Limits, Timing
 from node_runtime.core.steps import (
-    Asked,
     Compare,
     Compared,
     Copied,
@@ -24,16 +23,17 @@ from node_runtime.core.steps import (
     Input,
     Output,
     Persisted,
+    ReadRequested,
     Received,
     Submitted,
     TurnDone,
     WriteTurn,
 )
 from node_runtime.protocol.messages import Ballot, HardState, Message, PeerMessage, Policy, Round
-from node_runtime.protocol.round_codec import rendered
+from node_runtime.protocol.round_codec import file_bytes_of
 
-MILLI = 1000
-TIMING = Timing(400 * MILLI, 800 * MILLI, 80 * MILLI, 250 * MILLI, 10 * MILLI, 5000 * MILLI)
+MILLISECOND = 1000
+TIMING = Timing(400 * MILLISECOND, 800 * MILLISECOND, 80 * MILLISECOND, 250 * MILLISECOND, 10 * MILLISECOND, 5000 * MILLISECOND)
 
 
 class Peer:
@@ -46,20 +46,20 @@ class Peer:
         self.journal = list(journal)
         self.acks: list[tuple[Any, str, int, int | None, int | None]] = []
         self.refused: list[Refused] = []
-        self.told: list[tuple[Any, int | None]] = []
+        self.query_answers: list[tuple[Any, int | None]] = []
         self.events: list[dict[str, Any]] = []
         self.foreign: list[int] = []
         self.file_error = ""  # if set, this node's operations on the file fail with this error
-        self.held: list[Input] | None = None  # if set, collects the results of comparisons instead of the core
+        self.delayed_comparisons: list[Input] | None = None  # if set, collects the results of comparisons instead of the core
         log = Log(lambda first, _max_bytes: self.journal[first - 1 : first])
-        log.restore(0, self.journal, decided)
+        log.replay_frame(0, self.journal, decided)
 
         def draw_timeout(low: int, high: int) -> int:
             """Give lower node ids shorter timeouts, so that node 0 is always the first candidate."""
-            return min(high, low + me * 20 * MILLI)
+            return min(high, low + me * 20 * MILLISECOND)
 
         identity_byte = me + 1 if group.first < group.nodes else 0
-        identity = Seat(bytes([identity_byte]) * 16, is_new=me >= group.first)
+        identity = Identity(bytes([identity_byte]) * 16, is_new=me >= group.first)
         limits = dict(group.options)
         queue_messages = limits.pop("queue_messages", 8192)
         self.core = Core(
@@ -73,7 +73,7 @@ class Peer:
             group.now,
             synced=synced,
             copied=self._last_correct_round(log),
-            seat=identity,
+            identity=identity,
             limits=Limits(**limits),
             queue_messages=queue_messages,
         )
@@ -81,45 +81,45 @@ class Peer:
 
     def feed(self, *inputs: Input) -> None:
         """Step the core with these inputs, then with the results of each output, until there are none."""
-        results = self.obey(self.core.step(self.group.now, inputs))
+        results = self.execute(self.core.step(self.group.now, inputs))
         while results:
-            results = self.obey(self.core.step(self.group.now, results))
+            results = self.execute(self.core.step(self.group.now, results))
 
-    def obey(self, out: Output) -> list[Input]:
+    def execute(self, output: Output) -> list[Input]:
         """Execute an output in the order of its fields. Return the results for the core."""
         results: list[Input] = []
-        if out.state:
-            self.hard = out.state[-1]
-        self.group.send(self.me, out.early)
-        self.group.send(self.me, out.bulk)
-        if out.rounds:
-            self.journal[out.rounds[0].index - 1 :] = out.rounds
-            results.append(Persisted(out.rounds[-1].index, out.rounds[-1].term))
-        self.group.send(self.me, out.replies)
-        results += [self._copy(copy) for copy in out.copies]
-        results += [self._write(write) for write in out.writes]
-        compared = [self._compare(request) for request in out.compare]
-        if self.held is None:
+        if output.hard_states:
+            self.hard = output.hard_states[-1]
+        self.group.send(self.me, output.early)
+        self.group.send(self.me, output.bulk)
+        if output.rounds:
+            self.journal[output.rounds[0].index - 1 :] = output.rounds
+            results.append(Persisted(output.rounds[-1].index, output.rounds[-1].term))
+        self.group.send(self.me, output.replies)
+        results += [self._copy(copy) for copy in output.copies]
+        results += [self._write(write) for write in output.writes]
+        compared = [self._compare(request) for request in output.compare]
+        if self.delayed_comparisons is None:
             results += compared
         else:
-            self.held.extend(compared)
-        for answer in out.answers:
+            self.delayed_comparisons.extend(compared)
+        for answer in output.answers:
             if isinstance(answer, Accepted):
                 self.acks += [(answer.client, answer.session, *row) for row in answer.rows]
             elif isinstance(answer, Refused):
                 self.refused.append(answer)
             else:
-                self.told.append((answer.client, answer.last))
-        results += [FileFailed(self.file_error) if self.file_error else FileSynced(index) for index in out.sync]
-        results += [FileShort() for end in out.check if len(self.file) < end]
-        if out.check and self.group.copies:
+                self.query_answers.append((answer.client, answer.last))
+        results += [FileFailed(self.file_error) if self.file_error else FileSynced(index) for index in output.sync]
+        results += [FileShort() for end in output.size_checks if len(self.file) < end]
+        if output.size_checks and self.group.copies:
             del self.file[self.state.log.last.end :]
-        self.events += out.trace
-        self.foreign += out.foreign
+        self.events += output.trace
+        self.foreign += output.foreign_writes
         return results
 
     @property
-    def leading(self) -> Leader:
+    def leader_state(self) -> Leader:
         """The node's state as a leader, even if no round of its term is decided yet."""
         assert isinstance(self.state.role, Leader)
         return self.state.role
@@ -130,13 +130,13 @@ class Peer:
         assert not isinstance(self.state.role, Leader)
         return self.state.role.deadline
 
-    def patience(self, until: int) -> None:
+    def set_election_deadline(self, deadline: int) -> None:
         """Make the node start an election at this tick, as if it had not voted or heard a leader for a long time."""
         assert not isinstance(self.state.role, Leader)
-        self.state.role.deadline = until
+        self.state.role.deadline = deadline
         self.state.election.voted_at = -(1 << 40)
         if isinstance(self.state.role, Follower):
-            self.state.role.heard = -(1 << 40)
+            self.state.role.heard_at = -(1 << 40)
 
     @property
     def file(self) -> bytearray:
@@ -149,7 +149,7 @@ class Peer:
             return None
         expected = b""
         for index in range(1, log.last.index + 1):
-            expected += rendered(log.round(index))
+            expected += file_bytes_of(log.round(index))
             if not self.file.startswith(expected):
                 return index - 1
         return log.last.index
@@ -157,12 +157,12 @@ class Peer:
     def _copy(self, copy: Copy) -> Copied:
         if self.file_error:
             return Copied(copy, error=self.file_error)
-        return Copied(copy, short=self.group.put(copy.start, copy.data, self.me))
+        return Copied(copy, short=self.group.write_file(copy.start, copy.data, self.me))
 
     def _write(self, write: WriteTurn) -> TurnDone:
         if self.file_error:
             return TurnDone(write, error=self.file_error)
-        return TurnDone(write, short=self.group.put(write.start, write.data, self.me))
+        return TurnDone(write, short=self.group.write_file(write.start, write.data, self.me))
 
     def _compare(self, request: Compare) -> Compared | FileFailed:
         if self.file_error:
@@ -171,9 +171,9 @@ class Peer:
         file = self.file
         after = min(request.after, log.find_offset(len(file)))
         rounds = [log.round(index) for index in range(after + 1, request.upto + 1)]
-        changed = sum(round_.size for round_ in rounds if file[round_.offset : round_.end] != rendered(round_))
+        changed = sum(round_.size for round_ in rounds if file[round_.offset : round_.end] != file_bytes_of(round_))
         for round_ in rounds:
-            self.group.put(round_.offset, rendered(round_), self.me)
+            self.group.write_file(round_.offset, file_bytes_of(round_), self.me)
         return Compared(after, request.upto, changed, len(file))
 
 
@@ -195,9 +195,9 @@ class Group:
         self.copies = copies
         self.file = bytearray()
         self.files = [bytearray() if copies else self.file for _ in range(nodes)]  # by node
-        self.wire: list[tuple[int, int, PeerMessage]] = []
-        self.said: list[tuple[int, int, PeerMessage]] = []
-        self.asleep: set[int] = set()
+        self.in_transit: list[tuple[int, int, PeerMessage]] = []
+        self.sent: list[tuple[int, int, PeerMessage]] = []
+        self.paused: set[int] = set()
         self.drop: Callable[[int, int, PeerMessage], bool] = lambda sender, receiver, message: False
         self.peers = [Peer(self, me, HardState(), (), 0, 0) for me in range(nodes)]
 
@@ -211,11 +211,11 @@ class Group:
     def send(self, sender: int, messages: Iterable[tuple[int, PeerMessage]]) -> None:
         """Record messages, and put those in transit that are not dropped."""
         for receiver, message in messages:
-            self.said.append((sender, receiver, message))
+            self.sent.append((sender, receiver, message))
             if not self.drop(sender, receiver, message):
-                self.wire.append((sender, receiver, message))
+                self.in_transit.append((sender, receiver, message))
 
-    def put(self, start: int, data: bytes, me: int = 0) -> bool:
+    def write_file(self, start: int, data: bytes, me: int = 0) -> bool:
         """Write into a node's file. Return True, without writing, if the file ends before `start`."""
         file = self.files[me]
         if len(file) < start:
@@ -227,23 +227,23 @@ class Group:
         """Deliver all messages in transit, and the replies to them, except to paused nodes."""
 
         def next_deliverable() -> int | None:
-            for position, (_, receiver, _) in enumerate(self.wire):
-                if receiver not in self.asleep:
+            for position, (_, receiver, _) in enumerate(self.in_transit):
+                if receiver not in self.paused:
                     return position
             return None
 
         while (position := next_deliverable()) is not None:
-            sender, receiver, message = self.wire.pop(position)
+            sender, receiver, message = self.in_transit.pop(position)
             self.peers[receiver].feed(Received(sender, message))
 
     def advance(self, millis: float) -> None:
         """Advance the clock, and step every running node at each deadline."""
         self.deliver()
-        end = self.now + int(millis * MILLI)
+        end = self.now + int(millis * MILLISECOND)
         while self.now < end:
-            running = [peer for peer in self.peers if peer.me not in self.asleep]
+            running = [peer for peer in self.peers if peer.me not in self.paused]
             due = min((peer.core.deadline() for peer in running), default=end)
-            self.now = min(end, max(due, self.now + MILLI))
+            self.now = min(end, max(due, self.now + MILLISECOND))
             for peer in running:
                 peer.feed()
             self.deliver()
@@ -251,10 +251,10 @@ class Group:
     def elect(self, me: int = 0) -> Peer:
         """Make node `me` the leader, by letting its election timeout expire first."""
         for peer in self.peers:
-            peer.patience(self.now + (0 if peer.me == me else 10_000 * MILLI))
+            peer.set_election_deadline(self.now + (0 if peer.me == me else 10_000 * MILLISECOND))
         self.peers[me].feed()
         self.deliver()
-        assert self.peers[me].state.leads
+        assert self.peers[me].state.is_ready_leader
         return self.peers[me]
 
     def submit(self, me: int, *messages: Message, client: Any = "client") -> None:
@@ -263,15 +263,15 @@ class Group:
 
     def ask(self, me: int, session: str, client: Any = "client") -> None:
         """Ask a node for the last sequence number of a session, as a client would."""
-        self.peers[me].feed(Asked(session, client))
+        self.peers[me].feed(ReadRequested(session, client))
 
     @property
     def leaders(self) -> list[int]:
         """The nodes that consider themselves leader."""
-        return [peer.me for peer in self.peers if peer.state.leads]
+        return [peer.me for peer in self.peers if peer.state.is_ready_leader]
 
 
-def solo(
+def single_node(
     me: int = 0,
     nodes: int = 3,
     *,

@@ -3,7 +3,7 @@
 from node_runtime.core.steps import LinkChanged
 from node_runtime.protocol.messages import Ballot
 from tests.scenarios.harness import Group
-from tests.unit.node_maker import msg
+from tests.unit.node_maker import make_message
 
 
 def absent_at_the_election(rounds: int, missed: int) -> Group:
@@ -12,14 +12,14 @@ def absent_at_the_election(rounds: int, missed: int) -> Group:
     group.elect(0)
     for seq in range(1, rounds + missed + 1):
         if seq == rounds + 1:
-            group.asleep.add(2)
-        group.submit(0, msg(seq=seq))
+            group.paused.add(2)
+        group.submit(0, make_message(seq=seq))
         group.advance(30)
     group.restart(0)
     group.peers[1].feed(LinkChanged(2, False))
-    group.wire = [item for item in group.wire if item[1] != 2]
+    group.in_transit = [item for item in group.in_transit if item[1] != 2]
     group.elect(1)
-    group.wire = [item for item in group.wire if item[1] != 2]
+    group.in_transit = [item for item in group.in_transit if item[1] != 2]
     return group
 
 
@@ -28,14 +28,14 @@ def test_a_new_leader_sends_a_returning_node_only_the_missing_rounds():
     group = absent_at_the_election(rounds=40, missed=3)
     held = group.peers[2].state.log.last.index
     assert group.peers[1].state.log.last.index > held > 40
-    group.asleep.discard(2)
+    group.paused.discard(2)
     group.restart(2)
-    group.said.clear()
+    group.sent.clear()
     group.peers[1].feed(LinkChanged(2, True))
     group.advance(300)
     sent = [
         round_.index
-        for sender, receiver, message in group.said
+        for sender, receiver, message in group.sent
         if (sender, receiver) == (1, 2) and isinstance(message, Ballot)
         for round_ in message.rounds
     ]
@@ -47,17 +47,17 @@ def test_a_new_leader_sends_a_returning_node_only_the_missing_rounds():
 def test_after_a_short_link_failure_a_node_gets_the_unconfirmed_rounds():
     group = Group(3)
     leader = group.elect(0)
-    group.submit(0, msg(seq=1))
+    group.submit(0, make_message(seq=1))
     group.advance(100)
-    confirmed = leader.leading.peers[2].match
+    confirmed = leader.leader_state.peers[2].match_index
     group.drop = lambda sender, receiver, message: receiver == 2
-    group.submit(0, msg(seq=2))
+    group.submit(0, make_message(seq=2))
     group.advance(50)
     group.drop = lambda sender, receiver, message: False
-    group.said.clear()
+    group.sent.clear()
     leader.feed(LinkChanged(2, False), LinkChanged(2, True))
     group.deliver()
-    firsts = [m.prev_index for s, r, m in group.said if (s, r) == (0, 2) and isinstance(m, Ballot) and m.rounds]
+    firsts = [m.prev_index for s, r, m in group.sent if (s, r) == (0, 2) and isinstance(m, Ballot) and m.rounds]
     assert firsts[0] == confirmed
     assert group.peers[2].state.log.last == leader.state.log.last
 
@@ -66,7 +66,7 @@ def test_a_vote_on_a_missed_round_and_a_no_op_is_logged_for_the_missed_round():
     group = Group(3)
     group.elect(0)
     group.drop = lambda sender, receiver, message: receiver == 2
-    group.submit(0, msg(seq=1))
+    group.submit(0, make_message(seq=1))
     group.advance(50)
     missed = group.peers[0].state.log.last
     group.drop = lambda sender, receiver, message: False

@@ -3,14 +3,14 @@
 import pytest
 
 from node_runtime.core.steps import FileShort
-from node_runtime.core.upkeep import AT_ONCE
+from node_runtime.core.upkeep import MAX_ROUNDS_PER_COPY
 from node_runtime.protocol.messages import Ballot, Grant, Policy, Written
-from node_runtime.protocol.round_codec import rendered
-from node_runtime.status import health_of
+from node_runtime.protocol.round_codec import file_bytes_of
+from node_runtime.status import check_health
 from tests.scenarios.harness import Group
 from tests.scenarios.test_file import three, truth
-from tests.scenarios.transcript import script, turns
-from tests.unit.node_maker import msg
+from tests.scenarios.transcript import dedent_transcript, turn_transcript
+from tests.unit.node_maker import make_message
 
 
 def seated(nodes: int = 3, policy: Policy = Policy.TURNS) -> Group:
@@ -18,7 +18,7 @@ def seated(nodes: int = 3, policy: Policy = Policy.TURNS) -> Group:
     group = Group(nodes, policy, copies=True)
     group.elect(0)
     group.advance(50)
-    group.said.clear()
+    group.sent.clear()
     return group
 
 
@@ -33,7 +33,7 @@ def test_rule_71_a_turn_lets_its_writer_write_what_comes_before_it_and_the_last_
     group.advance(20)
     round_ = group.peers[0].state.log.round(2)
     first, second, third = (turn.end for turn in group.peers[0].state.turns(round_))
-    assert turns(group) == script("""
+    assert turn_transcript(group) == dedent_transcript("""
         0>2 grant r2 turn 0
         2>0 written r2 turn 0
         2>1 grant r2 turn 1
@@ -61,7 +61,7 @@ def test_rule_71_the_last_report_fills_all_copies_without_a_word_from_the_leader
 def test_rule_71_a_decided_round_is_in_no_copy_before_it_is_granted():
     group = seated()
     group.drop = lambda sender, receiver, message: isinstance(message, Grant)
-    group.submit(2, msg("c", 1, 5, 2))
+    group.submit(2, make_message("c", 1, 5, 2))
     group.advance(200)
     assert [peer.state.log.decided for peer in group.peers] == [2, 2, 2]
     assert sizes(group) == [0, 0, 0]
@@ -73,7 +73,7 @@ def test_rule_71_a_copy_that_is_repaired_grows_no_further_than_permission_has_go
     group.advance(100)
     written = truth(group)
     group.drop = lambda sender, receiver, message: isinstance(message, Grant)
-    group.submit(2, msg("c", 1, 5, 2))
+    group.submit(2, make_message("c", 1, 5, 2))
     group.advance(100)
     repaired = group.peers[1]
     assert repaired.state.log.decided == 3
@@ -91,23 +91,23 @@ def test_rule_72_a_client_is_answered_when_the_copy_of_its_node_has_the_message(
     group.advance(1000)
     assert [len(peer.acks) for peer in group.peers] == [1, 1, 0]
     assert group.files == [truth(group), truth(group), b""]
-    assert health_of(behind.state) == (False, "cannot write its copy of the file: no space left")
+    assert check_health(behind.state) == (False, "cannot write its copy of the file: no space left")
     behind.file_error = ""
     group.advance(3000)
     assert group.files[2] == truth(group)
     assert len(behind.acks) == 1
-    assert health_of(behind.state) == (True, "")
+    assert check_health(behind.state) == (True, "")
 
 
 def test_rule_72_a_node_whose_copy_is_far_behind_takes_no_turn_until_it_is_repaired():
     group = seated()
-    group.asleep.add(2)
-    for seq in range(1, 2 * AT_ONCE):
-        group.submit(0, msg("a", seq, seq))
+    group.paused.add(2)
+    for seq in range(1, 2 * MAX_ROUNDS_PER_COPY):
+        group.submit(0, make_message("a", seq, seq))
         group.advance(20)
-    group.asleep.clear()
+    group.paused.clear()
     group.advance(1000)
-    group.submit(2, msg("c", 1, 900, 2))
+    group.submit(2, make_message("c", 1, 900, 2))
     group.advance(1000)
     assert group.files == [truth(group)] * 3
     assert len(group.peers[2].acks) == 1
@@ -135,21 +135,23 @@ def test_rule_73_a_damaged_copy_is_repaired_when_the_node_starts_even_alone():
     three(group)
     group.advance(2500)
     group.files[2][7] ^= 1
-    group.asleep |= {0, 1}
+    group.paused |= {0, 1}
     group.restart(2)
     group.advance(300)
     log = group.peers[2].state.log
-    assert group.files[2] == b"".join(rendered(log.round(index)) for index in range(1, group.peers[2].state.upto.written + 1))
+    assert group.files[2] == b"".join(
+        file_bytes_of(log.round(index)) for index in range(1, group.peers[2].state.upto.written + 1)
+    )
 
 
 def test_a_new_leader_fills_its_copy_and_the_others_follow():
     group = seated(nodes=5)
     group.drop = lambda sender, receiver, message: isinstance(message, Grant) and receiver != 0
     for node in (1, 2, 3):
-        group.submit(node, msg(f"s{node}", 1, node, node))
+        group.submit(node, make_message(f"s{node}", 1, node, node))
     group.advance(100)
     assert sizes(group) == [0] * 5
-    group.asleep.add(0)
+    group.paused.add(0)
     group.drop = lambda sender, receiver, message: False
     group.advance(3000)
     assert [len(group.peers[node].acks) for node in (1, 2, 3)] == [1, 1, 1]

@@ -1,4 +1,4 @@
-"""The execution of an output, in order, by the real `Duties`, journal and shared file on a simulated disk."""
+"""The execution of an output, in order, by the real `Executor`, journal and shared file on a simulated disk."""
 
 import errno
 import random
@@ -10,17 +10,17 @@ import pytest
 
 from node_runtime.core.consensus import Core
 from node_runtime.core.steps import Compared, Input, Received, Submitted
-from node_runtime.disk.shared_file import REPLACED
-from node_runtime.effects import Duties
+from node_runtime.disk.shared_file import REPLACED_MARKER
+from node_runtime.effects import Executor
 from node_runtime.errors import DiskError, SharedFileError
 from node_runtime.protocol.config import Address, NodeConfig
-from node_runtime.protocol.messages import No, NodeId, PeerMessage, Vote, VoteReply, VoteRequest, Written
-from node_runtime.protocol.round_codec import rendered
+from node_runtime.protocol.messages import NodeId, PeerMessage, Vote, VoteReply, VoteRequest, VoteResult, Written
+from node_runtime.protocol.round_codec import file_bytes_of
 from node_runtime.startup import open_node
-from node_runtime.status import health_of
-from tests.scenarios.harness import MILLI, heartbeat
+from node_runtime.status import check_health
+from tests.scenarios.harness import MILLISECOND, heartbeat
 from tests.simulation.disk import SimDisk
-from tests.unit.node_maker import chain, log_of, msg
+from tests.unit.node_maker import chain_rounds, make_log, make_message
 
 FILE = "/shared/output.txt"
 FSYNC = 1000  # ticks
@@ -44,7 +44,7 @@ class Process:
         config = NodeConfig(me, "duties", Address("", 5000), Address("", 6000), peers, "/shared", "/data", seed=1)
         config = replace(config, has_copy=has_copy)
         self.core, self.journal, self.file = open_node(config, self.storage, self.ticks)
-        self.duties = Duties(self.core, self.journal, self.file, self)
+        self.duties = Executor(self.core, self.journal, self.file, self)
         self._note_disk()
         self.done.clear()
 
@@ -60,13 +60,13 @@ class Process:
         self._note_disk()
         self.done.append("flush")
 
-    def later(self, item: Input) -> None:
+    def enqueue_input(self, item: Input) -> None:
         self.inbox.append(item)
 
-    def with_next(self, item: Input) -> None:
+    def defer_input(self, item: Input) -> None:
         self.inbox.append(item)
 
-    def sync(self, index: int) -> None:
+    def start_file_sync(self, index: int) -> None:
         self.inbox.append(self.duties.sync_file(index))
 
     def trace(self, event: dict[str, Any]) -> None:
@@ -76,7 +76,7 @@ class Process:
         self._note_disk()
         return self.fsyncs * FSYNC
 
-    def committed(self, session: str, rows: list[tuple[int, int | None, int | None]], *, again: bool = False) -> None:
+    def committed(self, session: str, rows: list[tuple[int, int | None, int | None]], *, is_duplicate: bool = False) -> None:
         self._note_disk()
         self.done.append("answer")
         self.acks += [(session, row[0]) for row in rows]
@@ -86,10 +86,10 @@ class Process:
 
     def run(self, *inputs: Input, after: int = 0) -> list[str]:
         """Step and obey until nothing is owed; what was done on the way."""
-        self.now += after * MILLI
+        self.now += after * MILLISECOND
         owed = list(inputs)
         while True:
-            owed = self.duties.obey(self.core.step(self.now, owed))
+            owed = self.duties.execute(self.core.step(self.now, owed))
             if not owed and self.inbox:
                 owed, self.inbox = self.inbox, []
             if not owed:
@@ -113,14 +113,14 @@ def disk():
 
 
 def from_leader(rounds: Any = (), before: Any = (), request: int = 1, **more: int) -> Received:
-    return Received(1, heartbeat(log_of(list(before)), 1, *rounds, request=request, **more))
+    return Received(1, heartbeat(make_log(list(before)), 1, *rounds, request=request, **more))
 
 
 def alone(disk: SimDisk) -> Process:
     """A cluster of one that leads and has looked at its file."""
     process = Process(disk, nodes=1)
     process.run(after=1000)
-    assert process.core.state.leads
+    assert process.core.state.is_ready_leader
     return process
 
 
@@ -138,7 +138,7 @@ def test_rule_66_the_core_learns_how_long_the_disk_took(disk):
     process = Process(disk)
     process.run(Received(1, VoteRequest(1, 0, 0, pre=False)))
     assert process.core.state.election.slack == 2 * 2 * FSYNC, "the vote is fsynced twice"
-    process.run(from_leader(chain((1, []))))
+    process.run(from_leader(chain_rounds((1, []))))
     assert process.core.state.election.slack == 2 * FSYNC
 
 
@@ -152,7 +152,7 @@ def test_rule_01_a_vote_survives_a_power_failure_right_after_it_was_sent(disk):
 
 
 def test_rule_01_rounds_are_fsynced_before_the_vote_for_them_is_sent(disk):
-    done = Process(disk).run(from_leader(chain((1, []), (1, [msg("b", 1, 1, 1)]))))
+    done = Process(disk).run(from_leader(chain_rounds((1, []), (1, [make_message("b", 1, 1, 1)]))))
     assert [step for step in done if "state" not in step] == [
         "flush",
         "pwrite journal",
@@ -162,7 +162,7 @@ def test_rule_01_rounds_are_fsynced_before_the_vote_for_them_is_sent(disk):
 
 
 def test_promise_1_accepted_rounds_survive_a_power_failure(disk):
-    rounds = chain((1, []), (1, [msg("b", 1, 1, 1)]))
+    rounds = chain_rounds((1, []), (1, [make_message("b", 1, 1, 1)]))
     process = Process(disk)
     process.run(from_leader(rounds))
     assert any(isinstance(message, Vote) and message.index == 2 for message in process.said)
@@ -181,18 +181,18 @@ def test_rule_08_a_leader_sends_its_ballots_before_its_own_fsync(disk):
 
 def test_rule_37_a_message_is_acknowledged_after_journal_and_file_are_written(disk):
     process = alone(disk)
-    process.run(Submitted([msg()], process))
+    process.run(Submitted([make_message()], process))
     done = process.run(after=20)
     wanted = ["pwrite journal", "fdatasync journal", "pwrite file", "answer"]
     assert [step for step in done if step in wanted] == wanted
     assert process.acks == [("a", 1)]
-    assert disk.content(FILE) == rendered(process.core.state.log.last)
+    assert disk.content(FILE) == file_bytes_of(process.core.state.log.last)
 
 
 def test_rule_24_after_a_journal_error_nothing_is_sent_and_the_journal_is_not_used_again(disk):
     process = Process(disk)
     disk.fail("fdatasync", errno.EIO, path="/journal/")
-    rounds = chain((1, []), (1, [msg()]))
+    rounds = chain_rounds((1, []), (1, [make_message()]))
     with pytest.raises(DiskError):
         process.run(from_leader(rounds[:1]))
     with pytest.raises(DiskError):
@@ -202,7 +202,7 @@ def test_rule_24_after_a_journal_error_nothing_is_sent_and_the_journal_is_not_us
 
 def test_rule_21_a_node_with_a_damaged_journal_starts_in_a_new_term(disk):
     process = Process(disk)
-    process.run(from_leader(chain((1, []), (1, [msg()]))))
+    process.run(from_leader(chain_rounds((1, []), (1, [make_message()]))))
     process.storage.kill()
     log = next(path for path in disk.names if path.endswith(".log"))
     disk.flip(log, disk.content(log).index(b"Mensagem"))
@@ -210,20 +210,20 @@ def test_rule_21_a_node_with_a_damaged_journal_starts_in_a_new_term(disk):
     assert (again.core.state.recovering, again.core.state.term, again.core.state.voted_for) == (True, 2, None)
     assert (again.journal.state.recovering, again.journal.state.term) == (True, 2)
     assert again.run(from_leader()) == ["say Vote"], "it answers the leader of term 1, but only that it is behind the times"
-    assert again.said == [Vote(2, 1, 0, No.STALE_TERM, again.journal.identity)]
+    assert again.said == [Vote(2, 1, 0, VoteResult.STALE_TERM, again.journal.identity)]
 
 
 def test_rule_45_after_a_failed_fsync_the_file_is_rewritten_and_the_node_continues(disk):
     process = alone(disk)
-    process.run(Submitted([msg()], process))
+    process.run(Submitted([make_message()], process))
     process.run(after=20)
     whole = disk.content(FILE)
     disk.fail("fdatasync", errno.EIO, path="output")
     process.run(after=2000)
     assert "Input/output error" in process.core.state.file_error
-    assert not health_of(process.core.state)[0]
+    assert not check_health(process.core.state)[0]
     process.run(after=100)
-    assert (process.core.state.file_error, health_of(process.core.state)) == ("", (True, ""))
+    assert (process.core.state.file_error, check_health(process.core.state)) == ("", (True, ""))
     disk.crash()
     assert disk.content(FILE) == whole
 
@@ -233,7 +233,7 @@ def test_rule_60_a_failing_disk_of_the_shared_file_delays_acks_until_it_recovers
     process = alone(disk)
     disk.fail(call, errno.ENOSPC, times=1 << 30, path="output")
     disk.fail("fdatasync", errno.ENOSPC, path="output")
-    process.run(Submitted([msg()], process))
+    process.run(Submitted([make_message()], process))
     for _ in range(4):
         process.run(after=500)
     assert process.acks == ([] if call in {"pwrite", "info_at"} else [("a", 1)])
@@ -254,7 +254,7 @@ def test_rule_60_a_new_leader_does_not_see_earlier_write_back_errors(disk):
     with pytest.raises(OSError, match="Input/output"):
         other.fdatasync(handle)
     process.run(after=1000)
-    process.run(Submitted([msg()], process))
+    process.run(Submitted([make_message()], process))
     process.run(after=20)
     process.run(after=2000)
     assert process.core.state.upto.synced == process.core.state.log.last.index
@@ -263,7 +263,7 @@ def test_rule_60_a_new_leader_does_not_see_earlier_write_back_errors(disk):
 
 def test_rule_44_a_new_leader_completes_the_unfinished_writes_of_the_last_one(disk):
     process = alone(disk)
-    process.run(Submitted([msg("a", seq, seq) for seq in range(1, 30)], process))
+    process.run(Submitted([make_message("a", seq, seq) for seq in range(1, 30)], process))
     process.run(after=20)
     whole = disk.content(FILE)
     process.storage.kill()
@@ -274,7 +274,7 @@ def test_rule_44_a_new_leader_completes_the_unfinished_writes_of_the_last_one(di
 
 def test_a_file_that_an_editor_has_saved_under_its_name_is_repaired_from_its_beginning(disk):
     process = alone(disk)
-    process.run(Submitted([msg("a", seq, seq) for seq in range(1, 30)], process))
+    process.run(Submitted([make_message("a", seq, seq) for seq in range(1, 30)], process))
     for _ in range(3):
         process.run(after=2000)
     whole = disk.content(FILE)
@@ -296,7 +296,7 @@ def test_a_file_longer_than_the_decided_log_is_rejected_as_foreign(disk):
 
 def test_rule_40_bytes_after_the_decided_ones_are_left_alone(disk):
     process = alone(disk)
-    process.run(Submitted([msg()], process))
+    process.run(Submitted([make_message()], process))
     process.run(after=20)
     whole = disk.content(FILE)
     disk.names[FILE].seen.extend(b"of a newer leader\n")
@@ -309,15 +309,15 @@ def test_a_comparison_is_split_so_that_messages_are_handled_in_between(disk):
     seq = 0
     while process.core.state.log.last.end < 5 * 1024 * 1024:
         text = "x" * 16_000
-        process.run(Submitted([msg("a", seq := seq + 1, seq, text=text) for _ in range(60)], process))
+        process.run(Submitted([make_message("a", seq := seq + 1, seq, text=text) for _ in range(60)], process))
         process.run(after=20)
     whole = disk.content(FILE)
     process.storage.kill()
     del disk.names[FILE].seen[1000:]
     again = Process(disk, nodes=1)
     parts: list[Compared] = []
-    put = again.later
-    again.later = lambda item: (parts.append(item), put(item))[1] if isinstance(item, Compared) else put(item)
+    put = again.enqueue_input
+    again.enqueue_input = lambda item: (parts.append(item), put(item))[1] if isinstance(item, Compared) else put(item)
     again.run(after=1000)
     assert disk.content(FILE) == whole
     assert len(parts) >= 2
@@ -328,11 +328,11 @@ def test_a_comparison_is_split_so_that_messages_are_handled_in_between(disk):
 def test_rule_73_a_node_repairs_its_copy_when_it_starts(disk, harm):
     process = Process(disk, nodes=1, has_copy=True)
     process.run(after=1000)
-    process.run(Submitted([msg("a", 1), msg("b", 1, 2)], process))
+    process.run(Submitted([make_message("a", 1), make_message("b", 1, 2)], process))
     process.run(after=20)
     process.run(after=2000)
     assert process.core.state.upto.synced == process.core.state.upto.copied == 3
-    process.run(Submitted([msg("c", 1)], process))
+    process.run(Submitted([make_message("c", 1)], process))
     process.run(after=20)  # the journal knows by now that three rounds are fsynced in the copy
     right = disk.content(FILE)
     changes = {"changed": right[:9] + b"?" + right[10:], "cut": right[:9], "continued": right + b"my diary\n"}
@@ -346,10 +346,10 @@ def test_rule_73_a_node_repairs_its_copy_when_it_starts(disk, harm):
 
 
 def test_rule_73_a_new_node_does_not_cut_the_copy_of_its_predecessor(disk):
-    disk.put("/shared/.votesync/duties/node_0", REPLACED)
+    disk.put("/shared/.votesync/duties/node_0", REPLACED_MARKER)
     disk.put(FILE, b"decided long ago\n")
     process = Process(disk, has_copy=True)
-    assert process.core.state.seat.is_new
+    assert process.core.state.identity.is_new
     for _ in range(3):
         process.run(after=2000)
     assert disk.content(FILE) == b"decided long ago\n"
@@ -358,7 +358,7 @@ def test_rule_73_a_new_node_does_not_cut_the_copy_of_its_predecessor(disk):
 def test_messages_to_several_peers_are_broadcast_once(disk):
     process = Process(disk, nodes=5)
     said: list[tuple[list[NodeId], PeerMessage]] = []
-    message = Written(1, 1, bytes(16), 0, 0, last=True)
+    message = Written(1, 1, bytes(16), 0, 0, is_last=True)
 
     def broadcast(peers, message, *, bulk=False):
         said.append((list(peers), message))
@@ -367,5 +367,5 @@ def test_messages_to_several_peers_are_broadcast_once(disk):
     core: Core = process.core
     out = core.step(0, [])
     out.early.extend((peer, message) for peer in (1, 2, 3))
-    process.duties.obey(out)
+    process.duties.execute(out)
     assert said == [([1, 2, 3], message)]

@@ -5,10 +5,10 @@ from itertools import combinations, permutations
 import pytest
 
 from node_runtime.core.state import Candidate, Follower, Leader
-from node_runtime.protocol.messages import Ballot, No, PeerMessage, Vote, VoteReply, VoteRequest
-from tests.scenarios.harness import MILLI, Group, heartbeat, solo, step
-from tests.scenarios.transcript import script, transcript
-from tests.unit.node_maker import log_of, msg
+from node_runtime.protocol.messages import Ballot, PeerMessage, Vote, VoteReply, VoteRequest, VoteResult
+from tests.scenarios.harness import MILLISECOND, Group, heartbeat, single_node, step
+from tests.scenarios.transcript import dedent_transcript, transcript
+from tests.unit.node_maker import make_log, make_message
 
 Links = set[tuple[int, int]]
 
@@ -16,7 +16,7 @@ Links = set[tuple[int, int]]
 def test_the_messages_of_an_election():
     group = Group(3)
     group.advance(399)
-    assert transcript(group, VoteRequest, VoteReply) == script("""
+    assert transcript(group, VoteRequest, VoteReply) == dedent_transcript("""
         0>1 would you vote t1? last r0 of t0
         0>2 would you vote t1? last r0 of t0
         1>0 yes t0
@@ -32,24 +32,24 @@ def test_the_messages_of_an_election():
 def test_candidates_that_split_the_votes_wait_for_different_times():
     waits = []
     for node in (0, 1):
-        peer = solo(node)
-        peer.group.now = 1000 * MILLI
+        peer = single_node(node)
+        peer.group.now = 1000 * MILLISECOND
         step(peer)
         assert isinstance(peer.state.role, Candidate)
         waits.append(peer.deadline - peer.group.now)
-    assert waits == [400 * MILLI, 420 * MILLI], "drawn anew by each node"
+    assert waits == [400 * MILLISECOND, 420 * MILLISECOND], "drawn anew by each node"
 
 
 # --- PreVote ---
 
 
 def test_rule_29_a_pre_vote_changes_no_term_no_vote_and_no_timer():
-    peer = solo(term=4)
+    peer = single_node(term=4)
     before = peer.deadline
-    peer.group.now += 10 * MILLI
+    peer.group.now += 10 * MILLISECOND
     out = step(peer, (1, VoteRequest(5, 9, 9, pre=True)))
     assert out.early == [(1, VoteReply(4, 5, True, True))]
-    assert (out.state, peer.state.term, peer.state.voted_for) == ([], 4, None)
+    assert (out.hard_states, peer.state.term, peer.state.voted_for) == ([], 4, None)
     assert peer.deadline == before
     assert step(peer, (2, VoteRequest(5, 9, 9, pre=True))).early == [(2, VoteReply(4, 5, True, True))]
 
@@ -69,7 +69,7 @@ def test_rule_29_a_node_that_cannot_win_does_not_raise_its_term():
 
 
 def test_rule_29_no_pre_vote_for_the_current_term():
-    peer = solo(term=5)
+    peer = single_node(term=5)
     assert step(peer, (1, VoteRequest(5, 9, 9, pre=True))).early == [(1, VoteReply(5, 5, True, False))]
 
 
@@ -101,14 +101,14 @@ def test_rule_30_a_leader_with_contact_to_a_majority_stays():
 
 
 def test_rule_31_a_node_with_a_live_leader_ignores_vote_requests():
-    peer = solo()
-    step(peer, (1, heartbeat(log_of([]), 1)))
-    peer.group.now += 399 * MILLI
+    peer = single_node()
+    step(peer, (1, heartbeat(make_log([]), 1)))
+    peer.group.now += 399 * MILLISECOND
     for pre in (True, False):
         out = step(peer, (2, VoteRequest(7, 9, 9, pre)))
         assert out.early == [(2, VoteReply(1, 7, pre, False))]
-        assert (peer.state.term, out.state) == (1, [])
-    peer.group.now += 2 * MILLI
+        assert (peer.state.term, out.hard_states) == (1, [])
+    peer.group.now += 2 * MILLISECOND
     out = step(peer, (2, VoteRequest(7, 9, 9, pre=False)))
     assert out.early == [(2, VoteReply(7, 7, False, True))]
 
@@ -130,15 +130,15 @@ def test_rule_31_a_node_with_a_higher_term_is_not_stuck():
     assert len(group.leaders) == 1
     assert {peer.state.term for peer in group.peers} == {group.peers[2].state.term}
     assert group.peers[2].state.term >= 10
-    group.submit(2, msg("c", 1, 1, 2))
+    group.submit(2, make_message("c", 1, 1, 2))
     group.advance(500)
-    assert [peer.state.log.sessions.last("c") for peer in group.peers] == [1, 1, 1]
+    assert [peer.state.log.sessions.last_seq("c") for peer in group.peers] == [1, 1, 1]
 
 
 def test_rule_31_an_outdated_ballot_and_pre_vote_are_answered():
-    peer = solo(term=9)
-    out = step(peer, (1, heartbeat(log_of([]), 2)), (2, VoteRequest(3, 0, 0, pre=True)))
-    assert out.replies == [(1, Vote(9, 1, 0, No.STALE_TERM))]
+    peer = single_node(term=9)
+    out = step(peer, (1, heartbeat(make_log([]), 2)), (2, VoteRequest(3, 0, 0, pre=True)))
+    assert out.replies == [(1, Vote(9, 1, 0, VoteResult.STALE_TERM))]
     assert out.early == [(2, VoteReply(9, 3, True, False))]
 
 
@@ -149,7 +149,7 @@ def only(links: Links) -> Group:
     """Three nodes that worked, when all links but these break."""
     group = Group(3)
     group.elect(0)
-    group.submit(0, msg("a", 1))
+    group.submit(0, make_message("a", 1))
     group.advance(100)
     group.drop = lambda sender, receiver, message: (sender, receiver) not in links
     return group
@@ -172,7 +172,7 @@ def test_rule_32_three_nodes_make_progress_whenever_their_links_allow(links):
     able = pairs(links, 3)
     term = max(peer.state.term for peer in group.peers)
     for one in {node for pair in able for node in pair}:
-        group.submit(one, msg(f"s{one}", 1, 1, one))
+        group.submit(one, make_message(f"s{one}", 1, 1, one))
     group.advance(4000)
     if not able:
         assert group.leaders == []
@@ -205,7 +205,7 @@ def test_rule_32_five_nodes_with_partial_links_make_progress(shape):
     assert len(group.leaders) == 1
     leader = group.leaders[0]
     assert sum(leader in pair for pair in pairs(links, 5)) >= 2
-    group.submit(leader, msg("x", 1, 1, leader))
+    group.submit(leader, make_message("x", 1, 1, leader))
     group.advance(1000)
     assert (b"client x " in group.file) is True
 
@@ -213,15 +213,15 @@ def test_rule_32_five_nodes_with_partial_links_make_progress(shape):
 def test_a_dead_leader_is_replaced_and_nothing_is_lost():
     group = Group(5)
     group.elect(0)
-    group.submit(1, msg("b", 1, 1, 1))
+    group.submit(1, make_message("b", 1, 1, 1))
     group.advance(100)
-    group.asleep.add(0)
+    group.paused.add(0)
     group.advance(2000)
     assert [leader for leader in group.leaders if leader != 0] == [1]
-    group.submit(1, msg("b", 2, 2, 1))
+    group.submit(1, make_message("b", 2, 2, 1))
     group.advance(500)
     assert [row[2] for row in group.peers[1].acks] == [1, 2]
-    group.asleep.clear()
+    group.paused.clear()
     group.advance(500)
     assert group.leaders == [1]
     assert group.peers[0].state.log.last == group.peers[1].state.log.last
@@ -230,10 +230,10 @@ def test_a_dead_leader_is_replaced_and_nothing_is_lost():
 def test_rule_33_a_leader_with_a_blocked_loop_sends_no_heartbeat():
     group = Group(3)
     group.elect(0)
-    group.asleep.add(0)
-    group.said.clear()
+    group.paused.add(0)
+    group.sent.clear()
     group.advance(300)
-    assert not [said for said in group.said if isinstance(said[2], Ballot)]
+    assert not [said for said in group.sent if isinstance(said[2], Ballot)]
 
 
 def test_two_nodes_need_each_other():
@@ -250,7 +250,7 @@ def test_two_nodes_need_each_other():
 def test_one_node_alone_is_a_cluster():
     group = Group(1)
     group.advance(1000)
-    group.submit(0, msg())
+    group.submit(0, make_message())
     group.advance(20)
     assert [row[2:] for row in group.peers[0].acks] == [(1, 2, 0)]
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from node_runtime.core.members import expelled, is_step, objection
-from node_runtime.core.state import Change
+from node_runtime.core.members import is_single_change, rejection_reason, revoked_keys_in_effect
+from node_runtime.core.state import MemberChange
 from node_runtime.core.steps import AddMember, HandOver, LinkBusy, RemoveMember
 from node_runtime.protocol.messages import (
     ANY_JOURNAL,
@@ -12,17 +12,17 @@ from node_runtime.protocol.messages import (
     HardState,
     Invite,
     Member,
-    No,
     PeerMessage,
-    TakeOver,
+    TimeoutNow,
     Vote,
     VoteReply,
     VoteRequest,
+    VoteResult,
 )
 from node_runtime.protocol.round_codec import decode_round, encode_member_round
-from node_runtime.status import health_of
+from node_runtime.status import check_health
 from tests.scenarios.harness import Group, Peer, step
-from tests.unit.node_maker import msg
+from tests.unit.node_maker import make_message
 
 
 def member(seat: int, *, voter: bool = True, journal: bytes | None = None) -> Member:
@@ -40,7 +40,7 @@ def add(made: Group, seat: int, leader: int = 0) -> None:
     """A node joins and becomes a voter."""
     made.peers[leader].feed(AddMember(seat, f"node:{seat}"))
     made.advance(2000)
-    assert seat in made.peers[leader].state.nodes
+    assert seat in made.peers[leader].state.voters
 
 
 def without(*nodes: int) -> object:
@@ -52,12 +52,12 @@ def test_a_cluster_grows_and_shrinks_and_all_know_it():
     made = group()
     add(made, 3)
     add(made, 4)
-    made.submit(4, msg("a", 1, 1, 4))
+    made.submit(4, make_message("a", 1, 1, 4))
     made.advance(500)
     assert made.peers[4].acks
     made.peers[0].feed(RemoveMember(1))
     made.advance(2000)
-    assert {peer.state.nodes for peer in made.peers} == {(0, 2, 3, 4)}, "the one that was removed is told too"
+    assert {peer.state.voters for peer in made.peers} == {(0, 2, 3, 4)}, "the one that was removed is told too"
 
 
 def test_rule_75_a_node_that_is_only_invited_votes_for_nobody():
@@ -76,7 +76,7 @@ def test_rule_75_a_node_that_is_no_first_member_is_silent_until_it_is_invited():
         out = step(outsider, (1, request))
         assert (out.early, out.replies, out.rounds, outsider.state.term) == ([], [], [], 0)
     made.advance(5000)
-    assert not any(sender == 3 for sender, _, _ in made.said), "it stands for no election either"
+    assert not any(sender == 3 for sender, _, _ in made.sent), "it stands for no election either"
 
 
 def test_rule_75_a_new_node_elects_nobody_before_its_log_names_it():
@@ -86,9 +86,9 @@ def test_rule_75_a_new_node_elects_nobody_before_its_log_names_it():
     for seat in (2, 1):
         made.peers[0].feed(RemoveMember(seat))
         made.advance(2000)
-    assert made.peers[0].state.nodes == (0,)
+    assert made.peers[0].state.voters == (0,)
     new = made.restart(1, hard=made.peers[3].hard, journal=(), decided=0, synced=0)  # as empty as node 3
-    new.state.seat.is_new, new.state.seat.journal = True, b"another journal!"
+    new.state.identity.is_new, new.state.identity.journal = True, b"another journal!"
     step(new, (0, Invite(made.peers[0].state.term, (Member(1, ANY_JOURNAL, False, "node:1"),))))
     made.drop = without(0)
     made.advance(3000)
@@ -102,7 +102,7 @@ def test_rule_76_a_removed_journal_never_returns():
     made.advance(2000)
     made.peers[0].feed(AddMember(3, "node:3"))
     made.advance(2000)
-    assert 3 not in [each.seat for each in made.peers[0].state.members]
+    assert 3 not in [each.node_id for each in made.peers[0].state.members]
 
 
 def test_rule_21_a_new_member_whose_journal_lost_the_list_is_let_in_again():
@@ -119,7 +119,7 @@ def test_rule_76_a_node_whose_list_was_cut_off_can_still_join():
     made.drop = lambda sender, receiver, message: (sender in (1, 2)) != (receiver in (1, 2))
     made.peers[0].feed(AddMember(3, "node:3"))
     made.advance(200)
-    assert made.peers[3].state.log.listed > made.peers[3].state.log.decided
+    assert made.peers[3].state.log.members_round > made.peers[3].state.log.decided
     made.advance(3000)
     made.drop = lambda sender, receiver, message: False
     made.advance(2000)
@@ -132,14 +132,14 @@ def test_rule_76_votes_of_another_journal_in_the_seat_do_not_count():
     add(made, 3)
     made.drop = lambda sender, receiver, message: True
     leader = made.peers[0]
-    made.submit(0, msg("a", 1, 1, 0))
+    made.submit(0, make_message("a", 1, 1, 0))
     made.advance(20)
     last, term = leader.state.log.last.index, leader.state.term
     other = b"another journal!"
-    step(leader, *[(node, Vote(term, leader.leading.request, last, No.YES, other)) for node in (1, 2, 3)])
+    step(leader, *[(node, Vote(term, leader.leader_state.request, last, VoteResult.YES, other)) for node in (1, 2, 3)])
     assert leader.state.log.decided < last
     standing = made.peers[1]
-    standing.patience(made.now)
+    standing.set_election_deadline(made.now)
     standing.feed()
     step(standing, *[(node, VoteReply(term, term + 1, True, True, other)) for node in (0, 2, 3)])
     assert standing.state.term == term
@@ -148,55 +148,57 @@ def test_rule_76_votes_of_another_journal_in_the_seat_do_not_count():
 def test_rule_77_a_list_counts_when_it_is_appended_and_no_longer_when_it_is_cut_off():
     made = group(4)
     made.drop = without(0)
-    made.peers[0].leading.change = Change(2, None)
+    made.peers[0].leader_state.change = MemberChange(2, None)
     made.peers[0].feed()
-    assert len(made.peers[0].state.nodes) == 2, "the old leader alone has the list, and goes by it"
+    assert len(made.peers[0].state.voters) == 2, "the old leader alone has the list, and goes by it"
     made.advance(3000)
     assert made.leaders[-1] != 0
     made.drop = lambda sender, receiver, message: False
     made.advance(2000)
-    assert len(made.peers[0].state.log.members) == len(made.peers[0].state.nodes) == 3
+    assert len(made.peers[0].state.log.members) == len(made.peers[0].state.voters) == 3
 
 
-@pytest.mark.parametrize("second", [Change(0, None), Change(4, "node:4", bytes(range(16)))], ids=["remove", "add"])
-@pytest.mark.parametrize("first", [Change(1, None), Change(5, "node:5", bytes(range(1, 17)))], ids=["remove", "add"])
+@pytest.mark.parametrize("second", [MemberChange(0, None), MemberChange(4, "node:4", bytes(range(16)))], ids=["remove", "add"])
+@pytest.mark.parametrize(
+    "first", [MemberChange(1, None), MemberChange(5, "node:5", bytes(range(1, 17)))], ids=["remove", "add"]
+)
 def test_rule_78_two_leaders_of_different_terms_never_change_the_same_list(first, second):
     """The mistake that was found in Raft's single-server changes in 2015: each builds on a list the other one has left."""
     made = group(6, first=4)
     made.advance(100)
     old = made.peers[0]
     made.drop = without(0)
-    old.leading.change = first
+    old.leader_state.change = first
     old.feed()
-    assert len(old.state.log.lists) == 2, "it has decided a round of its term, so it may"
+    assert len(old.state.log.member_lists) == 2, "it has decided a round of its term, so it may"
     new = made.peers[1]
     made.drop = lambda sender, receiver, message: sender == 0 or receiver == 0 or isinstance(message, Ballot)
-    new.patience(made.now)
+    new.set_election_deadline(made.now)
     for peer in (made.peers[2], made.peers[3]):
-        peer.patience(made.now + 10**9)
+        peer.set_election_deadline(made.now + 10**9)
     new.feed()
     made.deliver()
-    new.leading.change = second
+    new.leader_state.change = second
     new.feed()
-    assert len(new.state.log.lists) == 1, "nothing of its own term is decided yet"
+    assert len(new.state.log.member_lists) == 1, "nothing of its own term is decided yet"
 
 
 def test_rule_78_nothing_else_is_proposed_until_a_list_is_decided():
     made = group(4)
     made.drop = lambda sender, receiver, message: isinstance(message, Vote)
-    made.peers[0].leading.change = Change(3, "node:3", bytes([4]) * 16)
+    made.peers[0].leader_state.change = MemberChange(3, "node:3", bytes([4]) * 16)
     made.peers[0].feed()
-    listed = made.peers[0].state.log.listed
-    made.submit(0, msg("a", 1, 1, 0))
+    listed = made.peers[0].state.log.members_round
+    made.submit(0, make_message("a", 1, 1, 0))
     made.advance(100)
     assert made.peers[0].state.log.last.index == listed > made.peers[0].state.log.decided
-    assert objection(made.peers[0].state, RemoveMember(1)) == "another membership change is in progress"
+    assert rejection_reason(made.peers[0].state, RemoveMember(1)) == "another membership change is in progress"
 
 
 def test_rule_79_a_list_that_is_more_than_one_voter_away_is_refused():
     made = group(5)
     follower, leader = made.peers[1], made.peers[0].state
-    for members, reason in ((range(5), No.MEMBERS), (range(4), No.YES)):
+    for members, reason in ((range(5), VoteResult.MEMBERS), (range(4), VoteResult.YES)):
         round_ = encode_member_round(leader.log.last, leader.term, tuple(map(member, members)))
         assert decode_round(round_.encoded) == round_
         last = leader.log.last
@@ -208,9 +210,9 @@ def test_rule_79_a_list_that_is_more_than_one_voter_away_is_refused():
 
 def test_rule_79_a_voter_is_never_exchanged_in_one_step():
     old = (member(0), member(1), member(2, journal=ANY_JOURNAL))
-    assert is_step(old, (member(0), member(1), member(2))), "naming a journal changes nobody"
-    assert not is_step(old, (member(0), member(1, journal=b"x" * 16), member(2)))
-    assert not is_step(old, (member(0), member(1), member(3)))
+    assert is_single_change(old, (member(0), member(1), member(2))), "naming a journal changes nobody"
+    assert not is_single_change(old, (member(0), member(1, journal=b"x" * 16), member(2)))
+    assert not is_single_change(old, (member(0), member(1), member(3)))
 
 
 def test_rule_80_a_learner_votes_only_when_it_keeps_up():
@@ -218,15 +220,15 @@ def test_rule_80_a_learner_votes_only_when_it_keeps_up():
     made.peers[0].feed(AddMember(3, "node:3"))
     made.advance(200)
     assert 3 in made.peers[0].state.peers
-    made.asleep = {3}
+    made.paused = {3}
     made.advance(3000)
-    assert 3 not in made.peers[0].state.nodes
-    made.asleep = {1}
-    made.submit(0, msg("a", 1, 1, 0))
+    assert 3 not in made.peers[0].state.voters
+    made.paused = {1}
+    made.submit(0, make_message("a", 1, 1, 0))
     made.advance(100)
     assert made.peers[0].acks, "a learner changes no majority"
     made.advance(2000)
-    assert 3 in made.peers[0].state.nodes
+    assert 3 in made.peers[0].state.voters
 
 
 def test_rule_80_a_learner_keeps_up_with_rounds_that_are_split_for_each_writer():
@@ -234,22 +236,22 @@ def test_rule_80_a_learner_keeps_up_with_rounds_that_are_split_for_each_writer()
     made.peers[0].feed(AddMember(5, "node:5"))
     made.advance(200)
     for seq in range(1, 61):
-        made.asleep = {5}  # the others are always a little faster
+        made.paused = {5}  # the others are always a little faster
         for node in range(5):
-            made.submit(node, *[msg(f"{node}-{each}", seq, 100 * seq + 5 * each + node, node) for each in range(3)])
+            made.submit(node, *[make_message(f"{node}-{each}", seq, 100 * seq + 5 * each + node, node) for each in range(3)])
         made.advance(15)
-        made.asleep = set()
+        made.paused = set()
         made.advance(15)
-    assert 5 in made.peers[0].state.nodes
+    assert 5 in made.peers[0].state.voters
 
 
 def test_rule_81_nobody_is_removed_without_whom_there_is_no_majority():
     made = group(3)
-    made.asleep = {2}
+    made.paused = {2}
     made.advance(1500)
-    assert objection(made.peers[0].state, RemoveMember(1)) == "removing node 1 would leave no reachable majority"
-    assert not objection(made.peers[0].state, RemoveMember(2)), "a dead one may go"
-    assert "is the leader" in objection(made.peers[0].state, RemoveMember(0))
+    assert rejection_reason(made.peers[0].state, RemoveMember(1)) == "removing node 1 would leave no reachable majority"
+    assert not rejection_reason(made.peers[0].state, RemoveMember(2)), "a dead one may go"
+    assert "is the leader" in rejection_reason(made.peers[0].state, RemoveMember(0))
 
 
 def test_rule_17_a_learner_that_is_slow_to_read_holds_up_nobody():
@@ -258,7 +260,7 @@ def test_rule_17_a_learner_that_is_slow_to_read_holds_up_nobody():
     made.advance(200)
     assert made.peers[0].state.peers == (1,)
     made.peers[0].feed(LinkBusy(1, True))
-    made.submit(0, msg("a", 1, 1, 0))
+    made.submit(0, make_message("a", 1, 1, 0))
     made.advance(200)
     assert made.peers[0].acks
 
@@ -271,34 +273,34 @@ def test_rule_82_a_voter_that_is_behind_votes_for_a_member_it_does_not_know():
     made.drop = without(0, 1)
     made.advance(5000)
     assert made.leaders[-1] in (3, 4), "with node 2 they are three of five"
-    assert any(isinstance(message, Invite) and receiver == 2 for _, receiver, message in made.said)
+    assert any(isinstance(message, Invite) and receiver == 2 for _, receiver, message in made.sent)
 
 
 def test_rule_81_nobody_is_removed_before_the_others_have_caught_up():
     made = group(4)
     made.drop = lambda sender, receiver, message: receiver == 1 and isinstance(message, Ballot) and bool(message.rounds)
     for seq in range(1, 31):
-        made.submit(0, msg("a", seq, seq, 0))
+        made.submit(0, make_message("a", seq, seq, 0))
         made.advance(20)
     made.peers[0].feed(RemoveMember(2))
-    made.submit(0, msg("a", 31, 31, 0))
+    made.submit(0, make_message("a", 31, 31, 0))
     made.advance(500)
     assert len(made.peers[0].acks) == 31, "clients do not wait for node 1"
     made.drop = lambda sender, receiver, message: False
     made.advance(2000)
-    assert made.peers[0].state.nodes == (0, 1)
+    assert made.peers[0].state.voters == (0, 1)
 
 
 def test_a_turn_of_a_dead_node_that_is_removed_is_written_by_the_leader_at_once():
     made = group(3)
     made.drop = lambda sender, receiver, message: isinstance(message, Grant)
-    made.submit(2, msg("c", 1, 1, 2))
-    made.submit(0, msg("a", 1, 2, 0))
+    made.submit(2, make_message("c", 1, 1, 2))
+    made.submit(0, make_message("a", 1, 2, 0))
     made.advance(15)
-    made.asleep = {2}
+    made.paused = {2}
     made.peers[0].feed(RemoveMember(2))
     made.advance(300)
-    assert made.peers[0].state.nodes == (0, 1)
+    assert made.peers[0].state.voters == (0, 1)
     assert made.peers[0].acks
 
 
@@ -318,11 +320,11 @@ def test_rules_80_and_81_members_change_under_load_though_a_disk_is_slow(change)
         if seq == 20:
             made.peers[0].feed(change)
         for node in (0, 2):
-            made.submit(node, *[msg(f"{node}-{each}", seq, 100 * seq + 5 * each + node, node) for each in range(3)])
+            made.submit(node, *[make_message(f"{node}-{each}", seq, 100 * seq + 5 * each + node, node) for each in range(3)])
         while late and late[0][0] <= made.now:
-            made.wire.append(late.pop(0)[1])
+            made.in_transit.append(late.pop(0)[1])
         made.advance(10)
-    assert made.peers[0].state.nodes == ((0, 1, 2, 3) if isinstance(change, AddMember) else (0, 1))
+    assert made.peers[0].state.voters == ((0, 1, 2, 3) if isinstance(change, AddMember) else (0, 1))
 
 
 def test_rule_86_the_key_of_a_removed_member_is_expelled_for_good():
@@ -330,13 +332,13 @@ def test_rule_86_the_key_of_a_removed_member_is_expelled_for_good():
     key = b"k" * 32
     made.peers[0].feed(RemoveMember(2, key))
     made.advance(20)
-    assert made.peers[2].state.nodes == (0, 1), "it is told before it is cut off"
+    assert made.peers[2].state.voters == (0, 1), "it is told before it is cut off"
     made.advance(2000)
-    assert [expelled(peer.state) for peer in made.peers[:3]] == [{key}] * 3
-    assert expelled(made.restart(1).state) == {key}
+    assert [revoked_keys_in_effect(peer.state) for peer in made.peers[:3]] == [{key}] * 3
+    assert revoked_keys_in_effect(made.restart(1).state) == {key}
     made.peers[0].feed(AddMember(3, "node:3"))
     made.advance(2000)
-    assert expelled(made.peers[3].state) == {key}, "members that come later know it too"
+    assert revoked_keys_in_effect(made.peers[3].state) == {key}, "members that come later know it too"
 
 
 def test_rule_86_a_key_is_expelled_only_if_its_removal_is_decided():
@@ -344,12 +346,12 @@ def test_rule_86_a_key_is_expelled_only_if_its_removal_is_decided():
     made.drop = without(0)
     made.peers[0].feed(RemoveMember(2, b"k" * 32))
     made.advance(10)
-    assert made.peers[0].state.log.expelled
-    assert not expelled(made.peers[0].state)
+    assert made.peers[0].state.log.revoked_keys
+    assert not revoked_keys_in_effect(made.peers[0].state)
     made.advance(3000)
     made.drop = lambda sender, receiver, message: False
     made.advance(2000)
-    assert not made.peers[0].state.log.expelled, "another leader cut it off"
+    assert not made.peers[0].state.log.revoked_keys, "another leader cut it off"
 
 
 def test_rule_86_a_follower_does_not_expel_a_key_before_it_knows_the_decision():
@@ -357,8 +359,8 @@ def test_rule_86_a_follower_does_not_expel_a_key_before_it_knows_the_decision():
     made.drop = lambda sender, receiver, message: isinstance(message, Vote)
     made.peers[0].feed(RemoveMember(2, b"k" * 32))
     made.advance(10)
-    assert made.peers[1].state.log.expelled
-    assert not expelled(made.peers[1].state)
+    assert made.peers[1].state.log.revoked_keys
+    assert not revoked_keys_in_effect(made.peers[1].state)
 
 
 def test_rule_86_a_withdrawn_invitation_expels_the_key_too():
@@ -368,20 +370,20 @@ def test_rule_86_a_withdrawn_invitation_expels_the_key_too():
     made.advance(100)
     made.peers[0].feed(RemoveMember(3, b"k" * 32))
     made.advance(2000)
-    assert expelled(made.peers[1].state) == {b"k" * 32}
-    assert made.peers[1].state.nodes == (0, 1, 2)
+    assert revoked_keys_in_effect(made.peers[1].state) == {b"k" * 32}
+    assert made.peers[1].state.voters == (0, 1, 2)
 
 
 def empty(made: Group, seat: int) -> Peer:
     """The node's disk is gone without a word: it starts anew, as if the cluster had never begun."""
     peer = made.restart(seat, hard=HardState(), journal=(), decided=0, synced=0)
-    peer.state.seat.journal = b"another journal!"
+    peer.state.identity.journal = b"another journal!"
     return peer
 
 
 def test_rule_84_the_first_leader_names_the_journals_before_any_message():
     made = group(4)
-    made.submit(0, msg("a", 1, 1, 0))
+    made.submit(0, make_message("a", 1, 1, 0))
     made.advance(200)
     log = made.peers[1].state.log
     assert [each.journal for each in log.round(2).members] == [member(seat).journal for seat in range(3)]
@@ -393,7 +395,7 @@ def test_rule_84_a_node_without_its_disk_elects_nobody():
     made = group(4)
     made.advance(200)
     made.drop = without(1)
-    made.submit(0, msg("a", 1, 1, 0))
+    made.submit(0, make_message("a", 1, 1, 0))
     made.advance(200)
     assert made.peers[0].acks
     empty(made, 2)
@@ -402,8 +404,8 @@ def test_rule_84_a_node_without_its_disk_elects_nobody():
     assert not made.leaders
     made.drop = lambda sender, receiver, message: False
     made.advance(5000)
-    assert made.peers[1].state.log.sessions.last("a") == 1
-    healthy, why = health_of(made.peers[2].state)
+    assert made.peers[1].state.log.sessions.last_seq("a") == 1
+    healthy, why = check_health(made.peers[2].state)
     assert not healthy
     assert "votesync replace 2" in why
 
@@ -421,13 +423,13 @@ def test_rule_84_a_node_that_is_late_is_named_when_it_comes():
 
 def test_rule_84_nobody_writes_a_list_that_a_member_of_an_older_version_could_not_read():
     made = Group(4, first=3)
-    made.peers[1].state.seat.journal = ANY_JOURNAL  # a node that does not name its journal
+    made.peers[1].state.identity.journal = ANY_JOURNAL  # a node that does not name its journal
     made.elect()
-    made.submit(0, msg("a", 1, 1, 0))
+    made.submit(0, make_message("a", 1, 1, 0))
     made.advance(500)
     assert made.peers[0].acks
     assert not made.peers[0].state.log.members
-    made.peers[1].state.seat.journal = member(1).journal
+    made.peers[1].state.identity.journal = member(1).journal
     made.advance(500)
     assert made.peers[0].state.log.members
 
@@ -439,10 +441,10 @@ def test_rule_88_a_former_member_says_nothing_about_its_successor():
     made.peers[0].feed(RemoveMember(2))
     made.advance(500)
     made.peers[0].feed(AddMember(2, "node:new"))
-    made.peers[0].leading.change = Change(2, "node:new", b"s" * 16)
+    made.peers[0].leader_state.change = MemberChange(2, "node:new", b"s" * 16)
     made.advance(500)
     out = step(made.peers[1], (2, Invite(1, former)))
-    assert [each.journal for each in out.contacts if each.seat == 2] == [b"s" * 16]
+    assert [each.journal for each in out.contacts if each.node_id == 2] == [b"s" * 16]
     newer = Member(2, b"n" * 16, True, "node:newer")
     assert newer in step(made.peers[1], (2, Invite(1, (*former[:2], newer)))).contacts
 
@@ -456,27 +458,27 @@ def heir_of(made: Group) -> Peer:
 def test_rule_83_a_leader_hands_over_within_a_moment():
     made = group(3)
     heir = heir_of(made)
-    assert heir.state.leads
+    assert heir.state.is_ready_leader
     assert heir.state.term == 2
 
 
 def test_rule_83_a_leader_goes_on_if_its_successor_does_not_stand():
     made = group(3)
-    made.drop = lambda sender, receiver, message: isinstance(message, TakeOver)
-    assert not heir_of(made).state.leads
-    made.submit(0, msg("a", 1, 1, 0))
+    made.drop = lambda sender, receiver, message: isinstance(message, TimeoutNow)
+    assert not heir_of(made).state.is_ready_leader
+    made.submit(0, make_message("a", 1, 1, 0))
     made.advance(1000)
-    assert made.peers[0].state.leads
+    assert made.peers[0].state.is_ready_leader
     assert made.peers[0].acks
 
 
 def test_rule_83_a_successor_has_everything_before_it_stands():
     made = group(3)
     made.drop = lambda sender, receiver, message: receiver == 1 and isinstance(message, Ballot) and bool(message.rounds)
-    made.submit(0, msg("a", 1, 1, 0))
+    made.submit(0, make_message("a", 1, 1, 0))
     made.advance(20)
     heir = heir_of(made)
-    assert not any(isinstance(message, TakeOver) for _, _, message in made.said)
+    assert not any(isinstance(message, TimeoutNow) for _, _, message in made.sent)
     made.drop = lambda sender, receiver, message: False
     made.advance(300)
-    assert heir.state.leads
+    assert heir.state.is_ready_leader

@@ -7,10 +7,10 @@ import pytest
 from node_runtime.core.answers import Accepted
 from node_runtime.core.steps import LinkChanged, Submitted, TurnDone
 from node_runtime.protocol.messages import Ballot, Grant, NodeId, PeerMessage, Policy, Round, TurnRefused, Vote, Written
-from node_runtime.protocol.round_codec import rendered
-from tests.scenarios.harness import MILLI, Group, Peer, heartbeat, solo, step
-from tests.scenarios.transcript import script, transcript, turns
-from tests.unit.node_maker import chain, log_of, msg
+from node_runtime.protocol.round_codec import file_bytes_of
+from tests.scenarios.harness import MILLISECOND, Group, Peer, heartbeat, single_node, step
+from tests.scenarios.transcript import dedent_transcript, transcript, turn_transcript
+from tests.unit.node_maker import chain_rounds, make_log, make_message
 
 
 def seated(nodes: int = 3, policy: Policy = Policy.TURNS, **options: int) -> Group:
@@ -18,19 +18,19 @@ def seated(nodes: int = 3, policy: Policy = Policy.TURNS, **options: int) -> Gro
     group = Group(nodes, policy, **options)
     group.elect(0)
     group.advance(50)
-    group.said.clear()
+    group.sent.clear()
     return group
 
 
 def three(group: Group, base: int = 0) -> None:
     """One message of each node, 2 before 1 before 0."""
     for place, node in enumerate((2, 1, 0)):
-        group.submit(node, msg(f"s{node}", base + 1, base * 10 + place, node))
+        group.submit(node, make_message(f"s{node}", base + 1, base * 10 + place, node))
 
 
 def truth(group: Group, node: int = 0) -> bytes:
     log = group.peers[node].state.log
-    return b"".join(rendered(log.round(index)) for index in range(1, log.decided + 1))
+    return b"".join(file_bytes_of(log.round(index)) for index in range(1, log.decided + 1))
 
 
 def grant(round_: Round, turn: int = 0, term: int = 1, attempt: int = 0, absent: frozenset[NodeId] = frozenset()) -> Grant:
@@ -39,8 +39,8 @@ def grant(round_: Round, turn: int = 0, term: int = 1, attempt: int = 0, absent:
 
 def follower(*rounds: Round, me: int = 1, decided: int = 0) -> Peer:
     """Node `me` follows node 0 in term 1 and holds these rounds."""
-    peer = solo(me, term=1, journal=rounds, decided=decided)
-    step(peer, (0, heartbeat(log_of(list(rounds)), 1)))
+    peer = single_node(me, term=1, journal=rounds, decided=decided)
+    step(peer, (0, heartbeat(make_log(list(rounds)), 1)))
     return peer
 
 
@@ -51,7 +51,7 @@ def test_the_permission_passes_between_writers_and_returns_to_the_leader():
     group = seated()
     three(group)
     group.advance(20)
-    assert turns(group) == script("""
+    assert turn_transcript(group) == dedent_transcript("""
         0>2 grant r2 turn 0
         2>0 written r2 turn 0
         2>1 grant r2 turn 1
@@ -64,10 +64,10 @@ def test_the_permission_passes_between_writers_and_returns_to_the_leader():
 
 def test_the_last_writer_reports_to_the_leader_which_starts_the_next_round():
     group = seated()
-    group.submit(2, msg("c", 1, 5, 2))
-    group.submit(1, msg("b", 1, 7, 1), msg("b", 2, 6, 1))
+    group.submit(2, make_message("c", 1, 5, 2))
+    group.submit(1, make_message("b", 1, 7, 1), make_message("b", 2, 6, 1))
     group.advance(40)
-    assert turns(group) == script("""
+    assert turn_transcript(group) == dedent_transcript("""
         0>2 grant r2 turn 0
         2>0 written r2 turn 0
         2>1 grant r2 turn 1
@@ -82,7 +82,7 @@ def test_the_winner_writes_the_whole_round_and_reports_to_all_nodes():
     group = seated(policy=Policy.WINNER)
     three(group)
     group.advance(20)
-    assert turns(group) == script("""
+    assert turn_transcript(group) == dedent_transcript("""
         0>2 grant r2 turn 0
         2>0 written r2 turn 0 last
         2>1 written r2 turn 0 last
@@ -93,10 +93,10 @@ def test_the_winner_writes_the_whole_round_and_reports_to_all_nodes():
 
 def test_writers_that_would_alternate_get_a_round_each_on_one_ballot():
     group = seated(writer_turns=1)
-    group.submit(1, *(msg(f"b{time}", 1, time, 1) for time in (1, 3, 5)))
-    group.submit(2, *(msg(f"c{time}", 1, time, 2) for time in (2, 4, 6)))
+    group.submit(1, *(make_message(f"b{time}", 1, time, 1) for time in (1, 3, 5)))
+    group.submit(2, *(make_message(f"c{time}", 1, time, 2) for time in (2, 4, 6)))
     group.advance(20)
-    assert transcript(group, Ballot, Grant, Written) == script("""
+    assert transcript(group, Ballot, Grant, Written) == dedent_transcript("""
         0>1 ballot t1 after r1: r2,r3; decided r1
         0>2 ballot t1 after r1: r2,r3; decided r1
         0>1 grant r2 turn 0
@@ -110,9 +110,9 @@ def test_writers_that_would_alternate_get_a_round_each_on_one_ballot():
 
 def test_consecutive_turns_of_a_node_are_one_write():
     group = seated()
-    group.submit(1, msg("b", 1, 1, 1), msg("x", 1, 2, 1), msg("b", 2, 3, 1))
+    group.submit(1, make_message("b", 1, 1, 1), make_message("x", 1, 2, 1), make_message("b", 2, 3, 1))
     group.advance(20)
-    assert turns(group).splitlines() == ["0>1 grant r2 turn 0", "1>0 written r2 turn 0 last"]
+    assert turn_transcript(group).splitlines() == ["0>1 grant r2 turn 0", "1>0 written r2 turn 0 last"]
 
 
 def test_clients_of_a_writer_are_answered_when_its_turn_is_written():
@@ -124,10 +124,10 @@ def test_clients_of_a_writer_are_answered_when_its_turn_is_written():
 
 
 def test_rule_37_a_turn_acknowledges_only_its_own_messages():
-    rounds = chain((1, [msg("b", 1, 1, 1), msg("c", 1, 2, 2), msg("b", 2, 3, 1)]))
-    peer = solo(1, term=1, journal=rounds)
-    peer.core.step(0, [Submitted([msg("b", 1, 1, 1), msg("b", 2, 3, 1)], "x")])
-    step(peer, (0, heartbeat(log_of(rounds), 1)))
+    rounds = chain_rounds((1, [make_message("b", 1, 1, 1), make_message("c", 1, 2, 2), make_message("b", 2, 3, 1)]))
+    peer = single_node(1, term=1, journal=rounds)
+    peer.core.step(0, [Submitted([make_message("b", 1, 1, 1), make_message("b", 2, 3, 1)], "x")])
+    step(peer, (0, heartbeat(make_log(rounds), 1)))
     write = step(peer, (0, grant(rounds[0]))).writes[0]
     assert peer.core.step(0, [TurnDone(write, short=False)]).answers == [Accepted("x", "b", [(1, 1, 0)])]
     write = step(peer, (0, grant(rounds[0], turn=2))).writes[0]
@@ -140,43 +140,43 @@ def test_rule_37_a_turn_acknowledges_only_its_own_messages():
 
 
 def test_a_grant_that_arrives_before_its_round_waits_for_it():
-    rounds = chain((1, []), (1, [msg("b", 1, 1, 1)]))
+    rounds = chain_rounds((1, []), (1, [make_message("b", 1, 1, 1)]))
     peer = follower(rounds[0])
     out = step(peer, (0, grant(rounds[1])))
     assert (out.writes, out.replies) == ([], [])
-    out = step(peer, (0, heartbeat(log_of(rounds[:1]), 1, rounds[1])))
-    assert [write.data for write in out.writes] == [rendered(rounds[1])]
+    out = step(peer, (0, heartbeat(make_log(rounds[:1]), 1, rounds[1])))
+    assert [write.data for write in out.writes] == [file_bytes_of(rounds[1])]
     assert peer.state.writer.early_grant is None
 
 
 def test_rule_42_a_waiting_grant_of_an_older_term_is_dropped():
-    rounds = chain((1, []), (1, [msg("b", 1, 1, 1)]))
+    rounds = chain_rounds((1, []), (1, [make_message("b", 1, 1, 1)]))
     peer = follower(rounds[0])
     step(peer, (0, grant(rounds[1])))
-    out = step(peer, (2, heartbeat(log_of(rounds[:1]), 2, rounds[1])))
+    out = step(peer, (2, heartbeat(make_log(rounds[:1]), 2, rounds[1])))
     assert out.writes == []
     assert peer.state.writer.early_grant is None
 
 
 def test_rule_42_a_grant_of_an_older_term_is_ignored():
-    rounds = chain((1, [msg("b", 1, 1, 1)]))
+    rounds = chain_rounds((1, [make_message("b", 1, 1, 1)]))
     peer = follower(*rounds)
-    step(peer, (2, heartbeat(log_of(rounds), 2)))
+    step(peer, (2, heartbeat(make_log(rounds), 2)))
     assert step(peer, (0, grant(rounds[0]))).writes == []
     assert len(step(peer, (2, grant(rounds[0], term=2))).writes) == 1
 
 
 def test_rule_42_a_writer_with_an_outdated_term_does_not_pass_the_permission_on():
-    rounds = chain((1, [msg("b", 1, 1, 1), msg("c", 1, 2, 2)]))
+    rounds = chain_rounds((1, [make_message("b", 1, 1, 1), make_message("c", 1, 2, 2)]))
     peer = follower(*rounds)
     order = step(peer, (0, grant(rounds[0]))).writes[0]
-    step(peer, (2, heartbeat(log_of(rounds), 2)))
+    step(peer, (2, heartbeat(make_log(rounds), 2)))
     out = peer.core.step(0, [TurnDone(order, short=False)])
     assert (out.replies, out.answers) == ([], [])
 
 
 def test_rule_39_a_grant_for_a_different_version_of_the_round_is_ignored():
-    ours, theirs = chain((1, [msg("b", 1, 1, 1)])), chain((1, [msg("b", 1, 1, 1, "theirs")]))
+    ours, theirs = chain_rounds((1, [make_message("b", 1, 1, 1)])), chain_rounds((1, [make_message("b", 1, 1, 1, "theirs")]))
     out = step(follower(*ours), (0, grant(theirs[0])))
     assert out.writes == []
     assert out.replies == [(0, TurnRefused(1, 1, 0, 0, False))]
@@ -188,19 +188,21 @@ def test_rule_39_no_turn_of_a_round_is_granted_or_written_before_the_round_is_de
     three(group)
     group.advance(60)
     assert group.peers[0].state.log.last.index == 2
-    assert (turns(group), bytes(group.file)) == ("", b"")
+    assert (turn_transcript(group), bytes(group.file)) == ("", b"")
 
 
 def test_rule_39_a_turn_is_written_at_its_agreed_offset():
-    rounds = chain((1, [msg("a", 1)]), (1, [msg("a", 2, 2, 0), msg("b", 1, 3, 1), msg("c", 1, 4, 2)]))
+    rounds = chain_rounds(
+        (1, [make_message("a", 1)]), (1, [make_message("a", 2, 2, 0), make_message("b", 1, 3, 1), make_message("c", 1, 4, 2)])
+    )
     peer = follower(*rounds, decided=1)
     write = step(peer, (0, grant(rounds[1], turn=1))).writes[0]
-    assert write.start == rounds[0].end + len(msg("a", 2, 2, 0).block)
-    assert write.data == msg("b", 1, 3, 1).block
+    assert write.start == rounds[0].end + len(make_message("a", 2, 2, 0).block)
+    assert write.data == make_message("b", 1, 3, 1).block
 
 
 def test_a_repeated_grant_is_ignored_but_a_new_attempt_is_not():
-    rounds = chain((1, [msg("b", 1, 1, 1)]))
+    rounds = chain_rounds((1, [make_message("b", 1, 1, 1)]))
     peer = follower(*rounds)
     assert len(step(peer, (0, grant(rounds[0]))).writes) == 1
     assert step(peer, (0, grant(rounds[0]))).writes == []
@@ -208,7 +210,7 @@ def test_a_repeated_grant_is_ignored_but_a_new_attempt_is_not():
 
 
 def test_a_grant_proves_that_its_round_and_all_earlier_ones_are_decided():
-    rounds = chain((1, [msg("a", 1)]), (1, [msg("b", 1, 1, 1)]))
+    rounds = chain_rounds((1, [make_message("a", 1)]), (1, [make_message("b", 1, 1, 1)]))
     peer = follower(*rounds)
     assert peer.state.log.decided == 0
     step(peer, (0, grant(rounds[1])))
@@ -217,7 +219,7 @@ def test_a_grant_proves_that_its_round_and_all_earlier_ones_are_decided():
 
 @pytest.mark.parametrize("turn", [1, 99])
 def test_a_nonexistent_turn_is_ignored(turn):
-    rounds = chain((1, [msg("b", 1, 1, 1)]))
+    rounds = chain_rounds((1, [make_message("b", 1, 1, 1)]))
     out = step(follower(*rounds), (0, grant(rounds[0], turn=turn)))
     assert (out.writes, out.replies) == ([], [])
 
@@ -227,15 +229,15 @@ def test_a_nonexistent_turn_is_ignored(turn):
 
 def test_rule_43_the_leader_replaces_a_stalled_writer_after_the_turn_timeout():
     group = seated()
-    group.submit(1, msg("b", 1, 5, 1))
-    group.submit(2, msg("c", 1, 7, 2))
+    group.submit(1, make_message("b", 1, 5, 1))
+    group.submit(2, make_message("c", 1, 7, 2))
     group.drop = lambda sender, receiver, message: isinstance(message, Grant) and receiver == 1
     group.advance(255)
     assert group.file == b""
     group.advance(10)
     assert group.file == truth(group)
     assert b"client c " in group.file
-    assert turns(group) == script("""
+    assert turn_transcript(group) == dedent_transcript("""
         0>1 grant r2 turn 0
         0>1 written r2 turn 2 last
         0>2 written r2 turn 2 last
@@ -253,10 +255,10 @@ def test_after_a_stall_the_leader_grants_each_turn_and_skips_a_writer_that_stall
     for base in range(2):
         three(group, base)
         group.advance(300)
-    group.said.clear()
+    group.sent.clear()
     three(group, 2)
     group.advance(100)
-    assert turns(group) == script("""
+    assert turn_transcript(group) == dedent_transcript("""
         0>2 grant r4 turn 0 absent [0, 1]
         2>0 written r4 turn 0
         2>0 grant r4 turn 1 absent [0, 1]
@@ -268,10 +270,10 @@ def test_after_a_stall_the_leader_grants_each_turn_and_skips_a_writer_that_stall
 
 def test_a_node_known_to_be_down_costs_no_timeout():
     group = seated()
-    group.submit(1, msg("b", 1, 1, 1))
-    group.submit(2, msg("c", 1, 2, 2))
+    group.submit(1, make_message("b", 1, 1, 1))
+    group.submit(2, make_message("c", 1, 2, 2))
     group.deliver()
-    group.asleep.add(2)
+    group.paused.add(2)
     group.peers[0].feed(LinkChanged(2, False))
     group.advance(20)
     assert group.file == truth(group)
@@ -279,7 +281,7 @@ def test_a_node_known_to_be_down_costs_no_timeout():
 
 
 def test_the_leader_writes_the_turns_of_absent_nodes():
-    rounds = chain((1, [msg("b", 1, 1, 1), msg("c", 1, 2, 2), msg("b", 2, 3, 1)]))
+    rounds = chain_rounds((1, [make_message("b", 1, 1, 1), make_message("c", 1, 2, 2), make_message("b", 2, 3, 1)]))
     peer = follower(*rounds)
     write = step(peer, (0, grant(rounds[0], absent=frozenset({2})))).writes[0]
     out = peer.core.step(0, [TurnDone(write, short=False)])
@@ -290,11 +292,11 @@ def test_a_late_writer_of_an_old_attempt_repeats_the_same_bytes():
     """Promise 6: both write; the file is the same."""
     group = seated()
     three(group)
-    group.asleep.add(2)
+    group.paused.add(2)
     group.advance(400)
     before = bytes(group.file)
     assert before == truth(group)
-    group.asleep.clear()
+    group.paused.clear()
     group.advance(500)
     assert group.file == before
 
@@ -306,12 +308,12 @@ def test_a_late_report_of_an_older_attempt_is_ignored():
     group.advance(20)
     leader = group.peers[0]
     round_ = leader.state.log.round(2)
-    chain_ = leader.leading.chain
+    chain_ = leader.leader_state.chain
     assert chain_ is not None
     assert (chain_.turn, chain_.attempt) == (1, 0)
-    leader.leading.chain = replace(chain_, attempt=1)
+    leader.leader_state.chain = replace(chain_, attempt=1)
     out = step(leader, (1, grant(round_, turn=2, attempt=0)))
-    assert (out.writes, leader.leading.chain) == ([], replace(chain_, attempt=1))
+    assert (out.writes, leader.leader_state.chain) == ([], replace(chain_, attempt=1))
 
 
 def test_the_leader_writes_immediately_for_a_writer_that_lacks_the_round():
@@ -331,11 +333,11 @@ def test_the_leader_writes_immediately_for_a_writer_that_lacks_the_round():
 
 
 def test_a_report_about_a_different_version_of_the_round_is_ignored():
-    ours, theirs = chain((1, [msg("b", 1, 1, 1)])), chain((1, [msg("b", 1, 1, 1, "theirs")]))
+    ours, theirs = chain_rounds((1, [make_message("b", 1, 1, 1)])), chain_rounds((1, [make_message("b", 1, 1, 1, "theirs")]))
     peer = follower(*ours)
-    step(peer, (0, Written(1, 1, theirs[0].digest, 0, 0, last=True)))
+    step(peer, (0, Written(1, 1, theirs[0].digest, 0, 0, is_last=True)))
     assert (peer.state.log.decided, peer.state.upto.written) == (0, 0)
-    step(peer, (0, Written(1, 1, ours[0].digest, 0, 0, last=True)))
+    step(peer, (0, Written(1, 1, ours[0].digest, 0, 0, is_last=True)))
     assert (peer.state.log.decided, peer.state.upto.written) == (1, 1)
 
 
@@ -350,12 +352,12 @@ def test_progress_reports_keep_a_long_round_from_timing_out():
 
     group.drop = hold
     for node in (1, 2):
-        group.submit(node, *(msg(f"s{node}", seq, seq * 2 + node, node) for seq in range(1, 21)))
+        group.submit(node, *(make_message(f"s{node}", seq, seq * 2 + node, node) for seq in range(1, 21)))
     started = group.now
     leader = group.peers[0].state
-    while leader.upto.written < 2 and group.now < started + 2000 * MILLI:
+    while leader.upto.written < 2 and group.now < started + 2000 * MILLISECOND:
         group.advance(15)
-        group.wire, held[:] = held[:], []
-    assert group.now - started > 2 * 250 * MILLI, "the round took longer than a turn may"
+        group.in_transit, held[:] = held[:], []
+    assert group.now - started > 2 * 250 * MILLISECOND, "the round took longer than a turn may"
     assert (leader.upto.written, leader.counters.get("timeouts")) == (2, None)
     assert group.file == truth(group)

@@ -8,35 +8,37 @@ from node_runtime.protocol.messages import (
     Ballot,
     Forward,
     Grant,
-    No,
     PeerMessage,
     TurnRefused,
     Vote,
     VoteReply,
     VoteRequest,
+    VoteResult,
     Written,
 )
 from tests.scenarios.harness import Group
 
 
-def line(sender: int, receiver: int, message: PeerMessage) -> str:
+def format_message(sender: int, receiver: int, message: PeerMessage) -> str:
     """Return a message as one line."""
     return f"{sender}>{receiver} {_FORMATTERS[type(message)](message)}"
 
 
 def transcript(group: Group, *kinds: type) -> str:
     """Return the messages of these kinds that were sent since the last transcript, in order."""
-    lines = [line(sender, receiver, message) for sender, receiver, message in group.said if isinstance(message, kinds)]
-    group.said.clear()
+    lines = [
+        format_message(sender, receiver, message) for sender, receiver, message in group.sent if isinstance(message, kinds)
+    ]
+    group.sent.clear()
     return "\n".join(lines)
 
 
-def turns(group: Group) -> str:
+def turn_transcript(group: Group) -> str:
     """Return the transcript of the messages that pass on the permission to write."""
     return transcript(group, Grant, Written, TurnRefused)
 
 
-def script(text: str) -> str:
+def dedent_transcript(text: str) -> str:
     """Remove indentation and blank lines from an expected transcript."""
     rows = [row.strip() for row in text.splitlines()]
     return "\n".join(row for row in rows if row)
@@ -56,7 +58,7 @@ def _ballot(message: Ballot) -> str:
 
 
 def _vote(message: Vote) -> str:
-    if message.reason is No.YES:
+    if message.reason is VoteResult.YES:
         return f"yes to r{message.index}"
     return f"no, {message.reason.name.lower()}: r{message.index}"
 
@@ -72,7 +74,7 @@ def _grant(message: Grant) -> str:
 
 
 def _written(message: Written) -> str:
-    return f"written r{message.round} turn {message.turn}{' last' if message.last else ''}"
+    return f"written r{message.round} turn {message.turn}{' last' if message.is_last else ''}"
 
 
 def _refused(message: TurnRefused) -> str:

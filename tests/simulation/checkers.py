@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any
 
-from node_runtime.core.steps import Asked, Submitted, WriteTurn
+from node_runtime.core.steps import ReadRequested, Submitted, WriteTurn
 from node_runtime.protocol.messages import NodeId, PeerMessage, Round
 
 if TYPE_CHECKING:
-    from tests.simulation.clients import Line
+    from tests.simulation.clients import SimConnection
     from tests.simulation.process import SimNode
     from tests.simulation.world import World
 
@@ -59,23 +59,25 @@ class Checker:
     def on_read(self, world: World, content: bytes, node: NodeId) -> None:
         """Somebody has read the shared file, or the copy of a node."""
 
-    def on_request(self, world: World, node: SimNode, request: Submitted | Asked) -> None:
+    def on_request(self, world: World, node: SimNode, request: Submitted | ReadRequested) -> None:
         """A node receives a client's request."""
 
-    def on_ack(self, world: World, connection: Line, session: str, seq: int, round_: int | None, offset: int | None) -> None:
+    def on_ack(
+        self, world: World, connection: SimConnection, session: str, seq: int, round_: int | None, offset: int | None
+    ) -> None:
         """A node acknowledges a message."""
 
-    def on_refused(self, world: World, connection: Line, session: str, seq: int, code: str) -> None:
+    def on_refused(self, world: World, connection: SimConnection, session: str, seq: int, code: str) -> None:
         """A node refuses a message."""
 
-    def on_last_seq(self, world: World, connection: Line, session: str, last: int | None) -> None:
+    def on_last_seq(self, world: World, connection: SimConnection, session: str, last: int | None) -> None:
         """A node reports the last sequence number of a session, or None if it cannot know."""
 
     def at_end(self, world: World) -> None:
         """Everything has healed and settled."""
 
 
-class Tell:
+class Notifier:
     """Has one method for each event of `Checker`, which calls only the checkers that override it."""
 
     def __init__(self, world: World, checkers: Iterable[Checker]) -> None:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from node_runtime.core.steps import Asked, Submitted
+from node_runtime.core.steps import ReadRequested, Submitted
 from node_runtime.protocol.blocks import native_body, render_block
-from node_runtime.protocol.messages import Message, Row
+from node_runtime.protocol.messages import Message, MessagePosition
 from tests.simulation.plan import MILLI
 
 if TYPE_CHECKING:
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 ENDLESS = 1 << 40  # messages
 
 
-class Line:
+class SimConnection:
     """One FIFO connection from a client to a node. The client ignores replies on a connection that it has replaced."""
 
     def __init__(self, client: SimClient, node: int) -> None:
@@ -40,14 +40,14 @@ class Line:
             world.notify.on_last_seq(self, session, last)
             world.after(world.rng.randint(50, 300), lambda: self.client.on_last_seq(self, last))
 
-        self._to_node(Asked(session, reply))
+        self._to_node(ReadRequested(session, reply))
 
-    def _to_node(self, item: Submitted | Asked) -> None:
+    def _to_node(self, item: Submitted | ReadRequested) -> None:
         world = self.client.world
         self._due = max(self._due, world.now + world.rng.randint(50, 300))
-        world.after(self._due - world.now, lambda: world.nodes[self.node].later(item))
+        world.after(self._due - world.now, lambda: world.nodes[self.node].enqueue_input(item))
 
-    def committed(self, session: str, rows: list[Row], *, again: bool = False) -> None:
+    def committed(self, session: str, rows: list[MessagePosition], *, is_duplicate: bool = False) -> None:
         """Deliver the node's acknowledgements to the client."""
         world = self.client.world
         for seq, round_, offset in rows:
@@ -73,7 +73,7 @@ class SimClient:
     def __init__(self, world: World, session: str, home: int) -> None:
         self.world = world
         self.session = session
-        self.connection = Line(self, home)
+        self.connection = SimConnection(self, home)
         self.unanswered: dict[int, tuple[int, str]] = {}
         self.next = 1
         self.message_limit = ENDLESS if "endless" in world.plan.kinds else world.plan.messages
@@ -94,7 +94,7 @@ class SimClient:
         self._fill_window()
         self._check_progress()
 
-    def on_acks(self, connection: Line, session: str, seqs: list[int]) -> None:
+    def on_acks(self, connection: SimConnection, session: str, seqs: list[int]) -> None:
         """Record acknowledgements and send more. Ignore those from an old connection."""
         if connection is not self.connection:
             return
@@ -107,7 +107,7 @@ class SimClient:
         else:
             self._send_more()
 
-    def on_failure(self, connection: Line, code: str) -> None:
+    def on_failure(self, connection: SimConnection, code: str) -> None:
         """Reconnect after a refusal on the current connection."""
         self.codes.append(code)
         if connection is not self.connection:
@@ -117,7 +117,7 @@ class SimClient:
         else:
             self._fail_over()
 
-    def on_last_seq(self, connection: Line, last: int | None) -> None:
+    def on_last_seq(self, connection: SimConnection, last: int | None) -> None:
         """Continue the session after the sequence number that the node reported, or ask again if it does not know."""
         if connection is not self.connection or not self._asking:
             return
@@ -129,7 +129,7 @@ class SimClient:
         self._send_more()
 
     def _resume_session_at(self, node: int) -> None:
-        self.connection = Line(self, node)
+        self.connection = SimConnection(self, node)
         self.connection.known = self.next - 1
         self._asking = True
         self._progress_at = self.world.now
@@ -170,7 +170,7 @@ class SimClient:
     def _send(self, seqs: list[int]) -> None:
         if seqs:
             connection = self.connection
-            connection.send([message_of(connection.node, self.session, seq, *self.unanswered[seq]) for seq in seqs])
+            connection.send([build_message(connection.node, self.session, seq, *self.unanswered[seq]) for seq in seqs])
 
     def _fail_over(self) -> None:
         plan = self.world.plan
@@ -187,7 +187,7 @@ class SimClient:
         if self._asking:
             self._resume_session_at(node)
             return
-        self.connection = Line(self, node)
+        self.connection = SimConnection(self, node)
         self._progress_at = self.world.now
         self._send(sorted(self.unanswered))
 
@@ -200,7 +200,7 @@ class SimClient:
         self.world.after(500 * MILLI, self._check_progress)
 
 
-class Crowd(SimClient):
+class ClientGroup(SimClient):
     """Many sessions of one message each, sent together. The keys of `unanswered` number the sessions."""
 
     def __init__(self, world: World, name: str, home: int) -> None:
@@ -229,10 +229,10 @@ class Crowd(SimClient):
         if seqs:
             connection = self.connection
             connection.send(
-                [message_of(connection.node, self._session_name(number), 1, *self.unanswered[number]) for number in seqs]
+                [build_message(connection.node, self._session_name(number), 1, *self.unanswered[number]) for number in seqs]
             )
 
-    def on_acks(self, connection: Line, session: str, seqs: list[int]) -> None:
+    def on_acks(self, connection: SimConnection, session: str, seqs: list[int]) -> None:
         """Record the acknowledgement of one session's message."""
         number = int(session.rpartition(".")[2])
         if connection is self.connection and self.unanswered.pop(number, None) is not None:
@@ -242,7 +242,7 @@ class Crowd(SimClient):
                 self._send_more()
 
 
-class Usurper(SimClient):
+class ConflictingClient(SimClient):
     """A client that reuses acknowledged sequence numbers for other messages. None may be acknowledged (invariant 58)."""
 
     def __init__(self, world: World, victim: SimClient) -> None:
@@ -260,22 +260,22 @@ class Usurper(SimClient):
         world = self.world
         taken = [seq for session, seq in world.acked if session == self.session]
         if taken:
-            self.connection = Line(self, self.choose_node())
+            self.connection = SimConnection(self, self.choose_node())
             seq = rng.choice(taken)
             self.connection.send(
-                [message_of(self.connection.node, self.session, seq, world.texts[self.session, seq][0], "usurped")]
+                [build_message(self.connection.node, self.session, seq, world.texts[self.session, seq][0], "usurped")]
             )
             self._tries -= 1
         if self._tries:
             world.after(rng.randint(100, 2000) * MILLI, self.start)
 
-    def on_acks(self, connection: Line, session: str, seqs: list[int]) -> None:
+    def on_acks(self, connection: SimConnection, session: str, seqs: list[int]) -> None:
         """Do nothing: the checkers report the violation."""
 
-    def on_failure(self, connection: Line, code: str) -> None:
+    def on_failure(self, connection: SimConnection, code: str) -> None:
         """Do nothing: a refusal is expected."""
 
 
-def message_of(node: int, session: str, seq: int, time: int, text: str) -> Message:
+def build_message(node: int, session: str, seq: int, time: int, text: str) -> Message:
     """Build a message as the node's client port does."""
     return Message(time, node, session, seq, render_block(node, native_body(session, time, text)))

@@ -5,14 +5,14 @@ from __future__ import annotations
 import random
 
 from tests.simulation.disk import SimDisk
-from tests.simulation.membership import is_calm
+from tests.simulation.membership import is_membership_stable
 from tests.simulation.plan import MEMBERS, MILLI
-from tests.simulation.rot import sound_frames
+from tests.simulation.rot import intact_frames
 
 
 def damage_old_data(world, node):
     """Flip a bit or clear a sector in a running node's journal or checkpoints, mostly before its older checkpoint."""
-    if node.core is None or node.frozen or not _may_damage(world, node) or not is_calm(world):
+    if node.core is None or node.frozen or not _may_damage(world, node) or not is_membership_stable(world):
         return
     if world.plan.keep == "all" and MEMBERS not in world.plan.kinds and world.rng.random() < 0.5:
         _damage_recent_frame(world, node)
@@ -21,7 +21,7 @@ def damage_old_data(world, node):
     if len(files.files) < 2:
         return
     older = files.last_two[0].index
-    resume = files.resume(older)
+    resume = files.resume_position(older)
     segments = [name for name in sorted(node.disk.names) if name.endswith(".log") and int(name[-12:-4]) < resume.segment]
     others = [name for name in sorted(node.disk.names) if name.endswith((".checkpoint", ".index", ".patch"))]
     if world.plan.keep == "recent":  # a damaged base may be the only one of its round, and then costs the journal at a start
@@ -41,7 +41,7 @@ def damage_old_data(world, node):
 def _damage_recent_frame(world, node):
     """Flip a bit in a frame of the last segment. The last two frames are spared, where it could pass for a torn write."""
     name = max(name for name in node.disk.names if name.endswith(".log"))
-    frames = sound_frames(node, name)[:-2]
+    frames = intact_frames(node, name)[:-2]
     if frames:
         node.rot += 1
         node.disk.flip(name, world.rng.choice(frames)[0] + 4, world.rng.randrange(8))
@@ -60,7 +60,7 @@ def flip_round(node, index):
     encoded = node.world.truth.rounds[index - 1].encoded
     for name in sorted(name for name in node.disk.names if name.endswith(".log")):
         content = node.disk.content(name)
-        for start, end in sound_frames(node, name):
+        for start, end in intact_frames(node, name):
             if encoded in content[start:end]:
                 node.disk.flip(name, content.index(encoded, start) + 3)
     node.rot += 1
@@ -81,7 +81,7 @@ def _roll_back_if_harmless(world, snapshot):
     if (
         node.journal.state != snapshot.state
         or node.state.role.leader in (None, node.id)
-        or node.state.log.lists != snapshot.lists
+        or node.state.log.member_lists != snapshot.lists
     ):
         return
     if all(node.durable.items() <= other.durable.items() for other in world.nodes):
@@ -101,7 +101,7 @@ class Snapshot:
     def __init__(self, node):
         self.node = node
         self.state = node.journal.state
-        self.lists = list(node.state.log.lists)
+        self.lists = list(node.state.log.member_lists)
         self._durable = dict(node.durable)
         self._files = {name: node.disk.content(name) for name in sorted(node.disk.names)}
 

@@ -282,12 +282,12 @@ class SimStorage:
             raise OSError(error, os.strerror(error), path)
         file.sync()
 
-    def info(self, handle: int) -> FileInfo:
+    def fstat(self, handle: int) -> FileInfo:
         """See `Storage`."""
         file, _ = self._open[handle]
         return FileInfo(len(file.seen), (1, file.number), file.links)
 
-    def info_at(self, path: str) -> FileInfo | None:
+    def stat(self, path: str) -> FileInfo | None:
         """See `Storage`."""
         self._check_faults("info_at", path)
         file = self._disk.names.get(path)
@@ -374,6 +374,6 @@ class SimStorage:
         file.locked_by = self
         return True
 
-    def nonce(self) -> bytes:
+    def random_id(self) -> bytes:
         """Return 16 bytes from the disk's random generator."""
         return self._disk.rng.randbytes(16)

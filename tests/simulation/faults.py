@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 from tests.simulation.clients import ENDLESS
 from tests.simulation.damage import damage_old_data, roll_back_later
 from tests.simulation.disk import SimDisk
-from tests.simulation.membership import change_members, is_calm, lose_a_disk_unnoticed
-from tests.simulation.node_disk import CALLS, STAGES, Doom, Freeze
+from tests.simulation.membership import change_members, is_membership_stable, lose_a_disk_unnoticed
+from tests.simulation.node_disk import CALLS, STAGES, PlannedDeath, PlannedFreeze
 from tests.simulation.plan import DEAD, MEMBERS, MILLI, SECOND, VANISH
-from tests.simulation.rot import flip_somewhere
+from tests.simulation.rot import flip_random_bit
 from tests.simulation.shapes import all_links, draw_cut
 
 if TYPE_CHECKING:
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from tests.simulation.world import World
 
 
-class FaultMaker:
+class FaultInjector:
     """Injects a random fault of the plan's kinds at random intervals."""
 
     def __init__(self, world: World) -> None:
@@ -95,7 +95,7 @@ class FaultMaker:
         world.after(rng.randint(1, world.plan.fault_every), self._inject_next)
 
     def _leader(self) -> SimNode | None:
-        leaders = [node for node in self._world.nodes if node.core is not None and node.core.state.leads]
+        leaders = [node for node in self._world.nodes if node.core is not None and node.core.state.is_ready_leader]
         return leaders[-1] if leaders else None
 
 
@@ -123,11 +123,11 @@ def _die_in_disk_call(world: World, node: SimNode) -> None:
     _kill(world, node)
 
 
-def _draw_death(world: World) -> Doom:
+def _draw_death(world: World) -> PlannedDeath:
     rng = world.rng
     kind = rng.choice((*CALLS, "any", "any", "pwrite", "fdatasync"))
     calls = rng.choice((0, 0, 1, 2, 5, 20))
-    return Doom(kind, calls, rng.choice(STAGES))
+    return PlannedDeath(kind, calls, rng.choice(STAGES))
 
 
 def _crash(world: World, node: SimNode) -> None:
@@ -157,10 +157,10 @@ def _freeze(world: World, node: SimNode) -> None:
         node.storage.pause = _draw_freeze(world)
 
 
-def _draw_freeze(world: World) -> Freeze:
+def _draw_freeze(world: World) -> PlannedFreeze:
     rng = world.rng
     kind = rng.choice(("any", "pread", "pwrite", "info_at", "fdatasync"))
-    return Freeze(kind, rng.choice((0, 0, 1, 2, 5, 20)), rng.randint(10, 3000) * MILLI, after=rng.random() < 0.5)
+    return PlannedFreeze(kind, rng.choice((0, 0, 1, 2, 5, 20)), rng.randint(10, 3000) * MILLI, after=rng.random() < 0.5)
 
 
 def _jump_clock(world: World, node: SimNode) -> None:
@@ -245,10 +245,10 @@ def _flip_bit(world: World, node: SimNode) -> None:
     damaged = {voter for voter in voters if world.nodes[voter].rot or world.nodes[voter].is_lost} | {node.id}
     if len(damaged) > (len(voters) - 1) // 2:
         return
-    if MEMBERS in world.plan.kinds and (node.id not in voters or not is_calm(world)):
+    if MEMBERS in world.plan.kinds and (node.id not in voters or not is_membership_stable(world)):
         return
     _kill(world, node)
-    if flip_somewhere(world, node):
+    if flip_random_bit(world, node):
         node.rot += 1
 
 

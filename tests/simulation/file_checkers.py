@@ -98,11 +98,11 @@ class OneWriter(Checker):
         expected = self.next.get(token)
         if write.turn > (furthest if expected is None else expected):
             raise Violation(self, f"node {node.id} wrote turn {write.turn} of {token}, of which {expected} is next")
-        for turn in range(write.turn, write.upto + 1):
+        for turn in range(write.turn, write.last_turn + 1):
             if self.writers.setdefault((*token, turn), node.id) != node.id:
                 raise Violation(self, f"turn {turn} of {token} was written by {self.writers[*token, turn]} and {node.id}")
-        self.next[token] = max(expected or 0, write.upto + 1)
-        self.furthest[token[:2]] = max(furthest, write.upto + 1)
+        self.next[token] = max(expected or 0, write.last_turn + 1)
+        self.furthest[token[:2]] = max(furthest, write.last_turn + 1)
 
 
 class WrittenIsTrue(Checker):

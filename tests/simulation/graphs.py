@@ -23,7 +23,7 @@ BOUND = 30 * SECOND  # until all are answered, even if their clients have to try
 SILENCE = 4 * SECOND  # longer than a message may wait for its answer
 
 
-class OrderlyClient(SimClient):
+class RoundRobinClient(SimClient):
     """Waits longer than a node does, so that it receives the refusal, and then tries the next node."""
 
     patience = 5 * SECOND
@@ -49,7 +49,7 @@ def try_graph(nodes: int, links: Iterable[Link], seed: int, writer: str = "turns
     """
     working = frozenset(links)
     plan = Plan.calm(seed, nodes=nodes, clients=nodes, messages=BEFORE, writer=writer, kinds=frozenset({"failover"}))
-    world = World(plan, client=OrderlyClient)
+    world = World(plan, client=RoundRobinClient)
     world.start()
     _wait_for_all_answers(world, "before any link was cut")
     world.network.cut(all_links(nodes) - working)
@@ -58,7 +58,7 @@ def try_graph(nodes: int, links: Iterable[Link], seed: int, writer: str = "turns
     has_majority = connected_majority(nodes, working) is not None
     for client in world.clients:
         client.codes.clear()
-        more(client, DURING)
+        add_messages(client, DURING)
     took = None
     if has_majority:
         took = _wait_for_first_answer(world, working)
@@ -68,7 +68,7 @@ def try_graph(nodes: int, links: Iterable[Link], seed: int, writer: str = "turns
         _check_all_refused(world, decided, working)
     world.network.heal()
     for client in world.clients:
-        more(client, AFTER)
+        add_messages(client, AFTER)
     _wait_for_all_answers(world, f"after the links {sorted(working)} were healed")
     limit = world.now + BOUND
     world.run_until(lambda: world.settled() or world.now > limit)
@@ -76,7 +76,7 @@ def try_graph(nodes: int, links: Iterable[Link], seed: int, writer: str = "turns
     return Outcome(took, world.totals.events)
 
 
-def more(client: SimClient, count: int) -> None:
+def add_messages(client: SimClient, count: int) -> None:
     """Make a client send `count` more messages."""
     done = client.finished
     client.message_limit += count

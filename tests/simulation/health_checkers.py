@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import Counter
 
 from node_runtime.core.reads import LOG_END
-from node_runtime.core.steps import Asked, Submitted
-from node_runtime.status import health_of
+from node_runtime.core.steps import ReadRequested, Submitted
+from node_runtime.status import check_health
 from tests.simulation.checkers import Checker, Violation
-from tests.simulation.clients import Line
+from tests.simulation.clients import SimConnection
 from tests.simulation.plan import SECOND
 
 TOO_LONG = 5 * SECOND
@@ -30,7 +30,7 @@ class HealthIsTrue(Checker):
                 self._check_node(world, process)
 
     def _check_node(self, world, node):
-        if node.core is None or not node.state.intake.count or not health_of(node.state)[0]:
+        if node.core is None or not node.state.intake.count or not check_health(node.state)[0]:
             del self.healthy_for[node.id]
             self.looked_at.pop(node.id, None)
             return
@@ -62,9 +62,9 @@ class EveryRequestIsAnswered(Checker):
         del self.questions[node.id]
 
     def on_request(self, world, node, request):
-        if isinstance(request, Asked) and request.session != LOG_END:  # readers check their own answers
+        if isinstance(request, ReadRequested) and request.session != LOG_END:  # readers check their own answers
             self.questions[node.id] += 1
-        elif isinstance(request, Submitted) and type(request.client) is Line:
+        elif isinstance(request, Submitted) and type(request.client) is SimConnection:
             self.messages[node.id] |= {(request.client, message.session, message.seq) for message in request.messages}
 
     def on_ack(self, world, connection, session, seq, round_, offset):

@@ -50,7 +50,7 @@ class OneVoteATerm(Checker):
         if isinstance(message, VoteRequest):
             self._record_vote(node.id, message.term, node.id)
         elif isinstance(message, VoteReply) and message.granted and not message.pre:
-            self._record_vote(node.id, message.asked, receiver)
+            self._record_vote(node.id, message.requested_term, receiver)
         stored = node.journal.state
         if stored.term < message.term:
             raise Violation(self, f"node {node.id} speaks in term {message.term}, but its disk says {stored.term}")
@@ -176,7 +176,7 @@ class CheckpointsAreTrue(Checker):
 
     def _compare(self, truth, checkpoint, sessions):
         index = checkpoint.round.index
-        byte_range = checkpoint.stretch(checkpoint.stretch_count - 1)
+        byte_range = checkpoint.hashed_range(checkpoint.range_count - 1)
         positions = {session: [seq, placed.round] for (session, seq), placed in truth.placed.items() if placed.round <= index}
         facts = {
             "round": [checkpoint.round.digest] == [round_.digest for round_ in truth.rounds[index - 1 : index]],

@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-from tests.simulation.clients import Line, message_of
-from tests.simulation.graphs import more
+from tests.simulation.clients import SimConnection, build_message
+from tests.simulation.graphs import add_messages
 from tests.simulation.plan import SECOND, Plan
 from tests.simulation.world import World
 
 DEFAULTS = {"copies": True, "keep": "recent", "checkpoint_bytes": 1024, "segment_bytes": 4096, "kept_bytes": 0, "window": 4}
 
 
-class LongLived(World):
+class CheckpointingWorld(World):
     def __init__(self, seed=1, **changes):
         super().__init__(Plan.calm(seed, **DEFAULTS | changes))
         self.start()
 
     @property
     def leader(self):
-        return next(node for node in self.nodes if node.core is not None and node.state.leads)
+        return next(node for node in self.nodes if node.core is not None and node.state.is_ready_leader)
 
     @property
     def followers(self):
@@ -30,7 +30,7 @@ class LongLived(World):
 
     def write(self, count, client=0):
         """Send messages, wait until they are acknowledged, and leave time for background work."""
-        more(self.clients[client], count)
+        add_messages(self.clients[client], count)
         self.until(lambda: self.clients[client].finished)
         self.wait(3 * SECOND)
 
@@ -43,8 +43,8 @@ class LongLived(World):
 
     def repeat(self, node, session, seqs, text=None):
         """Resend old messages, or another text with their numbers. Return the list that will receive the answers."""
-        connection = Repeater(self.clients[0], node.id)
-        connection.send([message_of(node.id, session, seq, 7, text or self.texts[session, seq][1]) for seq in seqs])
+        connection = RecordingConnection(self.clients[0], node.id)
+        connection.send([build_message(node.id, session, seq, 7, text or self.texts[session, seq][1]) for seq in seqs])
         return connection.answers
 
     def end(self):
@@ -52,12 +52,12 @@ class LongLived(World):
         self.finish()
 
 
-class Repeater(Line):
+class RecordingConnection(SimConnection):
     def __init__(self, client, node):
         super().__init__(client, node)
         self.answers = []
 
-    def committed(self, session, rows, *, again=False):
+    def committed(self, session, rows, *, is_duplicate=False):
         self.answers += rows
 
     def failed(self, session, seq, code, *details):

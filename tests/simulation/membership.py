@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from node_runtime.core.members import objection
+from node_runtime.core.members import rejection_reason
 from node_runtime.core.steps import AddMember, HandOver, RemoveMember
 from node_runtime.protocol.messages import Member
 
@@ -17,10 +17,10 @@ KEY = bytes(range(32))  # of the certificate that a former member had
 
 def change_members(world: World, _: SimNode) -> None:
     """Ask a leader for any change that it does not object to."""
-    leader = next((node for node in world.nodes if node.core is not None and node.core.state.leads), None)
+    leader = next((node for node in world.nodes if node.core is not None and node.core.state.is_ready_leader), None)
     if leader is None:
         return
-    member_ids = [member.seat for member in leader.state.members]
+    member_ids = [member.node_id for member in leader.state.members]
     lost = [node for node in world.nodes if node.is_lost]
     free = [node for node in world.nodes if node.id not in member_ids]
     requests: list[AddMember | RemoveMember | HandOver] = [HandOver(world.rng.choice(member_ids))]
@@ -31,14 +31,14 @@ def change_members(world: World, _: SimNode) -> None:
     if not lost:
         requests += [RemoveMember(node_id, KEY) for node_id in member_ids if _leaves_intact_journal(world, node_id)]
     request = world.rng.choice(requests)
-    if objection(leader.state, request):
+    if rejection_reason(leader.state, request):
         _lose_a_disk(world)
         return
-    if isinstance(request, AddMember) and not _wipe_disk(world, request.seat):
+    if isinstance(request, AddMember) and not _wipe_disk(world, request.node_id):
         return
     world.totals.changes[type(request).__name__] += 1
-    world.trace(leader.id, {"event": "wish", "what": type(request).__name__, "seat": request.seat})
-    leader.later(request)
+    world.trace(leader.id, {"event": "wish", "what": type(request).__name__, "seat": request.node_id})
+    leader.enqueue_input(request)
 
 
 def _leaves_intact_journal(world: World, leaver: int) -> bool:
@@ -56,7 +56,12 @@ def lose_a_disk_unnoticed(world: World, node: SimNode) -> None:
     """
     voters = world.truth.voters(world, len(world.truth.rounds))
     others = [world.nodes[node_id] for node_id in voters if node_id != node.id]
-    if node.id not in voters or len(others) < 2 or any(other.is_lost for other in world.nodes) or not is_calm(world):
+    if (
+        node.id not in voters
+        or len(others) < 2
+        or any(other.is_lost for other in world.nodes)
+        or not is_membership_stable(world)
+    ):
         return
     if world.plan.nodes == 1 and node.id == 0:
         return
@@ -69,14 +74,16 @@ def lose_a_disk_unnoticed(world: World, node: SimNode) -> None:
 
 
 def _lists_node(members: tuple[Member, ...], node: SimNode) -> bool:
-    return node.core is not None and (node.id, node.state.seat.journal) in [(member.seat, member.journal) for member in members]
+    return node.core is not None and (node.id, node.state.identity.journal) in [
+        (member.node_id, member.journal) for member in members
+    ]
 
 
-def is_calm(world: World) -> bool:
+def is_membership_stable(world: World) -> bool:
     """Return True if no node has an undecided member list, or may be about to create one."""
     listed = world.truth.lists[-1][0] if world.truth.lists else 0
     for node in world.nodes:
-        if node.core is None or node.state.log.listed > listed or node.has_queued(RemoveMember):
+        if node.core is None or node.state.log.members_round > listed or node.has_queued(RemoveMember):
             return False
         role = node.state.role
         if getattr(role, "change", None) is not None or getattr(role, "is_pausing", False):
@@ -88,7 +95,7 @@ def _wipe_disk(world: World, node_id: int) -> bool:
     """Give a joining node an empty disk. Return False if that is not safe now."""
     node = world.nodes[node_id]
     if node.was_member:  # also one that nobody has replaced since its disk vanished
-        if not is_calm(world):
+        if not is_membership_stable(world):
             return False
         node.lose_disk()
         world.after(world.rng.randint(1, 500_000), node.boot)
@@ -98,7 +105,7 @@ def _wipe_disk(world: World, node_id: int) -> bool:
 def _lose_a_disk(world: World) -> None:
     """Lose one member's disk permanently: at most one at a time, and only if the others are a majority."""
     voters = world.truth.voters(world, len(world.truth.rounds))
-    if len(voters) < 3 or any(node.is_lost for node in world.nodes) or not is_calm(world):
+    if len(voters) < 3 or any(node.is_lost for node in world.nodes) or not is_membership_stable(world):
         return
     node = world.nodes[world.rng.choice(voters)]
     if not _leaves_intact_journal(world, node.id):

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from node_runtime.protocol.messages import Ballot, Forward, NodeId, PeerMessage, Piece
+from node_runtime.protocol.messages import Ballot, FetchReply, Forward, NodeId, PeerMessage
 from tests.simulation.plan import MILLI, SECOND
 from tests.simulation.shapes import Link
 
@@ -210,4 +210,4 @@ def size_of(message: PeerMessage) -> int:
         return 110 + sum(len(round_.encoded) for round_ in message.rounds)
     if isinstance(message, Forward):
         return 40 + sum(len(forwarded.block) + 26 for forwarded in message.messages)
-    return 60 + (len(message.data) if isinstance(message, Piece) else 0)
+    return 60 + (len(message.data) if isinstance(message, FetchReply) else 0)

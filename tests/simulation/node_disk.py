@@ -42,7 +42,7 @@ class Killed(BaseException):
 
 
 @dataclass
-class Doom:
+class PlannedDeath:
     """A planned death: in a call of `kind` (or "any"), after skipping `calls` of them, at `stage` (see `STAGES`)."""
 
     kind: str
@@ -58,7 +58,7 @@ class Doom:
 
 
 @dataclass
-class Freeze:
+class PlannedFreeze:
     """A planned pause of `ticks`: in a call of `kind`, after skipping `calls` of them, before or after its effect."""
 
     kind: str
@@ -98,7 +98,7 @@ class NodeDisk:
     """A `Storage`: what is under `/shared` goes to the shared disk, all else to the node's own."""
 
     def __init__(
-        self, node: NodeId, own: SimDisk, shared: SimDisk, watcher: Watcher, planned_death: Doom | None = None
+        self, node: NodeId, own: SimDisk, shared: SimDisk, watcher: Watcher, planned_death: PlannedDeath | None = None
     ) -> None:
         self._node = node
         self._own = own.mount()
@@ -108,7 +108,7 @@ class NodeDisk:
         self._last_handle = 0
         self._dead = False
         self.planned_death = planned_death
-        self.pause: Freeze | None = None
+        self.pause: PlannedFreeze | None = None
 
     def kill(self) -> None:
         """Kill the process. What it wrote stays in the page cache."""
@@ -162,11 +162,11 @@ class NodeDisk:
         storage.fdatasync(inner)
         self._end_call("fdatasync", stage, None)
 
-    def info(self, handle: int) -> FileInfo:
+    def fstat(self, handle: int) -> FileInfo:
         """Return the size and identity of an open file."""
         stage = self._begin_call("info")
         storage, inner, _ = self._files[handle]
-        return self._end_call("info", stage, storage.info(inner))
+        return self._end_call("info", stage, storage.fstat(inner))
 
     def truncate(self, handle: int, size: int) -> None:
         """Set the size."""
@@ -187,10 +187,10 @@ class NodeDisk:
 
     # --- calls on paths ---
 
-    def info_at(self, path: str) -> FileInfo | None:
+    def stat(self, path: str) -> FileInfo | None:
         """Return the size and identity of the file at a path."""
         stage = self._begin_call("info_at")
-        return self._end_call("info_at", stage, self._storage_for(path).info_at(path))
+        return self._end_call("info_at", stage, self._storage_for(path).stat(path))
 
     def inode(self, path: str) -> int:
         """Return the inode number of the file at a path."""
@@ -222,10 +222,10 @@ class NodeDisk:
             self._watcher.slow(self._node)
         self._call_on_path("fsync_dir", path)
 
-    def nonce(self) -> bytes:
+    def random_id(self) -> bytes:
         """Return 16 random bytes."""
         stage = self._begin_call("nonce")
-        return self._end_call("nonce", stage, self._own.nonce())
+        return self._end_call("nonce", stage, self._own.random_id())
 
     # --- death ---
 

@@ -7,21 +7,21 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
 from node_runtime.core.consensus import Core
-from node_runtime.core.members import is_outside
+from node_runtime.core.members import is_uninvited
 from node_runtime.core.state import CoreState
-from node_runtime.core.steps import Asked, Input, LinkBusy, LinkChanged, Output, Received, Submitted, TurnDone
+from node_runtime.core.steps import Input, LinkBusy, LinkChanged, Output, ReadRequested, Received, Submitted, TurnDone
 from node_runtime.disk.journal import Journal
-from node_runtime.disk.shared_file import REPLACED, SharedFile
+from node_runtime.disk.shared_file import REPLACED_MARKER, SharedFile
 from node_runtime.disk.storage import create_durably, make_dir
-from node_runtime.effects import Duties
+from node_runtime.effects import Executor
 from node_runtime.errors import DiskError, FileDiskError, JournalError
-from node_runtime.node import PAUSED_TICKS
+from node_runtime.node import PAUSE_THRESHOLD_TICKS
 from node_runtime.protocol.config import Address, NodeConfig, Tunables
 from node_runtime.protocol.messages import ANY_JOURNAL, LEVEL, NodeId, PeerMessage, Policy, Round
 from node_runtime.startup import open_node
 from tests.simulation.checkers import Violation
 from tests.simulation.disk import SimDisk
-from tests.simulation.node_disk import Doom, Freeze, Killed, NodeDisk
+from tests.simulation.node_disk import Killed, NodeDisk, PlannedDeath, PlannedFreeze
 from tests.simulation.plan import MILLI, SECOND, VANISH
 
 if TYPE_CHECKING:
@@ -31,18 +31,18 @@ Sent = tuple[NodeId, PeerMessage, bool]  # receiver, message, whether it is bulk
 START = 100 * SECOND  # what a clock shows when the world begins
 
 
-class WatchedDuties(Duties):
+class WatchedExecutor(Executor):
     """The real executor, extended to notify the checkers as soon as something is durable or written."""
 
     def __init__(self, core: Core, journal: Journal, file: SharedFile, node: SimNode) -> None:
         super().__init__(core, journal, file, node)
         self._node = node
-        self._install = self.chores.install
-        self.chores.install = self._watched_install
+        self._install = self.tasks.install_checkpoint
+        self.tasks.install_checkpoint = self._watched_install
 
-    def obey(self, out: Output) -> list[Input]:
+    def execute(self, out: Output) -> list[Input]:
         """Execute the output of a step, and report the completed turns to the checkers."""
-        results = super().obey(out)
+        results = super().execute(out)
         for item in results:
             if isinstance(item, TurnDone) and not item.short:
                 self._node.world.notify.on_turn(self._node, item.write)
@@ -85,8 +85,8 @@ class SimNode:
         self.busy_until = 0
         self._flushed: list[tuple[int, list[Sent], int]] = []  # when to send, the messages, and the value of `starts`
         self.cost = 0  # processor time of each input
-        self.planned_death: Doom | None = None
-        self.planned_freeze: Freeze | None = None  # for the process that is started next
+        self.planned_death: PlannedDeath | None = None
+        self.planned_freeze: PlannedFreeze | None = None  # for the process that is started next
         self.starts = 0
         self.level = LEVEL  # the protocol level that it announces
         self.lost: dict[int, bytes] = {}  # the rounds that it had on a disk that is gone
@@ -109,7 +109,7 @@ class SimNode:
     @property
     def was_member(self) -> bool:
         """Whether it has ever been a member with its present journal."""
-        return self.core is None or not self.state.seat.is_new or not is_outside(self.state)
+        return self.core is None or not self.state.identity.is_new or not is_uninvited(self.state)
 
     @property
     def is_member(self) -> bool:
@@ -119,7 +119,7 @@ class SimNode:
         lists = self.world.truth.lists
         if not lists:
             return self.id < self.world.plan.nodes and not self.is_lost
-        listed = [member.journal for member in lists[-1][1] if member.seat == self.id]
+        listed = [member.journal for member in lists[-1][1] if member.node_id == self.id]
         return listed == [self.journal.identity] or (listed == [ANY_JOURNAL] and not self.is_lost)
 
     # --- the process ---
@@ -151,7 +151,7 @@ class SimNode:
         self.core = core
         self.storage.pause = self.planned_freeze
         self.planned_freeze = None
-        self.executor = WatchedDuties(core, self.journal, self.file, self)
+        self.executor = WatchedExecutor(core, self.journal, self.file, self)
         self._inbox = []
         self._held = []
         self._queue = []
@@ -162,7 +162,7 @@ class SimNode:
         before = self.durable
         self.durable = durable
         self._decided = log.decided
-        self._written = core.state.in_file
+        self._written = core.state.last_in_file
         self._synced = core.state.upto.synced
         self.trace({"event": "start", "last": log.last.index, "decided": log.decided, "recovering": core.state.recovering})
         self.world.notify.on_boot(self, before)
@@ -209,7 +209,7 @@ class SimNode:
             storage = NodeDisk(self.id, self.disk, self.world.shared, self.world)
             marker_dir = f"{self._marker_dir}/sim"
             make_dir(storage, marker_dir)
-            storage.close(create_durably(storage, marker_dir, f"node_{self.id}", REPLACED))
+            storage.close(create_durably(storage, marker_dir, f"node_{self.id}", REPLACED_MARKER))
             storage.kill()
         self.world.notify.on_lost(self)
         self.world.trace(self.id, {"event": "lost disk"})
@@ -274,7 +274,7 @@ class SimNode:
             self.world.notify.on_send(self, peer, message)
             self.world.network.send(self.id, peer, message, bulk=bulk)
 
-    def later(self, item: Input) -> None:
+    def enqueue_input(self, item: Input) -> None:
         """Queue an input for the core. Inputs that arrive at the same instant go into one step."""
         if self.core is not None:
             self._inbox.append(item)
@@ -285,11 +285,11 @@ class SimNode:
         """Return True if an input of this type is still queued, for example behind a slow disk."""
         return any(isinstance(item, kind) for item in self._inbox)
 
-    def with_next(self, item: Input) -> None:
+    def defer_input(self, item: Input) -> None:
         """Queue an input for the core's next step, without triggering a step."""
         self._held.append(item)
 
-    def sync(self, index: int) -> None:
+    def start_file_sync(self, index: int) -> None:
         """fsync the file a little later, as the daemon's thread does, one at a time."""
         if self._syncing == self.starts:
             return
@@ -307,15 +307,15 @@ class SimNode:
 
     def receive(self, sender: NodeId, message: PeerMessage) -> None:
         """Queue a message from a peer."""
-        self.later(Received(sender, message))
+        self.enqueue_input(Received(sender, message))
 
     def link(self, peer: NodeId, up: bool) -> None:
         """Tell the core that a connection came up or went down."""
-        self.later(LinkChanged(peer, up, self.world.nodes[peer].level))
+        self.enqueue_input(LinkChanged(peer, up, self.world.nodes[peer].level))
 
     def link_busy(self, peer: NodeId, busy: bool) -> None:
         """Tell the core whether a link is too busy for more bulk data."""
-        self.later(LinkBusy(peer, busy))
+        self.enqueue_input(LinkBusy(peer, busy))
 
     def pump(self) -> None:
         """Step the core, execute its output and feed the results back, as the daemon does. Restart after a disk failure."""
@@ -335,7 +335,7 @@ class SimNode:
                 inputs = self._step(inputs)
                 if not inputs:
                     break
-                if self.ticks() - began > PAUSED_TICKS:
+                if self.ticks() - began > PAUSE_THRESHOLD_TICKS:
                     self._held += inputs
                     self.world.after(max(0, self.busy_until - self.world.now), self.pump)
                     break
@@ -362,12 +362,12 @@ class SimNode:
         held = self._held
         self._held = []
         for item in inputs:
-            if isinstance(item, Submitted | Asked):
+            if isinstance(item, Submitted | ReadRequested):
                 self.world.notify.on_request(self, item)
         out = self.core.step(self.ticks(), held + inputs)
         self.world.totals.steps += 1
         self._observe()
-        return self.executor.obey(out)
+        return self.executor.execute(out)
 
     def _observe(self) -> None:
         """Report newly decided, written and synced rounds to the checkers."""
@@ -376,10 +376,10 @@ class SimNode:
         for index in range(max(self._decided, state.log.base.index) + 1, state.log.decided + 1):
             notify.on_decided(self, state.log.round(index))
         self._decided = state.log.decided
-        if state.in_file != self._written or state.upto.synced != self._synced:
-            self._written = state.in_file
+        if state.last_in_file != self._written or state.upto.synced != self._synced:
+            self._written = state.last_in_file
             self._synced = state.upto.synced
-            notify.on_written(self, state.in_file, state.upto.synced)
+            notify.on_written(self, state.last_in_file, state.upto.synced)
 
     def _die(self, start: int) -> None:
         """Kill the process and schedule a restart, unless the node has restarted since `start`."""
@@ -401,7 +401,7 @@ class SimNode:
         if due == self._wake_at:
             self.pump()
 
-    def _sync(self, executor: Duties, index: int) -> None:
+    def _sync(self, executor: Executor, index: int) -> None:
         if self.core is None or executor is not self.executor:
             return
         start = self.starts
@@ -414,7 +414,7 @@ class SimNode:
         def deliver_result() -> None:  # the result arrives a little after the sync, and only in the same process
             if start == self.starts:
                 self._syncing = -1
-                self.later(result)
+                self.enqueue_input(result)
 
         self.world.after(self.world.rng.randint(0, 20) * MILLI, deliver_result)
 
@@ -434,7 +434,7 @@ class SimNode:
 
     def note_durable(self, rounds: list[Round]) -> None:
         """Record that these rounds are fsynced."""
-        self.is_lost = self.is_lost and (not self.is_member or is_outside(self.state))
+        self.is_lost = self.is_lost and (not self.is_member or is_uninvited(self.state))
         for round_ in rounds:
             self.durable[round_.index] = round_.digest
         self.world.notify.on_durable(self, rounds)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from tests.simulation.checkers import Checker, Violation
 
 if TYPE_CHECKING:
-    from tests.simulation.clients import Line
+    from tests.simulation.clients import SimConnection
     from tests.simulation.world import World
 
 
@@ -18,7 +18,9 @@ class AckedIsWritten(Checker):
     The file may have just been truncated if `world.file_was_cut` is set. After a power loss, a repair restores it.
     """
 
-    def on_ack(self, world: World, connection: Line, session: str, seq: int, round_: int | None, offset: int | None) -> None:
+    def on_ack(
+        self, world: World, connection: SimConnection, session: str, seq: int, round_: int | None, offset: int | None
+    ) -> None:
         placed = world.truth.placed.get((session, seq))
         if placed is None:
             raise Violation(self, f"{session}:{seq} was acknowledged and is not decided")
@@ -36,7 +38,9 @@ class AckedIsWritten(Checker):
 class RepliesInOrder(Checker):
     """On one connection the answers to a session come in the order of its numbers, each once (docs/reference/protocols.md)."""
 
-    def on_ack(self, world: World, connection: Line, session: str, seq: int, round_: int | None, offset: int | None) -> None:
+    def on_ack(
+        self, world: World, connection: SimConnection, session: str, seq: int, round_: int | None, offset: int | None
+    ) -> None:
         before = connection.answered.get(session, 0)
         if seq <= before:
             raise Violation(self, f"{session}:{seq} was acknowledged after {before} on the same connection")
@@ -47,15 +51,17 @@ class SameMessage(Checker):
     """An acknowledgement is for the message that was sent, not for another one with its number; and a client that resends
     its own message gets no conflict (invariant 58)."""
 
-    def on_ack(self, world: World, connection: Line, session: str, seq: int, round_: int | None, offset: int | None) -> None:
+    def on_ack(
+        self, world: World, connection: SimConnection, session: str, seq: int, round_: int | None, offset: int | None
+    ) -> None:
         if not self._is_placed(world, connection, session, seq):
             raise Violation(self, f"{session}:{seq} was acknowledged, but another message has this number")
 
-    def on_refused(self, world: World, connection: Line, session: str, seq: int, code: str) -> None:
+    def on_refused(self, world: World, connection: SimConnection, session: str, seq: int, code: str) -> None:
         if code == "conflict" and self._is_placed(world, connection, session, seq):
             raise Violation(self, f"{session}:{seq} was refused for another message, but it is the one that was decided")
 
-    def _is_placed(self, world: World, connection: Line, session: str, seq: int) -> bool:
+    def _is_placed(self, world: World, connection: SimConnection, session: str, seq: int) -> bool:
         """Return True if the message of this connection was decided, through any node."""
         placed = world.truth.placed.get((session, seq))
         return placed is not None and placed.block.split(b"\n")[1] == connection.sent[session, seq].split(b"\n")[1]
@@ -64,7 +70,7 @@ class SameMessage(Checker):
 class CurrentAnswers(Checker):
     """A session's reported last number covers everything acknowledged before the query (invariant 57)."""
 
-    def on_last_seq(self, world: World, connection: Line, session: str, last: int | None) -> None:
+    def on_last_seq(self, world: World, connection: SimConnection, session: str, last: int | None) -> None:
         if last is None:
             return
         if last < connection.known:
@@ -132,7 +138,7 @@ class Converged(Checker):
             raise Violation(self, f"logs end differently: {[(s.me, s.log.decided, s.log.last.index) for s in states]}")
         for state in states:
             sessions = state.log.sessions
-            table = {session: sessions.last(session) for session in world.truth.last}
+            table = {session: sessions.last_seq(session) for session in world.truth.last}
             if table != world.truth.last or len(sessions) != len(table):
                 raise Violation(self, f"node {state.me} has {len(sessions)} sessions, {table}; decided are {world.truth.last}")
             queued = sum(map(len, state.intake.queues.values()))

@@ -8,33 +8,35 @@ import random
 from dataclasses import replace
 from types import SimpleNamespace
 
-from node_runtime.disk.frames import Owner
-from node_runtime.disk.shared_file import REPLACED
+from node_runtime.disk.frames import JournalOwner
+from node_runtime.disk.shared_file import REPLACED_MARKER
 from node_runtime.errors import JournalError, PeerProtocolError
 from node_runtime.protocol.codec import encode_frame, read_header
 from node_runtime.protocol.messages import VoteRequest
 from node_runtime.recovery.old_file import OldFile
 from node_runtime.recovery.rebuild import NewNode, rebuild
-from node_runtime.recovery.survivors import OldJournal, count_voters, examine, furthest
+from node_runtime.recovery.survivors import OldJournal, count_voters, inspect_journal, most_up_to_date
 from node_runtime.startup import open_node
 from tests.simulation.checkers import Violation
 from tests.simulation.clients import SimClient
 from tests.simulation.disk import SimDisk
-from tests.simulation.faults import FaultMaker
+from tests.simulation.faults import FaultInjector
 from tests.simulation.file_checkers import ByPermission
 from tests.simulation.plan import DEAD, VANISH, Plan
 from tests.simulation.process import SimNode
 from tests.simulation.world import World
 
 # No journal covers old parts of the file, so changes there go unnoticed. Lost and dead nodes are injected by this module.
-LEFT_OUT = frozenset({"file_cut", "file_gone", "usurp", "wander", DEAD, VANISH})
+EXCLUDED_KINDS = frozenset({"file_cut", "file_gone", "usurp", "wander", DEAD, VANISH})
 STAGED = "/staged/output.txt"
 
 
 def draw_plan(seed):
     """Draw a cluster and its faults; every second one has copies of the file."""
     plan = Plan.draw(seed, copies=seed % 2 == 1)
-    return replace(plan, nodes=min(plan.nodes, 5), kinds=plan.kinds - LEFT_OUT, crowd=0, fault_until=plan.fault_until // 2)
+    return replace(
+        plan, nodes=min(plan.nodes, 5), kinds=plan.kinds - EXCLUDED_KINDS, crowd=0, fault_until=plan.fault_until // 2
+    )
 
 
 class RecoveredNode(SimNode):
@@ -67,7 +69,7 @@ def run_with_recovery(plan):
     rng = random.Random(f"recovery {plan.seed}")
     old = World(plan)
     old.start()
-    FaultMaker(old).start()
+    FaultInjector(old).start()
     disaster = rng.randint(plan.fault_until // 4, plan.fault_until)
     old.run_until(lambda: old.now >= disaster)
     voters = old.truth.voters(old, len(old.truth.rounds))
@@ -102,7 +104,7 @@ def recover(old, kept, *, keeps_shared_file=True):
     members = [NewNode(node.disk.mount(), node.config(), f"node:{node.id}") for node in new.nodes[: old.plan.nodes]]
     staging = SimDisk(random.Random(0))
     staging.add_directory("/staged")
-    rebuilt = rebuild(furthest(survivors), files, members, staging.mount(), STAGED)
+    rebuilt = rebuild(most_up_to_date(survivors), files, members, staging.mount(), STAGED)
     staging.crash()
     for node in new.nodes:
         node.disk.crash()  # all of it has to be durable
@@ -115,7 +117,7 @@ def recover(old, kept, *, keeps_shared_file=True):
 
 def examine_nodes(world, nodes):
     """Examine the journals of these nodes."""
-    return [examine(_journal_of(world.nodes[node])) for node in nodes]
+    return [inspect_journal(_journal_of(world.nodes[node])) for node in nodes]
 
 
 def quorum_of(world, nodes):
@@ -124,12 +126,12 @@ def quorum_of(world, nodes):
 
 
 def _journal_of(node):
-    return OldJournal(node.disk.mount(), Owner(node.config().cluster_tag, node.id), "/data", "/data")
+    return OldJournal(node.disk.mount(), JournalOwner(node.config().cluster_tag, node.id), "/data", "/data")
 
 
 def _install(world, content, identities):
     for node in world.nodes:
-        marker = identities[node.id].hex().encode() + b"\n" if node.id in identities else REPLACED
+        marker = identities[node.id].hex().encode() + b"\n" if node.id in identities else REPLACED_MARKER
         world.shared.put(f"/shared/.votesync/sim/node_{node.id}", marker)
         if node.id in identities:
             disk, path = world.file_location(node.id)
@@ -158,7 +160,7 @@ def _initialize_checkers(old, new):
 
 def _check_nothing_is_dropped(old, new, survivors, file_owners):
     """Check that each decided message in a surviving file or the furthest journal keeps its offset (invariant 110)."""
-    leader = furthest(survivors)
+    leader = most_up_to_date(survivors)
     durable = {}
     if leader is not None and not old.nodes[leader.node].rot:
         durable = old.nodes[leader.node].durable

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from node_runtime.disk.frames import SEGMENT_HEADER, FrameReader, Owner, decode_promised, first_frame
+from node_runtime.disk.frames import SEGMENT_HEADER_BYTES, FrameReader, JournalOwner, decode_watermark, read_first_frame_number
 from node_runtime.errors import NewerFormatError
 
 if TYPE_CHECKING:
@@ -15,7 +15,7 @@ STATE = "/data/state"
 PROMISED = "/data/promised"
 
 
-def flip_somewhere(world: World, node: SimNode) -> bool:
+def flip_random_bit(world: World, node: SimNode) -> bool:
     """Flip one bit on the node's disk. Return False if there was nothing to flip.
 
     At most one copy of the state is damaged between two starts. If the plan has power losses, the last fsynced frame is spared:
@@ -36,7 +36,7 @@ def flip_somewhere(world: World, node: SimNode) -> bool:
         name = rng.choice(checkpoints)
         disk.flip(name, rng.randrange(len(disk.content(name))), rng.randrange(8))
         return True
-    spans = [(name, low, high) for name in segments for low, high in sound_frames(node, name)]
+    spans = [(name, low, high) for name in segments for low, high in intact_frames(node, name)]
     if world.plan.kinds & {"power", "crash"}:
         synced = [
             (name, low, high)
@@ -55,7 +55,7 @@ def _flip_watermark(node: SimNode, offset: int, bit: int) -> bool:
     """Flip a bit, unless that gives the watermark both another version and a wrong checksum: later formats look like that."""
     node.disk.flip(PROMISED, offset, bit)
     try:
-        decode_promised(Owner(node.config().cluster_tag, node.id).seed, node.disk.content(PROMISED))
+        decode_watermark(JournalOwner(node.config().cluster_tag, node.id).checksum_seed, node.disk.content(PROMISED))
     except NewerFormatError:
         node.disk.flip(PROMISED, offset, bit)
         return False
@@ -65,23 +65,23 @@ def _flip_watermark(node: SimNode, offset: int, bit: int) -> bool:
 def flip_first_frame(node: SimNode) -> None:
     """Flip a bit in the oldest frame of a stopped node's journal, where it cannot be mistaken for a torn write."""
     name = min(name for name in node.disk.names if "/journal/" in name and name.endswith(".log"))
-    node.disk.flip(name, sound_frames(node, name)[0][0] + 4, 0)
+    node.disk.flip(name, intact_frames(node, name)[0][0] + 4, 0)
     node.rot += 1
 
 
-def sound_frames(node: SimNode, name: str) -> list[tuple[int, int]]:
+def intact_frames(node: SimNode, name: str) -> list[tuple[int, int]]:
     """Return the intact frames of a segment as [start, end)."""
     storage = node.disk.mount()
     faults = node.disk.faults
     node.disk.faults = []
     try:
         handle = storage.open(name)
-        owner = Owner(node.config().cluster_tag, node.id)
-        reader = FrameReader(storage, handle, storage.info(handle).size, owner.seed)
-        header = storage.pread(handle, SEGMENT_HEADER, 0)
-        if first_frame(header, name, owner, int(name[-12:-4])) is None:
+        owner = JournalOwner(node.config().cluster_tag, node.id)
+        reader = FrameReader(storage, handle, storage.fstat(handle).size, owner.checksum_seed)
+        header = storage.pread(handle, SEGMENT_HEADER_BYTES, 0)
+        if read_first_frame_number(header, name, owner, int(name[-12:-4])) is None:
             return []
-        return [(frame.start, frame.end) for frame in reader.frames(SEGMENT_HEADER)]
+        return [(frame.start, frame.end) for frame in reader.frames(SEGMENT_HEADER_BYTES)]
     finally:
         storage.kill()
         node.disk.faults = faults

@@ -8,27 +8,27 @@ from itertools import count
 
 import pytest
 
-from node_runtime.checkpoints.making import Difference
+from node_runtime.checkpoints.making import CheckpointDelta
 from node_runtime.core.log import ORIGIN
 from node_runtime.core.rounds import build_round
 from node_runtime.core.steps import AddMember, Fetched, Received, RemoveMember
 from node_runtime.errors import ConfigError, SharedFileError
 from node_runtime.protocol.checkpoint import Checkpoint, encode_head, seal
-from node_runtime.protocol.messages import LEVEL, THE_FILE, Ballot, Fetch, Member, No, Piece, Policy, Vote
+from node_runtime.protocol.messages import FETCH_FILE, LEVEL, Ballot, Fetch, FetchReply, Member, Policy, Vote, VoteResult
 from node_runtime.protocol.round_codec import encode_member_round
 from node_runtime.startup import open_node
-from node_runtime.status import health_of, status_of
-from tests.simulation.clients import message_of
-from tests.simulation.graphs import more
-from tests.simulation.long_lived import LongLived, files, restart
+from node_runtime.status import build_status, check_health
+from tests.simulation.clients import build_message
+from tests.simulation.graphs import add_messages
+from tests.simulation.long_lived import CheckpointingWorld, files, restart
 from tests.simulation.membership import KEY
-from tests.simulation.node_disk import COPY, OUTPUT, Doom, NodeDisk
+from tests.simulation.node_disk import COPY, OUTPUT, NodeDisk, PlannedDeath
 from tests.simulation.plan import SECOND
 from tests.simulation.rot import flip_first_frame
 
 
 def running(messages=60, **changes):
-    world = LongLived(**changes)
+    world = CheckpointingWorld(**changes)
     world.write(messages)
     return world
 
@@ -52,7 +52,7 @@ def test_rule_90_all_nodes_make_the_same_bytes_whenever_they_make_them():
     contents = [[node.disk.content(name) for name in files(node, ".checkpoint")] for node in world.nodes]
     assert len(contents[0]) == 2
     crossing = [round_.index for round_ in world.truth.rounds if round_.offset // 1024 < round_.end // 1024]
-    assert [stretch.last for stretch in late.journal.checkpoints.newest.checkpoint.stretches()] == crossing
+    assert [stretch.last for stretch in late.journal.checkpoints.newest.checkpoint.hashed_ranges()] == crossing
     assert contents[0] == contents[1] == contents[2]
     world.end()
 
@@ -62,7 +62,7 @@ def test_rule_91_nothing_undecided_gets_into_a_checkpoint():
     leader = world.leader
     before = files(leader, ".checkpoint")
     world.network.lose = lambda link, message: isinstance(message, Ballot) and bool(message.rounds)
-    more(world.clients[0], 60)
+    add_messages(world.clients[0], 60)
     world.wait(2 * SECOND)
     assert leader.state.log.last.end > len(world.truth.file) + 1024
     assert files(leader, ".checkpoint") == before
@@ -77,8 +77,8 @@ def test_rule_91_a_start_reads_only_the_last_segments_and_knows_every_session(ke
     log = open_node(node.config(), NodeDisk(0, node.disk, world.shared, world), lambda: 0)[0].state.log
     assert int(files(node, ".log")[-1][-12:-4]) > 10
     assert len({path for call, path in node.disk.calls if call == "pread" and path.endswith(".log")}) <= 3 + 4 * (keep == "all")
-    assert {session: log.sessions.last(session) for session in world.truth.last} == world.truth.last
-    assert (len(log.sessions), log.lists) == (81, world.truth.lists)
+    assert {session: log.sessions.last_seq(session) for session in world.truth.last} == world.truth.last
+    assert (len(log.sessions), log.member_lists) == (81, world.truth.lists)
 
 
 def test_rule_91_damage_in_a_checkpoint_is_not_passed_on_to_the_next():
@@ -143,10 +143,10 @@ def test_terms_ascend_in_the_vote_log_of_a_leader_that_steps_down_while_it_makes
     world = running(0)
     leader = world.leader
     term = leader.state.term
-    more(world.clients[0], 30)
+    add_messages(world.clients[0], 30)
     world.until(lambda: files(leader, "made.tmp"))
     world.lines.clear()
-    leader.receive(world.followers[0].id, Vote(term + 1, 0, 0, No.STALE_TERM))
+    leader.receive(world.followers[0].id, Vote(term + 1, 0, 0, VoteResult.STALE_TERM))
     leader.pump()
     events = [json.loads(line.split(" ", 2)[2]) for line in world.lines]
     assert [(event["event"], event["term"]) for event in events] == [("step_down", term), ("checkpoint", term + 1)]
@@ -186,7 +186,7 @@ def test_rule_93_a_leader_keeps_what_a_member_is_about_to_need_but_not_for_ever(
     world = running(0)
     leader, slow = world.leader, world.followers[-1]
     world.network.lose = lambda link, message: (
-        link[1] == slow.id and (isinstance(message, Piece) or getattr(message, "rounds", ()))
+        link[1] == slow.id and (isinstance(message, FetchReply) or getattr(message, "rounds", ()))
     )
     world.write(60)
     assert leader.state.log.base.index <= slow.state.log.last.index
@@ -195,14 +195,14 @@ def test_rule_93_a_leader_keeps_what_a_member_is_about_to_need_but_not_for_ever(
 
 
 def test_rule_96_the_level_waits_for_every_member():
-    world = LongLived()
+    world = CheckpointingWorld()
     old = world.nodes[2]
     old.level, old.is_dead = 0, True
     world.write(0)
     old.is_dead = False
     old.boot()
     world.write(60)
-    status = status_of(world.leader.state, {})
+    status = build_status(world.leader.state, {})
     assert (status["level"], status["level_waits_for"], status["compacted"]) == (0, [2], 0)
     old.level = LEVEL
     old.kill()
@@ -224,7 +224,7 @@ def test_rule_94_a_node_that_was_away_fetches_only_what_it_lacks_and_spares_the_
     away.boot()
     world.end()
     assert {source for source, _ in requests} == {other.id}
-    assert min(fetch.offset for _, fetch in requests if fetch.size and fetch.checkpoint == THE_FILE) > had - 3000
+    assert min(fetch.offset for _, fetch in requests if fetch.size and fetch.checkpoint == FETCH_FILE) > had - 3000
 
 
 @pytest.mark.parametrize("trouble", ["file", "checkpoint", "silence"])
@@ -238,7 +238,7 @@ def test_rule_94_what_one_node_cannot_deliver_comes_from_another(trouble):
     elif trouble == "checkpoint":
         newest = other.journal.checkpoints.newest
         other.disk.flip(newest.path, newest.sessions.start)
-    lost = Piece if trouble == "silence" else Fetch  # or else it would repair itself
+    lost = FetchReply if trouble == "silence" else Fetch  # or else it would repair itself
     world.network.lose = lambda link, message: link[0] == other.id and isinstance(message, lost)
     away.boot()
     world.until(lambda: world.content(away.id) == world.truth.file)
@@ -248,15 +248,15 @@ def test_rule_94_what_one_node_cannot_deliver_comes_from_another(trouble):
 
 def test_rule_95_a_new_member_joins_from_a_checkpoint_and_knows_who_was_expelled():
     world = running(nodes=4, spares=1)
-    world.leader.later(RemoveMember(world.followers[-1].id, KEY))
+    world.leader.enqueue_input(RemoveMember(world.followers[-1].id, KEY))
     world.write(60)
-    world.until(lambda: world.leader.state.log.base.index > world.leader.state.log.listed)
-    world.leader.later(AddMember(4, "node:4"))
+    world.until(lambda: world.leader.state.log.base.index > world.leader.state.log.members_round)
+    world.leader.enqueue_input(AddMember(4, "node:4"))
     world.write(60)
     new = world.nodes[4].state
     assert 4 in new.nodes
     assert world.totals.happened["installed"]
-    assert (new.log.lists, [key for _, key in new.log.expelled], new.log.level) == (world.truth.lists, [KEY], 1)
+    assert (new.log.member_lists, [key for _, key in new.log.revoked_keys], new.log.level) == (world.truth.lists, [KEY], 1)
     world.end()
 
 
@@ -273,8 +273,8 @@ def test_rule_95_a_checkpoint_replaces_an_undecided_list_of_members():
     assert 7 in state.peers
     world.leave_behind(away)
     newest = other.journal.checkpoints.newest
-    assert core.step(0, [Fetched(newest.checkpoint, other.journal.sessions_of(newest), other.id)]).install
-    assert (state.log.lists, state.log.last.digest) == (world.truth.lists, newest.round.digest)
+    assert core.step(0, [Fetched(newest.checkpoint, other.journal.read_sessions(newest), other.id)]).install
+    assert (state.log.member_lists, state.log.last.digest) == (world.truth.lists, newest.round.digest)
     assert (state.term, state.voted_for) == vote
 
 
@@ -332,8 +332,8 @@ def test_rule_92_a_node_may_die_at_every_write_of_a_transfer_a_checkpoint_and_a_
         node = world.followers[-1]
         world.leave_behind(node)
         node.boot()
-        node.storage.planned_death = Doom(call, number // 2, ("before", "after")[number % 2])
-        world.after(SECOND, lambda world=world: more(world.clients[0], 30))
+        node.storage.planned_death = PlannedDeath(call, number // 2, ("before", "after")[number % 2])
+        world.after(SECOND, lambda world=world: add_messages(world.clients[0], 30))
         world.until(lambda node=node, end=world.now + 4 * SECOND: node.core is None or node.world.now > end)
         if node.core is not None:
             break
@@ -374,7 +374,7 @@ def test_rule_97_a_node_says_what_it_lacks_if_no_other_copy_has_it():
     world.file_was_cut = True
     world.nodes[0].disk.mount().unlink(COPY)
     world.wait(3 * SECOND)
-    assert "output.txt lacks bytes 0 to" in health_of(world.nodes[0].state)[1]
+    assert "output.txt lacks bytes 0 to" in check_health(world.nodes[0].state)[1]
 
 
 def test_rule_98_old_messages_are_compared_with_the_file():
@@ -403,8 +403,10 @@ def test_rule_98_a_damaged_copy_is_repaired_before_it_is_believed():
 
 def test_the_bytes_of_a_checkpoint_are_those_of_format_1():
     """A change here needs a new CHECKPOINT_VERSION, and a reader for the old one."""
-    difference = Difference(Checkpoint(ORIGIN, (), b""), every=100)
+    difference = CheckpointDelta(Checkpoint(ORIGIN, (), b""), interval_bytes=100)
     change = encode_member_round(ORIGIN, 1, (Member(0, b"j" * 16, True, "a:1"),), KEY, LEVEL)
-    difference.add([change, build_round(change, 1, Policy.TURNS, [message_of(0, name, 1, 5, "x") for name in "abc"])], upto=2)
-    content = encode_head(difference.checkpoint(), b"cluster!") + b"".join(difference.sessions.merged_with(()))
+    difference.add(
+        [change, build_round(change, 1, Policy.TURNS, [build_message(0, name, 1, 5, "x") for name in "abc"])], upto=2
+    )
+    content = encode_head(difference.build_checkpoint(), b"cluster!") + b"".join(difference.sessions.merged_with(()))
     assert seal(hashlib.sha256(content)).hex() == "48ae138f99c8932c16b513570e1797070195de9ddbdd3b4dad00c0c1e5a68d8956534e44"

@@ -5,19 +5,19 @@ import json
 
 import pytest
 
-from node_runtime.core.members import objection
+from node_runtime.core.members import rejection_reason
 from node_runtime.core.rounds import build_round
 from node_runtime.core.steps import AddMember, RemoveMember
-from node_runtime.disk.journal import MAX_BROKEN
-from node_runtime.protocol.messages import THE_ROUNDS, Fetch, Piece, Policy
+from node_runtime.disk.journal import MAX_BROKEN_FILES
+from node_runtime.protocol.messages import FETCH_ROUNDS, Fetch, FetchReply, Policy
 from node_runtime.protocol.round_codec import pack_rounds
-from node_runtime.status import health_of, status_of
-from tests.simulation.clients import message_of
+from node_runtime.status import build_status, check_health
+from tests.simulation.clients import build_message
 from tests.simulation.damage import clear_sector, flip_round
-from tests.simulation.graphs import more
+from tests.simulation.graphs import add_messages
 from tests.simulation.long_lived import files, restart
 from tests.simulation.membership import KEY
-from tests.simulation.node_disk import COPY, Doom
+from tests.simulation.node_disk import COPY, PlannedDeath
 from tests.simulation.plan import SECOND
 from tests.simulation.test_checkpoints import harm, running
 
@@ -29,7 +29,7 @@ def count(node, name):
 
 
 def until_repaired(node, part="journal"):
-    node.world.until(lambda: count(node, f"repaired_{part}") and not node.state.damage and not node.journal.suspects)
+    node.world.until(lambda: count(node, f"repaired_{part}") and not node.state.damage and not node.journal.unreadable_rounds)
 
 
 def events(node, kind):
@@ -40,7 +40,7 @@ def events(node, kind):
 def serve_no_rounds(world, nodes):
     """These nodes behave like those of 0.2.0."""
     world.network.lose = lambda link, message: (
-        link[0] in nodes and isinstance(message, Piece) and message.checkpoint == THE_ROUNDS
+        link[0] in nodes and isinstance(message, FetchReply) and message.checkpoint == FETCH_ROUNDS
     )
 
 
@@ -70,7 +70,7 @@ def test_rule_102_a_running_node_finds_and_repairs_damage_and_a_replay_of_everyt
     DAMAGE[damage](node)
     until_repaired(node)
     world.write(5)
-    assert (node.starts, node.state.term, node.state.leads) == (1, term, True)
+    assert (node.starts, node.state.term, node.state.is_ready_leader) == (1, term, True)
     restart(node)
     assert not node.state.recovering
     assert has_whole_log(node)
@@ -89,7 +89,9 @@ def test_rule_102_an_old_index_a_patch_and_a_sector_that_cannot_be_read_are_repl
         node.disk.fail("pread", errno.EIO, times=1 << 30, path="00000001.log")
     else:
         node.disk.flip(files(node, ending)[0], 70)
-        node.journal.checkpoints.map_of(node.journal.checkpoints.newest.round.index)  # the damaged index is no longer cached
+        node.journal.checkpoints.map_containing(
+            node.journal.checkpoints.newest.round.index
+        )  # the damaged index is no longer cached
     until_repaired(node)
     assert node.starts == 1
     assert all(node.journal.is_readable(round_.index) for round_ in world.truth.rounds)
@@ -117,16 +119,18 @@ def test_rule_102_rounds_that_do_not_lead_to_the_known_digest_are_never_stored()
     node, last = world.followers[0], world.truth.rounds[-3]
     forged = list(world.truth.rounds[: last.index])
     for seq in (98, 99):
-        forged.append(build_round(forged[-1], last.term, Policy.TURNS, [message_of(0, "c0", seq, 1, "forged")]))
+        forged.append(build_round(forged[-1], last.term, Policy.TURNS, [build_message(0, "c0", seq, 1, "forged")]))
     flip_round(node, last.index + 1)
     requests = []
 
     def answer_with_forgery(link, message):
-        is_request = isinstance(message, Fetch) and message.checkpoint == THE_ROUNDS
+        is_request = isinstance(message, Fetch) and message.checkpoint == FETCH_ROUNDS
         if is_request:
             requests.append(message)
             rounds = forged[message.offset - 1 :]
-            node.receive(link[1], Piece(message.term, THE_ROUNDS, message.offset, len(rounds), b"".join(pack_rounds(rounds))))
+            node.receive(
+                link[1], FetchReply(message.term, FETCH_ROUNDS, message.offset, len(rounds), b"".join(pack_rounds(rounds)))
+            )
         return is_request
 
     world.network.lose = answer_with_forgery
@@ -158,7 +162,7 @@ def test_rule_102_a_node_may_lose_power_at_every_write_of_a_repair(call):
         world = running(10, **NO_CHECKPOINTS)
         node = world.followers[0]
         flip_round(node, 5)
-        node.storage.planned_death = Doom(call, number // 2, ("before", "after")[number % 2])
+        node.storage.planned_death = PlannedDeath(call, number // 2, ("before", "after")[number % 2])
         world.until(lambda node=node: node.core is None or count(node, "repaired_journal"))
         if node.core is not None:
             break
@@ -175,12 +179,12 @@ def test_rule_102_a_node_may_lose_power_at_every_write_of_a_repair(call):
 def test_rules_102_and_103_a_leader_with_old_damage_replaces_a_follower():
     world = running(keep="all", copies=False)
     leader, replaced = world.leader, world.followers[0]
-    leader.later(RemoveMember(replaced.id, KEY))
+    leader.enqueue_input(RemoveMember(replaced.id, KEY))
     world.until(lambda: not replaced.is_member)
     flip_round(leader, 5)
     replaced.lose_disk()
     replaced.boot()
-    leader.later(AddMember(replaced.id, "node:1"))
+    leader.enqueue_input(AddMember(replaced.id, "node:1"))
     world.until(lambda: replaced.id in leader.state.nodes)
     assert (leader.starts, count(leader, "repaired_journal")) == (1, 1)
     world.write(5)
@@ -194,11 +198,11 @@ def test_rule_103_a_leader_with_damage_keeps_the_members_that_may_have_the_sound
     dead.kill()
     flip_round(leader, 5)
     world.until(lambda: leader.state.damage)
-    assert "may have the only intact copy" in objection(leader.state, RemoveMember(alive.id))
-    assert not objection(leader.state, RemoveMember(dead.id))
+    assert "may have the only intact copy" in rejection_reason(leader.state, RemoveMember(alive.id))
+    assert not rejection_reason(leader.state, RemoveMember(dead.id))
     world.network.lose = None
     until_repaired(leader)
-    assert not objection(leader.state, RemoveMember(alive.id))
+    assert not rejection_reason(leader.state, RemoveMember(alive.id))
 
 
 def test_rule_103_a_leader_that_cannot_get_rounds_for_a_member_hands_over():
@@ -206,7 +210,7 @@ def test_rule_103_a_leader_that_cannot_get_rounds_for_a_member_hands_over():
     leader = world.leader
     serve_no_rounds(world, range(4))
     flip_round(leader, 5)
-    leader.later(AddMember(3, "node:3"))
+    leader.enqueue_input(AddMember(3, "node:3"))
     world.until(lambda: 3 in leader.state.nodes)
     assert world.leader is not leader
     assert leader.starts == 1
@@ -222,14 +226,14 @@ def test_rules_104_and_106_damage_in_all_copies_is_reported_and_a_client_that_me
         harm(node, offset)
     world.until(lambda: all(node.state.damage for node in world.nodes))
     node = world.nodes[0]
-    (damage,) = status_of(node.state, {})["damage"]
+    (damage,) = build_status(node.state, {})["damage"]
     assert damage["part"] == "file"
     assert damage["start"] <= offset < damage["end"]
     answers = world.repeat(node, "c0", [3])
     world.until(lambda: answers)
     assert answers == [(3, "damaged")]
     assert [event["part"] for event in events(node, "damage")] == ["file"]
-    assert health_of(node.state) == (True, ""), "new messages are still written"
+    assert check_health(node.state) == (True, ""), "new messages are still written"
 
     world.nodes[1].disk.flip(COPY, offset)  # as from a backup
     world.until(lambda: not any(node.state.damage for node in world.nodes))
@@ -310,10 +314,12 @@ def test_rule_109_a_compacted_journal_keeps_few_broken_files():
     world = running(0, nodes=1)
     node = world.nodes[0]
     storage = node.disk.mount()
-    for number in range(2 * MAX_BROKEN):
+    for number in range(2 * MAX_BROKEN_FILES):
         storage.open(f"/data/journal/{number:08d}.log.broken", create=True)
     world.write(40)
-    assert files(node, ".broken") == [f"/data/journal/{number:08d}.log.broken" for number in range(MAX_BROKEN, 2 * MAX_BROKEN)]
+    assert files(node, ".broken") == [
+        f"/data/journal/{number:08d}.log.broken" for number in range(MAX_BROKEN_FILES, 2 * MAX_BROKEN_FILES)
+    ]
 
 
 # --- checkpoints and restart points ---
@@ -339,7 +345,7 @@ def test_rule_107_a_start_replays_few_rounds_however_small_they_are(copies):
     node.boot()
     log = node.state.log
     assert not log.is_in_memory(log.last.index - 9), "only what was replayed is in memory"
-    assert log.sessions.last("c0") == 75
+    assert log.sessions.last_seq("c0") == 75
     assert has_whole_log(node)
 
 
@@ -350,7 +356,7 @@ def test_rule_107_restart_points_leave_checkpoints_as_they_are():
     restart(node)
     world.write(60)
     crossing = [round_.index for round_ in world.truth.rounds if round_.offset // 4096 < round_.end // 4096]
-    assert [stretch.last for stretch in node.journal.checkpoints.newest.checkpoint.stretches()] == crossing
+    assert [stretch.last for stretch in node.journal.checkpoints.newest.checkpoint.hashed_ranges()] == crossing
     restart(node)
     assert has_whole_log(node)
     world.end()
@@ -360,7 +366,7 @@ def test_rule_107_a_restart_point_from_before_the_newest_checkpoint_is_deleted()
     world = running(20, keep="all", window=1, checkpoint_bytes=4096)
     node = world.followers[0]
     assert files(node, "/restart")
-    more(world.clients[0], 30)
+    add_messages(world.clients[0], 30)
     world.until(lambda: files(node, ".checkpoint"))
     restart(node)
     assert not files(node, "/restart")

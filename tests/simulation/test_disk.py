@@ -19,7 +19,7 @@ def disk_with_file(seed: int, data: bytes) -> tuple[SimDisk, SimStorage, int]:
 def test_both_storages_implement_the_interface():
     storages: list[Storage] = [OsStorage(), SimDisk(random.Random(0)).mount()]
     for storage in storages:
-        assert len(storage.nonce()) == 16
+        assert len(storage.random_id()) == 16
 
 
 def test_synced_bytes_survive_every_crash():
@@ -66,7 +66,7 @@ def test_a_name_without_fsync_dir_may_vanish_and_a_rename_is_atomic():
         write_all(storage, fresh, b"new", 0)
         storage.fdatasync(fresh)
         storage.rename("/d/t", "/d/f")
-        assert storage.info(handle).links == 0
+        assert storage.fstat(handle).links == 0
         disk.crash()
         seen.add(disk.content("/d/f"))
     assert seen == {b"old", b"new"}

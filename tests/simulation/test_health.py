@@ -5,19 +5,19 @@ import errno
 import pytest
 
 from node_runtime.core.health import diagnose
-from node_runtime.metrics import Facts, metrics_of
+from node_runtime.metrics import NodeStats, render_metrics
 from node_runtime.protocol.messages import Ballot, Forward, VoteReply, VoteRequest
-from node_runtime.status import health_of
+from node_runtime.status import check_health
 from tests.long import mostly_long
-from tests.simulation.clients import message_of
+from tests.simulation.clients import build_message
 from tests.simulation.damage import Snapshot
-from tests.simulation.long_lived import LongLived, Repeater
+from tests.simulation.long_lived import CheckpointingWorld, RecordingConnection
 from tests.simulation.plan import SECOND
 from tests.simulation.shapes import all_links, directed_graphs
 
 
 def cluster(**changes):
-    world = LongLived(**{"keep": "all", "checkpoint_bytes": 1 << 24, "copies": False} | changes)
+    world = CheckpointingWorld(**{"keep": "all", "checkpoint_bytes": 1 << 24, "copies": False} | changes)
     world.write(0)
     return world
 
@@ -28,13 +28,13 @@ def send(node):
     session = f"probe{len(world.texts)}"
     world.texts[session, 1] = (7, "probe")
     world.invoked[session, 1] = world.now
-    line = Repeater(world.clients[0], node.id)
-    line.send([message_of(node.id, session, 1, 7, "probe")])
+    line = RecordingConnection(world.clients[0], node.id)
+    line.send([build_message(node.id, session, 1, 7, "probe")])
     return line.answers
 
 
 def healthy_nodes(world):
-    return [node.id for node in world.nodes if health_of(node.state)[0]]
+    return [node.id for node in world.nodes if check_health(node.state)[0]]
 
 
 def check_law(world):
@@ -72,7 +72,7 @@ def test_rule_99_a_follower_that_the_leader_does_not_hear_knows_it_without_a_mes
     node, leader = world.followers[0], world.leader
     world.network.cut({(node.id, leader.id)})
     assert check_law(world) == {node.id: "no_quorum"}
-    assert health_of(node.state)[1] == f"the leader, node {leader.id}, receives nothing from this node"
+    assert check_health(node.state)[1] == f"the leader, node {leader.id}, receives nothing from this node"
 
 
 @pytest.mark.parametrize("copies", [False, True])
@@ -113,7 +113,7 @@ def test_rule_99_a_follower_that_gets_no_rounds_says_how_far_behind_it_is():
     assert check_law(world) == {node.id: "unavailable"}
     decided = len(world.truth.rounds)
     assert diagnose(node.state).why == f"behind the cluster: has round {had} of {decided}"
-    metrics = metrics_of(node.state, Facts("sim", False, 0, 0, 0, {}, {}, {}))
+    metrics = render_metrics(node.state, NodeStats("sim", False, 0, 0, 0, {}, {}, {}))
     assert f"votesync_lag_rounds {decided - had}\n" in metrics
 
 
@@ -122,7 +122,7 @@ def test_rule_99_a_node_whose_messages_get_lost_says_so_before_it_gives_them_up(
     node = world.followers[0]
     world.network.lose = lambda link, message: isinstance(message, Forward)
     answers = send(node)
-    world.until(lambda: answers or not health_of(node.state)[0])
+    world.until(lambda: answers or not check_health(node.state)[0])
     assert not answers
 
 

@@ -66,7 +66,7 @@ def test_rule_62_a_returning_node_catches_up_at_seventy_percent_of_the_link_capa
     rate = mbit * MBIT
     world = loaded(3, 2, max(1, round(rate / 1_600_000)))
     world.run_until(lambda: world.totals.acked > 0)
-    absent = next(node for node in world.nodes if not node.state.leads)
+    absent = next(node for node in world.nodes if not node.state.is_ready_leader)
     start, term = absent.state.log.last.end, absent.state.term
     absent.kill()
     world.run_until(lambda: len(world.truth.file) > start + min(2 * rate, 12_000_000))
@@ -81,4 +81,4 @@ def test_rule_62_a_returning_node_catches_up_at_seventy_percent_of_the_link_capa
 
 
 def leader(world: World) -> SimNode:
-    return next(node for node in world.nodes if node.core is not None and node.state.leads)
+    return next(node for node in world.nodes if node.core is not None and node.state.is_ready_leader)

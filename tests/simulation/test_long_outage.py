@@ -2,7 +2,7 @@
 
 import errno
 
-from tests.simulation.graphs import more
+from tests.simulation.graphs import add_messages
 from tests.simulation.plan import SECOND, Plan
 from tests.simulation.world import World
 
@@ -15,11 +15,11 @@ def test_rule_59_a_journal_can_be_opened_after_many_undecided_rounds_were_cut():
     world = World(plan)
     world.start()
     assert world.run_until(lambda: all(client.finished for client in world.clients))
-    lonely = next(node for node in world.nodes if node.state.leads)
+    lonely = next(node for node in world.nodes if node.state.is_ready_leader)
     voter, absent = [node for node in world.nodes if node is not lonely]
     absent.kill()
     voter.disk.fail("pwrite", errno.ENOSPC, times=1 << 30, path=".log")
-    more(world.clients[0], MANY)
+    add_messages(world.clients[0], MANY)
     while lonely.state.log.last.index - lonely.state.log.decided < MANY:  # each time that it is elected it adds a round
         pause = world.now + 2 * SECOND
         world.run_until(lambda pause=pause: world.now > pause)
@@ -29,7 +29,7 @@ def test_rule_59_a_journal_can_be_opened_after_many_undecided_rounds_were_cut():
     lonely.kill()
     voter.disk.faults.clear()
     absent.boot()
-    more(world.clients[0], 5)
+    add_messages(world.clients[0], 5)
     assert world.run_until(lambda: all(client.finished for client in world.clients))
     lonely.boot()
     assert world.run_until(world.settled)

@@ -5,15 +5,15 @@ Heartbeats are 100 s apart, for those of a real month would take the simulator h
 
 import pytest
 
-from node_runtime.core.members import objection
+from node_runtime.core.members import rejection_reason
 from node_runtime.core.steps import AddMember, RemoveMember
-from tests.simulation.long_lived import LongLived, files
+from tests.simulation.long_lived import CheckpointingWorld, files
 from tests.simulation.plan import SECOND
 
 HOUR = 3600 * SECOND
 
 
-class Month(LongLived):
+class Month(CheckpointingWorld):
     def _read_later(self):
         for node in self.file_owners:
             self.notify.on_read(self.content(node), node)
@@ -28,8 +28,8 @@ class Month(LongLived):
         node.lose_disk()
         for wish in RemoveMember(node.id), AddMember(node.id, f"node:{node.id}"):
             self.work(1)
-            assert not objection(self.leader.state, wish)
-            self.leader.later(wish)
+            assert not rejection_reason(self.leader.state, wish)
+            self.leader.enqueue_input(wish)
         node.boot()
 
 
@@ -51,7 +51,7 @@ def test_journals_and_memory_stay_flat(days):
         for node in world.nodes:
             assert len(files(node)) <= 12
             assert len(node.state.log._rounds) + len(node.journal._map) + len(node.journal.checkpoints.files) < 20
-            assert len(node.state.nodes) == 3
+            assert len(node.state.voters) == 3
     world.end()
     assert world.now > days * 24 * HOUR
     assert world.totals.happened["installed"] >= days

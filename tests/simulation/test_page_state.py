@@ -6,13 +6,13 @@ from bisect import bisect_right
 import pytest
 
 from node_runtime.protocol.votelog import encode
-from node_runtime.status import role_of
+from node_runtime.status import role_name
 from tests.simulation.checkers import Checker, Violation
 from tests.simulation.plan import MILLI, Plan
 from tests.simulation.runner import run_plan
 from tests.simulation.world import World
 from votesync_cli.insight.timeline.history import DECIDED, UNKNOWN, ProcessChange, StateHistory, describe_frame
-from votesync_cli.votes.cluster_state import ClusterFold, term_at
+from votesync_cli.votes.cluster_state import ClusterTracker, term_at
 from votesync_cli.votes.events import LogReader
 
 
@@ -25,7 +25,7 @@ class PageShowsTheTruth(Checker):
         self._old_logs = old_logs
         self.history = StateHistory(origin=0)
         self._states = {}  # by time: what was compared with the truth
-        self._fold = ClusterFold()
+        self._fold = ClusterTracker()
         self._reader = LogReader()
         self._random = None
 
@@ -34,7 +34,7 @@ class PageShowsTheTruth(Checker):
             self._random = random.Random(world.plan.seed)
             self._compare_later(world)
         if event["event"] == "start":
-            event = event | {"nodes": len(node.state.nodes), "pid": 1, "joins": node.state.seat.is_new}
+            event = event | {"nodes": len(node.state.nodes), "pid": 1, "joins": node.state.identity.is_new}
         if event["event"] != "state" or not self._old_logs:
             line = encode({"ts": world.now / 1e6, "mono": world.now, "node": node.id, **event})
             event = self._reader.read(line)
@@ -44,7 +44,7 @@ class PageShowsTheTruth(Checker):
 
     def at_end(self, world):
         """The page looks up in its rows what was compared."""
-        rows = self.history.take()
+        rows = self.history.take_new_rows()
         tracks = {
             node: [point for point in rows.progress if point.node == node] for node in (DECIDED, *range(len(world.nodes)))
         }
@@ -81,16 +81,16 @@ class PageShowsTheTruth(Checker):
 
     def _compare_node(self, node, shown):
         core = node.state
-        self._expect(shown.is_leader, role_of(core) == "leader", f"whether node {node.id} leads")
+        self._expect(shown.is_leader, role_name(core) == "leader", f"whether node {node.id} leads")
         if self._old_logs:
             self._expect(shown.last, None, f"the log of node {node.id}")
             if shown.term is not None:
-                self._expect((shown.term, shown.role), (core.term, role_of(core)), f"node {node.id}")
+                self._expect((shown.term, shown.role), (core.term, role_name(core)), f"node {node.id}")
             return
-        truth = ("paused" if node.paused else "running", role_of(core), core.term, core.role.leader, core.log.last.index)
+        truth = ("paused" if node.paused else "running", role_name(core), core.term, core.role.leader, core.log.last.index)
         self._expect((shown.process, shown.role, shown.term, shown.leader, shown.last), truth, f"node {node.id}")
-        learners = tuple(member.seat for member in core.members if not member.voter)
-        self._expect((shown.voters, shown.learners), (core.nodes, learners), f"the members at node {node.id}")
+        learners = tuple(member.node_id for member in core.members if not member.voter)
+        self._expect((shown.voters, shown.learners), (core.voters, learners), f"the members at node {node.id}")
         for index in range(max(1, shown.last - 12), shown.last + 1):
             term = term_at(shown.terms, index)
             if core.log.is_in_memory(index) and (term is not None or index == shown.last):
@@ -104,7 +104,7 @@ class PageShowsTheTruth(Checker):
             self._expect(
                 term_at(shown.decided_terms, round_.index) or round_.term, round_.term, f"decided round {round_.index}"
             )
-        leaders = [node.state for node in world.nodes if node.core and node.state.leads]
+        leaders = [node.state for node in world.nodes if node.core and node.state.is_ready_leader]
         newest_term = max(node.term or 0 for node in shown.nodes.values())
         for leader in leaders:
             if leader.term == newest_term and not self._old_logs:

@@ -5,7 +5,7 @@ import random
 import pytest
 
 from node_runtime.core.reads import LOG_END, readable_end
-from node_runtime.core.steps import Asked
+from node_runtime.core.steps import ReadRequested
 from tests.simulation.checkers import Checker, Violation
 from tests.simulation.plan import MILLI, Plan
 from tests.simulation.runner import run_plan
@@ -26,7 +26,7 @@ class CurrentReads(Checker):
     def read_now_and_then(self, world, rng):
         node = rng.choice(world.nodes)
         required = self.known_end
-        node.later(Asked(LOG_END, lambda end: self.check(world, node, required, end)))
+        node.enqueue_input(ReadRequested(LOG_END, lambda end: self.check(world, node, required, end)))
         world.after(rng.randint(1, 150) * MILLI, lambda: self.read_now_and_then(world, rng))
 
     def check(self, world, node, required, end):

@@ -4,26 +4,26 @@ from itertools import pairwise
 
 import pytest
 
-from node_runtime.core.members import is_step
+from node_runtime.core.members import is_single_change
 from node_runtime.protocol.messages import Ballot, Member
-from node_runtime.recovery.rebuild import member_lists
-from tests.simulation.graphs import more
+from node_runtime.recovery.rebuild import membership_steps
+from tests.simulation.graphs import add_messages
 from tests.simulation.plan import SECOND, Plan
 from tests.simulation.recovery import draw_plan, examine_nodes, quorum_of, recover, run_with_recovery
 from tests.simulation.rot import flip_first_frame
-from tests.simulation.two_leaders import let_pass, settled, until
+from tests.simulation.two_leaders import run_for, settled_members, until
 from tests.simulation.world import World
 
 
 def calm_world(**changes):
     world = World(Plan.calm(1, **changes))
     world.start()
-    return world, *settled(world)
+    return world, *settled_members(world)
 
 
 def send_more(world, count):
     acked = world.totals.acked
-    more(world.clients[0], count)
+    add_messages(world.clients[0], count)
     until(world, lambda: world.totals.acked >= acked + count, "the messages are acknowledged")
 
 
@@ -59,9 +59,9 @@ def test_rule_110_the_furthest_of_the_surviving_journals_is_continued():
 def cut_off_leader_with_a_proposal(world, leader):
     world.network.lose = lambda link, message: link[0] == leader.id and isinstance(message, Ballot)
     world.clients[0]._reconnect(leader.id)
-    more(world.clients[0], 1)
+    add_messages(world.clients[0], 1)
     until(world, lambda: leader.state.log.last.end > len(world.truth.file), "the leader proposes a round")
-    let_pass(world, SECOND // 100)
+    run_for(world, SECOND // 100)
     leader.kill()
 
 
@@ -96,9 +96,9 @@ def test_rule_110_a_compacted_journal_keeps_its_sessions_and_takes_old_bytes_fro
 def test_rule_111_the_new_members_replace_the_old_ones_one_at_a_time(old, new):
     before = tuple([Member(node, b"o" * 16, True) for node in old])
     after = tuple([Member(node, b"n" * 16, True) for node in new])
-    lists = [before, *member_lists(before, after)]
+    lists = [before, *membership_steps(before, after)]
     assert lists[-1] == after
-    assert all(later and is_step(earlier, later) for earlier, later in pairwise(lists))
+    assert all(later and is_single_change(earlier, later) for earlier, later in pairwise(lists))
 
 
 def test_rule_112_only_intact_journals_of_members_count_as_a_majority():
@@ -115,7 +115,7 @@ def test_rule_112_only_intact_journals_of_members_count_as_a_majority():
     third.lose_disk()
     third.boot()
     third.kill()
-    assert quorum_of(world, [first.id, third.id]).able == (first.id,), "an empty journal is another voter"
+    assert quorum_of(world, [first.id, third.id]).able_to_vote == (first.id,), "an empty journal is another voter"
 
 
 def test_rule_112_examining_and_rebuilding_change_nothing_of_the_old_cluster():

@@ -9,7 +9,7 @@ import pytest
 from node_runtime.errors import DiskError
 from tests.simulation.checkers import Checker, Violation
 from tests.simulation.disk import SimDisk
-from tests.simulation.node_disk import OUTPUT, STAGES, Doom, Killed, NodeDisk
+from tests.simulation.node_disk import OUTPUT, STAGES, Killed, NodeDisk, PlannedDeath
 from tests.simulation.plan import KINDS, MEMBERS, Plan
 from tests.simulation.runner import Result, run_many, run_plan
 from tests.simulation.shrink import explain, shrink
@@ -106,7 +106,7 @@ class Deaf:
 def test_a_process_can_die_before_during_or_after_a_write(stage):
     shared, watcher = SimDisk(random.Random(1)), Deaf()
     shared.add_directory("/shared")
-    storage = NodeDisk(0, SimDisk(random.Random(2)), shared, watcher, Doom("pwrite", 1, stage))
+    storage = NodeDisk(0, SimDisk(random.Random(2)), shared, watcher, PlannedDeath("pwrite", 1, stage))
     handle = storage.open(OUTPUT, create=True)
     storage.pwrite(handle, b"a" * 100, 0)
     with pytest.raises(Killed):

@@ -29,7 +29,7 @@ def change_disks(world: World, *fsync_ms: int) -> None:
 
 
 def leads(world: World) -> list[SimNode]:
-    return [node for node in world.nodes if node.core is not None and node.state.leads]
+    return [node for node in world.nodes if node.core is not None and node.state.is_ready_leader]
 
 
 def time_to_lead(world: World) -> float:

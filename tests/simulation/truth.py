@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 SEPARATOR = b"#" * 56 + b"\n"
 
 
-class Placed(NamedTuple):
+class MessagePosition(NamedTuple):
     """The position of a message: its rank among all messages, its round, and the offset of its block in the file."""
 
     rank: int
@@ -43,7 +43,7 @@ class Truth(Checker):
         self.terms: list[int] = []  # for each round, the term of the first node that considered it decided
         self.ends: list[int] = [0]  # ends[n]: the size of the file when round n is written
         self.file = bytearray()
-        self.placed: dict[tuple[str, int], Placed] = {}
+        self.placed: dict[tuple[str, int], MessagePosition] = {}
         self.last: dict[str, int] = {}
         self.lists: list[tuple[int, tuple[Member, ...]]] = []  # decided lists of members, each with its round
 
@@ -51,7 +51,7 @@ class Truth(Checker):
         """Return the voters for round `index`: those of the last member list at or before it (invariant 77)."""
         for listed, members in reversed(self.lists):
             if listed <= index:
-                return [member.seat for member in members if member.voter]
+                return [member.node_id for member in members if member.voter]
         return list(range(world.plan.nodes))
 
     def on_boot(self, world: World, node: SimNode, before: dict[int, bytes]) -> None:
@@ -99,7 +99,7 @@ class Truth(Checker):
                 raise Violation(self, f"round {round_.index} is not sorted at {name}")
             before = message[:4]
             self.last[message.session] = message.seq
-            self.placed[message.session, message.seq] = Placed(len(self.placed), round_.index, len(self.file), block)
+            self.placed[message.session, message.seq] = MessagePosition(len(self.placed), round_.index, len(self.file), block)
             self.file += block
         if before is not None:
             self.file += SEPARATOR

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from node_runtime.core.state import Change, Leader
+from node_runtime.core.state import Leader, MemberChange
 from node_runtime.protocol.messages import Ballot, PeerMessage, VoteRequest
 from tests.simulation.checkers import Violation
-from tests.simulation.graphs import more
+from tests.simulation.graphs import add_messages
 from tests.simulation.plan import SECOND, Plan
 from tests.simulation.shapes import Link, both_ways
 
@@ -37,40 +37,40 @@ def play(world: World) -> None:
     Raises: Violation, also if the nodes do not reach the states that the script needs.
     """
     first, second = world.plan.history.split()
-    old, *others = settled(world)
+    old, *others = settled_members(world)
     first_spare, second_spare = world.nodes[world.plan.nodes :]  # the spare that each leader may add
     for spare, change in ((first_spare, first), (second_spare, second)):
         if change == ADD:
             _add_learner(world, old, spare)
     witness = others.pop()  # votes for both leaders, gets no rounds from the second, and is never a candidate
     _request_change(old, first, first_spare, others[0])
-    until(world, lambda: old.state.log.listed > old.state.log.decided, "the first leader changes the members")
+    until(world, lambda: old.state.log.members_round > old.state.log.decided, "the first leader changes the members")
     split(world, [old, first_spare], [*others, witness, second_spare])
     world.network.lose = lambda link, message: _is_kept_from(witness, link, message)
-    more(world.clients[1], 5)
+    add_messages(world.clients[1], 5)
     until(world, lambda: any(_is_elected(node) for node in others), "there is a second leader")
     new = next(node for node in others if _is_elected(node))
     _request_change(new, second, second_spare, old)
-    let_pass(world, 2 * SECOND)
+    run_for(world, 2 * SECOND)
     world.network.lose = None
     split(world, [old, first_spare, witness], [*others, second_spare])
     first_side = (old, first_spare)  # both have the first leader's list
-    until(world, lambda: any(node.state.leads for node in first_side), "the first leader's list elects somebody")
-    more(world.clients[0], 5)
-    let_pass(world, 2 * SECOND)
+    until(world, lambda: any(node.state.is_ready_leader for node in first_side), "the first leader's list elects somebody")
+    add_messages(world.clients[0], 5)
+    run_for(world, 2 * SECOND)
     world.network.heal()
 
 
-def settled(world: World) -> list[SimNode]:
+def settled_members(world: World) -> list[SimNode]:
     """Wait until the initial members have the same log. Return them, the leader first."""
     until(world, world.settled, "the cluster starts")
     members = world.nodes[: world.plan.nodes]
-    return sorted(members, key=lambda node: not node.state.leads)
+    return sorted(members, key=lambda node: not node.state.is_ready_leader)
 
 
 def _add_learner(world: World, leader: SimNode, spare: SimNode) -> None:
     """Add a node as a learner, and pause it before it has kept up long enough to become a voter."""
-    _start_change(leader, Change(spare.id, f"node:{spare.id}"))
+    _start_change(leader, MemberChange(spare.id, f"node:{spare.id}"))
     awake = [*world.nodes[: world.plan.nodes], spare]
     until(world, lambda: all(_is_listed(node, spare) for node in awake), f"node {spare.id} learns")
     spare.pause(True)
@@ -78,7 +78,7 @@ def _add_learner(world: World, leader: SimNode, spare: SimNode) -> None:
 
 def _is_listed(node: SimNode, spare: SimNode) -> bool:
     log = node.state.log
-    return spare.id in [member.seat for member in log.members] and log.decided == log.last.index
+    return spare.id in [member.node_id for member in log.members] and log.decided == log.last.index
 
 
 def _request_change(leader: SimNode, change: str, spare: SimNode, member: SimNode) -> None:
@@ -86,13 +86,13 @@ def _request_change(leader: SimNode, change: str, spare: SimNode, member: SimNod
     if change == ADD:
         spare.pause(False)
     else:
-        _start_change(leader, Change(member.id, None))
+        _start_change(leader, MemberChange(member.id, None))
 
 
-def _start_change(leader: SimNode, change: Change) -> None:
+def _start_change(leader: SimNode, change: MemberChange) -> None:
     """Start a membership change directly, bypassing every check except invariant 78."""
     assert isinstance(leader.state.role, Leader)
-    leader.state.links.seats.add(change.seat)
+    leader.state.links.known_nodes.add(change.node_id)
     leader.state.role.change = change
 
 
@@ -112,7 +112,7 @@ def split(world: World, side: list[SimNode], other_side: list[SimNode]) -> None:
     world.network.cut(both_ways((here.id, there.id) for here in side for there in other_side))
 
 
-def let_pass(world: World, ticks: int) -> None:
+def run_for(world: World, ticks: int) -> None:
     """Run the simulation for `ticks`."""
     end = world.now + ticks
     world.run_until(lambda: world.now >= end)

@@ -15,8 +15,8 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from node_runtime.protocol.messages import NodeId
-from tests.simulation.checkers import Checker, Tell, Violation
-from tests.simulation.clients import Crowd, SimClient, Usurper
+from tests.simulation.checkers import Checker, Notifier, Violation
+from tests.simulation.clients import ClientGroup, ConflictingClient, SimClient
 from tests.simulation.disk import File, SimDisk
 from tests.simulation.file_checkers import file_checkers
 from tests.simulation.health_checkers import health_checkers
@@ -29,8 +29,8 @@ from tests.simulation.promise_checkers import promise_checkers
 from tests.simulation.totals import Totals
 from tests.simulation.truth import Truth
 
-KEPT_LINES = 400
-COUNTED = "leader", "timeout", "voted", "no_quorum", "checkpoint", "compacted", "installed", "repaired", "rolled_back"
+MAX_TRACE_LINES = 400
+COUNTED_EVENTS = "leader", "timeout", "voted", "no_quorum", "checkpoint", "compacted", "installed", "repaired", "rolled_back"
 
 
 class World:
@@ -40,7 +40,7 @@ class World:
         self,
         plan: Plan,
         extra: Iterable[Checker] = (),
-        kept: int | None = KEPT_LINES,
+        kept: int | None = MAX_TRACE_LINES,
         client: type[SimClient] = SimClient,
     ) -> None:
         self.plan = plan
@@ -59,7 +59,7 @@ class World:
         self.truth = Truth()
         self.checkers: list[Checker] = [self.truth, *log_checkers(), *file_checkers(), *promise_checkers()]
         self.checkers += [*health_checkers(), *extra]
-        self.notify = Tell(self, self.checkers)
+        self.notify = Notifier(self, self.checkers)
         self.texts: dict[tuple[str, int], tuple[int, str]] = {}  # (session, seq) -> (time, text) of every message sent
         self.invoked: dict[tuple[str, int], int] = {}  # (session, seq) -> when it was first sent
         self.acked: dict[tuple[str, int], int] = {}  # (session, seq) -> when it was acknowledged
@@ -68,9 +68,9 @@ class World:
         self.nodes = [SimNode(self, node) for node in range(plan.nodes + plan.spares)]
         self.clients = [client(self, f"c{number}", number % plan.nodes) for number in range(plan.clients)]
         if plan.crowd:
-            self.clients.append(Crowd(self, "crowd", 0))
+            self.clients.append(ClientGroup(self, "crowd", 0))
         if "usurp" in plan.kinds:
-            self.clients.append(Usurper(self, self.clients[0]))
+            self.clients.append(ConflictingClient(self, self.clients[0]))
 
     # --- the run ---
 
@@ -79,13 +79,13 @@ class World:
 
         Raises: Violation, or any exception that would stop a node permanently.
         """
-        from tests.simulation.faults import FaultMaker
+        from tests.simulation.faults import FaultInjector
         from tests.simulation.histories import play
 
         self.start()
         if self.plan.history:
             play(self)
-        faults = FaultMaker(self)
+        faults = FaultInjector(self)
         faults.start()
         self.run_until(lambda: self.now >= self.plan.fault_until)
         faults.heal_all()
@@ -161,7 +161,7 @@ class World:
         self._hash.update(line.encode())
         self.lines.append(line)
         kind = event["event"]
-        if kind in COUNTED or (kind == "repair" and event["changed"]):
+        if kind in COUNTED_EVENTS or (kind == "repair" and event["changed"]):
             self.totals.happened[kind] += 1
 
     @property

@@ -55,7 +55,7 @@ class Sampler(threading.Thread):
 
     def _sample(self, node: int) -> Sample | None:
         try:
-            status: Any = control.ask(str(self._data / f"cluster_sync_{node + 1}"), {"op": "status"}, 0.5)
+            status: Any = control.send_request(str(self._data / f"cluster_sync_{node + 1}"), {"op": "status"}, 0.5)
             pid = int(status["pid"])
             rss = next(line for line in Path(f"/proc/{pid}/status").read_text().splitlines() if line.startswith("VmRSS"))
             descriptors = len(os.listdir(f"/proc/{pid}/fd"))

@@ -8,12 +8,12 @@ from node_runtime.protocol.blocks import native_block
 from node_runtime.protocol.messages import Message, Policy, Round
 
 
-def msg(session: str = "a", seq: int = 1, time: int = 1, node: int = 0, text: str | None = None) -> Message:
+def make_message(session: str = "a", seq: int = 1, time: int = 1, node: int = 0, text: str | None = None) -> Message:
     """Return a message. By default, its text is its sequence number."""
     return Message(time, node, session, seq, native_block(node, session, time, str(seq) if text is None else text))
 
 
-def chain(*rounds: tuple[int, list[Message]], after: Round = ORIGIN, policy: Policy = Policy.TURNS) -> list[Round]:
+def chain_rounds(*rounds: tuple[int, list[Message]], after: Round = ORIGIN, policy: Policy = Policy.TURNS) -> list[Round]:
     """Return consecutive rounds, one for each (term, messages)."""
     built: list[Round] = []
     for term, messages in rounds:
@@ -22,13 +22,13 @@ def chain(*rounds: tuple[int, list[Message]], after: Round = ORIGIN, policy: Pol
     return built
 
 
-def noops(*terms: int, after: Round = ORIGIN) -> list[Round]:
+def make_noops(*terms: int, after: Round = ORIGIN) -> list[Round]:
     """Return consecutive empty rounds with these terms."""
-    return chain(*((term, []) for term in terms), after=after)
+    return chain_rounds(*((term, []) for term in terms), after=after)
 
 
-def log_of(rounds: list[Round], decided: int = 0) -> Log:
+def make_log(rounds: list[Round], decided: int = 0) -> Log:
     """Return a log that holds these rounds, and reads old rounds from the same list."""
     log = Log(lambda first, limit: rounds[first - 1 :])
-    log.restore(0, rounds, decided)
+    log.replay_frame(0, rounds, decided)
     return log

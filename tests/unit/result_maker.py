@@ -7,22 +7,22 @@ from pathlib import Path
 from typing import Any
 
 from votesync_cli.chaos.inject import FaultDone, fault_table
-from votesync_cli.chaos.plan import draw, schedule
-from votesync_cli.chaos.results import ChaosResult, Counts, Outcome, TimelineRow, time_line
+from votesync_cli.chaos.plan import draw_chaos_plan, schedule_table
+from votesync_cli.chaos.results import ChaosResult, Counts, Outcome, TimelineRow, timeline_table
 from votesync_cli.commands import doctor, ps, send, status, up, wait
 from votesync_cli.commands.doctor import Check
-from votesync_cli.engines.base import NodeStatus, Observed
+from votesync_cli.engines.base import NodeStatus, ServiceState
 from votesync_cli.engines.plan import Operation
-from votesync_cli.insight.bench import bench_result
-from votesync_cli.insight.numbers import Spread
-from votesync_cli.insight.snapshot import Meter, board, who_writes
+from votesync_cli.insight.bench import build_bench_result
+from votesync_cli.insight.numbers import Distribution
+from votesync_cli.insight.snapshot import RoundMeter, build_snapshot, build_who_result
 from votesync_cli.lab.compare.results import Comparison, Contender, ContenderResult, Cost
-from votesync_cli.lab.grade.card import Played
+from votesync_cli.lab.grade.card import ScenarioResult
 from votesync_cli.lab.grade.judge import Grade, PromiseGrade
 from votesync_cli.lab.grade.promises import PROMISES
-from votesync_cli.lab.grade.story import FailureStory as Story
-from votesync_cli.result import Answer, Result, Said
-from votesync_cli.runs.results import Listed, details, run_listing
+from votesync_cli.lab.grade.story import FailureReport as Story
+from votesync_cli.result import CommandResult, Result, Said
+from votesync_cli.runs.results import RunSummary, run_details, run_listing
 from votesync_cli.runs.store import Run
 from votesync_cli.verify.self_test import DamageTrial, trial_table
 from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict
@@ -30,12 +30,12 @@ from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, V
 ZONE = UTC
 
 
-def _service(role: str, number: int, state: str = "running", code: int | None = None) -> Observed:
+def _service(role: str, number: int, state: str = "running", code: int | None = None) -> ServiceState:
     name = f"cluster_sync_{number + 1}" if role == "node" else f"client_{number}"
     health = "healthy" if role == "node" and state == "running" else ""
     address = f"127.0.0.1:{5000 + number}" if role == "node" and state == "running" else None
     pid = 4700 + number if state == "running" else None
-    return Observed(name, role, number, state, health, pid=pid, exit_code=code, client_address=address)
+    return ServiceState(name, role, number, state, health, pid=pid, exit_code=code, client_address=address)
 
 
 def _status(node: int, **overrides: Any) -> NodeStatus:
@@ -57,13 +57,13 @@ def _report(*verdicts: Verdict, notes: tuple[str, ...] = ()) -> Report:
     return Report("shared_data/output.txt", 62_000, 1000, 412, 5, 0.125, verdicts, notes)
 
 
-PASSED = (
+PASSED_VERDICTS = (
     Verdict("framing", Status.PASS, "every one of the 62,000 bytes belongs to a block or a separator"),
     Verdict("order", Status.PASS, "1,000 blocks sorted inside their rounds"),
     Verdict("one-writer", Status.PASS, "388 turns of 412 rounds, no two valid at the same time"),
     Verdict("agreement", Status.NOT_CHECKED, "", "the nodes' journals (--journals DIR)"),
 )
-BROKEN = Verdict(
+FAILED_VERDICT = Verdict(
     "real-time",
     Status.FAIL,
     "1,000 messages with their histories",
@@ -77,7 +77,7 @@ BROKEN = Verdict(
         ({"ts": 1700000000.25, "node": 0, "event": "decided", "term": 1, "round": 3, "votes": {"0": 900, "1": 1200}},),
     ),
 )
-FACTS = Counts(under_load=7, acked=12_345, invoked=12_350, leader_changes=3, turns_taken_over=2, restarts=4)
+CHAOS_COUNTS = Counts(under_load=7, acked=12_345, invoked=12_350, leader_changes=3, turns_taken_over=2, restarts=4)
 BENCH: dict[str, Any] = {
     "clients": 5,
     "in_flight": 1,
@@ -99,34 +99,36 @@ BENCH: dict[str, Any] = {
 NEXT = "  votesync tail -f  watch the votes\n  votesync kill 4   break something"
 
 
-def _recorded_run(day: int, *, latest: bool) -> Listed:
+def _recorded_run(day: int, *, latest: bool) -> RunSummary:
     started = datetime(2026, 11, day, 3, 31, 7, tzinfo=UTC)
     path = Path(f"2026-11-{day}T03-31-07Z")
     missing = () if latest else ("the log of cluster_sync_3: no such file",)
     end = started + timedelta(minutes=5)
     run = Run(path, "lab", "local", 5, 5, started, end, end, False, 2939, 1204, missing=missing)
-    return Listed(run, "PASS" if latest else "", 4_200_000, latest)
+    return RunSummary(run, "PASS" if latest else "", 4_200_000, latest)
 
 
-def _who() -> Answer:
+def _who() -> CommandResult:
     holder = {"round": 41, "turn": 2, "writer": 0, "attempt": 1}
     leader_fields = {"role": "leader", "term": 3, "holder": holder, "waiting": [2, 1]}
     nodes = _status(0, queue=3), _status(1, queue=0, **leader_fields), _status(2, queue=1200)
-    return who_writes(board("lab", nodes, Meter(), 0.0))
+    return build_who_result(build_snapshot("lab", nodes, RoundMeter(), 0.0))
 
 
-def comparison() -> Comparison:
+def sample_comparison() -> Comparison:
     """Return a comparison of two implementations, one of which answers too early."""
 
-    def played(scenario: str, **grades: Grade) -> Played:
+    def played(scenario: str, **grades: Grade) -> ScenarioResult:
         story = Story("message 3 of client c1 was answered, but the file does not have it")
         by_promise = {name.replace("_", "-"): grade for name, grade in grades.items()}
-        return Played(
+        return ScenarioResult(
             scenario,
             1,
             tuple(
                 PromiseGrade(
-                    promise, by_promise.get(promise, Grade.UNTRIED), story if by_promise.get(promise) is Grade.BROKEN else None
+                    promise,
+                    by_promise.get(promise, Grade.NOT_EXERCISED),
+                    story if by_promise.get(promise) is Grade.BROKEN else None,
                 )
                 for promise in PROMISES
             ),
@@ -136,12 +138,16 @@ def comparison() -> Comparison:
     columns = (
         ContenderResult(
             Contender("votesync", None, "4 N a round"),
-            Cost(500, 4.3, Spread(500, 9430, 30_000, 32_500), 0.999, 0.02),
-            (played("all-at-once", **all_kept), played("dead-node", minority=Grade.KEPT, **all_kept), Played("loss", 1, ())),
+            Cost(500, 4.3, Distribution(500, 9430, 30_000, 32_500), 0.999, 0.02),
+            (
+                played("all-at-once", **all_kept),
+                played("dead-node", minority=Grade.KEPT, **all_kept),
+                ScenarioResult("loss", 1, ()),
+            ),
         ),
         ContenderResult(
             Contender("naive", "python naive.py", "2 (N - 1)"),
-            Cost(500, 8.0, Spread(500, 845, 7000, 8120), 0.995, 0.4),
+            Cost(500, 8.0, Distribution(500, 845, 7000, 8120), 0.995, 0.4),
             (
                 played("all-at-once", **all_kept),
                 played("dead-node", no_loss=Grade.BROKEN),
@@ -152,7 +158,7 @@ def comparison() -> Comparison:
     return Comparison(5, 100, columns)
 
 
-def results() -> dict[str, Result]:
+def sample_results() -> dict[str, Result]:
     """Return a sample result for each command, by the name of its snapshot."""
     nodes = tuple(_service("node", number) for number in range(3))
     clients = (_service("client", 0), _service("client", 1, "exited", 1))
@@ -165,9 +171,9 @@ def results() -> dict[str, Result]:
     ]
     return {
         "up": Said("up", up_text, {}),
-        "up_dry_run": up.planned("lab", "local", steps),
+        "up_dry_run": up.describe_plan("lab", "local", steps),
         "ps": ps.service_table("lab", "local", (*nodes, *clients)),
-        "status": status.listing(
+        "status": status.status_table(
             "lab",
             (
                 _status(0),
@@ -177,10 +183,10 @@ def results() -> dict[str, Result]:
             ),
         ),
         "wait": wait.client_summary(
-            [Observed(f"client_{number + 1}", "client", number, "exited", exit_code=number) for number in (0, 1)],
+            [ServiceState(f"client_{number + 1}", "client", number, "exited", exit_code=number) for number in (0, 1)],
             {"client_2": "no majority for 60 s"},
         ),
-        "send": send.receipts(
+        "send": send.summarize_replies(
             (
                 {"ok": True, "session": "2", "seq": 3, "round": 12, "offset": 4410},
                 {"session": "2", "seq": 4, "error": "no majority"},
@@ -188,8 +194,8 @@ def results() -> dict[str, Result]:
             2,
         ),
         "who": _who(),
-        "compare": comparison(),
-        "doctor": doctor.checklist(
+        "compare": sample_comparison(),
+        "doctor": doctor.summarize_checks(
             (
                 Check("python", True, "3.12.1"),
                 Check("docker", False, "no daemon answers", "sudo systemctl start docker", needed=False),
@@ -202,24 +208,26 @@ def results() -> dict[str, Result]:
             ("Injected dup 50 % on every link for 30 s.", "Skipped node 3: not running."),
             30.0,
         ),
-        "fault_list": Answer((fault_table([(0, rule), (1, rule)]),), []),
+        "fault_list": CommandResult((fault_table([(0, rule), (1, rule)]),), []),
         "chaos": ChaosResult(
             7,
             60.0,
             (outcome,),
-            FACTS,
+            CHAOS_COUNTS,
             ("shared_data/output.txt violates real-time.",),
             (),
-            _report(*PASSED[:2], BROKEN).page,
-            time_line(
+            _report(*PASSED_VERDICTS[:2], FAILED_VERDICT).page,
+            timeline_table(
                 [TimelineRow(10.0, "chaos", "delay 2 80 ± 20 ms starts at 2"), TimelineRow(11.25, "node 0", "leads term 2")], []
             ),
             Path(".votesync/chaos/run-7"),
         ),
-        "chaos_plan": Answer(("Seed 7: 5 faults.", schedule(draw(7, 4.0, 5, 5, ("kill", "delay", "skew")))), []),
-        "bench": bench_result("lab", 5, "turns", BENCH),
+        "chaos_plan": CommandResult(
+            ("Seed 7: 5 faults.", schedule_table(draw_chaos_plan(7, 4.0, 5, 5, ("kill", "delay", "skew")))), []
+        ),
+        "bench": build_bench_result("lab", 5, "turns", BENCH),
         "runs": run_listing(".votesync/runs", (_recorded_run(24, latest=False), _recorded_run(25, latest=True))),
-        "runs_show": details(
+        "runs_show": run_details(
             _recorded_run(24, latest=False),
             {"asked": {"nodes": 5, "faults": True}},
             {"verdict": "PASS", "by": "verify", "at": "2026-11-24T03:31Z"},
@@ -237,6 +245,6 @@ def results() -> dict[str, Result]:
                 DamageTrial("a torn block", ("framing",), ()),
             ),
         ),
-        "verify": _report(*PASSED, notes=("No vote logs: there is no Docker Engine.",)),
-        "verify_fails": _report(*PASSED[:2], BROKEN),
+        "verify": _report(*PASSED_VERDICTS, notes=("No vote logs: there is no Docker Engine.",)),
+        "verify_fails": _report(*PASSED_VERDICTS[:2], FAILED_VERDICT),
     }

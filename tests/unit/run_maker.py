@@ -16,18 +16,18 @@ from itertools import groupby
 from pathlib import Path
 
 from node_runtime.protocol.votelog import EVENTS, Event, encode
-from tests.unit.verify.verify_maker import Row, blocks, closed, write_history
-from votesync_cli.commands.report import report_on
+from tests.unit.verify.verify_maker import Row, blocks, closed_round, write_history
+from votesync_cli.commands.report import compute_report
 from votesync_cli.insight.report.model import RunReport
-from votesync_cli.runs.case import Case
+from votesync_cli.runs.case import RunEvidence
 from votesync_cli.votes.log_index import VoteLogIndex
-from votesync_cli.votes.recording import Recording, add_histories, from_events, read_events
+from votesync_cli.votes.recording import Recording, add_histories, build_recording, read_events
 
 EPOCH = 1_700_000_000  # Unix seconds at the zero of the clock
 
 
 @dataclass(slots=True)
-class Made:
+class FakeRound:
     """A proposed round. `vote_times` has the microseconds after `start` at which each yes reached the leader, in order."""
 
     index: int
@@ -37,10 +37,10 @@ class Made:
     messages: dict[int, list[int]]
     turns: list[list[int]]
     start: int
-    came: dict[str, int]
+    vote_times: dict[str, int]
 
 
-class RunMaker:
+class FakeCluster:
     """A cluster that has already elected its `leader`. `now` is the monotonic clock; `logs` has the events of each node."""
 
     def __init__(self, nodes: int = 5, leader: int = 0, skew: Sequence[float] = ()) -> None:
@@ -50,10 +50,10 @@ class RunMaker:
         self.now = 1_000_000
         self.term = 0
         self.index = 0
-        self.inherited = 0  # the offset from which the next leader checks the file
+        self.checked_up_to = 0  # the offset from which the next leader checks the file
         self.logs: dict[int, list[Event]] = {node: [] for node in range(nodes)}
         self.terms = dict.fromkeys(self.logs, 0)
-        self.last = dict.fromkeys(self.logs, 0)
+        self.last_rounds = dict.fromkeys(self.logs, 0)
         self.alive: set[int] = set()
         self.histories: dict[str, list[dict]] = {}
         self.file = bytearray()
@@ -68,7 +68,9 @@ class RunMaker:
         """The true time in Unix seconds."""
         return EPOCH + self.now / 1e6
 
-    def say(self, node: int, event: str, *, after: int = 0, at: int = 0, term: int | None = None, **fields: object) -> None:
+    def log_event(
+        self, node: int, event: str, *, after: int = 0, at: int = 0, term: int | None = None, **fields: object
+    ) -> None:
         """Append an event to a node's log. `after` advances the clock first; `at` logs another time than now."""
         assert set(fields) <= set(EVENTS[event]), f"{event} has no field {set(fields) - set(EVENTS[event])}"
         self.now += after
@@ -79,7 +81,7 @@ class RunMaker:
         head = {"ts": ts, "mono": mono, "node": node, "event": event, "term": self.terms[node] if term is None else term}
         self.logs[node].append(head | fields)
 
-    def note(self, session: str, event: str, **fields: object) -> None:
+    def log_history(self, session: str, event: str, **fields: object) -> None:
         """Append an event to a client's history."""
         begin = {"event": "begin", "session": session, "from": 1, "to": 50, "boot": "made", "ts": self.ts, "mono": self.now}
         self.histories.setdefault(session, [begin]).append({"event": event, "session": session, **fields, "mono": self.now})
@@ -91,49 +93,53 @@ class RunMaker:
         self.alive.add(node)
         if self.term:
             self.now += 200
-        self.say(node, "start", version=1, cluster="made", nodes=self.nodes, pid=1, last=self.last[node], writer="turns")
+        self.log_event(
+            node, "start", version=1, cluster="made", nodes=self.nodes, pid=1, last=self.last_rounds[node], writer="turns"
+        )
         if self.leader in self.alive and self.terms[node] < self.term:
             self.terms[node] = self.term
-            self.say(node, "follow", after=100, leader=self.leader)
+            self.log_event(node, "follow", after=100, leader=self.leader)
 
     def kill(self, node: int) -> None:
         """Kill a node as SIGKILL does: it logs nothing more, and the others log that their links to it are down."""
         self.alive.discard(node)
         for peer in sorted(self.alive):
-            self.say(peer, "peer_down", after=200, peer=node, reason="connection lost")
+            self.log_event(peer, "peer_down", after=200, peer=node, reason="connection lost")
 
     def elect(self, winner: int) -> None:
         """Let a running node win the next term, decide a no-op, and check the file."""
         self.term += 1
         if self.leader in self.alive - {winner}:
-            self.say(self.leader, "step_down", reason=f"node {winner} is in term {self.term}")
-        self.say(winner, "election", pre=True)
+            self.log_event(self.leader, "step_down", reason=f"node {winner} is in term {self.term}")
+        self.log_event(winner, "election", pre=True)
         self.leader = winner
         voters = sorted(self.alive - {winner})
         self.terms |= dict.fromkeys(self.alive, self.term)
-        self.say(winner, "election", pre=False)
+        self.log_event(winner, "election", pre=False)
         for node in voters:
-            self.say(node, "voted", after=300, candidate=winner)
-        self.say(winner, "leader", votes=sorted([winner, *voters[: self.nodes // 2]]), took_us=300 * self.nodes)
+            self.log_event(node, "voted", after=300, candidate=winner)
+        self.log_event(winner, "leader", votes=sorted([winner, *voters[: self.nodes // 2]]), took_us=300 * self.nodes)
         for node in voters:
-            self.say(node, "follow", after=100, leader=winner)
+            self.log_event(node, "follow", after=100, leader=winner)
         self.index += 1  # the no-op, which is not logged
-        self.say(winner, "repair", start=self.inherited, end=len(self.file), changed=0)
-        self.inherited = len(self.file)
+        self.log_event(winner, "repair", start=self.checked_up_to, end=len(self.file), changed=0)
+        self.checked_up_to = len(self.file)
 
     def fault(self, node: int, kind: str, us: int) -> None:
         """Inject a fault on a node's links, and heal it `us` microseconds later. Nothing happens in between."""
-        self.say(node, "fault", fault=kind, detail={"id": 1, "kind": kind, "from": [node], "to": [0], "amount": 0.0})
-        self.say(node, "heal", after=us, fault=kind)
+        self.log_event(node, "fault", fault=kind, detail={"id": 1, "kind": kind, "from": [node], "to": [0], "amount": 0.0})
+        self.log_event(node, "heal", after=us, fault=kind)
 
     @contextlib.contextmanager
     def clock_ahead(self, node: int, left_ms: int | None = None) -> Iterator[None]:
         """Set a node's clock an hour ahead until the end of the block, as `fault skew` does."""
         self.skew[node] = 3600.0
-        self.say(node, "fault", after=200, fault="skew", detail={"kind": "skew", "amount": 3_600_000.0, "left_ms": left_ms})
+        self.log_event(
+            node, "fault", after=200, fault="skew", detail={"kind": "skew", "amount": 3_600_000.0, "left_ms": left_ms}
+        )
         yield
         self.skew[node] = 0.0
-        self.say(node, "heal", after=200, fault="skew")
+        self.log_event(node, "heal", after=200, fault="skew")
 
     # --- the stages of a round ---
 
@@ -143,15 +149,15 @@ class RunMaker:
         session = str(node)
         time = EPOCH * 10**6 + self.now
         seq = self._seqs[session] = self._seqs.get(session, 0) + 1
-        self.note(session, "invoke", seq=seq, time=time, text=str(seq), node=node)
+        self.log_history(session, "invoke", seq=seq, time=time, text=str(seq), node=node)
         return node, session, time, str(seq)
 
-    def propose(self, rows: Sequence[Row] = (), *, logged: bool = True) -> Made:
+    def propose(self, rows: Sequence[Row] = (), *, logged: bool = True) -> FakeRound:
         """Let the leader propose these messages, or by default a few new ones from random nodes."""
         if not rows:
             senders = self._random.sample(range(self.nodes), self._random.randint(1, self.nodes))
             rows = [self.send(node) for node in senders for _ in range(self._random.randint(1, 3))]
-        data = closed(*rows)
+        data = closed_round(*rows)
         offset = len(self.file)
         turns = []  # [owner, messages, start, end]
         messages = {}  # [count, earliest time] by node
@@ -167,28 +173,32 @@ class RunMaker:
         digest = hashlib.blake2b(data, digest_size=8).hexdigest()
         if logged:
             content = {"count": len(rows), "offset": offset, "size": len(data), "messages": messages}
-            self.say(self.leader, "ballot", at=self.now + 900, round=self.index, digest=digest, **content)
-            self.last[self.leader] = self.index
-        return Made(self.index, digest, offset, len(data), messages, turns, self.now, {str(self.leader): 900})
+            self.log_event(self.leader, "ballot", at=self.now + 900, round=self.index, digest=digest, **content)
+            self.last_rounds[self.leader] = self.index
+        return FakeRound(self.index, digest, offset, len(data), messages, turns, self.now, {str(self.leader): 900})
 
-    def vote(self, proposal: Made, silent: Collection[int] = (), no: Collection[int] = ()) -> None:
+    def vote(self, proposal: FakeRound, silent: Collection[int] = (), no: Collection[int] = ()) -> None:
         """Let the running followers vote. One that has missed rounds votes on all of them at once."""
         for node in sorted(self.alive - {self.leader, *silent}):
             if node in no:
-                self.say(
+                self.log_event(
                     node, "vote", after=500, first=proposal.index, round=proposal.index, digest="", ok=False, reason="session"
                 )
                 continue
-            rounds = {"first": min(self.last[node] + 1, proposal.index), "round": proposal.index, "digest": proposal.digest}
-            self.say(node, "vote", after=500, **rounds, ok=True, reason="yes", persist_us=300)
-            self.last[node] = proposal.index
-            proposal.came[str(node)] = self.now - proposal.start + 200
+            rounds = {
+                "first": min(self.last_rounds[node] + 1, proposal.index),
+                "round": proposal.index,
+                "digest": proposal.digest,
+            }
+            self.log_event(node, "vote", after=500, **rounds, ok=True, reason="yes", persist_us=300)
+            self.last_rounds[node] = proposal.index
+            proposal.vote_times[str(node)] = self.now - proposal.start + 200
 
-    def decide(self, proposal: Made) -> None:
+    def decide(self, proposal: FakeRound) -> None:
         """Let the leader decide the round with the smallest possible majority."""
-        votes = dict(list(proposal.came.items())[: self.nodes // 2 + 1])
+        votes = dict(list(proposal.vote_times.items())[: self.nodes // 2 + 1])
         us = max(votes.values())
-        self.say(
+        self.log_event(
             self.leader,
             "decided",
             at=proposal.start + us,
@@ -197,32 +207,40 @@ class RunMaker:
             votes=votes,
             quorum_us=us,
         )
-        self.now = max(self.now, proposal.start + max(proposal.came.values())) + 100
+        self.now = max(self.now, proposal.start + max(proposal.vote_times.values())) + 100
 
-    def write(self, proposal: Made, stalls: int | None = None) -> None:
+    def write(self, proposal: FakeRound, stalls: int | None = None) -> None:
         """Let the nodes write their turns. The turn of node `stalls` times out, and the leader then writes the rest."""
         in_round = {"round": proposal.index}
         end = proposal.offset + proposal.size
         absent = [turn[0] for turn in proposal.turns if turn[0] not in self.alive]
-        self.say(self.leader, "grant", **in_round, turn=0, attempt=0, turns=proposal.turns, more=0, absent=absent, reason="")
+        self.log_event(
+            self.leader, "grant", **in_round, turn=0, attempt=0, turns=proposal.turns, more=0, absent=absent, reason=""
+        )
         for number, (owner, _, start, turn_end) in enumerate(proposal.turns):
             if owner == stalls != self.leader:
-                self.say(self.leader, "timeout", after=250_000, **in_round, turn=number, writer=owner, waited_us=250_000)
+                self.log_event(self.leader, "timeout", after=250_000, **in_round, turn=number, writer=owner, waited_us=250_000)
                 rest = {"turns": proposal.turns[number:], "absent": sorted({*self.logs} - {self.leader})}
-                self.say(self.leader, "grant", **in_round, turn=number, attempt=1, **rest, more=0, reason="timeout")
-                self.say(self.leader, "turn", after=400, **in_round, attempt=1, turns=[[number, start, end]], position=end)
+                self.log_event(self.leader, "grant", **in_round, turn=number, attempt=1, **rest, more=0, reason="timeout")
+                self.log_event(
+                    self.leader, "turn", after=400, **in_round, attempt=1, turns=[[number, start, end]], position=end
+                )
                 break
             writer = self.leader if owner in absent else owner
-            self.say(writer, "turn", after=400, **in_round, attempt=0, turns=[[number, start, turn_end]], position=turn_end)
-        late = dict(list(proposal.came.items())[self.nodes // 2 + 1 :])
-        self.say(
+            self.log_event(
+                writer, "turn", after=400, **in_round, attempt=0, turns=[[number, start, turn_end]], position=turn_end
+            )
+        late = dict(list(proposal.vote_times.items())[self.nodes // 2 + 1 :])
+        self.log_event(
             self.leader, "written", after=200, **in_round, position=end, late=late, took_us=self.now + 200 - proposal.start
         )
-        self.inherited = end
+        self.checked_up_to = end
 
     # --- whole rounds ---
 
-    def burst(self, rounds: int = 1, rows: Sequence[Row] = (), *, stalls: int | None = None, **vote_options) -> list[Made]:
+    def run_overlapping_rounds(
+        self, rounds: int = 1, rows: Sequence[Row] = (), *, stalls: int | None = None, **vote_options
+    ) -> list[FakeRound]:
         """Run several rounds at once: all are proposed, then all are decided, then all are written."""
         proposals = [self.propose(rows) for _ in range(rounds)]
         for proposal in proposals:
@@ -238,13 +256,13 @@ class RunMaker:
         Each argument is a message that was sent before, or a node whose client sends one now.
         """
         rows = [self.send(message) if isinstance(message, int) else message for message in messages]
-        (proposal,) = self.burst(1, rows, **options)
+        (proposal,) = self.run_overlapping_rounds(1, rows, **options)
         for _, session, _, text in rows:
             self.now += 150
-            self.note(session, "ok", seq=int(text), round=proposal.index, offset=proposal.offset)
+            self.log_history(session, "ok", seq=int(text), round=proposal.index, offset=proposal.offset)
         return proposal.index
 
-    def die_half_way(self, *, decided: bool, logged: bool = True) -> None:
+    def kill_leader_mid_round(self, *, decided: bool, logged: bool = True) -> None:
         """Kill the leader after it has proposed a round, and before it is written. `logged`: the ballot is in its log."""
         proposal = self.propose(logged=logged)
         self.vote(proposal)
@@ -252,21 +270,21 @@ class RunMaker:
             self.decide(proposal)
         self.kill(self.leader)
 
-    def propose_in_vain(self, rounds: int = 1, rows: Sequence[Row] = ()) -> None:
+    def propose_lost_rounds(self, rounds: int = 1, rows: Sequence[Row] = ()) -> None:
         """Let the leader propose rounds that reach no other node. The next leader decides others instead."""
         index = self.index
         file = self.file[:]
-        last_round = self.last[self.leader]
+        last_round = self.last_rounds[self.leader]
         for _ in range(rounds):
             self.propose(rows)
         self.index = index
         self.file = file
-        self.last[self.leader] = last_round
+        self.last_rounds[self.leader] = last_round
         self.now += 1000
 
     # --- the evidence ---
 
-    def merged(self) -> list[Event]:
+    def merged_events(self) -> list[Event]:
         """Return all logs in the order in which the events happened."""
         return sorted((event for log in self.logs.values() for event in log), key=lambda event: (event["mono"], event["node"]))
 
@@ -276,7 +294,7 @@ class RunMaker:
 
     def recording(self) -> Recording:
         """Return the whole run, decoded."""
-        recording = from_events(read_events(line for node in self.logs for line in self.log_lines(node)))
+        recording = build_recording(read_events(line for node in self.logs for line in self.log_lines(node)))
         add_histories(recording, self.history_lines())
         return recording
 
@@ -288,11 +306,11 @@ class RunMaker:
         """Return the vote logs, indexed."""
         return VoteLogIndex(line for node in self.logs for line in self.log_lines(node))
 
-    def lines(self) -> list[bytes]:
+    def file_lines(self) -> list[bytes]:
         """Return the lines of the shared file."""
         return bytes(self.file).splitlines(keepends=True)
 
-    def keep(self, directory: Path) -> Path:
+    def write_run(self, directory: Path) -> Path:
         """Write the evidence to a directory in the layout of a recorded run, and return the directory."""
         (directory / "votes").mkdir(parents=True)
         (directory / "history").mkdir(exist_ok=True)
@@ -305,16 +323,16 @@ class RunMaker:
 
     def report(self, directory: Path) -> RunReport:
         """Return the report with all evidence but the journals, made by the command's own code."""
-        with contextlib.chdir(run := self.keep(directory / "made")):
-            return report_on(Case.recorded(run))
+        with contextlib.chdir(run := self.write_run(directory / "made")):
+            return compute_report(RunEvidence.from_recorded_run(run))
 
 
-def story() -> RunMaker:
+def sample_run() -> FakeCluster:
     """Return a run with a bit of everything: normal rounds, a rejection, a fault, a stalled turn and an election."""
-    maker = RunMaker()
+    maker = FakeCluster()
     maker.round(1, 0, 3)
     maker.round(0, 4, no={2})
-    maker.last[2] = maker.index  # so that its next vote is not on this round, too
+    maker.last_rounds[2] = maker.index  # so that its next vote is not on this round, too
     maker.fault(3, "cut", 20_000)
     maker.round(3, 1, stalls=3)
     maker.elect(2)
@@ -322,10 +340,10 @@ def story() -> RunMaker:
     return maker
 
 
-def disordered_story() -> RunMaker:
+def disordered_sample_run() -> FakeCluster:
     """Return `sample_run` with the two blocks of round 3 swapped, which are lines 8 to 11 of the file."""
-    maker = story()
-    lines = maker.lines()
+    maker = sample_run()
+    lines = maker.file_lines()
     maker.file[:] = b"".join([*lines[:7], *lines[9:11], *lines[7:9], *lines[11:]])
     return maker
 

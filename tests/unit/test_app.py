@@ -8,13 +8,13 @@ import pytest
 from typer.testing import CliRunner
 
 from tests.cli import ROOT
-from votesync_cli.app import VERBS, app, load_verb, suggest_verb
-from votesync_cli.common import Common
+from votesync_cli.app import COMMANDS, app, load_command, suggest_command
+from votesync_cli.common import GlobalOptions
 from votesync_cli.errors import TimedOut, UsageError
-from votesync_cli.verbs import Verbs
+from votesync_cli.verbs import CommandApp
 
 
-@pytest.mark.parametrize("verb", VERBS)
+@pytest.mark.parametrize("verb", COMMANDS)
 def test_every_verb_has_help_with_examples_that_exist(verb):
     help_ = CliRunner().invoke(app, [verb, "-h"], prog_name="votesync").output
     assert help_.startswith(f"Usage: votesync {verb} [OPTIONS]")
@@ -31,7 +31,7 @@ def test_the_help_groups_all_commands_by_task_with_the_main_ones_first():
     sections = re.findall(r"(?m)^(\w.*):\n((?:  .*\n)+)", help_text)
     groups = {title: re.findall(r"(?m)^  ([a-z]+) ", body) for title, body in sections}
     assert next(iter(groups.items())) == ("Main commands", ["up", "tail", "verify"])
-    assert sorted(name for names in groups.values() for name in names) == sorted(VERBS)
+    assert sorted(name for names in groups.values() for name in names) == sorted(COMMANDS)
     assert max(map(len, groups.values())) <= 8
     assert "--engine" in dict(sections)["Global options"]
 
@@ -59,8 +59,8 @@ def test_the_commands_in_the_docs_exist_with_their_options(page):
 def test_the_page_of_commands_has_each_one_with_an_example():
     page = (ROOT / "docs/reference/commands.md").read_text("utf-8")
     rows = re.findall(r"(?m)^\| `([a-z ]+)` \|.*\| `votesync ([^`]+)` \|$", page)
-    parts = {f"{group} {verb}" for group in ("fault", "runs") for verb in load_verb(group).commands}
-    assert sorted(verb for verb, _ in rows) == sorted({*VERBS, *parts} - {"runs list"}), "`runs` alone lists them"
+    parts = {f"{group} {verb}" for group in ("fault", "runs") for verb in load_command(group).commands}
+    assert sorted(verb for verb, _ in rows) == sorted({*COMMANDS, *parts} - {"runs list"}), "`runs` alone lists them"
     for verb, example in rows:
         assert example.startswith(verb)
         check_exists(shlex.split(example))
@@ -68,14 +68,14 @@ def test_the_page_of_commands_has_each_one_with_an_example():
 
 def code_of(error, context=None):
     """The exit code of a verb that raises this."""
-    app = Verbs(context_settings={"obj": Common()})
+    app = CommandApp(context_settings={"obj": GlobalOptions()})
     error.__context__ = context
 
-    @app.verb()
+    @app.register()
     def fail(common):
         raise error
 
-    @app.verb()
+    @app.register()
     def another(common): ...
 
     return CliRunner().invoke(app, ["fail"]).exit_code
@@ -116,4 +116,4 @@ def test_a_second_ctrl_c_is_not_reported_as_a_crash():
     ],
 )
 def test_a_mistyped_verb_suggests_the_right_one(word, verb):
-    assert suggest_verb(word) == verb
+    assert suggest_command(word) == verb

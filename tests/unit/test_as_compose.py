@@ -11,14 +11,14 @@ from tests.compose.real import ANSWERS, project_directory
 from votesync_cli.durations import parse_duration
 from votesync_cli.errors import ComposeFileError, VotesyncError
 from votesync_cli.project.compose_file import load
-from votesync_cli.project.sources import find
+from votesync_cli.project.sources import find_sources
 
 RECORDED = json.loads(ANSWERS.read_text("utf-8"))
 
 
 def read(directory, environment):
     with contextlib.chdir(directory):
-        return load(find(None, environment))
+        return load(find_sources(None, environment))
 
 
 def test_every_case_has_an_answer():
@@ -146,7 +146,7 @@ def test_a_directory_keeps_the_name_that_it_was_reached_by_and_its_containers(tm
     projects = {}
     for place in (real, link):
         with contextlib.chdir(place):
-            projects[place] = load(find(None, {"PWD": str(place)}))
+            projects[place] = load(find_sources(None, {"PWD": str(place)}))
     assert [project.name for project in projects.values()] == ["real", "link"]
     assert [project.nodes[0].data_dir for project in projects.values()] == [real / "data", link / "data"]
     hashes = {project.nodes[0].config_hash for project in projects.values()}
@@ -181,7 +181,7 @@ networks: {default: {name: flat_default}}
 
 def test_what_compose_writes_with_all_in_one_file_is_read_without_a_note(tmp_path):
     (tmp_path / "compose.yml").write_text(FLAT, "utf-8")
-    project = load(find(tmp_path / "compose.yml", {}))
+    project = load(find_sources(tmp_path / "compose.yml", {}))
     assert (project.name, project.notes) == ("flat", ())
     node = project.nodes[0]
     assert (node.environment["T"], node.mem_limit, node.ports[0].published) == ("$5", 1 << 29, 7000)

@@ -5,8 +5,8 @@ import random
 
 import pytest
 
-from node_runtime.client.bench import VotesyncWire
-from node_runtime.client.bench_lanes import Tally, WireError
+from node_runtime.client.bench import VotesyncProtocol
+from node_runtime.client.bench_lanes import BenchProtocolError, BenchStats
 from node_runtime.client.histogram import Histogram
 from node_runtime.protocol.client_lines import ack_line, ok_line
 
@@ -46,7 +46,7 @@ def test_merged_histograms_count_as_one():
 
 
 def test_one_message_is_a_line_and_more_are_a_batch():
-    wire = VotesyncWire("s", 4)
+    wire = VotesyncProtocol("s", 4)
     single = json.loads(wire.requests(1))
     assert (single["op"], single["session"], single["seq"], single["message"]) == ("append", "s", 1, "0001")
     batch = json.loads(wire.requests(3))
@@ -56,7 +56,7 @@ def test_one_message_is_a_line_and_more_are_a_batch():
 
 @pytest.mark.parametrize("size", [1, 16, 16_384])
 def test_no_line_exceeds_the_limit_of_a_node(size):
-    wire = VotesyncWire("a-session", size)
+    wire = VotesyncProtocol("a-session", size)
     lines = wire.requests(2000).splitlines()
     assert max(map(len, lines)) <= 64 * 1024
     seqs = [request["seq"] + place for request in map(json.loads, lines) for place in range(len(request["messages"]))]
@@ -64,7 +64,7 @@ def test_no_line_exceeds_the_limit_of_a_node(size):
 
 
 def test_acks_are_cumulative_and_may_be_split_anywhere():
-    wire = VotesyncWire("s", 4)
+    wire = VotesyncProtocol("s", 4)
     wire.requests(5)
     data = ack(2) + ack(5)
     counts = [wire.feed(data[place : place + 1])[0] for place in range(len(data))]
@@ -72,7 +72,7 @@ def test_acks_are_cumulative_and_may_be_split_anywhere():
 
 
 def test_whole_lines_count_as_much_as_pieces_of_them():
-    wire = VotesyncWire("s", 4)
+    wire = VotesyncProtocol("s", 4)
     wire.requests(5)
     assert [wire.feed(data)[0] for data in (ack(1), ack(1), ack(2) + ack(3), ack_line("s", (5, 2, 9), 4).encode())] == [
         1,
@@ -84,22 +84,22 @@ def test_whole_lines_count_as_much_as_pieces_of_them():
 
 
 def test_an_error_reply_is_an_error_with_its_code():
-    wire = VotesyncWire("s", 4)
-    with pytest.raises(WireError, match="no_quorum"):
+    wire = VotesyncProtocol("s", 4)
+    with pytest.raises(BenchProtocolError, match="no_quorum"):
         wire.feed(b'{"ok":false,"seq":1,"code":"no_quorum","error":"none","retry":true}\n')
 
 
 def test_after_a_reconnect_the_unacknowledged_messages_are_resent_with_their_numbers():
-    wire = VotesyncWire("s", 4)
+    wire = VotesyncProtocol("s", 4)
     wire.requests(5)
     wire.feed(ack(2) + b'{"ok":true,"sess')
-    assert json.loads(wire.again()) == {"op": "hello", "session": "s"}
+    assert json.loads(wire.reconnect_greeting()) == {"op": "hello", "session": "s"}
     assert wire.feed(b'{"ok":true,"session":"s","last_seq":3}\n')[0] == 1
     assert json.loads(wire.requests(2))["seq"] == 4
 
 
 def test_only_messages_acknowledged_in_time_count():
-    tally = Tally(begin=1_000_000_000, end=3_000_000_000)
+    tally = BenchStats(begin=1_000_000_000, end=3_000_000_000)
     tally.count(999_999_999, 0, 1)
     tally.count(1_000_000_000, 999_000_000, 2)
     tally.count(2_500_000_000, 2_400_000_000, 4)

@@ -11,7 +11,7 @@ from benchmarks.__main__ import Run, measure, parser
 from benchmarks.procs import BenchmarkError
 from benchmarks.ratios import COMPARISONS, Medians
 from benchmarks.stats import Spread, short, spread, spread_text, table
-from node_runtime.client.bench_lanes import WireError
+from node_runtime.client.bench_lanes import BenchProtocolError
 
 
 def rate(value: float, p50: int = 100) -> dict[str, Any]:
@@ -192,9 +192,9 @@ def test_settings_and_pings_are_answered_and_errors_raised():
     link = grpc_wire.Http2("127.0.0.1:1")
     _, back = link.feed(grpc_wire.frame(4, 0, 0, b"") + grpc_wire.frame(6, 0, 0, b"12345678"))
     assert back == grpc_wire.frame(4, 1, 0, b"") + grpc_wire.frame(6, 1, 0, b"12345678")
-    with pytest.raises(WireError, match="refused"):
+    with pytest.raises(BenchProtocolError, match="refused"):
         link.feed(grpc_wire.frame(1, 5, 1, b"\x88"))
-    with pytest.raises(WireError, match="closing"):
+    with pytest.raises(BenchProtocolError, match="closing"):
         link.feed(grpc_wire.frame(7, 0, 0, bytes(8)))
 
 
@@ -212,5 +212,5 @@ def test_puts_have_unique_keys_and_are_repeated_after_a_reconnect():
     data = wire.requests(3)
     assert [b"p/%012d" % seq in data for seq in (1, 2, 3, 4)] == [True, True, True, False]
     assert wire.feed(answered(1, b"ok") + answered(3, b"ok"))[0] == 2
-    wire.again()
+    wire.reconnect_greeting()
     assert b"p/000000000003" in wire.requests(1)

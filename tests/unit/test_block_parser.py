@@ -4,10 +4,10 @@ import io
 
 import pytest
 
-from node_runtime.client.entries import Parser
+from node_runtime.client.entries import EntryParser
 from node_runtime.protocol.block_parser import find_blocks
 from node_runtime.protocol.blocks import SEPARATOR, native_block, render_block
-from votesync_cli.votes.blocks import rounds_in
+from votesync_cli.votes.blocks import parse_file_rounds
 
 DAMAGED_FILE = b"".join(
     [
@@ -29,15 +29,15 @@ def test_lines_that_are_not_part_of_a_block_are_skipped():
 
 
 def test_skipped_lines_count_for_line_numbers():
-    blocks = [block for round_ in rounds_in(io.BytesIO(DAMAGED_FILE)) for block in round_.blocks]
+    blocks = [block for round_ in parse_file_rounds(io.BytesIO(DAMAGED_FILE)) for block in round_.blocks]
     assert [(block.line, block.number) for block in blocks] == [(1, 1), (7, 2), (12, 0)]
 
 
 @pytest.mark.parametrize("chunk_size", [1, 7, 100, len(DAMAGED_FILE)])
 def test_the_client_and_the_displays_find_the_same_blocks(chunk_size):
-    parser = Parser()
+    parser = EntryParser()
     entries = []
     for start in range(0, len(DAMAGED_FILE), chunk_size):
         entries.extend(parser.feed(DAMAGED_FILE[start : start + chunk_size]))
-    blocks = [block for round_ in rounds_in(io.BytesIO(DAMAGED_FILE)) for block in round_.blocks]
+    blocks = [block for round_ in parse_file_rounds(io.BytesIO(DAMAGED_FILE)) for block in round_.blocks]
     assert [(entry.offset, entry.text) for entry in entries] == [(block.offset, block.text) for block in blocks]

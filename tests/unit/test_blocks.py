@@ -27,7 +27,7 @@ times = st.integers(0, MAX_TIME)
 
 @given(st.lists(st.tuples(st.integers(0, 63), sessions, times, any_text), max_size=6))
 def test_rule_38_no_accepted_text_can_forge_a_block(messages):
-    taken = [message for message in messages if records.text_fault(message[3]) is None]
+    taken = [message for message in messages if records.find_text_problem(message[3]) is None]
     blocks = [records.render_block(node, records.native_body(session, time, text)) for node, session, time, text in taken]
     wanted: list[str] = []
     for node, session, time, text in taken:
@@ -42,39 +42,39 @@ def test_rule_38_no_accepted_text_can_forge_a_block(messages):
 
 @given(any_text)
 def test_the_text_protocols_body_is_one_line_too(text):
-    assume(records.text_fault(text) is None)
+    assume(records.find_text_problem(text) is None)
     assert records.render_block(3, text).decode().splitlines() == ["Container 3 ", f"Mensagem: {text}"]
 
 
 @pytest.mark.parametrize("code", CONTROLS)
 @pytest.mark.parametrize("around", ["", "x", "é"])
 def test_rule_38_every_control_character_is_rejected(code, around):
-    assert records.text_fault(around + chr(code) + around) is not None
+    assert records.find_text_problem(around + chr(code) + around) is not None
 
 
 @given(st.text(st.characters(codec="utf-8", exclude_categories=["Cc", "Cs", "Zl", "Zp"]), max_size=200))
 def test_every_other_text_is_accepted(text):
-    assert records.text_fault(text) is None
-    assert records.text_fault(f"\t{text}\t") is None, "tabs are text"
+    assert records.find_text_problem(text) is None
+    assert records.find_text_problem(f"\t{text}\t") is None, "tabs are text"
 
 
 @pytest.mark.parametrize("letter", ["a", "é", "€", "😀"])
 def test_a_message_is_measured_in_bytes(letter):
     fits = MAX_MESSAGE // len(letter.encode())
-    assert records.text_fault(letter * fits) is None
-    assert records.text_fault(letter * fits + "a" * (MAX_MESSAGE - fits * len(letter.encode()) + 1)) is not None
+    assert records.find_text_problem(letter * fits) is None
+    assert records.find_text_problem(letter * fits + "a" * (MAX_MESSAGE - fits * len(letter.encode()) + 1)) is not None
 
 
 @given(st.integers(0, 63), sessions, times, any_text)
 def test_the_fast_renderer_gives_the_same_bytes(node, session, time, text):
-    assume(records.text_fault(text) is None)
+    assume(records.find_text_problem(text) is None)
     slow = records.render_block(node, records.native_body(session, time, text))
     assert records.native_block(node, session, time, text) == slow
 
 
 @given(sessions, times, any_text)
 def test_a_native_body_is_read_back(session, time, text):
-    assume(records.text_fault(text) is None)
+    assume(records.find_text_problem(text) is None)
     assert records.parse_body(records.native_body(session, time, text)) == (session, str(time), text)
 
 

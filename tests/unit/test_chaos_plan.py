@@ -8,10 +8,10 @@ from hypothesis import strategies as st
 
 from node_runtime.net.faults import FaultRequest
 from votesync_cli.chaos.fault_words import FAULT_KINDS
-from votesync_cli.chaos.plan import CHAOS_KINDS, PlannedFault, draw, requests, starts_and_ends, victims
-from votesync_cli.chaos.results import ChaosResult, Counts, Outcome, TimelineRow, doubts_of, time_line
+from votesync_cli.chaos.plan import CHAOS_KINDS, PlannedFault, draw_chaos_plan, fault_requests, select_targets, starts_and_ends
+from votesync_cli.chaos.results import ChaosResult, Counts, Outcome, TimelineRow, find_inconclusive_reasons, timeline_table
 from votesync_cli.result import Table
-from votesync_cli.views.page import text as text_of
+from votesync_cli.views.page import render_page_text as text_of
 
 COUNTS = Counts(under_load=9, acked=500, invoked=510, leader_changes=2, turns_taken_over=3, restarts=1)
 OUTCOME = Outcome(1, "kill leader", (2,), 10.0, 12.0, (10_000_000, 12_000_000))
@@ -23,13 +23,13 @@ def step(kind: str, target: str = "one", **more: object) -> PlannedFault:
 
 
 def test_each_seed_has_its_own_reproducible_schedule():
-    assert draw(7, 60, 5, 5, CHAOS_KINDS) == draw(7, 60, 5, 5, CHAOS_KINDS)
-    assert draw(7, 60, 5, 5, CHAOS_KINDS) != draw(8, 60, 5, 5, CHAOS_KINDS)
+    assert draw_chaos_plan(7, 60, 5, 5, CHAOS_KINDS) == draw_chaos_plan(7, 60, 5, 5, CHAOS_KINDS)
+    assert draw_chaos_plan(7, 60, 5, 5, CHAOS_KINDS) != draw_chaos_plan(8, 60, 5, 5, CHAOS_KINDS)
 
 
 def test_the_schedule_of_a_seed_never_changes():
     """A seed in a bug report has to stay valid; if this changes on purpose, say so in the release notes."""
-    assert [(s.at, s.lasts, s.kind, s.target) for s in draw(1, 60, 5, 5, CHAOS_KINDS)][:3] == [
+    assert [(s.at, s.lasts, s.kind, s.target) for s in draw_chaos_plan(1, 60, 5, 5, CHAOS_KINDS)][:3] == [
         (0.5, 3.05, "partition", "minority"),
         (0.73, 1.02, "eio", "one"),
         (1.58, 3.21, "delay", "minority"),
@@ -38,29 +38,29 @@ def test_the_schedule_of_a_seed_never_changes():
 
 @given(st.integers(0, 2**32), st.floats(1, 300), st.integers(1, 9), st.integers(0, 9))
 def test_every_schedule_stays_within_its_time_and_valid_ranges(seed, seconds, nodes, clients):
-    steps = draw(seed, seconds, nodes, clients, CHAOS_KINDS)
+    steps = draw_chaos_plan(seed, seconds, nodes, clients, CHAOS_KINDS)
     assert steps or seconds < 1.2
     assert [s.number for s in steps] == list(range(1, len(steps) + 1))
     for s in steps:
         assert 0 <= s.at <= s.at + s.lasts <= seconds + 0.02
-        targets = victims(s, {"leader": 0, "holder": nodes - 1}, clients if s.kind == "client" else nodes)
+        targets = select_targets(s, {"leader": 0, "holder": nodes - 1}, clients if s.kind == "client" else nodes)
         assert len(set(targets)) == len(targets)
         if s.kind in FAULT_KINDS:
             assert targets
-            for request in requests(s, targets, range(nodes)):
+            for request in fault_requests(s, targets, range(nodes)):
                 if request["from"] and request.get("to") != []:
                     assert FaultRequest.parse(request, range(nodes)).for_ms == pytest.approx(s.lasts * 1000, abs=1)
 
 
 def test_a_minute_has_every_kind_and_every_target_and_faults_overlap():
-    steps = draw(3, 60, 5, 5, CHAOS_KINDS)
+    steps = draw_chaos_plan(3, 60, 5, 5, CHAOS_KINDS)
     assert {s.kind for s in steps} == set(CHAOS_KINDS)
     assert {s.target for s in steps} == {"one", "leader", "holder", "minority", "majority", "all"}
     assert sum(a.at < b.at < a.at + a.lasts for a in steps for b in steps) > len(steps) / 2
 
 
 def test_only_the_requested_kinds_are_scheduled():
-    assert {s.kind for s in draw(3, 60, 5, 5, ("kill", "pause"))} == {"kill", "pause"}
+    assert {s.kind for s in draw_chaos_plan(3, 60, 5, 5, ("kill", "pause"))} == {"kill", "pause"}
 
 
 @pytest.mark.parametrize(
@@ -68,20 +68,20 @@ def test_only_the_requested_kinds_are_scheduled():
     [("one", (3,)), ("leader", (2,)), ("holder", ()), ("minority", (1, 3)), ("majority", (1, 3, 4)), ("all", (0, 1, 2, 3, 4))],
 )
 def test_each_target_selects_its_nodes(target, nodes):
-    assert victims(step("kill", target), {"leader": 2}, 5) == nodes
+    assert select_targets(step("kill", target), {"leader": 2}, 5) == nodes
 
 
 def test_each_fault_has_its_requests():
     five = range(5)
-    cut = requests(step("partition"), (3, 1), five)
+    cut = fault_requests(step("partition"), (3, 1), five)
     assert [(r["kind"], r["from"], r["to"], r["for_ms"]) for r in cut] == [
         ("cut", [3, 1], [0, 2, 4], 2000),
         ("cut", [0, 2, 4], [3, 1], 2000),
     ]
-    assert [(r["from"], r["to"]) for r in requests(step("cut", way="in"), (3,), five)] == [([0, 1, 2, 4], [3])]
-    assert requests(step("partition", "all"), five, five)[0]["to"] == [0, 1, 2, 3, 4]
-    assert requests(step("skew", amount=-200.0), (3,), five)[0]["amount"] == -200.0
-    delays = requests(step("delay", amount=30.0, jitter=3.0), (3,), five)
+    assert [(r["from"], r["to"]) for r in fault_requests(step("cut", way="in"), (3,), five)] == [([0, 1, 2, 4], [3])]
+    assert fault_requests(step("partition", "all"), five, five)[0]["to"] == [0, 1, 2, 3, 4]
+    assert fault_requests(step("skew", amount=-200.0), (3,), five)[0]["amount"] == -200.0
+    delays = fault_requests(step("delay", amount=30.0, jitter=3.0), (3,), five)
     assert [r["jitter"] for r in delays] == [3.0, 3.0]
 
 
@@ -101,12 +101,12 @@ def test_at_the_same_time_faults_end_before_others_begin():
     ],
 )
 def test_an_inconclusive_run_has_reasons(outcomes, counts, unchecked, says):
-    (doubt,) = doubts_of(outcomes, counts, 5, unchecked)
+    (doubt,) = find_inconclusive_reasons(outcomes, counts, 5, unchecked)
     assert says in doubt
 
 
 def test_a_good_run_is_conclusive():
-    assert doubts_of((OUTCOME,), COUNTS, 5, ()) == ()
+    assert find_inconclusive_reasons((OUTCOME,), COUNTS, 5, ()) == ()
 
 
 @pytest.mark.parametrize(
@@ -124,16 +124,16 @@ def test_the_verdict(wrong, doubts, verdict, code):
 
 def test_the_timeline_shows_nearby_entries_and_counts_the_omitted_ones():
     entries = [TimelineRow(float(at), "node 1", f"event {at}") for at in reversed(range(200))]
-    near = time_line(entries, [100.0], margin=2.0).rows
+    near = timeline_table(entries, [100.0], margin=2.0).rows
     assert near[0] == ("0.000 s", "node 1", "event 98")
     assert [what for _, _, what in near] == [f"event {at}" for at in range(98, 103)]
-    whole = time_line(entries, [], limit=10).rows
+    whole = timeline_table(entries, [], limit=10).rows
     assert len(whole) == 11
     assert whole[5] == ("…", "", "(190 more)")
-    assert time_line([], []).rows == ()
+    assert timeline_table([], []).rows == ()
 
 
 def test_a_leader_that_joined_after_the_plan_was_drawn_is_no_target():
-    step = next(step for step in draw(5, 120, 3, 3, CHAOS_KINDS) if step.target == "leader")
-    assert victims(step, {"leader": 2}, 3) == (2,)
-    assert victims(step, {"leader": 5}, 3) == ()
+    step = next(step for step in draw_chaos_plan(5, 120, 3, 3, CHAOS_KINDS) if step.target == "leader")
+    assert select_targets(step, {"leader": 2}, 3) == (2,)
+    assert select_targets(step, {"leader": 5}, 3) == ()

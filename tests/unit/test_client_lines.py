@@ -9,12 +9,12 @@ from hypothesis import strategies as st
 
 from node_runtime.errors import ClientProtocolError
 from node_runtime.protocol import codec
-from node_runtime.protocol.blocks import native_body, render_block, text_fault
-from node_runtime.protocol.client_lines import MAX_LINE, append_requests, read_append, read_request, read_single
+from node_runtime.protocol.blocks import find_text_problem, native_body, render_block
+from node_runtime.protocol.client_lines import MAX_LINE, append_requests, read_append, read_request, read_single_append
 from node_runtime.protocol.messages import MAX_MESSAGE, MAX_SEQ, MAX_TIME, Forward, Message
 
 GOOD = {"op": "append", "session": "c2", "seq": 3, "time": 368186, "message": "3"}
-texts = st.text(st.characters(codec="utf-8"), max_size=300).filter(lambda text: text_fault(text) is None)
+texts = st.text(st.characters(codec="utf-8"), max_size=300).filter(lambda text: find_text_problem(text) is None)
 
 
 def taken(request: dict[str, Any]) -> list[Message]:
@@ -177,10 +177,10 @@ ODD_VALUES = [None, True, 0, -1, 1.0, MAX_SEQ + 1, MAX_TIME + 1, "", "a b", "a\n
 
 @pytest.mark.parametrize("field", [*GOOD, "messages"])
 def test_rule_38_the_short_way_takes_only_what_the_long_way_reads_alike(field):
-    assert read_single(json.dumps(GOOD).encode() + b"\n", 4) is not None
+    assert read_single_append(json.dumps(GOOD).encode() + b"\n", 4) is not None
     for value in [*ODD_VALUES, [[1, "other"]], "x" * (MAX_MESSAGE + 1)]:
         line = json.dumps({**GOOD, field: value})
-        message = read_single(line.encode() + b"\n", 4)
+        message = read_single_append(line.encode() + b"\n", 4)
         if message is not None:
             request, messages = read_request(line), []
             read_append(request, 4, messages)
@@ -191,11 +191,11 @@ def test_rule_38_the_short_way_takes_only_what_the_long_way_reads_alike(field):
     ("old", "new"), [(b": 3,", b": 03,"), (b"368186", b"0368186"), (b'"3"', b'"\xff"'), (b'"3"', b'"\\x"')]
 )
 def test_the_short_way_takes_nothing_that_only_looks_like_json(old, new):
-    assert read_single(json.dumps(GOOD).encode().replace(old, new) + b"\n", 4) is None
+    assert read_single_append(json.dumps(GOOD).encode().replace(old, new) + b"\n", 4) is None
 
 
 def test_the_short_way_takes_exactly_one_line():
     line = json.dumps(GOOD).encode()
     broken = line.replace(b",", b",\n", 1) + b"\n"
     for data in (b"", line, line + b"x", line + b"\n{", (line + b"\n") * 2, broken, b"[1]\n", b"\xff\n", b"[" * 2000):
-        assert read_single(data, 4) is None
+        assert read_single_append(data, 4) is None

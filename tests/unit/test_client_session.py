@@ -5,8 +5,8 @@ import random
 
 import pytest
 
-from node_runtime.client.failover import HOME_S
-from node_runtime.client.session import Linked, Message, Session
+from node_runtime.client.failover import HOME_PROBE_INTERVAL_S
+from node_runtime.client.session import Message, NodeConnected, Session
 from node_runtime.protocol.config import Address
 
 NODES = [(node, Address("host", 5000 + node)) for node in range(3)]
@@ -83,16 +83,16 @@ def test_a_late_answer_of_the_own_node_is_not_mistaken_for_a_replaced_log():
     session = new_session(renumbers=True)
     session.drop(connect(session), 0.0)
     other = connect(session)
-    session.advance(HOME_S)
+    session.advance(HOME_PROBE_INTERVAL_S)
     probe = session.failover.probe
-    session.connected(probe, HOME_S)
+    session.connected(probe, HOME_PROBE_INTERVAL_S)
     add(session, "ab")
-    sent(session, HOME_S)
-    session.receive(other, ack(1), HOME_S)
-    session.receive(probe, {"ok": True, "session": "s", "last_seq": 0}, HOME_S)
-    assert session.events[-1] == Linked(node=0, missing=0)
+    sent(session, HOME_PROBE_INTERVAL_S)
+    session.receive(other, ack(1), HOME_PROBE_INTERVAL_S)
+    session.receive(probe, {"ok": True, "session": "s", "last_seq": 0}, HOME_PROBE_INTERVAL_S)
+    assert session.events[-1] == NodeConnected(node=0, missing=0)
     assert session.failover.links == (probe,)
-    assert sent(session, HOME_S) == [(2, "b")]
+    assert sent(session, HOME_PROBE_INTERVAL_S) == [(2, "b")]
 
 
 def test_a_session_continues_at_the_end_of_a_replaced_log():
@@ -102,7 +102,7 @@ def test_a_session_continues_at_the_end_of_a_replaced_log():
     sent(session)
     session.drop(link, 0.0)
     connect(session, last_seq=4)
-    assert session.events[-1] == Linked(node=1, missing=6)
+    assert session.events[-1] == NodeConnected(node=1, missing=6)
     assert sent(session) == [(5, "a")]
 
 

@@ -19,24 +19,24 @@ from node_runtime.protocol.messages import (
     Ballot,
     Compacted,
     Fetch,
+    FetchReply,
     Forward,
     Grant,
     Invite,
-    Joins,
+    JoinRequest,
     Member,
     Message,
-    No,
     PeerMessage,
-    Piece,
     Policy,
     ReadReply,
     ReadRequest,
     Round,
-    TakeOver,
+    TimeoutNow,
     TurnRefused,
     Vote,
     VoteReply,
     VoteRequest,
+    VoteResult,
     Written,
 )
 
@@ -60,11 +60,11 @@ FIXED = {
     ReadRequest: "f434a393",
     ReadReply: "5dfdf872",
     Invite: "fb75b704",
-    Joins: "71559038",
-    TakeOver: "2a3f0cc3",
+    JoinRequest: "71559038",
+    TimeoutNow: "2a3f0cc3",
     Compacted: "dcc66a46",
     Fetch: "40402405",
-    Piece: "d984b79e",
+    FetchReply: "d984b79e",
 }
 
 
@@ -99,7 +99,7 @@ PEER_MESSAGES: st.SearchStrategy[PeerMessage] = st.one_of(
     st.builds(VoteRequest, U64, U64, U64, st.booleans()),
     st.builds(VoteReply, U64, U64, st.booleans(), st.booleans()),
     st.builds(Ballot, U64, U64, U64, U64, DIGESTS, U64, U64, U64, st.lists(rounds(), max_size=3).map(tuple)),
-    st.builds(Vote, U64, U64, U64, st.sampled_from(No)),
+    st.builds(Vote, U64, U64, U64, st.sampled_from(VoteResult)),
     st.builds(Forward, U64, messages_in_order().map(tuple)),
     st.builds(Grant, U64, U64, DIGESTS, U32, U32, st.frozensets(NODES)),
     st.builds(Written, U64, U64, DIGESTS, U32, U32, st.booleans()),
@@ -121,8 +121,8 @@ def test_a_round_contains_its_messages_and_renders_them(messages):
     decoded = round_codec.decode_round(encoded.encoded)
     assert decoded == encoded
     assert list(round_codec.messages_of(decoded)) == messages
-    assert round_codec.rendered(decoded) == render_round(message.block for message in messages)
-    assert decoded.end == 100 + len(round_codec.rendered(decoded))
+    assert round_codec.file_bytes_of(decoded) == render_round(message.block for message in messages)
+    assert decoded.end == 100 + len(round_codec.file_bytes_of(decoded))
 
 
 @given(st.lists(rounds(), max_size=4))
@@ -148,7 +148,7 @@ def test_a_hello_says_who_speaks_and_which_versions():
     assert codec.read_header(hello, 0, TAG) == (codec.HELLO, 3, 2)
     assert codec.read_message(hello, 0, len(hello)) is None
     assert codec.is_hello(hello, 0)
-    assert not codec.is_hello(codec.encode_frame(TAG, 3, Vote(1, 2, 3, No.YES)), 0)
+    assert not codec.is_hello(codec.encode_frame(TAG, 3, Vote(1, 2, 3, VoteResult.YES)), 0)
 
 
 def test_nodes_with_a_version_in_common_understand_each_other_and_others_are_told_why_not():
@@ -169,15 +169,15 @@ def test_a_later_version_may_add_to_a_hello():
 
 def test_the_form_of_what_opens_a_connection_never_changes():
     """All versions have to understand it."""
-    said = codec.encode_hello(TAG, 3, 4, 5), codec.encode_answer(TAG, 3, "no"), codec.encode_answer(TAG, 3)[:4]
+    said = codec.encode_hello(TAG, 3, 4, 5), codec.encode_hello_answer(TAG, 3, "no"), codec.encode_hello_answer(TAG, 3)[:4]
     assert [frame.hex() for frame in said] == OPENINGS
 
 
 @pytest.mark.parametrize("problem", ["", "another cluster", "ä" * 1000])
 def test_an_answer_is_read_once_it_is_complete(problem):
-    answer = codec.encode_answer(TAG, 3, problem)
-    assert all(codec.read_answer(answer[:length], TAG) is None for length in range(len(answer)))
-    assert codec.read_answer(answer, TAG) == (
+    answer = codec.encode_hello_answer(TAG, 3, problem)
+    assert all(codec.read_hello_answer(answer[:length], TAG) is None for length in range(len(answer)))
+    assert codec.read_hello_answer(answer, TAG) == (
         3,
         ANY_JOURNAL,
         problem.encode()[: codec.MAX_REASON].decode(),
@@ -186,26 +186,28 @@ def test_an_answer_is_read_once_it_is_complete(problem):
 
 
 def test_a_welcome_says_whose_journal_answers():
-    welcome = codec.encode_answer(TAG, 3, journal=b"j" * 16)
-    assert codec.read_answer(welcome, TAG) == (3, b"j" * 16, "", 1)
-    assert codec.read_answer(codec._frame(TAG, 3, codec.WELCOME, b"\x04", 0), TAG) == (3, ANY_JOURNAL, "", 0), "an older one"
+    welcome = codec.encode_hello_answer(TAG, 3, journal=b"j" * 16)
+    assert codec.read_hello_answer(welcome, TAG) == (3, b"j" * 16, "", 1)
+    assert codec.read_hello_answer(codec._frame(TAG, 3, codec.WELCOME, b"\x04", 0), TAG) == (3, ANY_JOURNAL, "", 0), (
+        "an older one"
+    )
     with pytest.raises(PeerProtocolError, match="another cluster"):
-        codec.read_answer(welcome, b"somebody")
+        codec.read_hello_answer(welcome, b"somebody")
 
 
 def test_what_is_no_answer_to_a_hello_is_refused_at_once():
-    good = codec.encode_answer(TAG, 3, "no")
+    good = codec.encode_hello_answer(TAG, 3, "no")
     endless = codec.FRAME.pack(b"VS", 0, codec.REFUSAL, TAG, 3, 9999, 0)
     for data in (b"HTTP/1.1 400", codec.encode_hello(TAG, 3), good[:-1] + b"x", good + b"x", endless):
         with pytest.raises(PeerProtocolError):
-            codec.read_answer(data, TAG)
+            codec.read_hello_answer(data, TAG)
 
 
 def test_frames_are_decoded_at_any_position_in_a_buffer():
-    frame = codec.encode_frame(TAG, 1, Vote(1, 2, 3, No.YES))
+    frame = codec.encode_frame(TAG, 1, Vote(1, 2, 3, VoteResult.YES))
     data = b"before" + frame + b"after"
     assert codec.read_header(data, 6, TAG) == (4, 1, len(frame) - codec.FRAME.size)
-    assert codec.read_message(data, 6, 6 + len(frame)) == Vote(1, 2, 3, No.YES)
+    assert codec.read_message(data, 6, 6 + len(frame)) == Vote(1, 2, 3, VoteResult.YES)
 
 
 def test_the_encoding_of_each_kind_is_fixed():
@@ -218,7 +220,7 @@ def test_the_encoding_of_each_kind_is_fixed():
             VoteRequest(1, 2, 3, True),
             VoteReply(1, 2, False, True),
             Ballot(1, 2, 3, 4, GENESIS, 5, 6, 7, (round_,)),
-            Vote(1, 2, 3, No.GAP),
+            Vote(1, 2, 3, VoteResult.GAP),
             Forward(1, (Message(5, 1, "c1", 1, block),)),
             Grant(1, 2, GENESIS, 3, 4, frozenset({0, 63})),
             Written(1, 2, GENESIS, 3, 4, True),
@@ -226,11 +228,11 @@ def test_the_encoding_of_each_kind_is_fixed():
             ReadRequest(1, 2),
             ReadReply(1, 2, 3, GENESIS),
             Invite(1, (Member(0, GENESIS, True, "a:1"), Member(3, GENESIS, False))),
-            Joins(1, GENESIS),
-            TakeOver(1),
+            JoinRequest(1, GENESIS),
+            TimeoutNow(1),
             Compacted(1, 2, b"d" * 16),
             Fetch(1, 2, 3, 4),
-            Piece(1, 2, 3, 4, b"data"),
+            FetchReply(1, 2, 3, 4, b"data"),
         )
     }
     assert {name: round_codec.digest_of(frame).hex()[:8] for name, frame in frames.items()} == FIXED

@@ -19,7 +19,6 @@ from node_runtime.protocol.messages import (
     Grant,
     Member,
     Message,
-    No,
     PeerMessage,
     Policy,
     ReadReply,
@@ -29,6 +28,7 @@ from node_runtime.protocol.messages import (
     Vote,
     VoteReply,
     VoteRequest,
+    VoteResult,
     Written,
 )
 
@@ -45,7 +45,7 @@ EVERY_KIND: list[PeerMessage] = [
     VoteRequest(1, 2, 3, True),
     VoteReply(1, 2, False, True),
     Ballot(1, 2, 3, 4, GENESIS, 5, 6, 7, (small_round(), small_round(0))),
-    Vote(1, 2, 3, No.GAP),
+    Vote(1, 2, 3, VoteResult.GAP),
     Forward(1, tuple(round_codec.messages_of(small_round()))),
     Grant(1, 2, GENESIS, 3, 4, frozenset({0, 63})),
     Written(1, 2, GENESIS, 3, 4, True),
@@ -97,7 +97,7 @@ def test_rule_51_every_flipped_bit_is_noticed(message):
 
 
 def test_rule_51_a_wrong_cluster_version_magic_or_type_is_rejected_by_the_header_alone():
-    header = codec.encode_frame(TAG, 1, Vote(1, 2, 3, No.YES))[:HEADER]
+    header = codec.encode_frame(TAG, 1, Vote(1, 2, 3, VoteResult.YES))[:HEADER]
     cases = [
         (header, b"cluster1", "another cluster"),
         (header[:2] + b"\x63" + header[3:], TAG, "version 99"),

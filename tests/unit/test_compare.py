@@ -3,9 +3,9 @@
 import shlex
 from pathlib import Path
 
-from tests.unit.result_maker import comparison
-from votesync_cli.lab.compare.contenders import OWN, contenders
-from votesync_cli.lab.compare.page import html
+from tests.unit.result_maker import sample_comparison
+from votesync_cli.lab.compare.contenders import BUILTIN_NODE, list_contenders
+from votesync_cli.lab.compare.page import render_html
 from votesync_cli.lab.compare.results import Comparison, Contender, ContenderResult, Cost
 
 ROOT = Path(__file__).parents[2]
@@ -14,8 +14,8 @@ ROOT = Path(__file__).parents[2]
 def test_a_python_file_stands_for_its_command_and_tells_its_theory():
     program = str(ROOT / "examples" / "nodes" / "ricart_agrawala.py")
     quoted = shlex.quote(program)
-    own, plain, run, other = contenders([program, f"python3 -u {quoted} --fast", "./a.out"])
-    assert own == OWN
+    own, plain, run, other = list_contenders([program, f"python3 -u {quoted} --fast", "./a.out"])
+    assert own == BUILTIN_NODE
     assert plain == Contender("ricart_agrawala", f"python {quoted}", "2 (N - 1)")
     assert run == Contender("ricart_agrawala'", f"python3 -u {quoted} --fast", "2 (N - 1)")
     assert other == Contender("a", "./a.out", "")
@@ -23,18 +23,18 @@ def test_a_python_file_stands_for_its_command_and_tells_its_theory():
 
 def test_every_example_says_what_an_entry_costs():
     programs = sorted((ROOT / "examples" / "nodes").glob("*.py"))
-    entrants = contenders([str(program) for program in programs])
+    entrants = list_contenders([str(program) for program in programs])
     assert len(entrants) == 6
     assert all(0 < len(one.theory) < 12 for one in entrants)
 
 
 def page(result):
     template, style = (ROOT.joinpath("templates", name).read_text("utf-8") for name in ("compare.html.j2", "report.css"))
-    return html(result, template, style)
+    return render_html(result, template, style)
 
 
 def test_the_page_has_the_table_and_two_plots():
-    shown = page(comparison())
+    shown = page(sample_comparison())
     assert shown.count("<figure") == 2
     assert "votesync: 4.3</title>" in shown
     assert '<td class="short">BREAKS</td>' in shown

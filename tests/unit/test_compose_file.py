@@ -72,7 +72,7 @@ def test_a_generated_file_can_be_read_back(nodes, clients, messages, rate, write
 )
 def test_a_cluster_that_strangers_can_use_has_a_warning(shape, warned):
     project = read(render(ClusterSpec(cluster="c", nodes=2, **shape)))
-    assert project.warning.startswith("INSECURE") is warned
+    assert project.insecure_warning.startswith("INSECURE") is warned
     assert project.is_secured is (bool(shape) and not warned)
     for service in project.services:
         for name in ("TLS_CA", "TLS_CERT", "TLS_KEY", "CLIENT_TOKEN_FILE"):
@@ -142,7 +142,7 @@ def test_a_client_service_can_be_added():
 """
     project = read(THREE + more)
     assert [client.name for client in project.clients] == ["client_1", "client_2", "client_3", "client_9"]
-    assert project.find("client_9").environment["MESSAGES"] == "3"
+    assert project.find_service("client_9").environment["MESSAGES"] == "3"
 
 
 def test_an_environment_may_be_a_list_and_inherit_values():
@@ -302,13 +302,13 @@ def test_ignored_keys_and_variables_are_reported(text, note):
     ("text", "service"), [("1", "cluster_sync_2"), ("cluster_sync_3", "cluster_sync_3"), ("client_1", "client_1")]
 )
 def test_a_node_is_found_by_id_and_by_name(text, service):
-    assert read(THREE).find(text).name == service
+    assert read(THREE).find_service(text).name == service
 
 
 @pytest.mark.parametrize("text", ["3", "-1", "cluster_sync_4", "", "\u00b2"])
 def test_an_unknown_node_is_a_usage_error(text):
     with pytest.raises(UsageError) as caught:
-        read(THREE).find(text)
+        read(THREE).find_service(text)
     assert caught.value.hint
 
 
@@ -346,7 +346,7 @@ def test_nodes_that_are_not_votesync_s_own_reach_each_other_through_links(node):
     assert [service.role for service in project.services] == ["links", *["node"] * 3, *["client"] * 3]
     assert project.nodes[1].environment["PEERS"] == "0=links:7100,1=cluster_sync_2:6001,2=links:7102"
     assert project.nodes[1].command == (("python", "my_node.py", "--text", "a $b") if "node" in node else ())
-    assert all(service.is_foreign for service in project.nodes)
+    assert all(service.is_custom_node for service in project.nodes)
 
 
 def test_an_emoji_is_written_as_compose_reads_it_and_read_as_released_versions_wrote_it():

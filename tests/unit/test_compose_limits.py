@@ -9,8 +9,8 @@ from tests.projects import parse
 from votesync_cli.errors import ComposeFileError
 from votesync_cli.project import limits
 from votesync_cli.project.compose_file import load, render
-from votesync_cli.project.sources import find
-from votesync_cli.project.spec import MOST_LINKED, ClusterSpec
+from votesync_cli.project.sources import find_sources
+from votesync_cli.project.spec import MAX_CUSTOM_NODES, ClusterSpec
 
 
 def nested_aliases(item, levels=12):
@@ -51,7 +51,7 @@ def test_too_much_is_refused_with_the_limit_and_in_little_memory(tmp_path, name)
     tracemalloc.start()
     try:
         with pytest.raises(ComposeFileError) as caught:
-            load(find(None, {**environment, "COMPOSE_FILE": files}))
+            load(find_sources(None, {**environment, "COMPOSE_FILE": files}))
         peak = tracemalloc.get_traced_memory()[1]
     finally:
         tracemalloc.stop()
@@ -60,7 +60,7 @@ def test_too_much_is_refused_with_the_limit_and_in_little_memory(tmp_path, name)
 
 
 @pytest.mark.parametrize(
-    "settings", [{"nodes": 64, "listen": "0.0.0.0"}, {"nodes": MOST_LINKED, "node_image": "mine:1"}], ids=str
+    "settings", [{"nodes": 64, "listen": "0.0.0.0"}, {"nodes": MAX_CUSTOM_NODES, "node_image": "mine:1"}], ids=str
 )
 def test_the_largest_generated_file_is_far_below_the_limits(tmp_path, settings):
     text = render(ClusterSpec(cluster="demo", clients=64, **settings))

@@ -163,7 +163,7 @@ def test_each_cluster_has_its_own_tag():
 
 
 def test_rule_48_time_in_the_core_is_whole_ticks():
-    timing = Timing.of(NodeConfig.from_env({**LEAST, "ROUND_WINDOW_MS": "0.25", "TURN_TIMEOUT_MS": "100"}))
+    timing = Timing.from_config(NodeConfig.from_env({**LEAST, "ROUND_WINDOW_MS": "0.25", "TURN_TIMEOUT_MS": "100"}))
     assert (timing.round_window, timing.turn_timeout, timing.election_min) == (250, 100_000, 400_000)
     assert all(isinstance(getattr(timing, name), int) for name in Timing.__dataclass_fields__)
 

@@ -8,27 +8,29 @@ from hypothesis import strategies as st
 
 from node_runtime.protocol.blocks import SEPARATOR, native_block
 from tests.cli import votesync
-from votesync_cli.common import Common
-from votesync_cli.live.verb import recorded_page
-from votesync_cli.votes.sections import Section, find_overlaps, is_mark_without_time, read_sections
+from votesync_cli.common import GlobalOptions
+from votesync_cli.live.verb import render_recorded_page
+from votesync_cli.votes.sections import CriticalSection, find_overlaps, is_marker_without_time, read_sections
 
 NOW = 1_800_000_000
 
 
 @pytest.mark.parametrize("time", ["1800000000.25", "1800000000250", "1800000000250000", "1800000000250000000"])
 def test_times_may_be_in_seconds_or_smaller_units(time):
-    assert read_sections(1, [f"ENTER {time}", f"[node 1] LEAVE: {time}\r"], -NOW * 10**6) == [Section(250_000, 250_000, 1)]
+    assert read_sections(1, [f"ENTER {time}", f"[node 1] LEAVE: {time}\r"], -NOW * 10**6) == [
+        CriticalSection(250_000, 250_000, 1)
+    ]
 
 
 def test_a_node_that_died_in_its_section_holds_nothing_afterwards():
     died = read_sections(0, [f"ENTER {NOW}", f"ENTER {NOW + 5}LEAVE {NOW + 6}", f"LEAVE {NOW + 9}"], -NOW * 10**6)
-    assert died == [Section(0, 0, 0, has_left=False), Section(5_000_000, 6_000_000, 0)]
-    assert find_overlaps([*died, Section(1_000_000, 2_000_000, 1), Section(7_000_000, 8_000_000, 1)]) == []
-    assert len(find_overlaps([*died, Section(-5, 5, 1)])) == 1
+    assert died == [CriticalSection(0, 0, 0, has_left=False), CriticalSection(5_000_000, 6_000_000, 0)]
+    assert find_overlaps([*died, CriticalSection(1_000_000, 2_000_000, 1), CriticalSection(7_000_000, 8_000_000, 1)]) == []
+    assert len(find_overlaps([*died, CriticalSection(-5, 5, 1)])) == 1
 
 
 def test_a_mark_without_a_unix_time_is_recognized():
-    assert [is_mark_without_time(line) for line in ("ENTER", "LEAVE 12.5", f"ENTER {NOW}", "ENTERING")] == [
+    assert [is_marker_without_time(line) for line in ("ENTER", "LEAVE 12.5", f"ENTER {NOW}", "ENTERING")] == [
         True,
         True,
         False,
@@ -38,7 +40,7 @@ def test_a_mark_without_a_unix_time_is_recognized():
 
 @given(st.lists(st.tuples(st.integers(0, 30), st.integers(0, 5), st.integers(0, 2))))
 def test_an_overlap_is_found_exactly_if_two_nodes_were_inside_at_once(rows):
-    sections = [Section(start, start + length, node) for start, length, node in rows]
+    sections = [CriticalSection(start, start + length, node) for start, length, node in rows]
     is_there = any(a.node != b.node and a.start < b.end and b.start < a.end for a in sections for b in sections)
     assert bool(find_overlaps(sections)) == is_there
 
@@ -92,7 +94,7 @@ def test_the_timeline_can_be_limited_to_rounds_of_the_file(run):
 
 
 def test_the_page_has_the_rounds_of_the_file_and_the_overlap(run):
-    page = recorded_page(Common(), run)
+    page = render_recorded_page(GlobalOptions(), run)
     assert "node 1 entered the critical section while node 0 was in it" in page
     assert '[4,1,"c0","a"]' in page
 

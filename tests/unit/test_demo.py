@@ -8,15 +8,15 @@ from typer.testing import CliRunner
 
 from votesync_cli.app import app
 from votesync_cli.lab.demo.grep import grep
-from votesync_cli.lab.demo.player import WIDTH, shown
-from votesync_cli.lab.demo.scenarios import DEMO_SEATS, DEMOS
+from votesync_cli.lab.demo.player import WIDTH, format_command
+from votesync_cli.lab.demo.scenarios import DEMO_ROLES, DEMOS
 
-SEATED = {seat: node for node, seat in enumerate(DEMO_SEATS)}
+SEATED = {seat: node for node, seat in enumerate(DEMO_ROLES)}
 
 
 def steps(name):
     whole = DEMOS[name].all_steps("docker", fresh=True), DEMOS[name].all_steps("local", is_up=True)
-    return [step.seated(SEATED) for some in whole for step in some]
+    return [step.with_node_ids(SEATED) for some in whole for step in some]
 
 
 @pytest.mark.parametrize("name", DEMOS)
@@ -32,15 +32,15 @@ def test_every_command_of_a_scenario_exists_with_its_options(name):
 @pytest.mark.parametrize("name", DEMOS)
 def test_a_scenario_names_nodes_and_ends_with_the_proof(name):
     for step in steps(name):
-        assert "$" not in step.words + step.command + step.look
-        re.compile(step.shows)
+        assert "$" not in step.narration + step.command + step.expectation
+        re.compile(step.expected_pattern)
     assert steps(name)[-1].command == "votesync verify"
 
 
 @pytest.mark.parametrize("name", DEMOS)
 def test_a_command_is_shown_on_short_lines_and_can_be_pasted(name):
     for step in steps(name):
-        lines = shown(step.command)
+        lines = format_command(step.command)
         assert max(map(len, lines)) <= WIDTH
         pasted = "\n".join(lines).removeprefix("$ ").replace("\\\n", "")
         assert shlex.split(pasted) == shlex.split(step.command)

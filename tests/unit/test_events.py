@@ -8,9 +8,19 @@ from msgspec.structs import fields
 
 from node_runtime.protocol import votelog
 from node_runtime.protocol.votelog import EVENTS
-from votesync_cli.votes.events import TYPES, Event, Gathered, Happening, LogReader, PeerDown, Position, TurnRow, TurnView
+from votesync_cli.votes.events import (
+    EVENT_TYPES,
+    ClusterEvent,
+    Event,
+    LogPosition,
+    LogReader,
+    NodeMessages,
+    PeerDown,
+    TurnRow,
+    TurnView,
+)
 from votesync_cli.votes.faults import FaultRule
-from votesync_cli.votes.wording import fold, mood, phrase, sentence
+from votesync_cli.votes.wording import describe_event, describe_group, event_severity, group_similar_events
 
 SAMPLES = {
     int: 1,
@@ -20,7 +30,7 @@ SAMPLES = {
     tuple[tuple[int, int], ...]: [[1, 1]],
     tuple[TurnView, ...]: [[1, 1, 0, 9]],
     Mapping[int, int]: {"1": 1},
-    Mapping[int, Gathered]: {"1": [1, 1]},
+    Mapping[int, NodeMessages]: {"1": [1, 1]},
     FaultRule: {"kind": "cut"},
 }
 BROKEN = ("", "{}", "Traceback", '{"ts":1,"node":0,"event":"peer_down"}', '{"ts":1,"node":0,"event":"restored","last":"x"}')
@@ -36,18 +46,18 @@ def start(ts: float, last: int = 9, term: int = 1) -> str:
 
 @pytest.mark.parametrize("kind", sorted(EVENTS))
 def test_every_event_of_the_log_has_a_type_with_its_fields(kind):
-    assert {*TYPES[kind].__struct_fields__} - {*Event.__struct_fields__} == set(EVENTS[kind])
+    assert {*EVENT_TYPES[kind].__struct_fields__} - {*Event.__struct_fields__} == set(EVENTS[kind])
 
 
 @pytest.mark.parametrize("kind", sorted(EVENTS))
 def test_every_event_of_the_log_has_a_wording(kind):
-    own = {field.name: SAMPLES.get(field.type) for field in fields(TYPES[kind]) if field.name in EVENTS[kind]}
+    own = {field.name: SAMPLES.get(field.type) for field in fields(EVENT_TYPES[kind]) if field.name in EVENTS[kind]}
     event = LogReader().read(line(1.0, kind, 1, **own))
     assert event is not None
-    assert phrase(event)
-    if isinstance(event, Happening):
-        assert sentence(fold([event])[0]).startswith(("node 0", "turn"))
-        assert mood(event) in {"good", "bad", "event"}
+    assert describe_event(event)
+    if isinstance(event, ClusterEvent):
+        assert describe_group(group_similar_events([event])[0]).startswith(("node 0", "turn"))
+        assert event_severity(event) in {"good", "bad", "event"}
 
 
 def test_an_event_has_the_logged_fields():
@@ -71,7 +81,12 @@ def test_an_event_knows_the_progress_of_its_log():
     vote = line(2.0, "vote", 3, first=7, round=7, digest="a", ok=True, reason="yes")
     lines = [start(1.0), vote, line(3.0, "follow", 2, leader=1), start(4.0, last=0, term=0)]
     events = [event for event in map(reader.read, lines) if event is not None]
-    assert [event.before for event in events] == [Position(0, 1), Position(0, 3), Position(0, 3, 7), Position(1, 0)]
+    assert [event.position_before for event in events] == [
+        LogPosition(0, 1),
+        LogPosition(0, 3),
+        LogPosition(0, 3, 7),
+        LogPosition(1, 0),
+    ]
 
 
 def test_times_are_correct_while_a_nodes_clock_is_skewed():

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node_runtime.net.faults import KINDS, FaultError, FaultRequest, LinkFaults
-from votesync_cli.chaos.fault_words import EXAMPLES, FAULT_KINDS, Injection, milliseconds, parse_fault
+from votesync_cli.chaos.fault_words import EXAMPLES, FAULT_KINDS, Injection, parse_fault, parse_milliseconds
 from votesync_cli.chaos.inject import fault_table
 from votesync_cli.errors import UsageError
 
@@ -25,8 +25,8 @@ def dead_links(order: Injection, nodes: int = 5) -> set[tuple[int, int]]:
         for machine in machines.values():
             machine.add(FaultRequest.parse(request, range(nodes)), 0)
     for a, b in every:
-        sent = machines[a].plan(b, 0) != []
-        heard = not machines[b].deaf_to(a, 0)
+        sent = machines[a].plan_delays(b, 0) != []
+        heard = not machines[b].drops_from(a, 0)
         assert sent == heard, "both ends of a cut agree"
         if not sent:
             dead.add((a, b))
@@ -179,14 +179,14 @@ def test_any_accepted_fault_is_valid_for_a_node(words, kind):
     [("80ms", 80.0), ("+2s", 2000.0), ("-1m", -60_000.0), ("1h", 3_600_000.0), ("7", 7.0), ("7x", None), ("", None)],
 )
 def test_durations(text, ms):
-    assert milliseconds(text) == ms
+    assert parse_milliseconds(text) == ms
 
 
 def test_a_fault_can_name_its_nodes_by_id_or_by_title():
     fault = parse("cut 1:3")
-    assert fault.text() == "cut 1 -> 3"
-    assert fault.text("node {}".format) == "cut node 1 -> node 3"
-    assert parse("delay 0,2 80ms").text() == "delay 80 ms on every link of 0,2"
+    assert fault.describe() == "cut 1 -> 3"
+    assert fault.describe("node {}".format) == "cut node 1 -> node 3"
+    assert parse("delay 0,2 80ms").describe() == "delay 80 ms on every link of 0,2"
 
 
 def test_the_list_merges_equal_faults_of_several_nodes():

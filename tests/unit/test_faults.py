@@ -6,7 +6,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node_runtime.net.faults import INNER_KINDS, KINDS, MAX_RULES, FaultError, FaultPanel, FaultRequest, Handicap, LinkFaults
+from node_runtime.net.faults import (
+    KINDS,
+    LOCAL_KINDS,
+    MAX_RULES,
+    FaultController,
+    FaultError,
+    FaultRequest,
+    LinkFaults,
+    NodeFaults,
+)
 
 NODES = range(3)
 MS = 1000  # ticks
@@ -19,47 +28,47 @@ def faults_of(node: int, *requests: dict[str, Any], now: int = 0, seed: int | No
     return faults
 
 
-def panel_of(node: int = 0, allowed: bool = True) -> tuple[FaultPanel, LinkFaults, list[Handicap]]:
-    faults, handicaps = LinkFaults(node, NODES), list[Handicap]()
-    return FaultPanel(faults, NODES, allowed=allowed, disturb=handicaps.append), faults, handicaps
+def panel_of(node: int = 0, allowed: bool = True) -> tuple[FaultController, LinkFaults, list[NodeFaults]]:
+    faults, handicaps = LinkFaults(node, NODES), list[NodeFaults]()
+    return FaultController(faults, NODES, allowed=allowed, on_change=handicaps.append), faults, handicaps
 
 
 def test_without_faults_messages_are_sent_normally():
     faults = LinkFaults(0, NODES)
     assert not faults.active
-    assert faults.plan(1, 0) == [0]
+    assert faults.plan_delays(1, 0) == [0]
 
 
 def test_a_cut_is_directed_and_applies_at_both_ends():
     cut = {"kind": "cut", "from": [0], "to": [1]}
     sender, receiver, third = (faults_of(node, cut) for node in NODES)
-    assert sender.plan(1, 0) == []
-    assert sender.plan(2, 0) == [0]
-    assert not sender.deaf_to(1, 0)
-    assert receiver.plan(0, 0) == [0]
-    assert receiver.deaf_to(0, 0)
-    assert not receiver.deaf_to(2, 0)
+    assert sender.plan_delays(1, 0) == []
+    assert sender.plan_delays(2, 0) == [0]
+    assert not sender.drops_from(1, 0)
+    assert receiver.plan_delays(0, 0) == [0]
+    assert receiver.drops_from(0, 0)
+    assert not receiver.drops_from(2, 0)
     assert not third.active
 
 
 def test_only_a_cut_applies_at_the_receiver():
-    for kind in sorted({*KINDS} - {"cut", *INNER_KINDS}):
+    for kind in sorted({*KINDS} - {"cut", *LOCAL_KINDS}):
         assert not faults_of(1, {"kind": kind, "amount": 100, "from": [0], "to": [1]}).active
 
 
 def test_a_fault_without_from_and_to_applies_to_every_link():
     faults = faults_of(1, {"kind": "cut"})
-    assert [faults.plan(peer, 0) for peer in (0, 2)] == [[], []]
-    assert [faults.deaf_to(peer, 0) for peer in (0, 2)] == [True, True]
+    assert [faults.plan_delays(peer, 0) for peer in (0, 2)] == [[], []]
+    assert [faults.drops_from(peer, 0) for peer in (0, 2)] == [True, True]
 
 
 def test_a_fault_expires():
     faults = faults_of(0, {"kind": "cut", "from": 0, "for_ms": 10}, now=5 * MS)
-    assert faults.plan(1, 15 * MS - 1) == []
-    assert faults.plan(1, 15 * MS) == [0]
-    assert [rule.fault.kind for rule in faults.take_ended(15 * MS)] == ["cut"]
-    assert faults.take_ended(15 * MS) == []
-    assert faults.plan(1, 15 * MS) == [0]
+    assert faults.plan_delays(1, 15 * MS - 1) == []
+    assert faults.plan_delays(1, 15 * MS) == [0]
+    assert [rule.fault.kind for rule in faults.take_expired(15 * MS)] == ["cut"]
+    assert faults.take_expired(15 * MS) == []
+    assert faults.plan_delays(1, 15 * MS) == [0]
     assert not faults.active
 
 
@@ -67,7 +76,7 @@ def test_delayed_messages_arrive_late_and_in_order():
     faults = faults_of(0, {"kind": "delay", "amount": 20, "jitter": 15, "seed": 1})
     dues = []
     for now in range(0, 200 * MS, MS):
-        (delay,) = faults.plan(1, now)
+        (delay,) = faults.plan_delays(1, now)
         dues.append(now + delay)
     assert dues == sorted(dues)
     late = [due - now for due, now in zip(dues, range(0, 200 * MS, MS), strict=True)]
@@ -78,29 +87,29 @@ def test_delayed_messages_arrive_late_and_in_order():
 
 def test_healing_a_delay_does_not_reorder_messages():
     faults = faults_of(0, {"kind": "delay", "amount": 20})
-    assert faults.plan(1, 0) == [20 * MS]
+    assert faults.plan_delays(1, 0) == [20 * MS]
     faults.heal()
     assert faults.active
-    assert faults.plan(1, 5 * MS) == [15 * MS]
-    assert faults.plan(2, 5 * MS) == [0]
-    assert faults.plan(1, 20 * MS) == [0]
+    assert faults.plan_delays(1, 5 * MS) == [15 * MS]
+    assert faults.plan_delays(2, 5 * MS) == [0]
+    assert faults.plan_delays(1, 20 * MS) == [0]
     assert not faults.active
 
 
 @pytest.mark.parametrize(("kind", "hit"), [("drop", 0), ("dup", 2)])
 def test_a_percentage_is_the_share_of_affected_messages(kind, hit):
     faults = faults_of(0, {"kind": kind, "amount": 30, "seed": 7})
-    share = sum(len(faults.plan(1, 0)) == hit for _ in range(4000)) / 4000
+    share = sum(len(faults.plan_delays(1, 0)) == hit for _ in range(4000)) / 4000
     assert 0.26 < share < 0.34
     always = faults_of(0, {"kind": kind, "amount": 100})
-    assert {len(always.plan(1, 0)) for _ in range(100)} == {hit}
+    assert {len(always.plan_delays(1, 0)) for _ in range(100)} == {hit}
     never = faults_of(0, {"kind": kind, "amount": 0})
-    assert {len(never.plan(1, 0)) for _ in range(100)} == {1}
+    assert {len(never.plan_delays(1, 0)) for _ in range(100)} == {1}
 
 
 def test_a_reordered_message_is_overtaken_by_the_next():
     faults = faults_of(0, {"kind": "reorder", "amount": 50, "seed": 3})
-    dues = [now + faults.plan(1, now)[0] for now in range(0, 100 * MS, MS)]
+    dues = [now + faults.plan_delays(1, now)[0] for now in range(0, 100 * MS, MS)]
     assert dues != sorted(dues)
     assert any(due == now for due, now in zip(dues, range(0, 100 * MS, MS), strict=True))
 
@@ -109,9 +118,9 @@ def test_a_reordered_message_is_overtaken_by_the_next():
 def test_the_same_seed_affects_the_same_messages(seed):
     requests = ({"kind": "drop", "amount": 40}, {"kind": "delay", "amount": 5, "jitter": 5}, {"kind": "dup", "amount": 20})
     one, two = (faults_of(0, *requests, seed=seed) for _ in range(2))
-    assert [one.plan(1, now) for now in range(50)] == [two.plan(1, now) for now in range(50)]
+    assert [one.plan_delays(1, now) for now in range(50)] == [two.plan_delays(1, now) for now in range(50)]
     other = faults_of(0, *requests, seed=seed + 1)
-    assert [one.plan(1, now) for now in range(50, 150)] != [other.plan(1, now) for now in range(50, 150)]
+    assert [one.plan_delays(1, now) for now in range(50, 150)] != [other.plan_delays(1, now) for now in range(50, 150)]
 
 
 @given(
@@ -125,18 +134,18 @@ def test_no_fault_delivers_a_message_early_or_delays_it_forever(rules, times):
     requests = [{"kind": kind, "for_ms": ms} | ({} if kind == "cut" else {"amount": amount}) for kind, amount, ms in rules]
     faults = faults_of(0, *requests)
     for now in sorted(times):
-        assert all(delay >= 0 for delay in faults.plan(1, now))
-    assert len(faults.take_ended(3_600_000 * MS)) == len(rules)
-    assert faults.plan(1, 3_600_000 * MS) == [0]
+        assert all(delay >= 0 for delay in faults.plan_delays(1, now))
+    assert len(faults.take_expired(3_600_000 * MS)) == len(rules)
+    assert faults.plan_delays(1, 3_600_000 * MS) == [0]
     assert not faults.active
 
 
 def test_skews_add_up_and_do_not_affect_links():
     faults = faults_of(0, {"kind": "skew", "amount": -250, "from": [0]}, {"kind": "skew", "amount": 50, "for_ms": 10})
-    assert faults.handicap(0).skew == -200 * MS
-    assert faults.handicap(10 * MS).skew == -250 * MS
-    assert faults.plan(1, 0) == [0]
-    assert faults_of(1, {"kind": "skew", "amount": -250, "from": [0]}).handicap(0).skew == 0
+    assert faults.node_faults(0).skew == -200 * MS
+    assert faults.node_faults(10 * MS).skew == -250 * MS
+    assert faults.plan_delays(1, 0) == [0]
+    assert faults_of(1, {"kind": "skew", "amount": -250, "from": [0]}).node_faults(0).skew == 0
 
 
 def test_the_narrowest_rate_of_a_link_counts():
@@ -145,16 +154,16 @@ def test_the_narrowest_rate_of_a_link_counts():
     assert faults.rate_to(1, 0) == 0.25, "bytes a microsecond"
     assert faults.rate_to(1, 10 * MS) == 1
     assert faults.rate_to(2, 0) is None
-    assert faults.plan(1, 0) == [0], "the transport lets the messages wait"
+    assert faults.plan_delays(1, 0) == [0], "the transport lets the messages wait"
 
 
 def test_faults_of_disks_and_clients_disturb_their_node_only():
     slow = {"kind": "fsync", "from": [0], "amount": 50}
     faults = faults_of(0, slow, slow, {"kind": "eio", "for_ms": 10}, {"kind": "move", "from": [1]})
-    assert faults.handicap(0) == Handicap(fsync=100 * MS, eio=True)
-    assert faults.handicap(10 * MS) == Handicap(fsync=100 * MS)
-    assert faults_of(1, {"kind": "move", "from": [1]}).handicap(0) == Handicap(move=True)
-    assert faults.plan(1, 0) == [0]
+    assert faults.node_faults(0) == NodeFaults(fsync=100 * MS, eio=True)
+    assert faults.node_faults(10 * MS) == NodeFaults(fsync=100 * MS)
+    assert faults_of(1, {"kind": "move", "from": [1]}).node_faults(0) == NodeFaults(move=True)
+    assert faults.plan_delays(1, 0) == [0]
 
 
 @pytest.mark.parametrize(
@@ -217,7 +226,7 @@ def test_the_panel_starts_lists_and_heals():
     assert [fault["id"] for fault in panel.handle({"op": "heal", "id": 2}, 15 * MS)["healed"]] == [2]
     assert [fault["id"] for fault in panel.handle({"op": "heal"}, 15 * MS)["healed"]] == [1]
     assert panel.handle({"op": "heal"}, 15 * MS) == {"ok": True, "healed": []}
-    assert faults.plan(1, 15 * MS) == [0]
+    assert faults.plan_delays(1, 15 * MS) == [0]
 
 
 def test_the_panel_answers_invalid_requests_with_an_error():
@@ -240,11 +249,11 @@ def test_the_panel_restores_the_clock_after_a_skew_and_reports_expiry_once():
     assert panel.poll(9 * MS) == []
     assert [fault["kind"] for fault in panel.poll(10 * MS)] == ["skew"]
     assert panel.poll(11 * MS) == []
-    assert handicaps == [Handicap(skew=100 * MS), Handicap()]
+    assert handicaps == [NodeFaults(skew=100 * MS), NodeFaults()]
 
 
 def test_an_expired_fault_is_reported_even_if_a_message_noticed_it_first():
     panel, faults, _ = panel_of()
     panel.handle({"op": "fault", "kind": "cut", "for_ms": 10}, 0)
-    assert faults.plan(1, 10 * MS) == [0]
+    assert faults.plan_delays(1, 10 * MS) == [0]
     assert [fault["kind"] for fault in panel.poll(10 * MS)] == ["cut"]

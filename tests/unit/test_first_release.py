@@ -9,14 +9,14 @@ from node_runtime.protocol.messages import (
     Forward,
     Grant,
     Message,
-    No,
     PeerMessage,
     Policy,
-    TakeOver,
+    TimeoutNow,
     TurnRefused,
     Vote,
     VoteReply,
     VoteRequest,
+    VoteResult,
     Written,
 )
 
@@ -33,7 +33,7 @@ FRAMES: list[tuple[PeerMessage, str]] = [
         "56530202636c757374657230030012000000ed224d89070000000000000007000000000000000101",
     ),
     (
-        Vote(7, 8, 9, No.GAP),
+        Vote(7, 8, 9, VoteResult.GAP),
         "56530204636c7573746572300300190000007ce61e8407000000000000000800000000000000090000000000000002",
     ),
     (
@@ -69,15 +69,15 @@ FRAMES: list[tuple[PeerMessage, str]] = [
 def test_rule_89_its_frames_are_read_and_written(message, frame):
     data = bytes.fromhex(frame)
     assert codec.decode_frame(data, TAG) == (3, message)
-    assert codec.to_early(codec.encode_frame(TAG, 3, message)) == data
+    assert codec.to_legacy_frame(codec.encode_frame(TAG, 3, message)) == data
 
 
 def test_its_hello_is_read_and_written():
-    hello = codec.encode_early_hello(TAG, 3)
+    hello = codec.encode_legacy_hello(TAG, 3)
     assert hello.hex() == HELLO
     assert codec.read_message(hello, 0, len(hello)) is None
-    assert codec.is_early_hello(hello, 0)
+    assert codec.is_legacy_hello(hello, 0)
 
 
 def test_it_has_no_word_for_what_is_newer():
-    assert codec.to_early(codec.encode_frame(TAG, 3, TakeOver(1))) == b""
+    assert codec.to_legacy_frame(codec.encode_frame(TAG, 3, TimeoutNow(1))) == b""

@@ -5,7 +5,7 @@ import pytest
 from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.text_lines import split_reply
 from votesync_cli.lab.grade.contract_rules import Exchange, judge_exchange, judge_framing, judge_missing_block, judge_start
-from votesync_cli.lab.grade.setup import Setup
+from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.trial import TrialMessage
 from votesync_cli.votes.node_output import NodeOutput, quote_output
 
@@ -128,5 +128,5 @@ def test_replies_of_the_text_protocol_need_no_terminator(received, parts):
 
 
 def test_a_slow_start_and_slow_answers_get_more_time():
-    assert Setup(startup=12).timeout_after_start > Setup().timeout + 12
-    assert Setup().failover_after < 3 * 0.7 < Setup(answer_time=0.7).failover_after < Setup().timeout
+    assert GradeSetup(startup=12).timeout_after_start > GradeSetup().timeout + 12
+    assert GradeSetup().failover_after < 3 * 0.7 < GradeSetup(answer_time=0.7).failover_after < GradeSetup().timeout

@@ -6,14 +6,14 @@ from pathlib import Path
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node_runtime.client.history import History, Progress, boot_id, read_progress
+from node_runtime.client.history import History, SessionProgress, boot_id, read_progress
 
 
 def lines_of(path: Path) -> list[dict[str, object]]:
     return [json.loads(line) for line in path.read_text().splitlines()]
 
 
-def progress_of(path: Path, session: str) -> Progress:
+def progress_of(path: Path, session: str) -> SessionProgress:
     with path.open("rb") as lines:
         return read_progress(lines, session)
 
@@ -64,10 +64,10 @@ def test_an_invoke_is_written_before_the_message_is_sent(tmp_path):
     path = tmp_path / "h.jsonl"
     history = History(path, "2")
     history.invoke(1, 5, "a", 0, 1)
-    history.barrier()
+    history.flush_before_send()
     assert len(lines_of(path)) == 1
     history.ok(1, 1, 0, 2)
-    history.barrier()
+    history.flush_before_send()
     assert len(lines_of(path)) == 1, "an ack alone costs no write before a send"
     history.flush()
     assert len(lines_of(path)) == 2
@@ -86,7 +86,7 @@ def test_a_killed_client_continues_with_its_invoked_messages(tmp_path):
     assert (progress.first, progress.last, progress.acked, progress.invoked) == (1, 50, 2, 4)
     assert progress.pending == {3: (103, "m3"), 4: (104, "m4")}
     assert not progress.complete
-    assert progress_of(path, "other") == Progress()
+    assert progress_of(path, "other") == SessionProgress()
 
 
 def test_a_batch_that_ended_early_is_not_complete_and_a_complete_one_is(tmp_path):
@@ -124,7 +124,7 @@ def test_two_processes_agree_on_the_boot_id():
 
 @given(st.lists(st.binary(max_size=40)))
 def test_any_bytes_can_be_read(lines):
-    assert read_progress(lines, "2") == Progress()
+    assert read_progress(lines, "2") == SessionProgress()
 
 
 @given(st.text(st.characters(codec="utf-8"), max_size=50), st.integers(0, 2**53))

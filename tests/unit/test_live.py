@@ -8,19 +8,19 @@ from itertools import pairwise
 import pytest
 
 from node_runtime.protocol.votelog import encode
-from tests.unit.run_maker import EPOCH, RunMaker, story, verdict_rows
+from tests.unit.run_maker import EPOCH, FakeCluster, sample_run, verdict_rows
 from votesync_cli.app import app
-from votesync_cli.common import Common
-from votesync_cli.insight.timeline.diagram import ARROWS, draw_timeline
+from votesync_cli.common import GlobalOptions
+from votesync_cli.insight.timeline.diagram import ARROW_KINDS, draw_timeline
 from votesync_cli.insight.timeline.moments import find_moments
-from votesync_cli.insight.timeline.page import MOST_ROUNDS, ShownMessage, assembled, proof, run_data
-from votesync_cli.live.chronicle import GIVEN_UP, MAX_ROUNDS, SETTLED, Chronicle
-from votesync_cli.live.guard import MAX_TEXT, PAUSE, PER_SECOND, Guard
+from votesync_cli.insight.timeline.page import MAX_PAGE_ROUNDS, ShownMessage, assemble_page, build_page_data, describe_verdict
+from votesync_cli.live.chronicle import MAX_ROUNDS, SETTLE_SECONDS, WRITE_TIMEOUT, RoundFeed
+from votesync_cli.live.guard import GUEST_PAUSE, MAX_GUEST_RATE, MAX_TEXT, Guard
 from votesync_cli.live.log_filter import read_state_lines
-from votesync_cli.live.text import SharedText
-from votesync_cli.live.verb import recorded_page
+from votesync_cli.live.text import SharedFileReader
+from votesync_cli.live.verb import render_recorded_page
 from votesync_cli.votes.events import LogReader
-from votesync_cli.votes.recording import deeds_of
+from votesync_cli.votes.recording import parse_manual_actions
 from votesync_cli.votes.sampling import mentions_round
 
 PARTS = {
@@ -34,13 +34,13 @@ PARTS = {
 
 
 def test_elections_faults_and_lost_nodes_are_moments_in_words():
-    maker = story()
-    maker.say(1, "peer_down", peer=3, reason="closed")
+    maker = sample_run()
+    maker.log_event(1, "peer_down", peer=3, reason="closed")
     maker.now += 5_000_000
     maker.start(3)
-    maker.say(3, "follow", leader=2)
+    maker.log_event(3, "follow", leader=2)
     diagram = draw_timeline(maker.recording())
-    kinds = [kind for _, _, kind, *_ in run_data(diagram, "t")["between"]["moments"]]
+    kinds = [kind for _, _, kind, *_ in build_page_data(diagram, "t")["between"]["moments"]]
     assert kinds.count("election") == 2
     assert {"fault", "heal", "down", "up"} <= set(kinds)
     happened = find_moments(diagram)
@@ -55,48 +55,48 @@ def test_elections_faults_and_lost_nodes_are_moments_in_words():
 
 
 def test_a_fault_that_several_nodes_heal_is_over_at_the_end_of_that_moment():
-    maker = RunMaker(3)
+    maker = FakeCluster(3)
     for event, more in (
         ("fault", {"fault": "cut", "detail": {"kind": "cut", "from": [0], "to": [1]}}),
         ("heal", {"fault": "cut"}),
     ):
         maker.now += 1_000_000
-        maker.say(0, event, **more)
-        maker.say(1, event, at=maker.now + 3000, **more)
+        maker.log_event(0, event, **more)
+        maker.log_event(1, event, at=maker.now + 3000, **more)
     picture = draw_timeline(maker.recording())
-    moments = run_data(picture, "t")["between"]["moments"]
+    moments = build_page_data(picture, "t")["between"]["moments"]
     (healed_at,) = [start + duration for start, duration, kind, *_ in moments if kind == "heal"]
     assert [band.links for band in picture.bands] == [((0, 1),), ((0, 1),)]
     assert healed_at == max(band.end for band in picture.bands)
 
 
 def test_a_row_has_every_message_and_permission_of_its_round():
-    picture = draw_timeline(story().recording())
-    data = run_data(picture, "t", lines={2: [ShownMessage(1, 1, "1", "hello")]})
+    picture = draw_timeline(sample_run().recording())
+    data = build_page_data(picture, "t", lines={2: [ShownMessage(1, 1, "1", "hello")]})
     row = next(row for row in data["rounds"] if row[0] == 2)
     number, start, took, state, leader, term, count, arrows, holds, marks, lines, votes = row
     assert (number, state, leader, term, count) == (2, "written", 0, 1, 3)
-    kinds = [ARROWS[kind] for kind in arrows[::5]]
+    kinds = [ARROW_KINDS[kind] for kind in arrows[::5]]
     assert kinds.count("ballot") == 4
     assert kinds.count("vote") + kinds.count("late") == 4
     assert len(votes) == 3
     assert holds[::7] == [1, 0, 3]
-    assert len(marks) == len([mark for mark in picture.marks if mark.round == 2])
+    assert len(marks) == len([mark for mark in picture.points if mark.round == 2])
     assert lines == [ShownMessage(1, 1, "1", "hello")]
     assert 0 <= start < start + took <= picture.end
 
 
 def test_a_long_run_becomes_a_page_with_some_of_its_rounds():
-    picture = draw_timeline(story().recording())
-    picture.rounds = picture.rounds * (MOST_ROUNDS // 2)
-    data = run_data(picture, "t")
-    assert MOST_ROUNDS // 5 <= len(data["rounds"]) <= MOST_ROUNDS
+    picture = draw_timeline(sample_run().recording())
+    picture.rounds = picture.rounds * (MAX_PAGE_ROUNDS // 2)
+    data = build_page_data(picture, "t")
+    assert MAX_PAGE_ROUNDS // 5 <= len(data["rounds"]) <= MAX_PAGE_ROUNDS
 
 
 def test_a_recorded_run_is_the_page_that_timeline_writes_with_the_broken_rules_marked(tmp_path):
-    run, html = story().keep(tmp_path / "run"), tmp_path / "timeline.html"
+    run, html = sample_run().write_run(tmp_path / "run"), tmp_path / "timeline.html"
     (run / "verdict.json").write_text(json.dumps({"verify": verdict_rows(13)}), "utf-8")
-    page = recorded_page(Common("made", tmp_path / "compose.yml", "local", no_color=True, plain=False), run)
+    page = render_recorded_page(GlobalOptions("made", tmp_path / "compose.yml", "local", no_color=True, plain=False), run)
     data = json.loads(re.findall(r'<script id="data" type="application/json">(.*?)</script>', page, re.DOTALL)[0])
     assert [(rule, number) for rule, _, _, number, _ in data["violations"]] == [("order", 4)]
     assert app(["timeline", "--run", str(run), "--html", str(html)], standalone_mode=False) == 0
@@ -104,7 +104,7 @@ def test_a_recorded_run_is_the_page_that_timeline_writes_with_the_broken_rules_m
 
 
 def test_no_text_can_end_the_script_and_nothing_else_may_run():
-    text, policy = assembled(PARTS, {"title": "</script><script>alert(1)</script>"})
+    text, policy = assemble_page(PARTS, {"title": "</script><script>alert(1)</script>"})
     assert text.count("</script>") == 1
     assert json.loads(re.findall(r"<script>(.*)</script>", text)[0])["title"].startswith("</script>")
     assert policy in text
@@ -115,20 +115,20 @@ def test_no_text_can_end_the_script_and_nothing_else_may_run():
 def test_a_verdict_is_quoted_as_verify_words_it():
     passed = [{"rule": "no-loss", "status": "PASS", "detail": "3"}, {"verdict": "PASS", "blocks": 1204, "rounds": 2}]
     text = "The file passes 1 rule (1,204 blocks in 2 rounds)."
-    assert proof(passed) == {"verdict": "PASS", "text": text, "rules": [("PASS", "no-loss", "3")], "quotes": []}
+    assert describe_verdict(passed) == {"verdict": "PASS", "text": text, "rules": [("PASS", "no-loss", "3")], "quotes": []}
     broken = {"rule": "order", "status": "FAIL", "detail": "", "counterexample": {"what": "its time is less"}}
-    assert proof([broken, {"verdict": "FAIL"}])["text"].startswith("The file violates order")
-    assert proof([{"verdict": "INCONCLUSIVE", "size": 0}])["verdict"] == "INCONCLUSIVE"
-    assert proof([]) is None
+    assert describe_verdict([broken, {"verdict": "FAIL"}])["text"].startswith("The file violates order")
+    assert describe_verdict([{"verdict": "INCONCLUSIVE", "size": 0}])["verdict"] == "INCONCLUSIVE"
+    assert describe_verdict([]) is None
 
 
 # --- a running cluster ---
 
 
-class Listener(Chronicle):
+class Listener(RoundFeed):
     """A chronicle that follows the logs of a fictitious cluster."""
 
-    def __init__(self, maker: RunMaker, lines=lambda *_: [], nodes=()) -> None:
+    def __init__(self, maker: FakeCluster, lines=lambda *_: [], nodes=()) -> None:
         super().__init__(lines, nodes)
         self._maker, self._reader, self._read = maker, LogReader(), dict.fromkeys(maker.logs, 0)
 
@@ -141,117 +141,119 @@ class Listener(Chronicle):
 
 
 def test_each_round_is_told_once_and_only_when_late_votes_have_had_their_time():
-    maker, asked, numbers = RunMaker(), [], []
+    maker, asked, numbers = FakeCluster(), [], []
     chronicle = Listener(maker, lambda start, end: asked.append((start, end)) or [ShownMessage(1, 0, "0", "x")])
     for step in range(6):
         maker.round(0, 3)
         chronicle.listen(float(step))
-        assert chronicle.take(step + SETTLED / 2).rows == []
-        numbers += [row[0] for row in chronicle.take(step + SETTLED * 1.5).rows]
+        assert chronicle.take_update(step + SETTLE_SECONDS / 2).rows == []
+        numbers += [row[0] for row in chronicle.take_update(step + SETTLE_SECONDS * 1.5).rows]
     assert numbers == list(range(2, 8))
     assert [row[0] for row in chronicle.rows] == numbers
     assert asked[0][0] == 0
     assert asked[-1][1] == len(maker.file)
-    whole = run_data(draw_timeline(maker.recording()), "t")
+    whole = build_page_data(draw_timeline(maker.recording()), "t")
     assert [row[:9] for row in chronicle.rows] == [row[:9] for row in whole["rounds"]], "live and recorded pages show the same"
 
 
 def test_a_round_that_is_never_written_does_not_hold_up_the_others():
-    chronicle = Listener(maker := RunMaker())
+    chronicle = Listener(maker := FakeCluster())
     maker.round(0)
     maker.logs[0] = [event for event in maker.logs[0] if event["event"] != "written"]
     chronicle.listen(0.0)
-    assert chronicle.take(SETTLED * 2).rows == []
-    assert [row[0] for row in chronicle.take(GIVEN_UP * 1.1).rows] == [2]
+    assert chronicle.take_update(SETTLE_SECONDS * 2).rows == []
+    assert [row[0] for row in chronicle.take_update(WRITE_TIMEOUT * 1.1).rows] == [2]
 
 
 def test_a_death_is_told_with_its_time_although_the_node_is_back():
-    chronicle = Listener(maker := RunMaker())
+    chronicle = Listener(maker := FakeCluster())
     maker.round(0)
     chronicle.listen(0.0)
-    chronicle.take(1.0)
+    chronicle.take_update(1.0)
     died = maker.now
     maker.now += 3_000_000
     maker.start(4)
     chronicle.listen(4.0)
-    news = chronicle.take(5.0)
+    news = chronicle.take_update(5.0)
     (down,) = [band for band in news.between["bands"] if band[3] == "down"]
     assert down[0] == 4
-    assert abs(down[1] + (chronicle.zero or 0) - died) < 10_000
-    assert chronicle.take(6.0).between is None, "nothing is new"
+    assert abs(down[1] + (chronicle.origin or 0) - died) < 10_000
+    assert chronicle.take_update(6.0).between is None, "nothing is new"
 
 
 def test_a_node_that_was_frozen_by_hand_is_told():
-    chronicle = Listener(maker := RunMaker())
+    chronicle = Listener(maker := FakeCluster())
     chronicle.listen(0.0)
     row = {"ts": maker.ts, "mono": maker.now, "verb": "pause", "what": "cluster_sync_3"}
-    chronicle.set_deeds(deeds_of([json.dumps(row).encode()]), 0.0)
-    news = chronicle.take(1.0)
+    chronicle.set_manual_actions(parse_manual_actions([json.dumps(row).encode()]), 0.0)
+    news = chronicle.take_update(1.0)
     assert [moment[2] for moment in news.between["moments"] if moment[3] == (2,)] == ["paused"], "and not resumed yet"
     assert [(band[3], band[6]) for band in news.between["bands"]] == [("paused", True)]
 
 
 def test_a_node_without_a_vote_log_is_down_from_its_kill_to_its_start():
-    chronicle, rows = Chronicle(lambda *_: [], range(3)), []
-    chronicle.zero = 0
+    chronicle, rows = RoundFeed(lambda *_: [], range(3)), []
+    chronicle.origin = 0
     for second, verb, is_down in ((1, "kill", True), (2, "start", False)):
         rows.append(json.dumps({"ts": second, "mono": second * 10**6, "verb": verb, "what": "cluster_sync_2"}).encode())
-        chronicle.set_deeds(deeds_of(rows), second - 1)
-        assert [(band[0], band[3], band[6]) for band in chronicle.take(second).between["bands"]] == [(1, "down", is_down)]
+        chronicle.set_manual_actions(parse_manual_actions(rows), second - 1)
+        assert [(band[0], band[3], band[6]) for band in chronicle.take_update(second).between["bands"]] == [
+            (1, "down", is_down)
+        ]
 
 
 def test_an_idle_node_dies_when_the_others_lose_it():
-    maker = RunMaker(3)
-    maker.say(0, "peer_down", after=60_000_000, peer=1, reason="closed")
-    bands = run_data(draw_timeline(maker.recording()), "t")["between"]["bands"]
+    maker = FakeCluster(3)
+    maker.log_event(0, "peer_down", after=60_000_000, peer=1, reason="closed")
+    bands = build_page_data(draw_timeline(maker.recording()), "t")["between"]["bands"]
     (down_since,) = [start for _, start, _, kind, *_ in bands if kind == "down"]
     assert down_since >= 60_000_000
 
 
 def test_of_the_past_only_what_happened_between_the_rounds_is_shown():
-    maker, chronicle, reader = story(), Chronicle(lambda *_: []), LogReader()
+    maker, chronicle, reader = sample_run(), RoundFeed(lambda *_: []), LogReader()
     for log in maker.logs.values():
         for line in read_state_lines(map(encode, log), until=2 * EPOCH):
             chronicle.add_event(reader.read(line), is_shown=False)
-    news = chronicle.take(GIVEN_UP * 2)
+    news = chronicle.take_update(WRITE_TIMEOUT * 2)
     assert news.rows == []
-    assert news.between["moments"] == run_data(draw_timeline(maker.recording()), "t")["between"]["moments"]
+    assert news.between["moments"] == build_page_data(draw_timeline(maker.recording()), "t")["between"]["moments"]
 
 
 def test_a_followed_message_gets_its_round_although_it_was_not_sampled_and_a_node_is_silent(tmp_path):
-    chronicle = Listener(maker := RunMaker(), nodes=range(5))
+    chronicle = Listener(maker := FakeCluster(), nodes=range(5))
     chronicle.listen(0.0)
-    chronicle.take(1.0)
+    chronicle.take_update(1.0)
     for _ in range(2):
         maker.round(*[3] * 20)
     (tmp_path / "output.txt").write_bytes(maker.file)
     lines = [line for node in (0, 2, 3, 4) for line in maker.log_lines(node) if mentions_round(line, 3)]
-    entries = partial(SharedText(tmp_path / "output.txt").between, keep="39")
-    (row,) = chronicle.rows_of(list(map(LogReader().read, lines)), 3, entries)
+    entries = partial(SharedFileReader(tmp_path / "output.txt").read_messages, keep="39")
+    (row,) = chronicle.build_single_round(list(map(LogReader().read, lines)), 3, entries)
     assert (row[0], row[8][0], row[10][-1].text) == (3, 3, "39")
 
 
 def test_of_nodes_that_log_no_votes_the_file_tells(tmp_path):
-    maker, chronicle, text = RunMaker(3), Chronicle(lambda *_: []), SharedText(tmp_path / "output.txt")
-    assert text.closed() == []
+    maker, chronicle, text = FakeCluster(3), RoundFeed(lambda *_: []), SharedFileReader(tmp_path / "output.txt")
+    assert text.read_closed_rounds() == []
     maker.round(0, 2)
     (tmp_path / "output.txt").write_bytes(maker.file + b"Container 1 \n")
-    chronicle.add_file_rounds(text.closed(), 5_000_000)
+    chronicle.add_file_rounds(text.read_closed_rounds(), 5_000_000)
     maker.round(1)
     (tmp_path / "output.txt").write_bytes(maker.file)
-    chronicle.add_file_rounds(text.closed(), 7_000_000)
-    rows = chronicle.take(0.0).rows
+    chronicle.add_file_rounds(text.read_closed_rounds(), 7_000_000)
+    rows = chronicle.take_update(0.0).rows
     assert [(row[0], row[1], row[6]) for row in rows] == [(1, 0, 2), (2, 2_000_000, 1)]
     assert rows[1][10][0].line == 6
 
 
 def test_what_a_new_viewer_gets_is_bounded_and_reaches_back_to_the_begin():
-    chronicle = Listener(maker := RunMaker(3))
+    chronicle = Listener(maker := FakeCluster(3))
     for step in range(2 * MAX_ROUNDS // 100):
         for _ in range(100):
             maker.round(0)
         chronicle.listen(float(step))
-        chronicle.take(step + 0.9)
+        chronicle.take_update(step + 0.9)
     numbers = [row[0] for row in chronicle.rows]
     assert len(numbers) <= MAX_ROUNDS
     assert numbers[0] < 50
@@ -288,29 +290,29 @@ def guard(*, is_shared: bool = True, now: list[float] | None = None) -> Guard:
     ],
 )
 def test_other_sites_and_names_are_refused(headers, is_admitted):
-    assert guard().admits(headers) is is_admitted
+    assert guard().is_same_origin(headers) is is_admitted
 
 
 @pytest.mark.parametrize(("key", "may"), [("secret", True), ("", False), ("Secret", False), ("sécret", False)])
 def test_only_who_has_the_secret_may_act(key, may):
-    assert guard().may_act({"x-votesync-key": key}) is may
+    assert guard().is_presenter({"x-votesync-key": key}) is may
 
 
 def test_guests_write_now_and_then_and_only_if_the_page_is_shared():
     now = [0.0]
     mine = guard(now=now)
-    assert mine.refuses("a", "hello") == ""
-    assert "seconds" in mine.refuses("a", "again")
-    assert mine.refuses("b", "x" * (MAX_TEXT + 1)) != ""
-    now[0] += PAUSE
-    assert mine.refuses("a", "again") == ""
+    assert mine.check_guest_message("a", "hello") == ""
+    assert "seconds" in mine.check_guest_message("a", "again")
+    assert mine.check_guest_message("b", "x" * (MAX_TEXT + 1)) != ""
+    now[0] += GUEST_PAUSE
+    assert mine.check_guest_message("a", "again") == ""
     now[0] += 1
-    assert [mine.refuses(f"guest {n}", "hi") for n in range(PER_SECOND)] == [""] * PER_SECOND
-    assert "Too many guests" in mine.refuses("one too many", "hi")
-    assert guard(is_shared=False).refuses("a", "hello") != ""
+    assert [mine.check_guest_message(f"guest {n}", "hi") for n in range(MAX_GUEST_RATE)] == [""] * MAX_GUEST_RATE
+    assert "Too many guests" in mine.check_guest_message("one too many", "hi")
+    assert guard(is_shared=False).check_guest_message("a", "hello") != ""
 
 
 def test_the_presenter_can_switch_the_messages_of_guests_off():
     mine = guard()
     mine.guests_may_write = False
-    assert mine.refuses("a", "hello") == "The presenter has switched messages off."
+    assert mine.check_guest_message("a", "hello") == "The presenter has switched messages off."

@@ -7,9 +7,9 @@ import re
 import pytest
 
 from node_runtime.protocol.votelog import encode
-from tests.unit.run_maker import RunMaker
+from tests.unit.run_maker import FakeCluster
 from votesync_cli.errors import UsageError
-from votesync_cli.live.hub import MAX_STREAMS_PER_ADDRESS, MAX_UPDATES, Hub
+from votesync_cli.live.hub import MAX_STREAMS_PER_ADDRESS, MAX_UPDATES, EventHub
 from votesync_cli.live.log_filter import LogFilter, read_state_lines
 from votesync_cli.live.network import build_guest_url, choose_address
 
@@ -58,7 +58,7 @@ async def open_streams(hub, cursor, count):
 
 
 def test_further_tabs_of_a_browser_poll_and_miss_nothing():
-    hub = Hub()
+    hub = EventHub()
     hub.publish("proof", "old")
     cursor = hub.cursor
     hub.append("update", 1)
@@ -69,7 +69,7 @@ def test_further_tabs_of_a_browser_poll_and_miss_nothing():
 
 
 def test_a_viewer_that_has_missed_too_much_loads_the_page_again():
-    hub = Hub()
+    hub = EventHub()
     cursor = hub.cursor
     for number in range(MAX_UPDATES + 1):
         hub.append("update", number)
@@ -79,24 +79,24 @@ def test_a_viewer_that_has_missed_too_much_loads_the_page_again():
 def make_busy_filter(rate):
     log_filter = LogFilter()
     log_filter.measure(0.0)
-    log_filter.sieve(b'{"event":"ballot","round":%d}\n' % rate)
+    log_filter.filter_lines(b'{"event":"ballot","round":%d}\n' % rate)
     log_filter.measure(1.0)
     return log_filter
 
 
 def test_of_a_busy_cluster_some_rounds_are_kept_and_the_end_of_each_log():
-    maker = RunMaker(3)
+    maker = FakeCluster(3)
     for _ in range(110):
         maker.round(0)
     log_filter = make_busy_filter(rate=150)
-    kept = [json.loads(line) for line in log_filter.sieve(encode(*maker.logs[1])).splitlines()]
+    kept = [json.loads(line) for line in log_filter.filter_lines(encode(*maker.logs[1])).splitlines()]
     assert [event["round"] for event in kept if event["event"] == "vote"] == [49, 50, 99, 100, 111]
     assert [event for event in kept if "round" not in event] == [event for event in maker.logs[1] if "round" not in event]
-    assert make_busy_filter(rate=20).every == 1
+    assert make_busy_filter(rate=20).interval == 1
 
 
 def test_the_past_ends_at_a_time_with_the_last_vote_before_it():
-    maker = RunMaker(3)
+    maker = FakeCluster(3)
     for _ in range(20):
         maker.round(0)
     until = next(event["ts"] for event in maker.logs[1] if event.get("round") == 15)

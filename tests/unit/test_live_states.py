@@ -3,12 +3,12 @@
 import pytest
 
 from node_runtime.protocol.votelog import encode
-from tests.unit.run_maker import RunMaker
+from tests.unit.run_maker import FakeCluster
 from votesync_cli.errors import CommandFailed
 from votesync_cli.insight.timeline.diagram import draw_timeline
 from votesync_cli.insight.timeline.history import Frame, ProcessChange, Progress, StateHistory, StateRows, describe_frame
-from votesync_cli.insight.timeline.page import run_data
-from votesync_cli.live.lesson_plans import SUMMARIES, plan_lesson
+from votesync_cli.insight.timeline.page import build_page_data
+from votesync_cli.live.lesson_plans import LESSON_SUMMARIES, plan_lesson
 from votesync_cli.votes.events import LogReader
 
 SECOND = 1_000_000
@@ -59,8 +59,8 @@ class Script:
     @property
     def captions(self):
         """After the one of the start."""
-        self.history.take()
-        return [moment.text for moment in self.history.finder.moments[1:]]
+        self.history.take_new_rows()
+        return [moment.text for moment in self.history.moment_finder.moments[1:]]
 
 
 @pytest.mark.parametrize(
@@ -104,7 +104,7 @@ def test_a_split_brain_is_told_from_the_cut_to_the_overwritten_round():
     split, stuck, healed, overwritten = script.captions
     assert split == "The network is split: nodes 0 and 1 | nodes 2, 3 and 4."
     assert stuck.startswith("Node 0 proposes round 4, but reaches only two of five nodes.")
-    assert [voter for voter, _ in script.history.finder.moments[2].votes] == [1]
+    assert [voter for voter, _ in script.history.moment_finder.moments[2].votes] == [1]
     assert healed == "The network is healed."
     assert overwritten.startswith("The leader overwrites the undecided round 4 of nodes 0 and 1.")
 
@@ -120,7 +120,7 @@ def test_a_link_works_again_as_soon_as_both_of_its_ends_are_healed():
 def test_an_election_timer_runs_from_the_last_heartbeat():
     script = Script()
     script.report(1, 1, None, 3, [[1, 1]], silent_us=500_000, timeout_us=600_000)
-    assert script.history.take().timers == [(1, script.now - 500_000, script.now, 600_000)]
+    assert script.history.take_new_rows().timers == [(1, script.now - 500_000, script.now, 600_000)]
 
 
 def test_old_rows_are_forgotten_but_not_the_log_of_an_idle_node():
@@ -132,10 +132,10 @@ def test_old_rows_are_forgotten_but_not_the_log_of_an_idle_node():
 
 
 def test_a_run_of_a_release_has_unknown_logs_and_elections_of_the_size_that_it_had_then():
-    maker = RunMaker(5)
+    maker = FakeCluster(5)
     maker.round(0)
-    maker.say(0, "members", after=SECOND, round=3, voters=list(range(9)), learners=[])
-    data = run_data(draw_timeline(maker.recording()), "t")
+    maker.log_event(0, "members", after=SECOND, round=3, voters=list(range(9)), learners=[])
+    data = build_page_data(draw_timeline(maker.recording()), "t")
     (election,) = [moment[5] for moment in data["between"]["moments"] if moment[2] == "election"]
     assert election == "Node 0 has three of five votes, and leads term 1."
     assert set(data["states"]["progress"][1::3]) == {-1}, "only the decided round is known"
@@ -148,12 +148,12 @@ def test_a_run_of_a_release_has_unknown_logs_and_elections_of_the_size_that_it_h
 )
 def test_lessons_fit_the_size_of_the_cluster(size, minority, share, dead):
     state = Script(size).history.current_state()
-    plans = {name: plan_lesson(name, state, "output.txt", "ab") for name in SUMMARIES}
+    plans = {name: plan_lesson(name, state, "output.txt", "ab") for name in LESSON_SUMMARIES}
     assert plans["split-brain"][0].command == f"votesync fault partition {minority}"
     assert f"{share} is not a majority" in plans["split-brain"][1].conclusion
     assert plans["lost-majority"][0].command == f"votesync kill {dead}"
     for name in ("dead-leader", "split-brain", "lost-majority"):
-        assert not plans[name][0].expects(state), "nothing has happened yet"
+        assert not plans[name][0].state_check(state), "nothing has happened yet"
 
 
 def test_lessons_refuse_a_cluster_that_is_too_small_or_not_whole():

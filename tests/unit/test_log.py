@@ -7,23 +7,23 @@ from hypothesis import strategies as st
 from node_runtime.core import log as log_module
 from node_runtime.core.log import ORIGIN, Log
 from node_runtime.protocol.messages import Round
-from tests.unit.node_maker import chain, log_of, msg, noops
+from tests.unit.node_maker import chain_rounds, make_log, make_message, make_noops
 
 BIG = "x" * 16_000
 
 
 def numbered(count: int, text: str | None = None) -> list[Round]:
-    return chain(*((1, [msg("a", seq, seq, text=text)]) for seq in range(1, count + 1)))
+    return chain_rounds(*((1, [make_message("a", seq, seq, text=text)]) for seq in range(1, count + 1)))
 
 
 def test_an_empty_log_starts_at_the_origin():
-    log = log_of([])
+    log = make_log([])
     assert (log.last, log.decided, log.round(0), log.batch(1, 99), log.find_offset(10)) == (ORIGIN, 0, ORIGIN, (), 0)
 
 
 def test_rule_16_only_the_next_round_is_appended():
     rounds, others = numbered(3), numbered(3, "other")
-    log = log_of(rounds[:1])
+    log = make_log(rounds[:1])
     for wrong in (rounds[0], rounds[2], others[1]):
         with pytest.raises(AssertionError):
             log.append(wrong)
@@ -32,21 +32,21 @@ def test_rule_16_only_the_next_round_is_appended():
 
 
 def test_rule_12_a_decided_round_is_never_cut():
-    log = log_of(numbered(4), decided=3)
+    log = make_log(numbered(4), decided=3)
     with pytest.raises(AssertionError, match="3 is decided"):
-        log.cut_after(2)
-    log.cut_after(3)
+        log.truncate_after(2)
+    log.truncate_after(3)
     assert log.last.index == 3
 
 
 def test_rule_34_truncating_the_log_reverts_the_sessions():
     rounds = numbered(4)
-    log = log_of(rounds)
-    log.cut_after(2)
-    assert log.sessions.last("a") == 2
+    log = make_log(rounds)
+    log.truncate_after(2)
+    assert log.sessions.last_seq("a") == 2
     assert log.last == rounds[1]
     log.append(rounds[2])
-    assert log.sessions.last("a") == 3
+    assert log.sessions.last_seq("a") == 3
 
 
 @given(st.integers(0, 12), st.integers(0, 12), st.integers(0, 12))
@@ -54,15 +54,15 @@ def test_a_truncated_log_equals_a_shorter_one(count, decided, keep):
     rounds = numbered(count)
     decided = min(decided, count)
     keep = max(decided, min(keep, count))
-    log = log_of(rounds, decided)
-    log.cut_after(keep)
-    assert log.last == log_of(rounds[:keep]).last
-    assert (len(log.sessions), log.sessions.last("a")) == (min(keep, 1), keep)
+    log = make_log(rounds, decided)
+    log.truncate_after(keep)
+    assert log.last == make_log(rounds[:keep]).last
+    assert (len(log.sessions), log.sessions.last_seq("a")) == (min(keep, 1), keep)
     assert [round_.index for round_ in log.batch(1, 1 << 30)] == list(range(1, keep + 1))
 
 
 def test_the_decided_index_never_goes_back_nor_beyond_the_end():
-    log = log_of(numbered(4))
+    log = make_log(numbered(4))
     log.decide(2)
     log.decide(4)
     with pytest.raises(AssertionError):
@@ -72,12 +72,12 @@ def test_the_decided_index_never_goes_back_nor_beyond_the_end():
 
 
 def test_rule_23_a_stored_decided_index_is_never_above_the_last_round():
-    assert log_of(numbered(3), decided=9).decided == 3
+    assert make_log(numbered(3), decided=9).decided == 3
 
 
 def test_memory_is_bounded_and_old_rounds_come_from_the_journal():
     rounds = numbered(400, BIG)
-    log = log_of(rounds)
+    log = make_log(rounds)
     reads: list[int] = []
     log._read = lambda first, most: reads.append(first) or rounds[first - 1 :]
     log.decide(400)
@@ -91,7 +91,7 @@ def test_memory_is_bounded_and_old_rounds_come_from_the_journal():
 
 def test_undecided_and_needed_rounds_stay_in_memory():
     rounds = numbered(400, BIG)
-    log = log_of(rounds)
+    log = make_log(rounds)
     log.trim(401)
     assert log._rounds[0].index == 1
     log.decide(400)
@@ -105,15 +105,15 @@ def test_rule_59_a_replayed_log_keeps_memory_flat_and_can_be_truncated_to_its_de
     log = Log(lambda first, most: pytest.fail("the journal cannot be read while it is being replayed"))
     kept = len(rounds) - undecided
     for round_ in rounds:
-        log.restore(round_.index - 1, [round_], min(round_.index, kept))
+        log.replay_frame(round_.index - 1, [round_], min(round_.index, kept))
     assert sum(len(round_.encoded) for round_ in log._rounds) <= max(log_module.KEPT_BYTES, (undecided + 1) * 17_000)
-    log.restore(kept, [], kept)
-    assert log.sessions.last("a") == log.last.index == kept
+    log.replay_frame(kept, [], kept)
+    assert log.sessions.last_seq("a") == log.last.index == kept
 
 
 def test_a_batch_has_at_least_one_round_and_respects_the_limit():
     rounds = numbered(10, BIG)
-    log = log_of(rounds)
+    log = make_log(rounds)
     assert log.batch(4, 1) == (rounds[3],)
     assert log.batch(4, 3 * len(rounds[0].encoded)) == tuple(rounds[3:6])
     assert log.batch(11, 1 << 20) == ()
@@ -121,22 +121,22 @@ def test_a_batch_has_at_least_one_round_and_respects_the_limit():
 
 def test_a_batch_from_the_journal_ends_where_the_log_ends():
     rounds = numbered(400, BIG)
-    log = log_of(rounds)
+    log = make_log(rounds)
     log.decide(390)
     log.trim(391)
-    log.cut_after(395)
+    log.truncate_after(395)
     assert [round_.index for round_ in log.batch(1, 1 << 30)] == list(range(1, 396))
 
 
 @given(st.lists(st.booleans(), max_size=20), st.integers(0, 2000))
 def test_find_offset_returns_the_last_round_that_ends_at_or_before_it(empty, offset):
     seqs = iter(range(1, 99))
-    rounds = chain(*((1, [] if none else [msg("a", next(seqs))]) for none in empty))
-    found = log_of(rounds).find_offset(offset)
+    rounds = chain_rounds(*((1, [] if none else [make_message("a", next(seqs))]) for none in empty))
+    found = make_log(rounds).find_offset(offset)
     assert found == max([0, *(round_.index for round_ in rounds if round_.end <= offset)])
 
 
 def test_noops_take_no_space_in_the_file():
-    rounds = noops(1, 2, 2)
+    rounds = make_noops(1, 2, 2)
     assert [round_.end for round_ in rounds] == [0, 0, 0]
     assert len({round_.digest for round_ in rounds}) == 3

@@ -1,7 +1,7 @@
 """Which change of members `up` asks for next."""
 
 from votesync_cli.engines.base import NodeStatus
-from votesync_cli.engines.membership import next_step, replacement_risk
+from votesync_cli.engines.membership import next_member_change, replacement_risk
 
 WANTED = {node: f"node:{node}" for node in range(3)}
 
@@ -16,7 +16,7 @@ def members(*voters, learner=None, leader=0):
 
 
 def asked(*args, **more):
-    step = next_step(*args, **more)
+    step = next_member_change(*args, **more)
     return None if step is None else step.request
 
 

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node_runtime.net.client_port import Replies, Rest
-from node_runtime.net.native_protocol import NativeTalk
+from node_runtime.net.client_port import Replies, WaitReason
+from node_runtime.net.native_protocol import JsonHandler
 from node_runtime.net.pacing import SLICE
 from node_runtime.protocol.client_lines import MAX_LINE
 from node_runtime.protocol.messages import Message
@@ -26,7 +26,7 @@ class Desk:
         self.room = True
         self.leader = True
         self.asked: list[Callable[[int | None], None]] = []
-        self.talk = NativeTalk(1, self, self)
+        self.talk = JsonHandler(1, self, self)
 
     def submit(self, messages: list[Message], client: Replies) -> None:
         assert client is self.talk
@@ -97,7 +97,7 @@ def test_the_ack_is_the_documented_one():
 def test_an_old_duplicate_is_acknowledged_as_a_duplicate():
     desk = Desk()
     desk.say(append(3))
-    desk.talk.committed("c2", [(3, 12, 4410)], again=True)
+    desk.talk.committed("c2", [(3, 12, 4410)], is_duplicate=True)
     assert desk.replies == [{"ok": True, "session": "c2", "seq": 3, "round": 12, "offset": 4410, "duplicate": True}]
 
 
@@ -184,14 +184,14 @@ def test_when_the_queue_is_full_appends_wait_but_status_is_answered():
     desk.room = False
     left = desk.say({"op": "status"}, append(1, "é"), append(2), {"op": "status"})
     assert desk.replies == [{"ok": True, "role": "leader"}]
-    assert desk.talk.rest is Rest.WHOLE
+    assert desk.talk.wait_reason is WaitReason.CAPACITY
     assert desk.submitted == []
     desk.room = True
     assert desk.talk.feed(left + b'{"op":') == b'{"op":'
     assert [m.seq for m in desk.submitted] == [1, 2]
     assert desk.submitted[0].block.endswith("é\n".encode())
     assert len(desk.replies) == 2
-    assert desk.talk.rest is Rest.HALF
+    assert desk.talk.wait_reason is WaitReason.MORE_INPUT
 
 
 def test_an_incomplete_line_behind_a_full_queue_waits_only_for_its_client():
@@ -199,13 +199,13 @@ def test_an_incomplete_line_behind_a_full_queue_waits_only_for_its_client():
     whole = json.dumps(append(1)).encode() + b"\n"
     desk.room = False
     left = desk.talk.feed(whole + whole[:20])
-    assert desk.talk.rest is Rest.WHOLE
+    assert desk.talk.wait_reason is WaitReason.CAPACITY
     desk.room = True
     left = desk.talk.feed(left)
     assert left == whole[:20]
-    assert desk.talk.rest is Rest.HALF
+    assert desk.talk.wait_reason is WaitReason.MORE_INPUT
     assert desk.talk.feed(left) == whole[:20]
-    assert desk.talk.rest is Rest.HALF, "nobody would read on"
+    assert desk.talk.wait_reason is WaitReason.MORE_INPUT, "nobody would read on"
 
 
 def test_nothing_waits_if_the_last_line_fills_the_queue():
@@ -214,7 +214,7 @@ def test_nothing_waits_if_the_last_line_fills_the_queue():
     assert desk.talk.feed(whole + b"{") == b"{"
     desk.room = False
     assert desk.talk.feed(b"{") == b"{"
-    assert desk.talk.rest is Rest.HALF
+    assert desk.talk.wait_reason is WaitReason.MORE_INPUT
 
 
 def test_rule_57_hello_is_answered_once_a_majority_has_confirmed_it():
@@ -268,7 +268,7 @@ def test_no_bytes_in_any_chunks_raise_an_exception(data, size):
         if not desk.is_closed:
             left = desk.talk.feed(left + data[start : start + size])
     if not desk.is_closed:
-        desk.talk.end(left)
+        desk.talk.feed_eof(left)
 
 
 @given(st.integers(1, 400), st.integers(1, 30))
@@ -285,9 +285,9 @@ def test_chunk_boundaries_do_not_matter(size, count):
 def test_the_last_line_may_lack_its_newline_but_has_to_be_complete():
     desk = Desk()
     left = desk.talk.feed(json.dumps(append(1)).encode())
-    desk.talk.end(left)
+    desk.talk.feed_eof(left)
     assert [m.seq for m in desk.submitted] == [1]
-    desk.talk.end(b'{"op":"append","session":"c2","seq":2,"time":2,"message":"tor')
+    desk.talk.feed_eof(b'{"op":"append","session":"c2","seq":2,"time":2,"message":"tor')
     assert len(desk.submitted) == 1
     assert desk.is_closed
 
@@ -333,10 +333,10 @@ def test_rule_61_a_slice_of_requests_is_worked_on_at_once():
     requests = b'{"op":"status"}\n' * (3 * SLICE)
     left = desk.talk.feed(requests + b"{")
     assert (len(desk.replies), len(left)) == (SLICE, len(requests) * 2 // 3 + 1)
-    assert desk.talk.rest is Rest.WHOLE
+    assert desk.talk.wait_reason is WaitReason.CAPACITY
     left = desk.talk.feed(desk.talk.feed(left))
     assert (len(desk.replies), left) == (3 * SLICE, b"{")
-    assert desk.talk.rest is Rest.HALF
+    assert desk.talk.wait_reason is WaitReason.MORE_INPUT
 
 
 def test_rule_61_requests_that_add_no_message_are_counted():
@@ -345,7 +345,7 @@ def test_rule_61_requests_that_add_no_message_are_counted():
     desk.talk.committed("c2", rows(1, 7))
     assert desk.talk.overhead == 0
     desk.say({"op": "status"}, {"op": "hello", "session": "c2"}, {"op": "dance"}, append(9), append(1))
-    desk.talk.committed("c2", [(1, 12, 0)], again=True)
+    desk.talk.committed("c2", [(1, 12, 0)], is_duplicate=True)
     desk.talk.failed("c2", 9, "gap", "8 comes first", True, 8)
     desk.talk.feed(b"\n")
     assert desk.talk.overhead == 6
@@ -364,7 +364,7 @@ def test_the_short_way_answers_as_the_long_way_does(script):
         for desk in (short, long):
             if action in ("send", "wrong"):
                 line = json.dumps(append(seq, "x" if action == "send" else "\n", session)).encode() + b"\n"
-                if desk is long or not desk.talk.take_single(line):
+                if desk is long or not desk.talk.try_fast_path(line):
                     desk.talk.feed(line)
             elif action == "fail":
                 desk.talk.failed(session, seq, "no_quorum", "try again", True)
@@ -381,5 +381,5 @@ def test_the_short_way_answers_as_the_long_way_does(script):
 
 def test_rule_87_the_short_way_needs_the_token_too():
     desk, line = Desk(), json.dumps(append(1)).encode() + b"\n"
-    assert not NativeTalk(1, desk, desk, "secret").take_single(line)
-    assert desk.talk.take_single(line)
+    assert not JsonHandler(1, desk, desk, "secret").try_fast_path(line)
+    assert desk.talk.try_fast_path(line)

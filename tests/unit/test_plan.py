@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.projects import generated
-from votesync_cli.engines.base import Observed
-from votesync_cli.engines.plan import Operation, changes, plan, rollback
+from votesync_cli.engines.base import ServiceState
+from votesync_cli.engines.plan import Operation, effective_operations, plan, plan_rollback
 
 
 def project(nodes=2, messages=50):
@@ -20,7 +20,7 @@ TWO = project()
 
 def seen(name, state="running", *, code=None, of=TWO):
     service = of.service(name)
-    return Observed(name, service.role, service.id, state, config_hash=service.config_hash, exit_code=code)
+    return ServiceState(name, service.role, service.id, state, config_hash=service.config_hash, exit_code=code)
 
 
 def all_seen(of=TWO):
@@ -43,7 +43,7 @@ def test_everything_is_created_nodes_first():
 
 def test_a_plan_for_several_hosts_says_where_and_why():
     left = replace(seen("cluster_sync_2"), host="vm3")
-    assert text(changes(plan(project(nodes=1), [left], {"cluster_sync_1": "vm2 has the fewest nodes"}))) == (
+    assert text(effective_operations(plan(project(nodes=1), [left], {"cluster_sync_1": "vm2 has the fewest nodes"}))) == (
         "remove   cluster_sync_2: not in compose.yml any more; it is on vm3\n"
         "create   cluster_sync_1: not created yet; vm2 has the fewest nodes\n"
         "create   client_1: not created yet"
@@ -57,12 +57,12 @@ def test_a_second_up_finds_nothing_to_do():
         "nothing  client_1: finished\n"
         "nothing  client_2: finished"
     )
-    assert changes(plan(TWO, all_seen())) == ()
+    assert effective_operations(plan(TWO, all_seen())) == ()
 
 
 def test_a_running_service_without_a_record_is_recreated():
     stray = replace(seen("cluster_sync_1"), is_recorded=False)
-    (step,) = changes(plan(TWO, [stray, *all_seen()[1:]]))
+    (step,) = effective_operations(plan(TWO, [stray, *all_seen()[1:]]))
     assert text((step,)) == "recreate cluster_sync_1: running, but votesync's record of it is missing"
 
 
@@ -88,17 +88,19 @@ def test_a_node_that_exited_with_0_is_restarted_but_a_client_is_not():
 
 def test_an_unusable_service_is_recreated():
     steps = plan(TWO, [seen("cluster_sync_1", "dead"), *all_seen()[1:]])
-    assert [(step.kind, step.service) for step in changes(steps)] == [("recreate", "cluster_sync_1")]
+    assert [(step.kind, step.service) for step in effective_operations(steps)] == [("recreate", "cluster_sync_1")]
 
 
 def test_an_edit_recreates_only_the_affected_services():
     steps = plan(project(messages=7), all_seen())
-    assert text(changes(steps)) == ("recreate client_1: configuration changed\nrecreate client_2: configuration changed")
+    assert text(effective_operations(steps)) == (
+        "recreate client_1: configuration changed\nrecreate client_2: configuration changed"
+    )
 
 
 def test_a_service_created_by_compose_is_left_alone():
     unlabelled = [replace(observed, config_hash="") for observed in all_seen()]
-    assert changes(plan(project(messages=7), unlabelled)) == ()
+    assert effective_operations(plan(project(messages=7), unlabelled)) == ()
 
 
 def test_orphans_are_removed_first_clients_before_nodes():
@@ -118,7 +120,7 @@ def test_a_rollback_undoes_the_steps_in_reverse_order():
         Operation("recreate", "client_1", "client"),
         Operation("create", "client_2", "client"),
     ]
-    assert [(step.kind, step.service) for step in rollback(done)] == [
+    assert [(step.kind, step.service) for step in plan_rollback(done)] == [
         ("remove", "client_2"),
         ("remove", "client_1"),
         ("pause", "cluster_sync_2"),
@@ -127,8 +129,8 @@ def test_a_rollback_undoes_the_steps_in_reverse_order():
 
 
 def test_progress_reads_like_dockers_with_a_reason_for_removals():
-    steps = [*plan(TWO, []), *changes(plan(project(messages=7), all_seen()))]
-    assert [step.progress for step in steps[:1] + steps[-1:]] == [
+    steps = [*plan(TWO, []), *effective_operations(plan(project(messages=7), all_seen()))]
+    assert [step.progress_line for step in steps[:1] + steps[-1:]] == [
         "Creating cluster_sync_1",
         "Recreating client_2: configuration changed",
     ]
@@ -146,9 +148,9 @@ def test_after_a_plan_was_executed_nothing_is_left_to_do(states, code, other):
         if state is not None
     }
     touched = set()
-    for step in changes(plan(wanted, world.values())):
+    for step in effective_operations(plan(wanted, world.values())):
         touched.add(step.service)
         world[step.service] = seen(step.service, of=wanted)
-    assert changes(plan(wanted, world.values())) == ()
-    assert {step.service for step in rollback(plan(wanted, []))} == {service.name for service in wanted.services}
+    assert effective_operations(plan(wanted, world.values())) == ()
+    assert {step.service for step in plan_rollback(plan(wanted, []))} == {service.name for service in wanted.services}
     assert touched <= {service.name for service in wanted.services}

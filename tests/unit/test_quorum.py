@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node_runtime.core.quorum import VoteCount, majority, reached_by_majority
+from node_runtime.core.quorum import VoteTally, majority, reached_by_majority
 
 
 @pytest.mark.parametrize(("nodes", "wanted"), [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3), (6, 4), (7, 4), (9, 5), (64, 33)])
@@ -21,14 +21,14 @@ def test_rule_18_the_highest_index_that_a_majority_has(positions):
 
 @given(st.integers(1, 9), st.lists(st.integers(-2, 12)))
 def test_rule_04_votes_are_a_set_of_configured_nodes(nodes, voters):
-    tally = VoteCount(range(nodes))
+    tally = VoteTally(range(nodes))
     for voter in voters:
         tally.add(voter)
     assert tally.won == (len(set(voters) & set(range(nodes))) * 2 > nodes)
 
 
 def test_rule_04_a_double_vote_counts_once():
-    tally = VoteCount(range(3))
+    tally = VoteTally(range(3))
     tally.add(1)
     tally.add(1)
     assert not tally.won
@@ -37,7 +37,7 @@ def test_rule_04_a_double_vote_counts_once():
 
 
 def test_rule_04_the_vote_of_an_unknown_node_does_not_count():
-    tally = VoteCount(range(3))
+    tally = VoteTally(range(3))
     tally.add(0)
     tally.add(3)
     assert not tally.won

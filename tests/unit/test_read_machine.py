@@ -9,9 +9,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from node_runtime.client import read_machine as machine
-from node_runtime.client.credentials import PLAIN, Access
-from node_runtime.client.entries import LogReplaced, Parser
-from node_runtime.client.places import ClusterPlace
+from node_runtime.client.credentials import NO_CREDENTIALS, Access
+from node_runtime.client.entries import EntryParser, LogReplaced
+from node_runtime.client.places import ClusterLocation
 from node_runtime.client.read_cursor import Cursor
 from node_runtime.protocol.blocks import native_block, render_round
 from node_runtime.protocol.client_lines import data_line, error_line, ok_line
@@ -26,7 +26,7 @@ def log_of(*texts):
 
 
 def place_of(ports, output=None):
-    return ClusterPlace(Access("lab", tuple(enumerate(Address("node", port) for port in ports)), PLAIN), output)
+    return ClusterLocation(Access("lab", tuple(enumerate(Address("node", port) for port in ports)), NO_CREDENTIALS), output)
 
 
 def serves(log, *, lines=None, then=HANGS):
@@ -79,7 +79,7 @@ class World:
                 yield action.data
 
     def read(self, after=None, **options):
-        cursor, parser = Cursor(after), Parser()
+        cursor, parser = Cursor(after), EntryParser()
         return [entry for chunk in self.chunks(cursor, **options) for entry in parser.feed(chunk, end=cursor.position)]
 
     def texts(self, after=None, **options):
@@ -264,7 +264,7 @@ TEXTS = st.sampled_from(["a", "é€", "Container 0 ", "#" * 56, "x" * 700, ""])
 @given(st.lists(TEXTS, max_size=8), st.lists(st.tuples(st.integers(1, 900), st.booleans()), min_size=1))
 def test_entries_do_not_depend_on_chunks_or_interruptions(texts, steps):
     log = log_of(*texts)
-    cursor, parser, entries, offset = Cursor(), Parser(), [], 0
+    cursor, parser, entries, offset = Cursor(), EntryParser(), [], 0
     for size, is_interrupted in [*steps, (len(log), False)]:
         chunk = log[offset : offset + size]
         entries += parser.feed(cursor.accept(offset, chunk), end=cursor.position)

@@ -3,7 +3,7 @@
 import pytest
 
 from votesync_cli.engines.base import NodeStatus
-from votesync_cli.engines.readiness import beyond_repair, leader, obstacles
+from votesync_cli.engines.readiness import agreed_leader, unmet_conditions, unrepairable_nodes
 
 
 def status(leader=1, *, up=2, healthy=True, why=""):
@@ -17,16 +17,16 @@ def nodes(*statuses):
 
 def test_nodes_that_agree_are_ready():
     ready = nodes(status(), status(), status())
-    assert obstacles(ready) == ()
-    assert leader(ready) == 1
+    assert unmet_conditions(ready) == ()
+    assert agreed_leader(ready) == 1
 
 
 def test_a_single_lost_link_does_not_prevent_readiness():
-    assert obstacles(nodes(status(), status(), status(up=1))) == ()
+    assert unmet_conditions(nodes(status(), status(), status(up=1))) == ()
 
 
 def test_one_node_alone_is_a_cluster():
-    assert obstacles(nodes({"leader": 0, "healthy": True, "peers": {}})) == ()
+    assert unmet_conditions(nodes({"leader": 0, "healthy": True, "peers": {}})) == ()
 
 
 @pytest.mark.parametrize(
@@ -41,28 +41,28 @@ def test_one_node_alone_is_a_cluster():
     ],
 )
 def test_each_missing_condition_of_a_node_is_reported(answer, lack, text):
-    (obstacle,) = obstacles(nodes(status(), status(), answer))
-    assert (obstacle.lack, [node.service for node in obstacle.nodes], str(obstacle)) == (lack, ["n2"], text)
+    (obstacle,) = unmet_conditions(nodes(status(), status(), answer))
+    assert (obstacle.condition, [node.service for node in obstacle.nodes], str(obstacle)) == (lack, ["n2"], text)
 
 
 def test_two_leaders_count_as_no_leader():
     divided = nodes(status(0), status(1), status(1))
-    assert [obstacle.lack for obstacle in obstacles(divided)] == ["agreement"]
-    assert leader(divided) is None
+    assert [obstacle.condition for obstacle in unmet_conditions(divided)] == ["agreement"]
+    assert agreed_leader(divided) is None
 
 
 def test_the_most_fundamental_obstacle_comes_first():
-    reasons = obstacles(nodes(status(healthy=False), status(None), None, status(None)))
-    assert [one.lack for one in reasons] == ["answer", "leader", "health"]
-    assert reasons[0].why == "no socket"
+    reasons = unmet_conditions(nodes(status(healthy=False), status(None), None, status(None)))
+    assert [one.condition for one in reasons] == ["answer", "leader", "health"]
+    assert reasons[0].reason == "no socket"
 
 
 def test_only_the_first_of_many_nodes_are_named():
-    assert str(obstacles(nodes(*[None] * 5))[0]) == "n0, n1, n2 … to answer"
+    assert str(unmet_conditions(nodes(*[None] * 5))[0]) == "n0, n1, n2 … to answer"
 
 
 def test_damaged_journals_of_a_majority_are_beyond_repair_unless_there_is_a_leader():
     damaged = status(None) | {"role": "recovering"}
-    assert beyond_repair(nodes(damaged, damaged, status(None))) == ["n0", "n1"]
-    assert beyond_repair(nodes(damaged, status(None), status(None))) == []
-    assert beyond_repair(nodes(damaged, damaged, status(2))) == []
+    assert unrepairable_nodes(nodes(damaged, damaged, status(None))) == ["n0", "n1"]
+    assert unrepairable_nodes(nodes(damaged, status(None), status(None))) == []
+    assert unrepairable_nodes(nodes(damaged, damaged, status(2))) == []

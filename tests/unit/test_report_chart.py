@@ -8,11 +8,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.unit.run_maker import story
-from votesync_cli.insight.report.chart import DOT, Chart, durations, linear, rows
+from tests.unit.run_maker import sample_run
+from votesync_cli.insight.report.chart import DOT, Chart, duration_scale, linear_scale, row_scale
 from votesync_cli.insight.report.happenings import FaultSpan
-from votesync_cli.insight.report.nodes import Reign
-from votesync_cli.insight.report.plots import report_plots
+from votesync_cli.insight.report.nodes import LeadershipPeriod
+from votesync_cli.insight.report.plots import draw_report_plots
 
 
 @pytest.mark.parametrize(
@@ -27,7 +27,7 @@ from votesync_cli.insight.report.plots import report_plots
     ],
 )
 def test_linear_axes_have_round_ticks(high, unit, ticks):
-    assert list(linear(high, 5, unit).ticks.values()) == ticks
+    assert list(linear_scale(high, 5, unit).ticks.values()) == ticks
 
 
 @pytest.mark.parametrize(
@@ -40,31 +40,31 @@ def test_linear_axes_have_round_ticks(high, unit, ticks):
     ],
 )
 def test_axes_for_durations_have_round_ticks(values, ticks):
-    assert list(durations(values, 6).ticks.values()) == ticks
+    assert list(duration_scale(values, 6).ticks.values()) == ticks
 
 
 @given(st.lists(st.integers(0, 10**10), min_size=1), st.integers(6, 16))
 def test_durations_of_any_size_lie_within_their_axis(values, most):
-    axis = durations(values, most)
+    axis = duration_scale(values, most)
     assert axis.low <= max(1, min(values))
     assert max(values) < axis.high
     assert len(axis.ticks) >= 2
-    places = [axis.share(value) for value in sorted(values)]
+    places = [axis.position_of(value) for value in sorted(values)]
     assert places == sorted(places)
     assert 0 <= places[0] <= places[-1] <= 1
 
 
 def test_a_line_has_a_gap_where_there_is_no_data():
-    chart = Chart(180, 100, linear(10, 5), linear(10, 5), "")
-    chart.line("p50", [(0, 0), (5, 5), None, (10, 10)], DOT)
-    assert '<path class="p50 line" d="M64.0 110.0L114.0 60.0M164.0 10.0">' in chart.svg("", "")
+    chart = Chart(180, 100, linear_scale(10, 5), linear_scale(10, 5), "")
+    chart.draw_line("p50", [(0, 0), (5, 5), None, (10, 10)], DOT)
+    assert '<path class="p50 line" d="M64.0 110.0L114.0 60.0M164.0 10.0">' in chart.to_svg("", "")
 
 
 @given(st.lists(st.tuples(st.integers(0, 1000), st.text("abc", min_size=1, max_size=30)), max_size=20))
 def test_notes_do_not_overlap_and_fit_the_chart(notes):
-    chart = Chart(380, 100, linear(1000, 1), rows(["row"]), "", above=2)
-    chart.notes((value, text, "fault") for value, text in sorted(notes))
-    texts = re.findall(r'<text x="([\d.-]+)" y="(\d+)" class="fault">(\w+)<', chart.svg("", ""))
+    chart = Chart(380, 100, linear_scale(1000, 1), row_scale(["row"]), "", above=2)
+    chart.draw_notes((value, text, "fault") for value, text in sorted(notes))
+    texts = re.findall(r'<text x="([\d.-]+)" y="(\d+)" class="fault">(\w+)<', chart.to_svg("", ""))
     assert bool(texts) == bool(notes)
     for row in {y for _, y, _ in texts}:
         ends = [(float(x), float(x) + 6.4 * len(text)) for x, y, text in texts if y == row]
@@ -73,18 +73,20 @@ def test_notes_do_not_overlap_and_fit_the_chart(notes):
 
 
 def test_names_are_escaped():
-    chart = Chart(380, 100, linear(1, 1), rows(["<b>"]), "a & b")
-    chart.bar("leads", 0, 1, '"<i>"', 0)
-    drawn = chart.svg('"<u>"', "<s>")
+    chart = Chart(380, 100, linear_scale(1, 1), row_scale(["<b>"]), "a & b")
+    chart.draw_bar("leads", 0, 1, '"<i>"', 0)
+    drawn = chart.to_svg('"<u>"', "<s>")
     assert not re.search(r"<[buis]>", drawn)
     assert 'aria-label="&quot;&lt;u&gt;&quot;. &lt;s&gt;"' in drawn
 
 
 def test_leaders_and_faults_before_and_after_the_plotted_time_are_left_out(tmp_path):
-    model, late = story().report(tmp_path), 10**9
-    assert "leads term" in report_plots(model)["lanes"].wide
-    model.stretches = [FaultSpan(-9, -1, "cut", (0,)), FaultSpan(late, late + 1, "cut", (0,))]
-    model.votes = replace(model.votes, reigns=[Reign(0, 1, -9, -1, ""), Reign(1, 2, late, late + 1, "")])
-    for plot in report_plots(model).values():
+    model, late = sample_run().report(tmp_path), 10**9
+    assert "leads term" in draw_report_plots(model)["lanes"].wide
+    model.fault_spans = [FaultSpan(-9, -1, "cut", (0,)), FaultSpan(late, late + 1, "cut", (0,))]
+    model.votes = replace(
+        model.votes, leaderships=[LeadershipPeriod(0, 1, -9, -1, ""), LeadershipPeriod(1, 2, late, late + 1, "")]
+    )
+    for plot in draw_report_plots(model).values():
         drawn = plot.wide.partition("</desc>")[2]
         assert not re.search("cut at|term", drawn)

@@ -4,15 +4,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.unit.run_maker import EPOCH, RunMaker
-from votesync_cli.insight.report.clients import Overtaking, overtaking
+from tests.unit.run_maker import EPOCH, FakeCluster
+from votesync_cli.insight.report.clients import Overtaking, measure_overtaking
 
 NAMES = ("a", "b", "c")
 
 
 def measured(*rows: tuple[int, int]) -> Overtaking:
     """(client, when it was sent) in the order of the file."""
-    return overtaking([client for client, _ in rows], [t for _, t in rows], NAMES)
+    return measure_overtaking([client for client, _ in rows], [t for _, t in rows], NAMES)
 
 
 def test_no_message_is_overtaken_in_sending_order():
@@ -48,7 +48,7 @@ def test_it_agrees_with_the_naive_algorithm(rows):
     result = measured(*rows)
     assert result.overtaken == sum(map(bool, leads))
     assert result.pairs == sum(map(len, leads))
-    assert (result.by.most if result.by else 0) == max((max(lead) for lead in leads if lead), default=0)
+    assert (result.by.maximum if result.by else 0) == max((max(lead) for lead in leads if lead), default=0)
 
 
 # --- from files ---
@@ -57,7 +57,7 @@ def test_it_agrees_with_the_naive_algorithm(rows):
 @pytest.fixture
 def maker():
     """Client 1 sends first, and is written a round later than client 0."""
-    maker = RunMaker()
+    maker = FakeCluster()
     early, late = maker.send(1), maker.send(0)
     maker.round(late)
     maker.round(early)
@@ -84,10 +84,10 @@ def test_a_block_that_is_in_no_history_is_counted_separately(maker, tmp_path):
 
 
 def test_a_misplaced_block_is_found_by_its_time_and_text(tmp_path):
-    maker = RunMaker()
+    maker = FakeCluster()
     maker.round(0)
     maker.round(0)
-    lines = maker.lines()
+    lines = maker.file_lines()
     maker.file = b"".join([*lines[3:6], *lines[0:3]])
     result = maker.report(tmp_path).order
     assert (result.messages, result.unplaced, result.overtaken) == (2, 0, 0)

@@ -4,25 +4,25 @@ import json
 
 from votesync_cli.commands import doctor, ps, send, status, up, wait
 from votesync_cli.commands.doctor import Check
-from votesync_cli.engines.base import NodeStatus, Observed
+from votesync_cli.engines.base import NodeStatus, ServiceState
 from votesync_cli.engines.plan import Operation
-from votesync_cli.progress import redirect_progress, track
-from votesync_cli.result import Answer, Said, Table
-from votesync_cli.views.page import text
+from votesync_cli.progress import redirect_progress, track_progress
+from votesync_cli.result import CommandResult, Said, Table
+from votesync_cli.views.page import render_page_text
 
 
 def test_ps_shows_how_a_service_ended():
-    row = Observed("client_1", "client", 0, "exited", exit_code=137, container="0123456789abcdef0123")
+    row = ServiceState("client_1", "client", 0, "exited", exit_code=137, container="0123456789abcdef0123")
     shown = ps.service_table("p", "docker", [row])
-    assert "exited (137)" in text(shown.page)
-    assert "0123456789ab" in text(shown.page)
-    assert "0123456789abc" not in text(shown.page), "people compare the first twelve digits"
+    assert "exited (137)" in render_page_text(shown.page)
+    assert "0123456789ab" in render_page_text(shown.page)
+    assert "0123456789abc" not in render_page_text(shown.page), "people compare the first twelve digits"
     assert shown.rows[0]["container"] == "0123456789abcdef0123"
     assert ps.service_table("p", "docker", ()).page == ("Project p has no services on the docker engine.",)
 
 
 def test_ps_as_json_has_all_fields():
-    row = Observed("cluster_sync_1", "node", 0, "running", "healthy", pid=4711, client_address="127.0.0.1:5000")
+    row = ServiceState("cluster_sync_1", "node", 0, "running", "healthy", pid=4711, client_address="127.0.0.1:5000")
     (fields,) = ps.service_table("p", "local", [row]).rows
     assert {"service", "role", "id", "state", "health", "pid", "container", "client_address"} <= set(fields)
     assert (fields["role"], fields["id"], fields["client_address"], fields["pid"]) == ("node", 0, "127.0.0.1:5000", 4711)
@@ -44,15 +44,15 @@ def node(number: int, *, healthy: bool = True) -> NodeStatus:
 
 def test_status_fails_without_a_healthy_majority():
     lost = NodeStatus("cluster_sync_9", 8, "exited", None, "not running")
-    assert status.listing("p", (node(0), node(1), lost)).exit_code == 0
-    assert status.listing("p", (node(0), node(1, healthy=False), lost)).exit_code == 1
-    assert status.listing("p", (node(0), lost)).exit_code == 1, "a half is no majority"
+    assert status.status_table("p", (node(0), node(1), lost)).exit_code == 0
+    assert status.status_table("p", (node(0), node(1, healthy=False), lost)).exit_code == 1
+    assert status.status_table("p", (node(0), lost)).exit_code == 1, "a half is no majority"
 
 
 def test_status_shows_why_a_node_does_not_respond():
     dead = NodeStatus("cluster_sync_2", 1, "exited", None, "not running")
     silent = NodeStatus("cluster_sync_3", 2, "running", None, "it did not answer within 2 s")
-    shown = status.listing("p", (node(0), dead, silent))
+    shown = status.status_table("p", (node(0), dead, silent))
     table, *notes = shown.page
     assert isinstance(table, Table)
     assert [row[1] for row in table.rows] == ["follower", "exited", "unreachable"]
@@ -63,7 +63,9 @@ def test_status_shows_why_a_node_does_not_respond():
 
 
 def ended(*codes):
-    return [Observed(f"client_{number + 1}", "client", number, "exited", exit_code=code) for number, code in enumerate(codes)]
+    return [
+        ServiceState(f"client_{number + 1}", "client", number, "exited", exit_code=code) for number, code in enumerate(codes)
+    ]
 
 
 def test_wait_names_the_client_that_failed():
@@ -87,9 +89,11 @@ def test_send_fails_if_a_line_is_not_acknowledged():
     good = {"ok": True, "session": "s", "seq": 1, "round": 3, "offset": 77}
     old = {"ok": True, "session": "s", "seq": 2, "round": None, "offset": None}
     bad = {"ok": False, "session": "s", "error": "no majority"}
-    assert send.receipts([good, old], 2) == Answer(["s #1: round 3, byte 77", "s #2: already written"], [good, old])
-    assert send.receipts([good], 2).exit_code == 1
-    failed = send.receipts([good, bad], 2)
+    assert send.summarize_replies([good, old], 2) == CommandResult(
+        ["s #1: round 3, byte 77", "s #2: already written"], [good, old]
+    )
+    assert send.summarize_replies([good], 2).exit_code == 1
+    failed = send.summarize_replies([good, bad], 2)
     assert failed.exit_code == 1
     assert failed.page == ["s #1: round 3, byte 77"]
     assert failed.errors == ("s: not acknowledged: no majority", "1 of 2 lines was not acknowledged.")
@@ -97,9 +101,9 @@ def test_send_fails_if_a_line_is_not_acknowledged():
 
 def test_doctor_fails_only_for_missing_requirements():
     absent = Check("docker", False, "no daemon", "start it", needed=False)
-    assert doctor.checklist([Check("python", True, "3.11"), absent]).exit_code == 0
+    assert doctor.summarize_checks([Check("python", True, "3.11"), absent]).exit_code == 0
     assert absent.cells()[1] == "absent"
-    assert doctor.checklist([Check("disk", False, "full", "make room")]).exit_code == 4
+    assert doctor.summarize_checks([Check("disk", False, "full", "make room")]).exit_code == 4
     assert Check("disk", True, "empty", "make room").cells()[3] == "", "nothing to mend"
 
 
@@ -108,7 +112,7 @@ def test_a_dry_run_shows_each_step_and_its_reason():
         Operation("create", "cluster_sync_1", "node", "not created yet"),
         Operation("nothing", "client_1", "client", "it runs"),
     ]
-    shown = up.planned("p", "local", steps)
+    shown = up.describe_plan("p", "local", steps)
     assert shown.rows[0] == {"kind": "create", "service": "cluster_sync_1", "reason": "not created yet"}
     assert shown.page[-1] == "1 change to project p on the local engine."
 
@@ -121,5 +125,5 @@ def test_a_message_has_its_facts_as_json():
 def test_progress_is_reported_only_for_work_that_takes_a_while():
     lines, clock = [], iter([0.0, 0.0, 1.0, 4.0, 4.0, 5.0]).__next__
     with redirect_progress(lines.append):
-        assert list(track("abcd", "Reading", clock)) == list("abcd")
+        assert list(track_progress("abcd", "Reading", clock)) == list("abcd")
     assert lines == ["Reading: 50%"]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from votesync_cli.chaos.inject import having
+from votesync_cli.chaos.inject import nodes_with_role
 from votesync_cli.engines.base import NodeStatus
 
 
@@ -31,18 +31,18 @@ FIVE = [node(0), node(1), node(2, "leader", writer=4), node(3), node(4)]
     ],
 )
 def test_a_role_selects_the_nodes_that_have_it(role, nodes):
-    assert having(role, FIVE) == nodes
+    assert nodes_with_role(role, FIVE) == nodes
 
 
 def test_the_leader_counts_as_writer_if_no_node_has_a_turn():
-    assert having("writer", [node(0), node(1, "leader"), node(2)]) == [1]
+    assert nodes_with_role("writer", [node(0), node(1, "leader"), node(2)]) == [1]
 
 
 def test_the_leader_with_the_higher_term_counts():
-    assert having("leader", [node(0, "leader", 3), node(1, "leader", 4), node(2)]) == [1]
+    assert nodes_with_role("leader", [node(0, "leader", 3), node(1, "leader", 4), node(2)]) == [1]
 
 
 def test_without_a_leader_there_are_still_majorities():
     nodes = [silent(0), node(1, "candidate"), silent(2), node(3)]
-    assert [having(role, nodes) for role in ("leader", "writer", "follower")] == [[], [], []]
-    assert (having("majority", nodes), having("minority", nodes)) == ([0, 1, 2], [3])
+    assert [nodes_with_role(role, nodes) for role in ("leader", "writer", "follower")] == [[], [], []]
+    assert (nodes_with_role("majority", nodes), nodes_with_role("minority", nodes)) == ([0, 1, 2], [3])

@@ -6,7 +6,7 @@ from node_runtime.core import search
 from node_runtime.core.log import Log
 from node_runtime.core.search import SEGMENT, Searches
 from node_runtime.protocol.messages import Round
-from tests.unit.node_maker import chain, msg
+from tests.unit.node_maker import chain_rounds, make_message
 
 OLD = 12  # sessions that were active once, long ago
 
@@ -19,7 +19,7 @@ class Journal:
         self.reads = 0
         self.log = Log(self.read, kept_bytes=1)
         for round_ in rounds:
-            self.log.restore(round_.index - 1, [round_], round_.index)
+            self.log.replay_frame(round_.index - 1, [round_], round_.index)
 
     def read(self, first: int, most: int) -> Sequence[Round]:
         self.reads += 1
@@ -29,11 +29,11 @@ class Journal:
 def long_ago() -> Journal:
     """The old sessions have two messages each, with 2,000 rounds between them; a thousand rounds later, nobody remembers."""
     olds = [f"old{number}" for number in range(OLD)]
-    others = (msg(f"s{index}", 1, index) for index in range(10_000))
+    others = (make_message(f"s{index}", 1, index) for index in range(10_000))
     between = [[next(others)] for _ in range(2_000)]
     after = [[next(others)] for _ in range(1_000)]
-    messages = [[msg(old, 1, 1) for old in olds], *between, [msg(old, 2, 2) for old in olds], *after]
-    return Journal(chain(*((1, each) for each in messages)))
+    messages = [[make_message(old, 1, 1) for old in olds], *between, [make_message(old, 2, 2) for old in olds], *after]
+    return Journal(chain_rounds(*((1, each) for each in messages)))
 
 
 def steps(searches: Searches) -> list[tuple[int, str, list[int | None]]]:
@@ -41,7 +41,7 @@ def steps(searches: Searches) -> list[tuple[int, str, list[int | None]]]:
     done, step = [], 0
     while searches:
         step += 1
-        done += [(step, found.session, [row[1] for _, row in sorted(found.rows.items())]) for found in searches.go_on(0)]
+        done += [(step, found.session, [row[1] for _, row in sorted(found.rows.items())]) for found in searches.run(0)]
     return done
 
 
@@ -49,14 +49,14 @@ def test_rule_61_a_dozen_clients_that_repeat_old_messages_at_once_are_all_answer
     journal = long_ago()
     searches = Searches(journal.log)
     for number in range(OLD):
-        assert searches.begin([msg(f"old{number}", 1, 1)], number)
+        assert searches.begin([make_message(f"old{number}", 1, 1)], number)
     journal.reads = 0
     done = steps(searches)
     assert sorted(session for _, session, _ in done) == sorted(f"old{number}" for number in range(OLD))
     assert {tuple(rounds) for _, _, rounds in done} == {(1,)}
     together = journal.reads
     assert together < 2 * 2_000 / SEGMENT * 2, "one pass over the log for all of them"
-    assert searches.begin([msg("old3", 1, 1), msg("old3", 2, 2)], "later")
+    assert searches.begin([make_message("old3", 1, 1), make_message("old3", 2, 2)], "later")
     assert [(session, rounds) for _, session, rounds in steps(searches)] == [("old3", [1, 2002])]
     assert journal.reads - together <= 4, "what was read once is known"
 
@@ -64,28 +64,28 @@ def test_rule_61_a_dozen_clients_that_repeat_old_messages_at_once_are_all_answer
 def test_rule_61_a_step_searches_for_a_limited_time():
     journal = long_ago()
     searches = Searches(journal.log)
-    searches.begin([msg("old1", 1, 1)], "x")
+    searches.begin([make_message("old1", 1, 1)], "x")
     journal.reads = 0
-    assert searches.go_on(7) == []
-    assert journal.reads <= search._BUDGET // search._LEAST_READ + 1
-    assert searches.due == 7 + search.PAUSE
+    assert searches.run(7) == []
+    assert journal.reads <= search._BUDGET // search._MIN_READ_COST + 1
+    assert searches.due_at == 7 + search.SEARCH_PAUSE
 
 
 def test_rule_61_a_new_search_does_not_end_an_older_one():
     journal = long_ago()
     searches = Searches(journal.log)
-    searches.begin([msg("old0", 1, 1)], "first")
+    searches.begin([make_message("old0", 1, 1)], "first")
     ended: list[object] = []
     while "first" not in ended:
-        searches.begin([msg("old1", 1, 1)], "another")
-        ended += [found.client for found in searches.go_on(0)]
+        searches.begin([make_message("old1", 1, 1)], "another")
+        ended += [found.client for found in searches.run(0)]
     assert len(ended) < 1_000
 
 
 def test_rule_65_searches_that_wait_are_limited_in_bytes():
     journal = long_ago()
     searches = Searches(journal.log)
-    large = msg("old1", 1, 1, text="x" * 16_000)
+    large = make_message("old1", 1, 1, text="x" * 16_000)
     taken = 0
     while searches.begin([large], taken):
         taken += 1

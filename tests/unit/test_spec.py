@@ -7,11 +7,19 @@ from hypothesis import strategies as st
 from node_runtime.protocol.config import TUNABLES, LoadConfig, NodeConfig
 from votesync_cli.errors import UsageError
 from votesync_cli.flags import ClusterOptions
-from votesync_cli.project.spec import OPTIONS, SETTINGS, ClusterSpec, client_service, node_service, project_name, spec_from
+from votesync_cli.project.spec import (
+    OPTIONS,
+    SETTINGS,
+    ClusterSpec,
+    build_spec,
+    client_service_name,
+    node_service_name,
+    project_name,
+)
 
 
 def test_names_start_at_one_and_ids_at_zero():
-    assert (node_service(0), client_service(4)) == ("cluster_sync_1", "client_5")
+    assert (node_service_name(0), client_service_name(4)) == ("cluster_sync_1", "client_5")
 
 
 @given(st.integers(1, 64))
@@ -86,7 +94,7 @@ def test_what_other_machines_reach_speaks_tls_unless_it_is_called_insecure(shape
     spec = ClusterSpec(cluster="c", **shape)
     assert (spec.is_secured, spec.published) == (secured, published)
     assert ("TLS_CERT" in spec.node_environment(0)) is ("CLIENT_TOKEN_FILE" in spec.client_environment(0)) is secured
-    assert spec_from(spec.settings(), {}, cluster="c", image=spec.image, uid=spec.uid, gid=spec.gid) == spec
+    assert build_spec(spec.settings(), {}, cluster="c", image=spec.image, uid=spec.uid, gid=spec.gid) == spec
 
 
 @pytest.mark.parametrize(
@@ -98,13 +106,13 @@ def test_doors_that_cannot_be_built_are_usage_errors(wrong):
 
 
 def test_options_override_stored_settings_which_override_defaults():
-    spec = spec_from({"nodes": 7, "messages": 9}, {"messages": 3, "rate": None}, cluster="c", image="i", uid=1, gid=2)
+    spec = build_spec({"nodes": 7, "messages": 9}, {"messages": 3, "rate": None}, cluster="c", image="i", uid=1, gid=2)
     assert (spec.nodes, spec.messages, spec.rate, spec.uid, spec.gid) == (7, 3, 0.0, 1, 2)
-    again = spec_from(spec.settings(), {}, cluster="c", image="i", uid=1, gid=2)
+    again = build_spec(spec.settings(), {}, cluster="c", image="i", uid=1, gid=2)
     assert again == spec
     of_own_nodes = {"node", "node_image", "node_dir", "node_protocol", "probe"}
     assert set(spec.settings()) == set(SETTINGS) - UNUSED - of_own_nodes, "what is not used is left out"
-    other = spec_from(spec.settings(), {"node": "python my_node.py"}, cluster="c", image="i", uid=1, gid=2)
+    other = build_spec(spec.settings(), {"node": "python my_node.py"}, cluster="c", image="i", uid=1, gid=2)
     assert set(other.settings()) == set(SETTINGS) - UNUSED - {"node_protocol", "probe"}
 
 
@@ -121,17 +129,17 @@ def test_options_override_stored_settings_which_override_defaults():
     ],
 )
 def test_a_cluster_of_which_nothing_is_asked_can_be_watched(stored, asked, pace):
-    spec = spec_from(stored, asked, cluster="c", image="i", uid=1, gid=1)
+    spec = build_spec(stored, asked, cluster="c", image="i", uid=1, gid=1)
     client = LoadConfig.from_env(spec.client_environment(0))
     assert (client.rate, client.is_rate_default) == (float(pace), pace == "1")
     assert not LoadConfig.from_env(spec.client_environment(0) | {"RATE": "1"}).is_rate_default
-    again = spec_from(spec.settings(), {}, cluster="c", image="i", uid=1, gid=1)
+    again = build_spec(spec.settings(), {}, cluster="c", image="i", uid=1, gid=1)
     assert again == spec
 
 
 def test_damaged_settings_are_a_usage_error():
     with pytest.raises(UsageError, match="x-votesync"):
-        spec_from({"nodes": "five"}, {}, cluster="c", image="i", uid=1, gid=2)
+        build_spec({"nodes": "five"}, {}, cluster="c", image="i", uid=1, gid=2)
 
 
 @pytest.mark.parametrize(
@@ -160,8 +168,8 @@ def test_a_name_that_compose_rejects_is_rejected(bad):
 
 def test_what_to_keep_reaches_the_node_and_outlasts_the_next_up():
     identity = {"cluster": "c", "image": "i", "uid": 1, "gid": 1}
-    first = spec_from({}, ClusterOptions(copies=True, keep="recent", checkpoint_bytes=1024), **identity)
-    config = NodeConfig.from_env(spec_from(first.settings(), {}, **identity).node_environment(0))
+    first = build_spec({}, ClusterOptions(copies=True, keep="recent", checkpoint_bytes=1024), **identity)
+    config = NodeConfig.from_env(build_spec(first.settings(), {}, **identity).node_environment(0))
     assert (config.keep, config.tunables.checkpoint_bytes) == ("recent", 1024)
     assert not {"KEEP", "CHECKPOINT_BYTES"} & ClusterSpec(cluster="c").node_environment(0).keys()
     with pytest.raises(TypeError, match="kept"):

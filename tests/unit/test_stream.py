@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 
 from node_runtime.protocol.votelog import EVENTS
-from tests.unit.run_maker import EPOCH, RunMaker
-from tests.unit.votes_reading import labels, read, rounds
-from votesync_cli.votes.events import Gathered, Happening
+from tests.unit.run_maker import EPOCH, FakeCluster
+from tests.unit.votes_reading import labels, only_rounds, read_stream
+from votesync_cli.votes.events import ClusterEvent, NodeMessages
 from votesync_cli.votes.stream import Selection
 
 DOCS = (Path(__file__).parents[2] / "docs/reference/vote-log.md").read_text("utf-8")
@@ -16,11 +16,11 @@ DOCS = (Path(__file__).parents[2] / "docs/reference/vote-log.md").read_text("utf
 
 
 def test_a_round_has_its_messages_votes_turns_and_bytes():
-    maker = RunMaker()
-    (made,) = maker.burst(silent={3}, no={4})
-    (view,) = rounds(read(maker))
+    maker = FakeCluster()
+    (made,) = maker.run_overlapping_rounds(silent={3}, no={4})
+    (view,) = only_rounds(read_stream(maker))
     assert (view.round, view.term, view.leader, view.state) == (made.index, 1, 0, "written")
-    assert view.messages == {node: Gathered(*row) for node, row in made.messages.items()}
+    assert view.messages == {node: NodeMessages(*row) for node, row in made.messages.items()}
     assert {node: vote.kind for node, vote in view.votes.items()} == {0: "yes", 1: "yes", 2: "yes", 3: "silent", 4: "no"}
     assert view.votes[4].reason == "session"
     assert view.votes[1].us == 700
@@ -31,28 +31,28 @@ def test_a_round_has_its_messages_votes_turns_and_bytes():
 
 
 def test_a_vote_after_the_decision_is_late():
-    maker = RunMaker()
-    maker.burst()
-    (view,) = rounds(read(maker))
+    maker = FakeCluster()
+    maker.run_overlapping_rounds()
+    (view,) = only_rounds(read_stream(maker))
     assert [view.votes[node].kind for node in range(5)] == ["yes", "yes", "yes", "late", "late"]
     assert view.votes[4].us == 2200
 
 
 def test_a_vote_after_the_write_is_late_according_to_the_voters_log():
-    maker = RunMaker(3)
-    (made,) = maker.burst(silent={2})
+    maker = FakeCluster(3)
+    (made,) = maker.run_overlapping_rounds(silent={2})
     maker.vote(made, silent={1})
-    maker.burst()
-    first, _ = rounds(read(maker))
+    maker.run_overlapping_rounds()
+    first, _ = only_rounds(read_stream(maker))
     assert first.votes[2].kind == "late"
     assert first.votes[2].us is None
 
 
 def test_a_turn_that_stalls_is_written_by_the_leader():
-    maker = RunMaker()
+    maker = FakeCluster()
     index = maker.round(1, 0, 3, stalls=3)
-    items = read(maker)
-    view = rounds(items)[-1]
+    items = read_stream(maker)
+    view = only_rounds(items)[-1]
     assert (view.attempts, view.stalls) == (2, 1)
     assert view.turns[-1].owner == 3
     assert view.turns[-1].writer == 0
@@ -61,16 +61,16 @@ def test_a_turn_that_stalls_is_written_by_the_leader():
 
 
 def test_a_round_decided_by_a_leader_that_died_is_completed_by_the_next():
-    maker = RunMaker()
-    maker.burst()
-    maker.die_half_way(decided=True)
+    maker = FakeCluster()
+    maker.run_overlapping_rounds()
+    maker.kill_leader_mid_round(decided=True)
     maker.elect(2)
-    maker.burst()
-    items = read(maker)
-    inherited = rounds(items)[1]
+    maker.run_overlapping_rounds()
+    items = read_stream(maker)
+    inherited = only_rounds(items)[1]
     assert inherited.state == "written"
     assert (inherited.leader, inherited.term, inherited.finisher, inherited.finished_term) == (0, 1, 2, 2)
-    assert inherited.inherited
+    assert inherited.is_inherited
     assert inherited.quorum_us == 1200
     order = labels(items)
     assert order.index("r2:written") < order.index("peer_down@1") < order.index("leader@2") < order.index("r3:written")
@@ -78,34 +78,34 @@ def test_a_round_decided_by_a_leader_that_died_is_completed_by_the_next():
 
 
 def test_a_round_whose_leader_died_early_is_rebuilt_from_the_voters_logs():
-    maker = RunMaker()
-    maker.die_half_way(decided=False)
+    maker = FakeCluster()
+    maker.kill_leader_mid_round(decided=False)
     maker.elect(1)
-    maker.burst()
-    first = rounds(read(maker))[0]
+    maker.run_overlapping_rounds()
+    first = only_rounds(read_stream(maker))[0]
     assert first.quorum_us is None
     assert [first.votes[node].kind for node in range(5)] == ["yes"] * 5
 
 
 def test_an_unlogged_ballot_is_known_from_its_votes():
-    maker = RunMaker()
-    maker.burst()
-    maker.die_half_way(decided=False, logged=False)
+    maker = FakeCluster()
+    maker.run_overlapping_rounds()
+    maker.kill_leader_mid_round(decided=False, logged=False)
     maker.elect(1)
-    maker.burst()
-    views = rounds(read(maker))
+    maker.run_overlapping_rounds()
+    views = only_rounds(read_stream(maker))
     assert [view.round for view in views] == [2, 3, 5]
     assert views[1].leader is None
     assert [node for node, vote in views[1].votes.items() if vote.kind == "yes"] == [1, 2, 3, 4]
 
 
 def test_a_round_proposed_again_in_a_higher_term_shows_both():
-    maker = RunMaker()
-    maker.burst()
-    maker.propose_in_vain(3)
+    maker = FakeCluster()
+    maker.run_overlapping_rounds()
+    maker.propose_lost_rounds(3)
     maker.elect(3)
-    maker.burst(2)
-    views = rounds(read(maker))
+    maker.run_overlapping_rounds(2)
+    views = only_rounds(read_stream(maker))
     assert labels(views) == ["r2:written", "r3:replaced", "r4:replaced", "r4:written", "r5:replaced", "r5:written"]
     assert [view.term for view in views] == [1, 1, 1, 2, 1, 2]
     assert {vote.kind for vote in views[2].votes.values()} == {"yes", "silent"}
@@ -113,32 +113,32 @@ def test_a_round_proposed_again_in_a_higher_term_shows_both():
 
 
 def test_an_unfinished_round_is_shown_at_the_end():
-    maker = RunMaker()
-    maker.burst()
-    maker.die_half_way(decided=True)
-    assert [view.state for view in rounds(read(maker))] == ["written", "decided"]
-    vain = RunMaker()
-    vain.propose_in_vain()
-    assert [view.state for view in rounds(read(vain))] == ["open"]
+    maker = FakeCluster()
+    maker.run_overlapping_rounds()
+    maker.kill_leader_mid_round(decided=True)
+    assert [view.state for view in only_rounds(read_stream(maker))] == ["written", "decided"]
+    vain = FakeCluster()
+    vain.propose_lost_rounds()
+    assert [view.state for view in only_rounds(read_stream(vain))] == ["open"]
 
 
 def test_a_node_that_catches_up_was_silent_on_the_missed_rounds():
-    maker = RunMaker()
+    maker = FakeCluster()
     maker.kill(4)
-    maker.burst(5)
+    maker.run_overlapping_rounds(5)
     maker.now += 60_000_000
     maker.start(4)
-    maker.burst()
-    items = read(maker)
-    assert [view.votes[4].kind for view in rounds(items)] == ["silent"] * 5 + ["late"]
+    maker.run_overlapping_rounds()
+    items = read_stream(maker)
+    assert [view.votes[4].kind for view in only_rounds(items)] == ["silent"] * 5 + ["late"]
     order = labels(items)
     assert order.index("r6:written") < len(order) - 1 - order[::-1].index("start@4") < order.index("r7:written")
 
 
 def test_a_round_as_json_is_complete_and_documented():
-    maker = RunMaker(3)
-    maker.burst()
-    shown = rounds(read(maker))[0].to_json()
+    maker = FakeCluster(3)
+    maker.run_overlapping_rounds()
+    shown = only_rounds(read_stream(maker))[0].to_json()
     assert shown["event"] == "round"
     assert shown["votes"]["0"] == {"vote": "yes", "us": 900}
     assert shown["bytes"] == shown["end"] - shown["start"]
@@ -163,10 +163,10 @@ def test_a_round_as_json_is_complete_and_documented():
     ],
 )
 def test_a_line_with_invalid_fields_is_skipped(broken):
-    maker = RunMaker(3)
-    maker.burst()
-    events = [{"ts": EPOCH, "node": 1, **broken}, *maker.merged()]
-    shown = rounds(read(maker, events))
+    maker = FakeCluster(3)
+    maker.run_overlapping_rounds()
+    events = [{"ts": EPOCH, "node": 1, **broken}, *maker.merged_events()]
+    shown = only_rounds(read_stream(maker, events))
     assert any(view.round == 2 and view.state == "written" for view in shown)
 
 
@@ -174,16 +174,16 @@ def test_a_line_with_invalid_fields_is_skipped(broken):
 
 
 def test_a_selection_keeps_the_named_events():
-    maker = RunMaker(3)
-    maker.burst()
+    maker = FakeCluster(3)
+    maker.run_overlapping_rounds()
     maker.kill(2)
     maker.elect(1)
-    items = read(maker)
-    assert labels(filter(Selection(events=frozenset({"leader"})).has, items)) == ["leader@0", "leader@1"]
-    assert labels(filter(Selection(events=frozenset({"round"})).has, items)) == ["r2:written"]
-    about_two = [item for item in items if isinstance(item, Happening) and Selection(nodes=frozenset({2})).has(item)]
+    items = read_stream(maker)
+    assert labels(filter(Selection(events=frozenset({"leader"})).matches, items)) == ["leader@0", "leader@1"]
+    assert labels(filter(Selection(events=frozenset({"round"})).matches, items)) == ["r2:written"]
+    about_two = [item for item in items if isinstance(item, ClusterEvent) and Selection(nodes=frozenset({2})).matches(item)]
     assert {"peer_down@0", "peer_down@1", "start@2"} <= set(labels(about_two))
-    assert [item for item in items if Selection(since=EPOCH + 1e6).has(item)] == []
+    assert [item for item in items if Selection(since=EPOCH + 1e6).matches(item)] == []
 
 
 # --- the documentation ---

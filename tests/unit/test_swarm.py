@@ -8,11 +8,11 @@ from docker.errors import APIError
 
 from tests.projects import generated
 from votesync_cli.engines.swarm.create import Placement, service_request
-from votesync_cli.engines.swarm.deployed import Deployed
+from votesync_cli.engines.swarm.deployed import SwarmService
 from votesync_cli.engines.swarm.engine import SwarmEngine
-from votesync_cli.engines.swarm.labels import Host, place_label
-from votesync_cli.engines.swarm.manager import Manager
-from votesync_cli.engines.swarm.placement import assign
+from votesync_cli.engines.swarm.labels import Host, placement_label
+from votesync_cli.engines.swarm.manager import SwarmManager
+from votesync_cli.engines.swarm.placement import choose_hosts
 from votesync_cli.engines.swarm.supervisors import Supervisors
 from votesync_cli.errors import EnvironmentFault
 
@@ -27,26 +27,26 @@ def host(number, labels=None, *, is_ready=True):
 
 
 def test_services_are_spread_evenly_and_stay_where_their_volume_is(project):
-    kept = {place_label(project, "cluster_sync_5"): "0123"}
+    kept = {placement_label(project, "cluster_sync_5"): "0123"}
     hosts = [host(1), host(2, kept), host(3), host(4, is_ready=False)]
-    assigned = assign(project, hosts)
+    assigned = choose_hosts(project, hosts)
     assert assigned.keys() == {service.name for service in project.services} - {"cluster_sync_5"}
     assert sorted(assigned[node.name].name for node in project.nodes[:4]) == ["vm1", "vm1", "vm2", "vm3"]
 
 
 def test_a_host_that_does_not_answer_gets_nothing_while_there_are_others(project):
-    left = {place_label(project, f"cluster_sync_{number}"): "0123" for number in (1, 2, 3, 4)}
+    left = {placement_label(project, f"cluster_sync_{number}"): "0123" for number in (1, 2, 3, 4)}
     hosts = [host(1, left), host(2), host(3)]
-    assert {one.name for one in assign(project, hosts, {"vm2"}).values()} == {"vm1", "vm3"}
-    assert assign(project, hosts, {"vm1", "vm2", "vm3"}) == assign(project, hosts)
+    assert {one.name for one in choose_hosts(project, hosts, {"vm2"}).values()} == {"vm1", "vm3"}
+    assert choose_hosts(project, hosts, {"vm1", "vm2", "vm3"}) == choose_hosts(project, hosts)
     with pytest.raises(EnvironmentFault, match="No host of the swarm is ready"):
-        assign(project, [host(1, is_ready=False)])
+        choose_hosts(project, [host(1, is_ready=False)])
 
 
 def test_a_manager_that_others_do_not_reach_is_not_ready():
     node = {"ID": "x", "Spec": {"Availability": "active"}, "Status": {"State": "ready"}}
-    assert Host.read(node).is_ready
-    assert not Host.read(node | {"ManagerStatus": {"Reachability": "unreachable"}}).is_ready
+    assert Host.from_api(node).is_ready
+    assert not Host.from_api(node | {"ManagerStatus": {"Reachability": "unreachable"}}).is_ready
 
 
 class Seats:
@@ -73,7 +73,7 @@ class Seats:
 
 def test_rule_76_a_seat_is_marked_as_left_before_its_journal_may_begin_anew(project):
     seats = Seats()
-    notes = SwarmEngine(seats).discard(project, ["cluster_sync_2"])
+    notes = SwarmEngine(seats).discard_remote_data(project, ["cluster_sync_2"])
     assert seats.deeds == [
         "io.votesync.left cluster_sync_2",
         "label {'votesync.demo.cluster_sync_2': None}",
@@ -88,8 +88,8 @@ def stored(filters):
 
 def test_a_service_gets_code_keys_and_one_volume_on_its_host(project):
     node = project.nodes[2]
-    manager = Manager(SimpleNamespace(configs=stored, secrets=stored, create_config=None, create_secret=None))
-    files = [manager.file(project, name, b"", f"/{name}", is_secret=name == "key") for name in ("code", "key")]
+    manager = SwarmManager(SimpleNamespace(configs=stored, secrets=stored, create_config=None, create_secret=None))
+    files = [manager.ensure_file(project, name, b"", f"/{name}", is_secret=name == "key") for name in ("code", "key")]
     request = service_request(project, node, Placement("0123", 9002, "net"), files, image="python:3.12-slim", run="ab")
     task, container = request["task_template"], request["task_template"]["ContainerSpec"]
     assert task["Placement"] == {"Constraints": ["node.labels.votesync.demo.cluster_sync_3==0123"]}
@@ -134,7 +134,7 @@ def task(state, error=""):
     ],
 )
 def test_why_a_service_does_not_run(tasks, state, problem):
-    service = Deployed.read(item(), tasks, host(1))
+    service = SwarmService.from_api(item(), tasks, host(1))
     assert service.state == state
     assert problem in service.problem
     assert bool(service.problem) == bool(problem)
@@ -148,9 +148,9 @@ def test_a_manager_that_leads_has_its_address_from_the_managers():
         "Status": {"State": "ready", "Addr": "0.0.0.0"},
         "ManagerStatus": {"Addr": "10.0.0.1:2377"},
     }
-    assert (Host.read(node).address, Host.read(node).joined) == ("10.0.0.1", "10.0.0.1")
+    assert (Host.from_api(node).address, Host.from_api(node).swarm_address) == ("10.0.0.1", "10.0.0.1")
     node["Spec"] = {**node["Spec"], "Labels": {"votesync.address": "203.0.113.7"}}
-    assert (Host.read(node).address, Host.read(node).joined) == ("203.0.113.7", "10.0.0.1")
+    assert (Host.from_api(node).address, Host.from_api(node).swarm_address) == ("203.0.113.7", "10.0.0.1")
 
 
 def test_the_journals_of_a_namesake_are_not_taken_over(tmp_path):
@@ -185,12 +185,12 @@ class Hesitant:
 
 def test_a_service_that_was_created_during_an_election_is_no_conflict():
     api = Hesitant()
-    Manager(api).create("cluster_sync_1", {"name": "demo_cluster_sync_1"})
+    SwarmManager(api).create("cluster_sync_1", {"name": "demo_cluster_sync_1"})
     assert api.made == ["demo_cluster_sync_1"]
 
 
 def test_a_host_that_has_not_joined_completely_has_no_name_yet():
-    assert Host.read({"ID": "x1", "Spec": {}, "Description": {}, "Status": {"State": "unknown"}}).name == "x1"
+    assert Host.from_api({"ID": "x1", "Spec": {}, "Description": {}, "Status": {"State": "unknown"}}).name == "x1"
 
 
 class Shared:
@@ -217,26 +217,26 @@ class Shared:
 
 def test_the_heartbeat_of_the_whole_swarm_is_changed_only_if_asked_for_and_restored(project, progress):
     api = Shared()
-    manager, other = Manager(api), replace(project, name="other")
-    manager.be_patient(project, "")
-    manager.be_as_before(project)
+    manager, other = SwarmManager(api), replace(project, name="other")
+    manager.set_heartbeat(project, "")
+    manager.restore_heartbeat(project)
     assert api.changes == 0
     assert "silent for 15 s" in progress[0]
     for _ in range(2):
-        manager.be_patient(project, "120")
-        manager.be_patient(other, "90")
-    manager.be_as_before(other)
+        manager.set_heartbeat(project, "120")
+        manager.set_heartbeat(other, "90")
+    manager.restore_heartbeat(other)
     assert api.period == 90
-    manager.be_as_before(project)
+    manager.restore_heartbeat(project)
     assert (api.period, api.spec["Labels"]) == (5, {})
 
 
 def test_a_heartbeat_that_somebody_else_has_set_since_stays(project):
     api = Shared()
-    manager = Manager(api)
-    manager.be_patient(project, "120")
+    manager = SwarmManager(api)
+    manager.set_heartbeat(project, "120")
     api.spec["Dispatcher"] = {"HeartbeatPeriod": 30_000_000_000}
-    manager.be_as_before(project)
+    manager.restore_heartbeat(project)
     assert (api.period, api.spec["Labels"]) == (30, {})
 
 
@@ -244,6 +244,6 @@ def test_services_are_remembered_while_the_managers_have_no_majority(project):
     def leaderless(*_):
         raise EnvironmentFault("The swarm does not have a leader.", "Wait.")
 
-    service = Deployed.read(item(), [task("running")], host(1))
+    service = SwarmService.from_api(item(), [task("running")], host(1))
     for deployed in lambda *_: [service], leaderless:
-        assert Supervisors(SimpleNamespace(deployed=deployed)).deployed(project) == {"cluster_sync_1": service}
+        assert Supervisors(SimpleNamespace(deployed=deployed)).list_services(project) == {"cluster_sync_1": service}

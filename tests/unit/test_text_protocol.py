@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from node_runtime.errors import ClientProtocolError
 from node_runtime.net.client_port import Replies
-from node_runtime.net.text_protocol import TextTalk, read_text_message, read_time
+from node_runtime.net.text_protocol import TextHandler, parse_text_message, parse_timestamp
 from node_runtime.protocol.client_lines import MAX_LINE
 from node_runtime.protocol.messages import MAX_TIME, Message
 
@@ -23,7 +23,7 @@ class Desk:
         self.room = True
         self.leader = True
         self.left = b""
-        self.talk = TextTalk("t1-ab-1", 1, self, self)
+        self.talk = TextHandler("t1-ab-1", 1, self, self)
 
     def submit(self, messages: list[Message], client: Replies) -> None:
         assert client is self.talk
@@ -199,7 +199,7 @@ def test_the_body_is_written_unchanged(body):
     [("0", 0), ("638613.5", 638613), ("638613.", 638613), ("1e3", 1000), ("5.5e-05", 0), (str(MAX_TIME), MAX_TIME)],
 )
 def test_a_timestamp_may_be_a_decimal(text, time):
-    assert read_time(text) == time
+    assert parse_timestamp(text) == time
 
 
 @pytest.mark.parametrize(
@@ -207,7 +207,7 @@ def test_a_timestamp_may_be_a_decimal(text, time):
 )
 def test_rule_50_an_invalid_timestamp_is_rejected(text):
     with pytest.raises(ClientProtocolError):
-        read_time(text)
+        parse_timestamp(text)
 
 
 @pytest.mark.parametrize(
@@ -233,7 +233,7 @@ def test_garbage_gets_one_error_line_and_closes_the_connection(data):
 @given(st.binary(max_size=100))
 def test_any_body_is_one_block_or_rejected(body):
     try:
-        _, text = read_text_message(b"client/id{2}/timestamp{1}/message{" + body + b"}")
+        _, text = parse_text_message(b"client/id{2}/timestamp{1}/message{" + body + b"}")
     except ClientProtocolError:
         return
     assert text.encode() == body

@@ -6,29 +6,29 @@ from collections import Counter
 import pytest
 
 from tests.unit import snapshot
-from tests.unit.result_maker import results
-from votesync_cli.result import Part, Quote, Table
-from votesync_cli.views.page import MAX_BAR_WIDTH, text, words
-from votesync_cli.votes.text import list_text, spelled_out
+from tests.unit.result_maker import sample_results
+from votesync_cli.result import PagePart, Quote, Table
+from votesync_cli.views.page import MAX_BAR_WIDTH, page_in_words, render_page_text
+from votesync_cli.votes.text import format_list, spell_out_symbols
 
-RESULTS = results()
+RESULTS = sample_results()
 SIGNS = re.compile(r"[^\x20-\x7e]|[@#*]{2,}| {2,}|\t")
 
 
 @pytest.mark.parametrize("verb", RESULTS)
 def test_the_output_matches_its_snapshot(verb):
-    snapshot.check_view(verb, lambda width: text(RESULTS[verb].page, width))
+    snapshot.assert_view_matches(verb, lambda width: render_page_text(RESULTS[verb].page, width))
 
 
 @pytest.mark.parametrize("verb", RESULTS)
 def test_the_plain_output_matches_its_snapshot(verb):
     quoted = {line for part in RESULTS[verb].page if isinstance(part, Quote) for _, line in part.lines}
-    lines = list(words(RESULTS[verb].page))
+    lines = list(page_in_words(RESULTS[verb].page))
     assert not [line for line in lines if SIGNS.search(line) and line.partition(": ")[2] not in quoted], (
         "a sign that reads badly"
     )
     assert all(lines), "no empty line: each is a fact"
-    snapshot.check(f"{verb}_plain", "\n".join(lines) + "\n")
+    snapshot.assert_matches(f"{verb}_plain", "\n".join(lines) + "\n")
 
 
 @pytest.mark.parametrize("verb", RESULTS)
@@ -39,28 +39,30 @@ def test_no_word_is_lost(verb, width):
 
     page = RESULTS[verb].page
     headings = "".join(name for part in page if isinstance(part, Table) for name in part.columns)
-    assert letters(text(page)) - letters(text(page, width)) <= letters(headings), "only the name of an empty column goes"
+    assert letters(render_page_text(page)) - letters(render_page_text(page, width)) <= letters(headings), (
+        "only the name of an empty column goes"
+    )
 
 
 def test_bars_use_the_available_width():
     table = Table(("n",), (("1",), ("2",)), frozenset({"n"}), (1.0, 0.5))
-    assert [text([table], width).count("█") for width in (200, 13)] == [MAX_BAR_WIDTH + MAX_BAR_WIDTH // 2, 10 + 5]
+    assert [render_page_text([table], width).count("█") for width in (200, 13)] == [MAX_BAR_WIDTH + MAX_BAR_WIDTH // 2, 10 + 5]
 
 
 def test_bars_come_after_the_numbers():
     table = Table(("took", ""), (("1 s", "to write"),), frozenset({"took"}), (1.0,))
-    assert text([table], 30).splitlines() == ["TOOK", " 1 s  ██████████████  to write"]
+    assert render_page_text([table], 30).splitlines() == ["TOOK", " 1 s  ██████████████  to write"]
 
 
 def test_empty_quotes_and_rows_print_nothing():
-    empty: list[Part] = [Quote(()), Table(("a", "b"), (("-", ""),))]
-    assert text(empty, 60).splitlines() == ["A  B", "-"]
-    assert list(words(empty)) == [""]
+    empty: list[PagePart] = [Quote(()), Table(("a", "b"), (("-", ""),))]
+    assert render_page_text(empty, 60).splitlines() == ["A  B", "-"]
+    assert list(page_in_words(empty)) == [""]
 
 
 def test_a_pipe_gets_unwrapped_lines():
     table = Table(("name", "n"), (("a", "1"), ("b" * 300, "1000")), frozenset({"n"}))
-    assert text([table, "c " * 300]).splitlines()[2:] == ["b" * 300 + "  1000", "c " * 300]
+    assert render_page_text([table, "c " * 300]).splitlines()[2:] == ["b" * 300 + "  1000", "c " * 300]
 
 
 @pytest.mark.parametrize(
@@ -79,7 +81,7 @@ def test_a_pipe_gets_unwrapped_lines():
     ],
 )
 def test_symbols_become_speakable_words(written, read):
-    assert spelled_out(written) == read
+    assert spell_out_symbols(written) == read
 
 
 @pytest.mark.parametrize(
@@ -93,4 +95,4 @@ def test_symbols_become_speakable_words(written, read):
     ],
 )
 def test_a_list_of_many_nodes_is_shortened(nodes, phrase):
-    assert list_text(nodes) == phrase
+    assert format_list(nodes) == phrase

@@ -2,7 +2,7 @@
 
 import pytest
 
-from votesync_cli.engines.context import joined
+from votesync_cli.engines.context import lines_from_chunks
 
 
 @pytest.mark.parametrize("end", [b"", b"\n"])
@@ -10,4 +10,4 @@ from votesync_cli.engines.context import joined
 def test_lines_do_not_depend_on_the_pieces(size, end):
     text = b"one\n\ntwo and more\nthree" + end
     pieces = [text[at : at + size] for at in range(0, len(text), size)]
-    assert list(joined(pieces)) == [b"one", b"", b"two and more", b"three"]
+    assert list(lines_from_chunks(pieces)) == [b"one", b"", b"two and more", b"three"]

@@ -11,27 +11,27 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines import choice
-from votesync_cli.engines.context import compose_file, compose_sources, name_of
+from votesync_cli.engines.context import compose_file_path, compose_sources, resolve_project_name
 from votesync_cli.engines.docker.build_context import REPOSITORY, image_name, write_context
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
-from votesync_cli.progress import say
+from votesync_cli.progress import print_progress
 from votesync_cli.project.compose_file import Authorship, authorship, load, read_text, render
-from votesync_cli.project.document import Document
-from votesync_cli.project.journals import is_compacted, started_with
+from votesync_cli.project.document import ComposeDocument
+from votesync_cli.project.journals import initial_member_count, is_compacted
 from votesync_cli.project.project_files import (
-    give,
+    chown_to_invoking_user,
+    ensure_state_dir,
+    invoking_user,
     make_directory,
-    open_state_dir,
-    person,
-    user_of,
-    using,
+    service_user,
+    translate_os_errors,
     write_file,
 )
-from votesync_cli.project.recovery import noted_generation
+from votesync_cli.project.recovery import recorded_generation
 from votesync_cli.project.services import ComposeProject
-from votesync_cli.project.spec import ClusterSpec, flag_of, spec_from
+from votesync_cli.project.spec import ClusterSpec, build_spec, flag_of
 from votesync_cli.result import plural
 
 _USER = re.compile(r'^  user: "(\d+):(\d+)"$', re.MULTILINE)
@@ -42,16 +42,18 @@ _NOT_OURS = {"edited": "was edited since votesync wrote it", "foreign": "was not
 
 
 @dataclass(frozen=True, slots=True)
-class Draft:
+class ComposeDraft:
     """The text of a compose file, the project it describes, and whether it must be written. `author` wrote the old file."""
 
     text: str
     project: ComposeProject
-    write: bool
+    needs_write: bool
     author: Authorship | None
 
 
-def drafted(common: Common, options: Mapping[str, Any], *, force: bool, anew: bool = False, fresh: bool = False) -> Draft:
+def draft_compose_file(
+    common: GlobalOptions, options: Mapping[str, Any], *, force: bool, from_defaults: bool = False, fresh: bool = False
+) -> ComposeDraft:
     """Return the compose file for these options, without writing it.
 
     Missing options are taken from the existing file, or from the defaults if `from_defaults` is set. With `fresh`, the
@@ -60,36 +62,36 @@ def drafted(common: Common, options: Mapping[str, Any], *, force: bool, anew: bo
     Raises: UsageError if that would change a file that the user wrote or edited; ComposeFileError.
     """
     requested = dict(options)
-    if common.engine in choice.ELSEWHERE:
+    if common.engine in choice.REMOTE_ENGINES:
         # Remote hosts share no directory, and their ports must be reachable from other machines.
         requested = {"copies": True, "listen": "0.0.0.0", **options}
-    old_text, stored = _read_existing(compose_file(common), force=force, from_defaults=anew)
+    old_text, stored = _read_existing(compose_file_path(common), force=force, from_defaults=from_defaults)
     author = authorship(old_text) if old_text is not None else None
-    settings = {} if anew else stored
+    settings = {} if from_defaults else stored
     if old_text is not None and author in _NOT_OURS and not force:
         different = sorted(name for name, value in requested.items() if settings.get(name) != value)
         changed = [flag_of(name) for name in different]
-        if not anew and not changed:
+        if not from_defaults and not changed:
             project = _parse_project(common, old_text)
             _warn_of_other_version(project)
-            return Draft(old_text, project, False, author)
+            return ComposeDraft(old_text, project, False, author)
         raise UsageError(
-            f"{', '.join(changed) or 'This'} would replace {compose_file(common)}, which {_NOT_OURS[author]}.",
+            f"{', '.join(changed) or 'This'} would replace {compose_file_path(common)}, which {_NOT_OURS[author]}.",
             "Use --force to replace it anyway (the old file is kept next to it), or name another file with --file.",
         )
-    user = _service_user(common, None if anew else old_text)
+    user = _service_user(common, None if from_defaults else old_text)
     spec = _build_spec(common, settings, requested, user)
-    state_dir = compose_file(common).parent / ".votesync"
-    generation = max(spec.generation, noted_generation(state_dir))
+    state_dir = compose_file_path(common).parent / ".votesync"
+    generation = max(spec.generation, recorded_generation(state_dir))
     first = None if fresh else _initial_node_count(common, stored, spec)
     spec = replace(spec, first=first, generation=generation)
     has_compacted = not fresh and is_compacted(state_dir)
     text = render(spec, is_compacted=has_compacted)
     project = _parse_project(common, text)
-    if project.exposed is not None and not project.is_secured:  # an override file may publish the ports, too
+    if project.exposed_service is not None and not project.is_secured:  # an override file may publish the ports, too
         text = render(spec, is_exposed=True, is_compacted=has_compacted)
         project = load(compose_sources(common), common.project, text)
-    return Draft(text, project, text != old_text, author)
+    return ComposeDraft(text, project, text != old_text, author)
 
 
 def _warn_of_other_version(project: ComposeProject) -> None:
@@ -98,18 +100,20 @@ def _warn_of_other_version(project: ComposeProject) -> None:
         return
     image = image_name(project.base_image)
     if project.image != image:
-        say(f"note: {project.file.name} names the image of another votesync. To upgrade running nodes, set `image` to {image}.")
+        print_progress(
+            f"note: {project.file.name} names the image of another votesync. To upgrade running nodes, set `image` to {image}."
+        )
 
 
-def _initial_node_count(common: Common, stored: Mapping[str, Any], spec: ClusterSpec) -> int | None:
+def _initial_node_count(common: GlobalOptions, stored: Mapping[str, Any], spec: ClusterSpec) -> int | None:
     """Return the number of nodes that the cluster started with, or None if that number has never changed.
 
     The journals are consulted, because the old file may describe a cluster that never ran. `stored` has the old
     file's settings.
     """
-    if spec.is_foreign:  # custom nodes have no journals
+    if spec.has_custom_nodes:  # custom nodes have no journals
         return None
-    started = started_with(compose_file(common).parent / ".votesync")
+    started = initial_member_count(compose_file_path(common).parent / ".votesync")
     if started is None:
         return None
     first = stored.get("first")
@@ -118,28 +122,28 @@ def _initial_node_count(common: Common, stored: Mapping[str, Any], spec: Cluster
     return started if started != spec.nodes else None
 
 
-def save_draft(draft: Draft) -> None:
+def save_draft(draft: ComposeDraft) -> None:
     """Write the file, the image's build context and the directories, so that plain docker compose works with them too.
 
     Raises: EnvironmentFault.
     """
     project = draft.project
     path = project.file
-    if draft.write:
+    if draft.needs_write:
         if draft.author in _NOT_OURS:
             backup = path.with_name(path.name + ".old")
-            with using(backup):
+            with translate_os_errors(backup):
                 shutil.copyfile(path, backup)
-                give(backup)
-            say(f"Kept the old file as {backup.name}.")
+                chown_to_invoking_user(backup)
+            print_progress(f"Kept the old file as {backup.name}.")
         write_file(path.resolve(), draft.text)  # resolved, so that a symlink is not replaced
-        say(f"{'Wrote' if draft.author is None else 'Rewrote'} {path.name} ({plural(len(project.nodes), 'node')}).")
-    if note := open_state_dir(project.state_dir):
-        say(f"note: {note}")
+        print_progress(f"{'Wrote' if draft.author is None else 'Rewrote'} {path.name} ({plural(len(project.nodes), 'node')}).")
+    if note := ensure_state_dir(project.state_dir):
+        print_progress(f"note: {note}")
     _make_certificates(project)
     for service in project.services:
         for mount in service.volumes:
-            make_directory(mount.source, user_of(service))
+            make_directory(mount.source, service_user(service))
     if project.build is not None and project.build.context == project.state_dir / "image":
         write_context(project.build.context)
 
@@ -151,7 +155,7 @@ def _make_certificates(project: ComposeProject) -> None:
 
         authority = authority_of(project)
         for node in project.nodes:
-            authority.node(node.id)
+            authority.node_certificate(node.id)
 
 
 def _read_existing(path: Path, *, force: bool, from_defaults: bool) -> tuple[str | None, Mapping[str, Any]]:
@@ -161,7 +165,7 @@ def _read_existing(path: Path, *, force: bool, from_defaults: bool) -> tuple[str
     text = ""
     try:
         text = read_text(path)
-        settings = Document((path.name, text)).settings if text else {}
+        settings = ComposeDocument((path.name, text)).settings if text else {}
     except ComposeFileError:
         if force or (from_defaults and text):
             return text, {}
@@ -169,12 +173,12 @@ def _read_existing(path: Path, *, force: bool, from_defaults: bool) -> tuple[str
     return text, {name: value.replace("$$", "$") if isinstance(value, str) else value for name, value in settings.items()}
 
 
-def _service_user(common: Common, old_text: str | None) -> tuple[int, int]:
+def _service_user(common: GlobalOptions, old_text: str | None) -> tuple[int, int]:
     """Return the uid and gid that the services run as: the user's, or root's inside the containers of rootless Docker.
 
     The old file's value is kept if it is one of these two.
     """
-    user = person()
+    user = invoking_user()
     match = _USER.search(old_text or "")
     before = (int(match[1]), int(match[2])) if match is not None else None
     if before in {user, (0, 0)}:
@@ -186,20 +190,20 @@ def _service_user(common: Common, old_text: str | None) -> tuple[int, int]:
 
 
 def _build_spec(
-    common: Common, settings: Mapping[str, Any], requested: Mapping[str, Any], user: tuple[int, int]
+    common: GlobalOptions, settings: Mapping[str, Any], requested: Mapping[str, Any], user: tuple[int, int]
 ) -> ClusterSpec:
     """Merge the requested options into the stored settings."""
     base = os.environ.get("VOTESYNC_BASE_IMAGE")
     cluster = settings.get("cluster")
-    name = cluster if isinstance(cluster, str) else name_of(common)[:63]
+    name = cluster if isinstance(cluster, str) else resolve_project_name(common)[:63]
     if base:
         requested = {"base_image": base, **requested}
     overridden = {_CONFLICTS[option] for option, value in requested.items() if value and option in _CONFLICTS}
     settings = {option: value for option, value in settings.items() if option not in overridden}
     if not requested.keys().isdisjoint({"node", "node_image"}):  # a new custom node: drop the old one's settings
-        requested = {**requested, "node_dir": _working_directory_from(compose_file(common).parent.resolve())}
+        requested = {**requested, "node_dir": _working_directory_from(compose_file_path(common).parent.resolve())}
         settings = {name: value for name, value in settings.items() if name not in {"node", "node_image", "node_protocol"}}
-    spec = spec_from(settings, requested, cluster=name, image="votesync-node:unnamed", uid=user[0], gid=user[1])
+    spec = build_spec(settings, requested, cluster=name, image="votesync-node:unnamed", uid=user[0], gid=user[1])
     return replace(spec, image=image_name(spec.base_image))
 
 
@@ -211,8 +215,8 @@ def _working_directory_from(directory: Path) -> str:
     return str(current)
 
 
-def _parse_project(common: Common, text: str) -> ComposeProject:
+def _parse_project(common: GlobalOptions, text: str) -> ComposeProject:
     project = load(compose_sources(common), common.project, text)
     for note in project.notes:
-        say(f"note: {note}")
+        print_progress(f"note: {note}")
     return project

@@ -6,22 +6,24 @@ from collections.abc import Sequence
 
 from votesync_cli.chaos import inject
 from votesync_cli.chaos.inject import FaultDone
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.context import open_project
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs import recorder
 
 
-def start_fault(common: Common, words: Sequence[str], seconds: float | None = None, seed: int | None = None) -> FaultDone:
+def start_fault(
+    common: GlobalOptions, words: Sequence[str], seconds: float | None = None, seed: int | None = None
+) -> FaultDone:
     """Inject a fault such as `delay 2 80ms`.
 
     Raises: UsageError, CommandFailed if the cluster allows no faults or a node refuses.
     """
     with open_project(common) as (engine, project):
-        return record_fault(project, inject.inject_into(engine, project, words, seconds, seed))
+        return record_fault(project, inject.inject_fault(engine, project, words, seconds, seed))
 
 
-def heal_faults(common: Common, kinds: Sequence[str] = ()) -> FaultDone:
+def heal_faults(common: GlobalOptions, kinds: Sequence[str] = ()) -> FaultDone:
     """Heal all faults, or those of some kinds."""
     with open_project(common) as (engine, project):
         return record_fault(project, inject.heal_nodes(engine, project, kinds))
@@ -30,5 +32,5 @@ def heal_faults(common: Common, kinds: Sequence[str] = ()) -> FaultDone:
 def record_fault(project: ComposeProject, done: FaultDone) -> FaultDone:
     """Record the fault or repair in the run."""
     if done.applied and done.changed:
-        recorder.note_deed(project, "fault", done.text)
+        recorder.record_manual_action(project, "fault", done.text)
     return done

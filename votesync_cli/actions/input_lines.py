@@ -8,13 +8,13 @@ from collections.abc import Iterator
 
 from node_runtime import platform
 from votesync_cli.errors import UsageError
-from votesync_cli.progress import say
+from votesync_cli.progress import print_progress
 
 _IDLE_SECONDS = 0.05  # seconds without input after which the lines so far are sent
 _MAX_BATCH_BYTES = 4 << 20  # bytes sent at once
 
 
-def given_lines(lines: list[str] | None, encoding: str | None) -> Iterator[bytes]:
+def read_input_lines(lines: list[str] | None, encoding: str | None) -> Iterator[bytes]:
     """Yield the lines given as arguments, or else those of standard input.
 
     Raises: UsageError if there are none.
@@ -23,16 +23,16 @@ def given_lines(lines: list[str] | None, encoding: str | None) -> Iterator[bytes
         yield b"".join(line.encode(errors="surrogateescape") + b"\n" for line in lines)
         return
     if sys.stdin.isatty():
-        say(f"Type your lines; each is sent when you press Enter. Press {platform.END_OF_INPUT} to finish.")
+        print_progress(f"Type your lines; each is sent when you press Enter. Press {platform.EOF_KEYS} to finish.")
     is_empty = True
-    for data in line_batches(sys.stdin.fileno(), encoding):
+    for data in read_line_batches(sys.stdin.fileno(), encoding):
         is_empty = False
         yield data
     if is_empty:
         raise UsageError("Nothing to send.", "Pass lines as arguments or on standard input: votesync send hello")
 
 
-def line_batches(source: int, encoding: str | None = None) -> Iterator[bytes]:
+def read_line_batches(source: int, encoding: str | None = None) -> Iterator[bytes]:
     """Yield whole lines from a file descriptor as they arrive, in UTF-8. A missing final line feed is added.
 
     Raises: UsageError for a line that is too long for any node.

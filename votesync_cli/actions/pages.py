@@ -8,23 +8,30 @@ from typing import Any
 
 from votesync_cli.errors import Inconclusive
 from votesync_cli.insight.timeline.custom import OVERLAP_RULE, draw_custom_run
-from votesync_cli.insight.timeline.diagram import EVERYTHING, DiagramScope, Timeline, draw_timeline
-from votesync_cli.insight.timeline.long_page import LongPage
-from votesync_cli.insight.timeline.page import PARTS, assembled, describe_run, encode_data, entries, run_data
-from votesync_cli.insight.timeline.verdict import mark
-from votesync_cli.progress import say, track
+from votesync_cli.insight.timeline.diagram import WHOLE_RUN, DiagramScope, Timeline, draw_timeline
+from votesync_cli.insight.timeline.long_page import LongPageBuilder
+from votesync_cli.insight.timeline.page import (
+    PAGE_FILES,
+    assemble_page,
+    build_page_data,
+    describe_run,
+    encode_data,
+    list_shown_messages,
+)
+from votesync_cli.insight.timeline.verdict import add_violations
+from votesync_cli.progress import print_progress, track_progress
 from votesync_cli.project import project_files
 from votesync_cli.project.compose_file import template_file
-from votesync_cli.runs.case import Case
+from votesync_cli.runs.case import RunEvidence
 from votesync_cli.runs.custom import read_custom_run
-from votesync_cli.votes.blocks import rounds_in
+from votesync_cli.votes.blocks import parse_file_rounds
 from votesync_cli.votes.log_index import VoteLogIndex
 from votesync_cli.votes.recording import Recording, add_histories
 
 VerdictRows = Sequence[Mapping[str, Any]]  # what `verify --json` prints
 
 
-def votes_to_draw(case: Case, index: VoteLogIndex, rounds: range, *, with_messages: bool) -> Recording:
+def read_recording(case: RunEvidence, index: VoteLogIndex, rounds: range, *, with_messages: bool) -> Recording:
     """Decode some rounds of a run, and optionally the clients' histories. Raises: Inconclusive if it has no votes."""
     if (custom := read_custom_run(case, index)) is not None:
         return custom
@@ -42,21 +49,21 @@ def has_violations(verdict: VerdictRows) -> bool:
     return any(row.get("status") == "FAIL" for row in verdict)
 
 
-def whole_run_page(case: Case, index: VoteLogIndex, verdict: VerdictRows) -> Iterator[str]:
+def render_whole_run(case: RunEvidence, index: VoteLogIndex, verdict: VerdictRows) -> Iterator[str]:
     """Return the chunks of the interactive page for all rounds of a run. Raises: Inconclusive if it has no votes."""
     if len(index.split_rounds()) > 1:
         return _write_long_page(case, index, verdict)
-    recording = votes_to_draw(case, index, index.rounds, with_messages=has_violations(verdict))
-    timeline = diagram_of(case, recording, verdict)
-    return iter([run_page(case, recording, verdict, timeline)])
+    recording = read_recording(case, index, index.rounds, with_messages=has_violations(verdict))
+    timeline = build_timeline(case, recording, verdict)
+    return iter([render_run_page(case, recording, verdict, timeline)])
 
 
-def _write_long_page(case: Case, index: VoteLogIndex, verdict: VerdictRows) -> Iterator[str]:
+def _write_long_page(case: RunEvidence, index: VoteLogIndex, verdict: VerdictRows) -> Iterator[str]:
     """Yield the page while the rounds are read. The rounds come first in its data; the rest is known only at the end."""
     placeholder = {"data": "follows"}
-    head, _, tail = page_with(placeholder).partition(encode_data(placeholder))
+    head, _, tail = render_page_data(placeholder).partition(encode_data(placeholder))
     outline = index.read_outline()
-    long_page = LongPage(outline, index.rounds, rounds_in(case.lines()))
+    long_page = LongPageBuilder(outline, index.rounds, parse_file_rounds(case.file_lines()))
     yield head + '{"rounds":['
     separator = ""
     for window in read_windows(index):
@@ -65,41 +72,45 @@ def _write_long_page(case: Case, index: VoteLogIndex, verdict: VerdictRows) -> I
             separator = ","
     if has_violations(verdict):
         add_histories(outline, case.history_lines())
-        mark(long_page.picture, outline, verdict, case.lines(), long_page.rounds_by_offset)
-    summary = describe_run(long_page.picture, case.title, verdict, long_page.finish())
+        add_violations(long_page.diagram, outline, verdict, case.file_lines(), long_page.rounds_by_offset)
+    summary = describe_run(long_page.diagram, case.title, verdict, long_page.finish())
     yield "]," + encode_data(summary)[1:] + tail  # without the opening brace, since the object is already open
 
 
 def read_windows(index: VoteLogIndex) -> Iterator[Recording]:
     """Decode all rounds of a run, a window at a time, and show the progress."""
-    return map(index.read_rounds, track(index.split_rounds(), "Reading the rounds"))
+    return map(index.read_rounds, track_progress(index.split_rounds(), "Reading the rounds"))
 
 
-def diagram_of(case: Case, recording: Recording, verdict: VerdictRows, scope: DiagramScope = EVERYTHING) -> Timeline:
+def build_timeline(case: RunEvidence, recording: Recording, verdict: VerdictRows, scope: DiagramScope = WHOLE_RUN) -> Timeline:
     """Return the timeline of a run, with the verdict's violations marked."""
     if recording.custom is None:
         timeline = draw_timeline(recording, scope)
     else:
         timeline = draw_custom_run(recording, recording.custom, scope)
         verdict = [row for row in verdict if row.get("rule") != OVERLAP_RULE]  # overlaps are marked already
-    mark(timeline, recording, verdict, case.lines())
+    add_violations(timeline, recording, verdict, case.file_lines())
     return timeline
 
 
-def run_page(case: Case, recording: Recording, verdict: VerdictRows, timeline: Timeline) -> str:
+def render_run_page(case: RunEvidence, recording: Recording, verdict: VerdictRows, timeline: Timeline) -> str:
     """Return the timeline as an interactive page, with the file's messages and the verdict."""
     numbers = recording.rounds_by_offset
-    lines = {numbers[round_.start]: entries(round_) for round_ in rounds_in(case.lines()) if round_.start in numbers}
-    return page_with(run_data(timeline, case.title, verdict, lines, recording.events))
+    lines = {
+        numbers[round_.start]: list_shown_messages(round_)
+        for round_ in parse_file_rounds(case.file_lines())
+        if round_.start in numbers
+    }
+    return render_page_data(build_page_data(timeline, case.title, verdict, lines, recording.events))
 
 
-def page_with(data: Mapping[str, Any]) -> str:
+def render_page_data(data: Mapping[str, Any]) -> str:
     """Return the interactive page for this data as one self-contained HTML document."""
-    templates = {name: template_file(f"page/{name}").read_text(encoding="utf-8") for name in PARTS}
-    return assembled(templates, data)[0]
+    templates = {name: template_file(f"page/{name}").read_text(encoding="utf-8") for name in PAGE_FILES}
+    return assemble_page(templates, data)[0]
 
 
 def save_page(path: Path, parts: Iterable[str]) -> None:
     """Write a file, and report its path and size."""
-    project_files.write_parts(path, parts)
-    say(f"Wrote {path} ({path.stat().st_size:,} bytes).")
+    project_files.write_chunks(path, parts)
+    print_progress(f"Wrote {path} ({path.stat().st_size:,} bytes).")

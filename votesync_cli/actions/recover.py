@@ -18,25 +18,25 @@ from node_runtime import platform
 from node_runtime.recovery.rebuild import NewNode, rebuild
 from node_runtime.recovery.salvage import Salvage
 from node_runtime.recovery.survivors import LOCAL_DISK
-from votesync_cli.actions.draft import drafted, save_draft
-from votesync_cli.actions.recover_histories import count_lost_acks, write_amended
-from votesync_cli.actions.recover_survey import Survey, data_dir_of, reading_survivors
+from votesync_cli.actions.draft import draft_compose_file, save_draft
+from votesync_cli.actions.recover_histories import count_lost_acks, write_without_lost_acks
+from votesync_cli.actions.recover_survey import Survey, convert_recovery_errors, data_dir_of
 from votesync_cli.actions.remove import remove_cluster
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines import choice
 from votesync_cli.engines.base import Engine
 from votesync_cli.errors import CheckFailed
-from votesync_cli.progress import say
+from votesync_cli.progress import print_progress
 from votesync_cli.project import journals, recovery
 from votesync_cli.project.authority import authority_of
 from votesync_cli.project.project_files import (
-    HISTORY,
-    from_here,
-    give,
+    HISTORY_DIR,
+    chown_to_invoking_user,
+    file_starts_with,
     make_directory,
-    replacing,
-    starts_with,
-    user_of,
+    relative_to_cwd,
+    replace_atomically,
+    service_user,
     write_file,
 )
 from votesync_cli.project.recovery import RecoveryDir
@@ -46,7 +46,7 @@ _CHUNK = 1024 * 1024
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class RecoveryPlan:
     """Everything that `install_recovery` needs. `identities` (of the new journals) and `old_keys` are hex, by service."""
 
     engine: str
@@ -58,7 +58,7 @@ class Plan:
     old_keys: Mapping[str, str]
 
 
-def read_plan(project: ComposeProject) -> Plan | None:
+def read_plan(project: ComposeProject) -> RecoveryPlan | None:
     """Return the plan of a recovery that was interrupted, if there is one.
 
     Raises: CheckFailed if it is damaged.
@@ -67,7 +67,7 @@ def read_plan(project: ComposeProject) -> Plan | None:
     if not path.exists():
         return None
     try:
-        return Plan(**json.loads(path.read_bytes()))
+        return RecoveryPlan(**json.loads(path.read_bytes()))
     except (OSError, ValueError, TypeError) as error:
         raise CheckFailed(f"Cannot read {path}: {error}.", "Remove it, and run `votesync recover` again.") from None
 
@@ -75,16 +75,16 @@ def read_plan(project: ComposeProject) -> Plan | None:
 # --- the first phase ---
 
 
-def prepare(engine: Engine, project: ComposeProject, survey: Survey) -> tuple[Plan, Salvage]:
+def prepare_recovery(engine: Engine, project: ComposeProject, survey: Survey) -> tuple[RecoveryPlan, Salvage]:
     """Write the new cluster's files under temporary names. The old nodes have to be stopped.
 
     Raises: VotesyncError.
     """
     staging = RecoveryDir(project)
-    is_remote = engine.name in choice.ELSEWHERE
+    is_remote = engine.name in choice.REMOTE_ENGINES
     generation = recovery.current_generation(project) + 1
-    old_keys = {node.name: authority_of(project).key(node.id) for node in project.nodes if project.is_secured}
-    with reading_survivors(project):
+    old_keys = {node.name: authority_of(project).key_fingerprint(node.id) for node in project.nodes if project.is_secured}
+    with convert_recovery_errors(project):
         _clear_staging(project)
         nodes = []
         for node in project.nodes:
@@ -92,16 +92,16 @@ def prepare(engine: Engine, project: ComposeProject, survey: Survey) -> tuple[Pl
             config = replace(survey.configs[node.id], generation=generation, data_dir=str(data_dir))
             address = f"{node.name}:{config.peer_address.port}"
             nodes.append(NewNode(LOCAL_DISK, config, address, bytes.fromhex(old_keys.get(node.name, ""))))
-        rebuilt = rebuild(survey.furthest, survey.files, nodes, LOCAL_DISK, str(staging.output))
+        rebuilt = rebuild(survey.most_advanced, survey.files, nodes, LOCAL_DISK, str(staging.output))
         for node in project.nodes:
             if is_remote:  # this machine has copies of the journals, as after any `verify`
                 journal = staging.uploads / node.name / JOURNAL_DIR
                 shutil.copytree(journal, _staged_dir(project, node) / JOURNAL_DIR, copy_function=os.link)
-            _chown_tree(_staged_dir(project, node), user_of(node))
+            _chown_tree(_staged_dir(project, node), service_user(node))
         lost_acks = _stage_histories(project, rebuilt.salvage)
     identities = {node.name: rebuilt.identities[node.id].hex() for node in project.nodes}
     size = rebuilt.salvage.log.last.end
-    plan = Plan(engine.name, generation, journals.timestamp(), size, lost_acks, identities, old_keys)
+    plan = RecoveryPlan(engine.name, generation, journals.timestamp(), size, lost_acks, identities, old_keys)
     write_file(staging.plan, json.dumps(asdict(plan), indent=1) + "\n")
     return plan, rebuilt.salvage
 
@@ -117,11 +117,11 @@ def _clear_staging(project: ComposeProject) -> None:
 
 def _stage_histories(project: ComposeProject, salvage: Salvage) -> int:
     """Write the histories that change, and return the number of acknowledged messages that are lost."""
-    last_seq = salvage.log.sessions.last
-    lost = count_lost_acks(project.shared_dir / HISTORY, last_seq)
+    last_seq = salvage.log.sessions.last_seq
+    lost = count_lost_acks(project.shared_dir / HISTORY_DIR, last_seq)
     for path in lost:
         staged = RecoveryDir(project).histories / path.name
-        write_amended(path, staged, last_seq)
+        write_without_lost_acks(path, staged, last_seq)
         platform.sync_path(staged)
     platform.sync_path(RecoveryDir(project).histories)
     return sum(lost.values())
@@ -141,37 +141,37 @@ def _path_on_same_disk(project: ComposeProject, node: Service, usual: Path, suff
 
 def _chown_tree(directory: Path, owner: tuple[int, int] | None) -> None:
     for path in (directory, *directory.rglob("*")):
-        give(path, owner)
+        chown_to_invoking_user(path, owner)
 
 
 # --- the second phase ---
 
 
-def install(common: Common, engine: Engine, project: ComposeProject, plan: Plan) -> ComposeProject:
+def install_recovery(common: GlobalOptions, engine: Engine, project: ComposeProject, plan: RecoveryPlan) -> ComposeProject:
     """Remove the old cluster's services, move its files aside, and put the new ones in their place.
 
     Returns the project as the compose file describes it afterwards. Raises: VotesyncError.
     """
     staging = RecoveryDir(project)
     remove_cluster(engine, project)
-    for line in engine.discard(project):  # with no service left, this only forgets the volumes on other hosts
-        say(line)
-    journals.check_free(project, ())
-    recovery.note_generation(project, plan.generation)
-    with reading_survivors(project):
-        journals.mark_recovered(project, {} if plan.engine in choice.ELSEWHERE else plan.identities)
+    for line in engine.discard_remote_data(project):  # with no service left, this only forgets the volumes on other hosts
+        print_progress(line)
+    journals.check_journals_unlocked(project, ())
+    recovery.record_generation(project, plan.generation)
+    with convert_recovery_errors(project):
+        journals.mark_recovered(project, {} if plan.engine in choice.REMOTE_ENGINES else plan.identities)
         _install_journals(project, plan)
         for node_id, output in project.outputs.items():
-            _install_output(staging.output, output, plan.stamp, user_of(project.find(str(node_id))))
+            _install_output(staging.output, output, plan.stamp, service_user(project.find_service(str(node_id))))
         _install_histories(project, plan)
     for node in project.nodes:
-        if plan.old_keys.get(node.name) and authority_of(project).key(node.id) == plan.old_keys[node.name]:
+        if plan.old_keys.get(node.name) and authority_of(project).key_fingerprint(node.id) == plan.old_keys[node.name]:
             authority_of(project).renew(node.id)
     record = {"generation": plan.generation, "at": plan.stamp, "size": plan.size, "lost_acks": plan.lost_acks}
-    recovery.add_record(project.shared_dir / HISTORY, record)
-    draft = drafted(common, {}, force=False)
+    recovery.record_recovery(project.shared_dir / HISTORY_DIR, record)
+    draft = draft_compose_file(common, {}, force=False)
     save_draft(draft)
-    with reading_survivors(project):
+    with convert_recovery_errors(project):
         staging.plan.unlink()
         platform.sync_path(staging.path)
         if not staging.uploads.exists():
@@ -179,13 +179,13 @@ def install(common: Common, engine: Engine, project: ComposeProject, plan: Plan)
     return draft.project
 
 
-def old_dir(project: ComposeProject, plan: Plan) -> Path:
+def old_generation_dir(project: ComposeProject, plan: RecoveryPlan) -> Path:
     """Return the directory that keeps the journals and histories of the old cluster."""
     return project.state_dir / f"old-{plan.stamp}-generation-{plan.generation - 1}"
 
 
-def _install_journals(project: ComposeProject, plan: Plan) -> None:
-    old = old_dir(project, plan)
+def _install_journals(project: ComposeProject, plan: RecoveryPlan) -> None:
+    old = old_generation_dir(project, plan)
     make_directory(old)
     wanted = {data_dir_of(node).resolve() for node in project.nodes}
     for former in (project.state_dir / "data").glob("cluster_sync_*"):
@@ -204,30 +204,30 @@ def _install_journals(project: ComposeProject, plan: Plan) -> None:
 
 def _install_output(recovered: Path, output: Path, stamp: str, owner: tuple[int, int] | None) -> None:
     """Make `output` equal to the recovered file. If it is a prefix of that, append to it, so that its readers continue."""
-    if output.exists() and not starts_with(recovered, output):
+    if output.exists() and not file_starts_with(recovered, output):
         kept = output.with_name(f"output-{stamp}.txt")
         _rename(output, kept)
-        say(f"Moved {from_here(output)} to {kept.name}: it has bytes that are not in the recovered log.")
+        print_progress(f"Moved {relative_to_cwd(output)} to {kept.name}: it has bytes that are not in the recovered log.")
     make_directory(output.parent, owner)
     is_new = not output.exists()
     with recovered.open("rb") as source, output.open("ab") as target:
         source.seek(target.tell())
         shutil.copyfileobj(source, target, _CHUNK)
     if is_new:
-        give(output, owner)
+        chown_to_invoking_user(output, owner)
     platform.sync_path(output)
     platform.sync_path(output.parent)
 
 
-def _install_histories(project: ComposeProject, plan: Plan) -> None:
-    history = project.shared_dir / HISTORY
+def _install_histories(project: ComposeProject, plan: RecoveryPlan) -> None:
+    history = project.shared_dir / HISTORY_DIR
     for staged in sorted(RecoveryDir(project).histories.glob("*.jsonl")):
-        original = old_dir(project, plan) / HISTORY / staged.name
+        original = old_generation_dir(project, plan) / HISTORY_DIR / staged.name
         if not original.exists():
             _copy_durably(history / staged.name, original)
         _copy_durably(staged, history / staged.name)
         staged.unlink()
-    if plan.engine in choice.ELSEWHERE:  # the clients get new volumes, whose histories would be copied over these
+    if plan.engine in choice.REMOTE_ENGINES:  # the clients get new volumes, whose histories would be copied over these
         for path in history.glob("client_*.jsonl"):
             if path.suffixes == [".jsonl"]:
                 _rename(path, path.with_suffix(f".generation-{plan.generation - 1}.jsonl"))
@@ -235,7 +235,7 @@ def _install_histories(project: ComposeProject, plan: Plan) -> None:
 
 def _copy_durably(source: Path, target: Path) -> None:
     """Copy a file, so that `target` is complete or unchanged."""
-    with replacing(target) as draft:
+    with replace_atomically(target) as draft:
         shutil.copyfile(source, draft)
 
 

@@ -31,7 +31,7 @@ def count_lost_acks(history: Path, last_seq: LastSeq) -> dict[Path, int]:
     return counts
 
 
-def write_amended(source: Path, target: Path, last_seq: LastSeq) -> None:
+def write_without_lost_acks(source: Path, target: Path, last_seq: LastSeq) -> None:
     """Copy a history line by line, with `unknown` for each lost `ok`; batches that lost messages are no longer complete.
 
     Raises: OSError.

@@ -11,16 +11,24 @@ from pathlib import Path
 from node_runtime.errors import ConfigError, NodeError
 from node_runtime.protocol.config import NodeConfig
 from node_runtime.recovery.old_file import OldFile
-from node_runtime.recovery.survivors import LOCAL_DISK, Quorum, Survivor, count_voters, examine, furthest, old_journal
+from node_runtime.recovery.survivors import (
+    LOCAL_DISK,
+    Quorum,
+    Survivor,
+    count_voters,
+    inspect_journal,
+    local_journal,
+    most_up_to_date,
+)
 from votesync_cli.engines import choice
-from votesync_cli.engines.base import Engine, NodeStatus, Observed
-from votesync_cli.engines.node_status import ask_nodes
+from votesync_cli.engines.base import Engine, NodeStatus, ServiceState
+from votesync_cli.engines.node_status import query_node_statuses
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
-from votesync_cli.progress import say
-from votesync_cli.project.project_files import unusable
+from votesync_cli.progress import print_progress
+from votesync_cli.project.project_files import file_error
 from votesync_cli.project.recovery import RecoveryDir, current_generation
-from votesync_cli.project.services import OUTPUT, ComposeProject, Service
-from votesync_cli.project.spec import node_service
+from votesync_cli.project.services import OUTPUT_FILE, ComposeProject, Service
+from votesync_cli.project.spec import node_service_name
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,13 +41,13 @@ class Survey:
     quorum: Quorum
 
     @property
-    def furthest(self) -> Survivor | None:
+    def most_advanced(self) -> Survivor | None:
         """The journal that the new cluster continues; None if none can be read."""
-        return furthest(self.survivors)
+        return most_up_to_date(self.survivors)
 
 
 @contextlib.contextmanager
-def reading_survivors(project: ComposeProject) -> Iterator[None]:
+def convert_recovery_errors(project: ComposeProject) -> Iterator[None]:
     """Convert errors from journals and disks into command-line errors."""
     try:
         yield
@@ -48,7 +56,7 @@ def reading_survivors(project: ComposeProject) -> Iterator[None]:
         message = f"Cannot recover the cluster: {str(error).removesuffix('.')}."
         raise kind(message, "Fix that, or restore a backup (docs/guides/backup.md), and run the command again.") from None
     except OSError as error:
-        raise unusable(Path(error.filename or project.state_dir), error) from None
+        raise file_error(Path(error.filename or project.state_dir), error) from None
 
 
 def survey_cluster(engine: Engine, project: ComposeProject) -> Survey:
@@ -60,28 +68,28 @@ def survey_cluster(engine: Engine, project: ComposeProject) -> Survey:
     _refuse_working_cluster(engine, project, observed)
     configs = {node.id: _config_of(project, node) for node in project.nodes}
     first_config = configs[project.nodes[0].id]
-    with tempfile.TemporaryDirectory(prefix="votesync-recover-") as directory, reading_survivors(project):
+    with tempfile.TemporaryDirectory(prefix="votesync-recover-") as directory, convert_recovery_errors(project):
         states = engine.fetch_states(project, Path(directory))
-        for problem in engine.fetch(project):
-            say(problem)
+        for problem in engine.fetch_files(project):
+            print_progress(problem)
         survivors = []
         for node, data_dir in _data_dirs(project).items():
-            name = node_service(node)
+            name = node_service_name(node)
             state_dir = data_dir if states is None else states / name
-            survivor = examine(old_journal(first_config.cluster_tag, node, str(data_dir), str(state_dir)))
+            survivor = inspect_journal(local_journal(first_config.cluster_tag, node, str(data_dir), str(state_dir)))
             if survivor.problem and name in observed and observed[name].problem:
                 survivor.problem = observed[name].problem.removesuffix(".")
             survivors.append(survivor)
-        files = [OldFile(LOCAL_DISK, str(path), path.stat().st_size) for path in old_outputs(project)]
+        files = [OldFile(LOCAL_DISK, str(path), path.stat().st_size) for path in find_old_outputs(project)]
     survey = Survey(configs, survivors, files, count_voters(survivors, first_config.peers))
     _refuse_needless_recovery(survey)
     return survey
 
 
-def old_outputs(project: ComposeProject) -> list[Path]:
+def find_old_outputs(project: ComposeProject) -> list[Path]:
     """Return all copies of the file that exist, also those of former members."""
     shared = project.shared_dir
-    paths = {shared / OUTPUT, *shared.glob(f"node_*/{OUTPUT}"), *project.outputs.values()}
+    paths = {shared / OUTPUT_FILE, *shared.glob(f"node_*/{OUTPUT_FILE}"), *project.outputs.values()}
     return sorted(path for path in paths if path.is_file())
 
 
@@ -115,16 +123,16 @@ def _config_of(project: ComposeProject, node: Service) -> NodeConfig:
     return replace(config, generation=current_generation(project))
 
 
-def _refuse_working_cluster(engine: Engine, project: ComposeProject, observed: Mapping[str, Observed]) -> None:
+def _refuse_working_cluster(engine: Engine, project: ComposeProject, observed: Mapping[str, ServiceState]) -> None:
     """Refuse if the running nodes have a leader, or if journals on other hosts cannot be examined."""
-    if not observed and engine.name in choice.ELSEWHERE:
+    if not observed and engine.name in choice.REMOTE_ENGINES:
         if RecoveryDir(project).uploads.exists():
             raise CheckFailed("The cluster is already recovered.", "Start it with `votesync up`.")
         raise CheckFailed(
             "The journals on other hosts can only be examined through their services, and there are none.",
             "Run `votesync up --no-wait`, then `votesync recover` again.",
         )
-    nodes = ask_nodes(engine, project, 5.0) if observed else ()
+    nodes = query_node_statuses(engine, project, 5.0) if observed else ()
     for node in nodes:
         if node.is_healthy and _reaches_majority(node):
             raise CheckFailed(
@@ -147,7 +155,7 @@ def _refuse_needless_recovery(survey: Survey) -> None:
         hint = "Start the nodes with `votesync up`."
         if lost:
             hint = f"Start them with `votesync up --no-wait`, then run `votesync replace {lost[0]}`."
-        count = f"{len(quorum.able)} of its {len(quorum.voters)} nodes have intact journals"
+        count = f"{len(quorum.able_to_vote)} of its {len(quorum.voters)} nodes have intact journals"
         raise CheckFailed(f"The cluster still has a majority: {count}.", hint)
-    if survey.furthest is None and not any(file.size for file in survey.files):
+    if survey.most_advanced is None and not any(file.size for file in survey.files):
         raise CheckFailed("There is nothing to recover: no journal and no file is left.", "Run `votesync up --fresh`.")

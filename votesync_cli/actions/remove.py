@@ -6,16 +6,16 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from votesync_cli.engines import choice
-from votesync_cli.engines.base import Engine, Observed
-from votesync_cli.engines.polling import each
-from votesync_cli.progress import say
+from votesync_cli.engines.base import Engine, ServiceState
+from votesync_cli.engines.polling import query_in_parallel
+from votesync_cli.progress import print_progress
 from votesync_cli.project import journals
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs import recorder, store
 
 
 @dataclass(frozen=True, slots=True)
-class Removed:
+class RemovalResult:
     """The removed services, the other resources removed with them, and the run that was recorded."""
 
     services: Sequence[str]
@@ -23,7 +23,7 @@ class Removed:
     run: store.Run | None
 
 
-def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = True, volumes: bool = False) -> Removed:
+def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = True, volumes: bool = False) -> RemovalResult:
     """Remove all services; with `volumes` also their journals. The caller holds the project's lock.
 
     Raises: VotesyncError.
@@ -32,23 +32,23 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
     services = sorted(engine.observe(project), key=lambda observed: (observed.role == "node", -observed.id))
     has_nodes = any(service.role == "node" for service in services)
     stop_all(engine, project, services)
-    run = recorder.finish(engine, project) if record and has_nodes else None
+    run = recorder.finish_run(engine, project) if record and has_nodes else None
     if volumes:
-        for line in engine.discard(project):
-            say(line)
+        for line in engine.discard_remote_data(project):
+            print_progress(line)
     for service in services:
-        say(f"Removing {service.service}")
+        print_progress(f"Removing {service.service}")
         engine.remove(project, service.service)
     others = list(engine.teardown(project))
     if volumes:
         others += journals.remove_journals(project)
-    choice.note_engine(project, None)
+    choice.record_engine(project, None)
     if has_nodes:
-        recorder.drop(project, engine.name)
-    return Removed([service.service for service in services], others, run)
+        recorder.drop_run(project, engine.name)
+    return RemovalResult([service.service for service in services], others, run)
 
 
-def stop_all(engine: Engine, project: ComposeProject, services: Sequence[Observed], *, is_last_try: bool = False) -> None:
+def stop_all(engine: Engine, project: ComposeProject, services: Sequence[ServiceState], *, is_last_try: bool = False) -> None:
     """Stop the clients, then all nodes at once; otherwise the remaining nodes would start an election.
 
     Some may restart or vanish meanwhile, so there is a second try. Raises: VotesyncError for the first that cannot be stopped.
@@ -58,7 +58,7 @@ def stop_all(engine: Engine, project: ComposeProject, services: Sequence[Observe
         running = [observed for observed in services if observed.role == role and observed.state in {"running", "restarting"}]
         # A service with a problem cannot be reached, only removed.
         names = [observed.service for observed in running if not observed.problem]
-        _, errors = each(names, lambda name: engine.stop(project, name, grace.get(name, 5.0)))
+        _, errors = query_in_parallel(names, lambda name: engine.stop(project, name, grace.get(name, 5.0)))
         if errors and is_last_try:
             raise next(iter(errors.values()))
         if errors:

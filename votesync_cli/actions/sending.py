@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 from votesync_cli.engines.base import Engine
 from votesync_cli.engines.context import running_nodes
 from votesync_cli.errors import CommandFailed, EnvironmentFault, UsageError, VotesyncError
-from votesync_cli.progress import say
+from votesync_cli.progress import print_progress
 from votesync_cli.project.services import ComposeProject, Service
 
 _MIN_LINES_PER_SECOND = 50  # a slower client counts as lost
@@ -37,9 +37,9 @@ Replies = list[dict[str, Any]]
 Route = Callable[[LineBatch], Replies]
 
 
-def over_the_network(file: Path, node: str | None, *, failover: bool) -> Route:
+def network_route(file: Path, node: str | None, *, failover: bool) -> Route:
     """Return a route that sends from this machine, using an access file."""
-    from node_runtime.client.send import Order, send_now  # imported late: most lines are sent next to a node
+    from node_runtime.client.send import SendJob, send_lines_sync  # imported late: most lines are sent next to a node
     from votesync_cli.actions.access_file import load_access
 
     access = load_access(file)
@@ -49,14 +49,14 @@ def over_the_network(file: Path, node: str | None, *, failover: bool) -> Route:
 
     def send(batch: LineBatch) -> Replies:
         targets = nodes if failover else nodes[:1]
-        order = Order(targets, batch.session, batch.first, timeout=batch.timeout, time=batch.time)
+        order = SendJob(targets, batch.session, batch.first, timeout=batch.timeout, time=batch.time)
         lines = [line.rstrip("\r") for line in batch.data.decode(errors="surrogateescape").split("\n")[:-1]]
-        return send_now(replace(order, cluster=access.cluster, credentials=access.credentials), lines)
+        return send_lines_sync(replace(order, cluster=access.cluster, credentials=access.credentials), lines)
 
     return send
 
 
-def next_to_nodes(engine: Engine, project: ComposeProject, node: str | None, *, failover: bool) -> Route:
+def exec_route(engine: Engine, project: ComposeProject, node: str | None, *, failover: bool) -> Route:
     """Return a route that runs the client next to `node`, or else next to the first running node.
 
     The route raises CommandFailed if no node is running.
@@ -68,8 +68,8 @@ def next_to_nodes(engine: Engine, project: ComposeProject, node: str | None, *, 
         nodes = sorted(running_nodes(engine, project), key=lambda service: service != preferred)  # the preferred one first
         if preferred is not None and preferred not in nodes:
             if not failover:
-                raise CommandFailed(f"{preferred.title} is not running.", f"Run `votesync start {preferred.id}` first.")
-            say(f"{preferred.title} is not running. Sending through {nodes[0].title}.")
+                raise CommandFailed(f"{preferred.display_name} is not running.", f"Run `votesync start {preferred.id}` first.")
+            print_progress(f"{preferred.display_name} is not running. Sending through {nodes[0].display_name}.")
         preferred = nodes[0]
         return run_client(engine, project, nodes if failover else nodes[:1], batch)
 
@@ -94,7 +94,7 @@ def run_client(engine: Engine, project: ComposeProject, nodes: Sequence[Service]
             break  # lines may have been accepted, and without their numbers a second run could duplicate them
         numbered = command if first is None else [*command, f"--first={first}"]
         try:
-            finished = engine.run(project, node.name, numbered, batch.data, timeout)
+            finished = engine.run_command(project, node.name, numbered, batch.data, timeout)
         except VotesyncError as error:
             problem = error
             continue
@@ -107,8 +107,8 @@ def run_client(engine: Engine, project: ComposeProject, nodes: Sequence[Service]
             problem = None
             break
         reason = finished.stderr.decode(errors="replace").strip().splitlines() or [f"exit code {finished.code}"]
-        problem = CommandFailed(f"The client next to {node.title} failed: {reason[-1]}.", "See `votesync ps`.")
-        say(f"Lost {node.title}. Trying another node.")
+        problem = CommandFailed(f"The client next to {node.display_name} failed: {reason[-1]}.", "See `votesync ps`.")
+        print_progress(f"Lost {node.display_name}. Trying another node.")
     if problem is not None and not acks:
         raise problem
     return [*(acks[seq] for seq in sorted(acks)), *refused]

@@ -6,15 +6,15 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from votesync_cli.chaos.fault_words import ROLES
-from votesync_cli.chaos.inject import nodes_with
-from votesync_cli.common import Common
-from votesync_cli.engines.base import Engine, Observed
-from votesync_cli.engines.context import existing, open_project
-from votesync_cli.engines.membership import hand_over
-from votesync_cli.engines.node_status import why_silent
-from votesync_cli.engines.polling import each
+from votesync_cli.chaos.inject import resolve_role
+from votesync_cli.common import GlobalOptions
+from votesync_cli.engines.base import Engine, ServiceState
+from votesync_cli.engines.context import observe_service, open_project
+from votesync_cli.engines.membership import transfer_leadership
+from votesync_cli.engines.node_status import no_response_reason
+from votesync_cli.engines.polling import query_in_parallel
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError, nearest
-from votesync_cli.progress import say
+from votesync_cli.progress import print_progress
 from votesync_cli.project.services import ComposeProject, Service
 from votesync_cli.result import Said
 from votesync_cli.runs import recorder
@@ -37,15 +37,15 @@ class Action(NamedTuple):
 class _Outcome(NamedTuple):
     """A service after an action, and whether the action had to do anything."""
 
-    service: Observed
+    service: ServiceState
     has_changed: bool
 
 
 def _stop(engine: Engine, project: ComposeProject, name: str) -> None:
-    if existing(engine, project, name).state in _PAUSED:
+    if observe_service(engine, project, name).state in _PAUSED:
         engine.unpause(project, name)  # a paused process cannot handle SIGTERM
     elif project.service(name).role == "node" and project.links is None:
-        hand_over(engine, project, name)
+        transfer_leadership(engine, project, name)
     engine.stop(project, name, project.service(name).stop_grace_period)
 
 
@@ -64,7 +64,7 @@ ACTIONS = {
 }
 
 
-def act_on(common: Common, command: str, nodes: Sequence[str]) -> Iterator[Said]:
+def apply_action(common: GlobalOptions, command: str, nodes: Sequence[str]) -> Iterator[Said]:
     """Apply one of the `ACTIONS` to all of these services at once.
 
     Raises: UsageError for an unknown service; CommandFailed for a service in a `refused` state. If one word selects several
@@ -77,7 +77,7 @@ def act_on(common: Common, command: str, nodes: Sequence[str]) -> Iterator[Said]
         named_directly = {services[0].name for services in selected if len(services) == 1}
 
         def apply(name: str) -> _Outcome | None:
-            before = existing(engine, project, name)
+            before = observe_service(engine, project, name)
             if before.state in action.refused and name not in named_directly:
                 return None
             if before.state in action.refused:
@@ -85,9 +85,9 @@ def act_on(common: Common, command: str, nodes: Sequence[str]) -> Iterator[Said]
             if before.state in action.done:
                 return _Outcome(before, has_changed=False)
             action.run(engine, project, name)
-            return _Outcome(existing(engine, project, name), has_changed=True)
+            return _Outcome(observe_service(engine, project, name), has_changed=True)
 
-        outcomes, errors = each(targets, apply)
+        outcomes, errors = query_in_parallel(targets, apply)
     if not errors and not any(outcomes.values()):
         raise CommandFailed(f"There is nothing to {command}.", "See `votesync ps`.")
     return _report_outcomes(project, command, filter(None, outcomes.values()), list(errors.values()), nodes)
@@ -103,15 +103,15 @@ def _report_outcomes(
     for service, has_changed in done:
         name = service.service
         if has_changed:
-            recorder.note_deed(project, command, name)
+            recorder.record_manual_action(project, command, name)
         facts = {"project": project.name, "service": name, "role": service.role, "id": service.id, "state": service.state}
-        title = project.find(name).title
+        title = project.find_service(name).display_name
         if name in typed:
             title += f" ({name})"
         prefix = ACTIONS[command].past_tense if has_changed else f"Already {service.state}:"
         yield Said(command, f"{prefix} {title}", facts)
     for error in errors[1:]:
-        say(error.message)
+        print_progress(error.message)
     if errors:
         raise errors[0]
 
@@ -119,7 +119,7 @@ def _report_outcomes(
 def _wrong_state_error(command: str, service: Service, state: str) -> CommandFailed:
     remedy = "unpause" if state in _PAUSED else "start"
     hint = f"Run `votesync {remedy} {service.name}` first."
-    return CommandFailed(f"Cannot {command} {service.title}: it is {why_silent(state)}.", hint)
+    return CommandFailed(f"Cannot {command} {service.display_name}: it is {no_response_reason(state)}.", hint)
 
 
 def _select_services(engine: Engine, project: ComposeProject, text: str) -> list[Service]:
@@ -130,7 +130,7 @@ def _select_services(engine: Engine, project: ComposeProject, text: str) -> list
     if text == _CLIENTS:
         return list(project.clients)
     if text in ROLES:
-        return [project.find(str(node)) for node in nodes_with(engine, project, text)]
+        return [project.find_service(str(node)) for node in resolve_role(engine, project, text)]
     if all(service.name != text for service in project.services) and (suggestion := nearest(text, (*ROLES, _CLIENTS))):
         raise UsageError(f"There is no service {text!r} in {project.file.name}.", f"Did you mean {suggestion}?")
-    return [project.find(text)]
+    return [project.find_service(text)]

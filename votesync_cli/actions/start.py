@@ -7,26 +7,26 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
-from votesync_cli.actions.draft import drafted, save_draft
-from votesync_cli.common import Common
+from votesync_cli.actions.draft import draft_compose_file, save_draft
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines import choice
-from votesync_cli.engines.base import Engine, NodeStatus, Observed
+from votesync_cli.engines.base import Engine, NodeStatus, ServiceState
 from votesync_cli.engines.context import open_engine, read_project
-from votesync_cli.engines.membership import converge
-from votesync_cli.engines.plan import Operation, changes, plan
-from votesync_cli.engines.rolling import disruptive_steps, roll
+from votesync_cli.engines.membership import change_members
+from votesync_cli.engines.plan import Operation, effective_operations, plan
+from votesync_cli.engines.rolling import disruptive_steps, roll_update
 from votesync_cli.engines.rollout import Rollout
 from votesync_cli.errors import CommandFailed, Interrupted, VotesyncError
-from votesync_cli.progress import say
+from votesync_cli.progress import print_progress
 from votesync_cli.project import journals
-from votesync_cli.project.project_files import from_here
+from votesync_cli.project.project_files import relative_to_cwd
 from votesync_cli.project.recovery import check_recovery
 from votesync_cli.project.services import ComposeProject
-from votesync_cli.project.spec import node_service
+from votesync_cli.project.spec import node_service_name
 from votesync_cli.runs import recorder
 
 
-class Started(NamedTuple):
+class StartResult(NamedTuple):
     """The result of `start_cluster`: the changes made, and the status of the nodes if they were waited for."""
 
     project: ComposeProject
@@ -36,7 +36,7 @@ class Started(NamedTuple):
 
 
 def start_cluster(
-    common: Common,
+    common: GlobalOptions,
     options: Mapping[str, Any],
     *,
     force: bool = False,
@@ -44,45 +44,47 @@ def start_cluster(
     wait: bool = True,
     rollback: bool = True,
     fresh: bool = False,
-) -> Started:
+) -> StartResult:
     """Write the compose file for these settings of `ClusterSpec`, and run it.
 
     Raises: VotesyncError.
     """
-    draft = drafted(common, options, force=force, fresh=fresh)
+    draft = draft_compose_file(common, options, force=force, fresh=fresh)
     project = draft.project
     with open_engine(common, project) as engine:
         refuse_second_engine(project, engine)
-        with choice.alone(project):
+        with choice.project_lock(project):
             rollout = Rollout(engine, project, time.monotonic() + timeout)
             before = engine.observe(project)
             steps = plan(project, before)
             if wait and rollback and not fresh:
                 refuse_outage(steps, before)
             _prepare_data(engine, project, before, fresh=fresh, wait=wait)
-            previous = as_it_ran(common, project)
+            previous = previous_project(common, project)
             rollout.is_upgrade = previous.image != project.image and previous.is_secured == project.is_secured
             save_draft(draft)
-            begun = recorder.begin(engine, previous, steps, anew=not before)
-            rollout.before_removal = partial(recorder.last_words, engine, previous, begun)
+            begun = recorder.prepare_run_start(engine, previous, steps, is_new_cluster=not before)
+            rollout.before_removal = partial(recorder.save_final_log, engine, previous, begun)
             recorded_options = {**options, "fresh": True} if fresh else options
-            with recorder.open_after(engine, project, recorded_options, begun):
+            with recorder.open_run_afterwards(engine, project, recorded_options, begun):
                 nodes = execute_plan(rollout, steps, before, wait=wait, rollback=rollback)
             _warn_of_frozen_outputs(project)
-            return Started(project, engine.name, changes(steps), nodes)
+            return StartResult(project, engine.name, effective_operations(steps), nodes)
 
 
 def _warn_of_frozen_outputs(project: ComposeProject) -> None:
     """Warn of files that no node writes any more, because their readers would wait forever for new messages."""
-    frozen = [str(from_here(path)) for path in journals.frozen_outputs(project)]
+    frozen = [str(relative_to_cwd(path)) for path in journals.stale_outputs(project)]
     if not frozen:
         return
-    current = from_here(project.outputs[project.nodes[0].id])
+    current = relative_to_cwd(project.outputs[project.nodes[0].id])
     reason = "each node has its own copy" if project.has_copies else "the nodes share one file"
-    say(f"warning: No node writes {', '.join(frozen)} any more, because {reason}. Read {current} or `votesync file` instead.")
+    print_progress(
+        f"warning: No node writes {', '.join(frozen)} any more, because {reason}. Read {current} or `votesync file` instead."
+    )
 
 
-def as_it_ran(common: Common, project: ComposeProject) -> ComposeProject:
+def previous_project(common: GlobalOptions, project: ComposeProject) -> ComposeProject:
     """Return the project of the old compose file, which says where its evidence is. Without an old file, return `project`."""
     try:
         return read_project(common)
@@ -90,7 +92,7 @@ def as_it_ran(common: Common, project: ComposeProject) -> ComposeProject:
         return project
 
 
-def refuse_outage(steps: Sequence[Operation], before: Sequence[Observed]) -> None:
+def refuse_outage(steps: Sequence[Operation], before: Sequence[ServiceState]) -> None:
     """Refuse to replace nodes while another one cannot answer: the cluster could lose its majority.
 
     Raises: CommandFailed.
@@ -107,20 +109,20 @@ def refuse_outage(steps: Sequence[Operation], before: Sequence[Observed]) -> Non
 
 def refuse_second_engine(project: ComposeProject, engine: Engine) -> None:
     """Refuse to run the same nodes on a second engine, where they would use the same journals."""
-    noted = choice.noted_engine(project)
+    noted = choice.recorded_engine(project)
     # If the other engine does not answer, probably nothing runs, and the journals are locked anyway.
-    if noted is not None and noted != engine.name and choice.exists_on(noted, project):
+    if noted is not None and noted != engine.name and choice.exists_on_engine(noted, project):
         hint = f"Omit --engine, or run `votesync down --engine {noted}` first."
         raise CommandFailed(f"Project {project.name} already exists on the {noted} engine.", hint)
 
 
-def _prepare_data(engine: Engine, project: ComposeProject, before: Sequence[Observed], *, fresh: bool, wait: bool) -> None:
+def _prepare_data(engine: Engine, project: ComposeProject, before: Sequence[ServiceState], *, fresh: bool, wait: bool) -> None:
     """Make sure that the shared file and the journals belong to this cluster, or move them out of the way."""
     active = {service.service for service in before if service.state in {"running", "restarting", "paused"}}
-    journals.check_free(project, active)
+    journals.check_journals_unlocked(project, active)
     if not fresh:
         check_recovery(project)
-        journals.check_journals(project, up=bool(before), wait=wait or engine.name in choice.ELSEWHERE)
+        journals.check_journals(project, is_running=bool(before), wait=wait or engine.name in choice.REMOTE_ENGINES)
         running_nodes = {service.service for service in before if service.role == "node" and service.state == "running"}
         journals.check_majority(project, running_nodes)
         return
@@ -128,12 +130,12 @@ def _prepare_data(engine: Engine, project: ComposeProject, before: Sequence[Obse
         raise CommandFailed(
             f"--fresh requires that the cluster is removed, but {project.name} still exists.", "Run `votesync down` first."
         )
-    for line in (*journals.move_aside(project, journals.timestamp()), *engine.discard(project)):
-        say(line)
+    for line in (*journals.move_aside(project, journals.timestamp()), *engine.discard_remote_data(project)):
+        print_progress(line)
 
 
 def execute_plan(
-    rollout: Rollout, steps: tuple[Operation, ...], before: Sequence[Observed], *, wait: bool, rollback: bool
+    rollout: Rollout, steps: tuple[Operation, ...], before: Sequence[ServiceState], *, wait: bool, rollback: bool
 ) -> Sequence[NodeStatus] | None:
     """Start or update the nodes, change the members, and start the clients.
 
@@ -144,11 +146,11 @@ def execute_plan(
     try:
         _prepare_engine(rollout)
         phases = _split_into_phases(rollout, steps)
-        rollout.carry_out(phases.immediate)
+        rollout.execute(phases.immediate)
         if phases.rolling:
             can_roll_back = False  # a rollback would remove the updated nodes, and the majority with them
-            roll(rollout, phases.rolling, wait=wait)
-        if rollout.project.has_changed:
+            roll_update(rollout, phases.rolling, wait=wait)
+        if rollout.project.members_changed:
             can_roll_back = False  # the cluster decides who is a member, and a decision cannot be undone
             _change_members(rollout, phases.leaving, wait=wait)
         return _start_clients(rollout, phases.clients, wait=wait)
@@ -175,17 +177,17 @@ class _Phases(NamedTuple):
 
 def _prepare_engine(rollout: Rollout) -> None:
     """Record the engine and the number of members, and create what the services need."""
-    choice.note_engine(rollout.project, rollout.engine.name)
+    choice.record_engine(rollout.project, rollout.engine.name)
     started = time.monotonic()
     rollout.engine.prepare(rollout.project)
     rollout.deadline += time.monotonic() - started  # the time to build an image does not count toward --timeout
-    journals.note_members(rollout.project)
+    journals.record_member_count(rollout.project)
 
 
 def _split_into_phases(rollout: Rollout, steps: Sequence[Operation]) -> _Phases:
     """Group the steps of a plan by when they run."""
     leaving = []
-    if rollout.project.has_changed:
+    if rollout.project.members_changed:
         leaving = [step for step in steps if step.role == "node" and step.kind == "remove"]
     rolling = disruptive_steps(rollout, steps)
     clients = [step for step in steps if step.role == "client" and step.kind != "remove"]
@@ -201,7 +203,7 @@ def _change_members(rollout: Rollout, leaving: Sequence[Operation], *, wait: boo
             rollout.check_alive("node")
 
     leaving_ids = [int(step.service.rpartition("_")[2]) - 1 for step in leaving]  # cluster_sync_1 is node 0
-    converge(
+    change_members(
         rollout.engine,
         rollout.project,
         rollout.deadline,
@@ -214,30 +216,30 @@ def _change_members(rollout: Rollout, leaving: Sequence[Operation], *, wait: boo
 def _start_clients(rollout: Rollout, steps: Sequence[Operation], *, wait: bool) -> Sequence[NodeStatus] | None:
     """Start the clients. With `wait`, first wait until the cluster is ready, and return the status of its nodes."""
     if not wait:
-        rollout.carry_out(steps)
+        rollout.execute(steps)
         return None
-    nodes = rollout.await_ready()
-    rollout.carry_out(steps)
+    nodes = rollout.wait_until_ready()
+    rollout.execute(steps)
     rollout.check_alive("client")
     return nodes
 
 
 def _retire_node(rollout: Rollout, leaving: Sequence[Operation], node: int) -> None:
     """Remove a node that is no longer a member, and move its journal aside so that no node starts with it again."""
-    service = node_service(node)
-    for line in rollout.engine.discard(rollout.project, [service]):
-        say(line)
-    rollout.carry_out([step for step in leaving if step.service == service])
-    journals.retire(rollout.project, service, node)
+    service = node_service_name(node)
+    for line in rollout.engine.discard_remote_data(rollout.project, [service]):
+        print_progress(line)
+    rollout.execute([step for step in leaving if step.service == service])
+    journals.retire_journal(rollout.project, service, node)
 
 
 def _roll_back(rollout: Rollout, *, is_new_project: bool) -> None:
     """Undo the rollout's changes. Raises: Interrupted after a second Ctrl-C."""
     try:
-        rollout.undo(alone=is_new_project)
+        rollout.roll_back(is_new_project=is_new_project)
         if is_new_project:
-            choice.note_engine(rollout.project, None)
-            if rollout.engine.name not in choice.ELSEWHERE:
-                journals.forget_members(rollout.project)
+            choice.record_engine(rollout.project, None)
+            if rollout.engine.name not in choice.REMOTE_ENGINES:
+                journals.clear_member_count(rollout.project)
     except KeyboardInterrupt:
         raise Interrupted("Interrupted again: some services are left.", "Run `votesync down` to remove them.") from None

@@ -47,7 +47,7 @@ _SERVICE = re.compile(r"cluster_sync_(\d+)\Z")
 
 T = TypeVar("T")
 Request = dict[str, Any]
-Resolve = Callable[[str], Sequence[int]]  # a role -> the nodes that have it now
+RoleResolver = Callable[[str], Sequence[int]]  # a role -> the nodes that have it now
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,15 +56,15 @@ class Injection:
 
     kind: str
     requests: tuple[Request, ...]
-    wording: str
+    template: str
     groups: tuple[Sequence[int], ...]
 
-    def text(self, name: Callable[[int], str] = str, comma: str = ",") -> str:
+    def describe(self, name: Callable[[int], str] = str, comma: str = ",") -> str:
         """Describe the fault, as in `cut 1 -> 3`. `name` turns a node id into text."""
-        return self.wording.format(*(comma.join(map(name, group)) for group in self.groups))
+        return self.template.format(*(comma.join(map(name, group)) for group in self.groups))
 
 
-def parse_fault(words: Sequence[str], nodes: Sequence[int], resolve: Resolve) -> Injection:
+def parse_fault(words: Sequence[str], nodes: Sequence[int], resolve: RoleResolver) -> Injection:
     """Parse `delay 2 80ms±20ms`; `resolve` is called only if a role is used.
 
     Raises: UsageError.
@@ -79,7 +79,7 @@ def parse_fault(words: Sequence[str], nodes: Sequence[int], resolve: Resolve) ->
     return injection
 
 
-def milliseconds(text: str) -> float | None:
+def parse_milliseconds(text: str) -> float | None:
     """Parse `80ms`, `+2s`, `1m` or a bare number into milliseconds. Return None if the text is not a duration."""
     return parse_duration(text, unit="ms", bare="ms", signed=True)
 
@@ -90,7 +90,7 @@ class _FaultParser:
 
     kind: str
     nodes: tuple[int, ...]
-    resolve: Resolve
+    resolve: RoleResolver
 
     def parse_partition(self, words: list[str]) -> Injection:
         """Parse groups of nodes that are separated by `/`. The remaining nodes form one more group."""
@@ -149,14 +149,14 @@ class _FaultParser:
 
     def parse_skew(self, words: list[str]) -> Injection:
         """Parse nodes and a signed duration."""
-        amount = milliseconds(words[1]) if len(words) == 2 else None
+        amount = parse_milliseconds(words[1]) if len(words) == 2 else None
         if not amount:
             raise self._usage_error("a skew takes nodes and a clock offset such as +2s or -300ms")
         return self._make_node_fault(words[:1], f"{amount:+,.10g} ms on the clock of {{}}", amount=amount)
 
     def parse_fsync(self, words: list[str]) -> Injection:
         """Parse nodes and a duration."""
-        amount = milliseconds(words[1]) if len(words) == 2 else None
+        amount = parse_milliseconds(words[1]) if len(words) == 2 else None
         if amount is None or not 0 < amount <= _MAX_FSYNC_MS:
             raise self._usage_error("this fault takes nodes, and a delay of up to 1 s for each fsync")
         return self._make_node_fault(words[:1], f"+{amount:,.10g} ms on the journal of {{}}", amount=amount)
@@ -265,10 +265,10 @@ def _parse_delay(text: str) -> tuple[float, float] | None:
         return None
     match = _WITH_JITTER.match(text)
     if match:
-        amount = milliseconds(match[1])
-        jitter = milliseconds(match[2])
+        amount = parse_milliseconds(match[1])
+        jitter = parse_milliseconds(match[2])
     else:
-        amount = milliseconds(text)
+        amount = parse_milliseconds(text)
         jitter = 0.0
     if amount is None or jitter is None:
         return None

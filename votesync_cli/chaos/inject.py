@@ -6,19 +6,19 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-from node_runtime.net.kept_faults import FAULTS, forget
+from node_runtime.net.kept_faults import FAULTS_FILE, remove_faults
 from votesync_cli.chaos.fault_words import FAULT_KINDS, Injection, Request, parse_fault
 from votesync_cli.engines.base import Engine, NodeStatus
-from votesync_cli.engines.node_status import ask_node, ask_nodes, observe_nodes, why_silent
-from votesync_cli.engines.polling import each
+from votesync_cli.engines.node_status import ask_node, no_response_reason, observe_nodes, query_node_statuses
+from votesync_cli.engines.polling import query_in_parallel
 from votesync_cli.errors import CommandFailed, UsageError
 from votesync_cli.project.services import ComposeProject
-from votesync_cli.result import Answer, Part, Table
-from votesync_cli.votes.faults import FaultRule, end_text, merged_by_node
+from votesync_cli.result import CommandResult, PagePart, Table
+from votesync_cli.votes.faults import FaultRule, describe_expiry, merge_cuts_by_node
 
 T = TypeVar("T")
 
-ANSWER_WITHIN = 2.0  # seconds that a node may take to respond
+RESPONSE_TIMEOUT_S = 2.0  # seconds that a node may take to respond
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +46,7 @@ class FaultDone:
         yield {"fault": self.text, "nodes": list(self.applied), "for_s": self.seconds, "unreached": dict(self.unreached)}
 
 
-def inject_into(
+def inject_fault(
     engine: Engine, project: ComposeProject, words: Sequence[str], seconds: float | None, seed: int | None
 ) -> FaultDone:
     """Inject a fault into every running node. A new partition replaces the previous one.
@@ -54,17 +54,17 @@ def inject_into(
     Raises: UsageError, CommandFailed if the cluster allows no faults or a node refuses.
     """
     nodes = [node.id for node in project.nodes]
-    injection = parse_fault(words, nodes, lambda role: nodes_with(engine, project, role))
-    if not takes_faults(project):
+    injection = parse_fault(words, nodes, lambda role: resolve_role(engine, project, role))
+    if not allows_faults(project):
         raise CommandFailed("Fault injection is off.", "Turn it on with `votesync up --faults`; the cluster keeps its data.")
     options: Request = {} if seed is None else {"seed": seed}
     if seconds is not None:
         options["for_ms"] = seconds * 1000
     requests = [request | options for request in injection.requests]
-    applied, unreached = ask_each(engine, project, requests, replace_partition=injection.kind == "partition")
+    applied, unreached = send_to_all_nodes(engine, project, requests, replace_partition=injection.kind == "partition")
     duration = "" if seconds is None else f" for {seconds:g} s"
-    titles = {node.id: node.title for node in project.nodes}
-    text = injection.text(titles.__getitem__, ", ")
+    titles = {node.id: node.display_name for node in project.nodes}
+    text = injection.describe(titles.__getitem__, ", ")
     if not applied:
         lines = ["No node accepted the fault."]
     elif injection.kind == "partition":
@@ -74,10 +74,10 @@ def inject_into(
         lines = [f"Cut {text.removeprefix('cut ')}{duration}."]
     else:
         lines = [f"Injected {text}{duration}."]
-    return FaultDone(injection.text(), applied, unreached, (*lines, *_describe_unreached(project, unreached)), seconds)
+    return FaultDone(injection.describe(), applied, unreached, (*lines, *_describe_unreached(project, unreached)), seconds)
 
 
-def takes_faults(project: ComposeProject) -> bool:
+def allows_faults(project: ComposeProject) -> bool:
     """Return True if all nodes, or the links between them, allow faults to be injected."""
     disturbed = project.nodes if project.links is None else (project.links,)
     return all(service.environment.get("FAULTS") in ("1", "true") for service in disturbed)
@@ -94,7 +94,7 @@ def _describe_partition(partition: Injection, titles: Mapping[int, str], down: s
         yield f"No side has {quorum} running nodes, so nothing can be decided until `votesync fault heal`."
 
 
-def ask_each(
+def send_to_all_nodes(
     engine: Engine, project: ComposeProject, requests: Sequence[Request], *, replace_partition: bool = False
 ) -> tuple[tuple[int, ...], dict[str, str]]:
     """Send all requests to every running node. Return the affected nodes, and why others were not reached.
@@ -111,14 +111,14 @@ def ask_each(
         if replace_partition:
             rules = _fetch_rules(engine, project, name)
             heal = [{"op": "heal", "id": rule["id"]} for rule in rules if _is_partition(rule, everyone)]
-        return [ask_node(engine, project, name, dict(request), ANSWER_WITHIN) for request in (*requests, *heal)]
+        return [ask_node(engine, project, name, dict(request), RESPONSE_TIMEOUT_S) for request in (*requests, *heal)]
 
     answers, unreached = _ask_running(engine, project, ask, {"cut"} if replace_partition else None)
     affected = set()
     for node, replies in answers.items():
         for reply in replies:
             if reply.get("ok") is not True:
-                name = project.find(str(node)).name
+                name = project.find_service(str(node)).name
                 raise CommandFailed(f"{name} refused: {reply.get('error')}", "See `votesync fault --help`.")
             if reply.get("applied") or reply.get("healed"):
                 affected.add(node)
@@ -132,30 +132,30 @@ def _is_partition(rule: Mapping[str, Any], everyone: set[int]) -> bool:
 
 def _fetch_rules(engine: Engine, project: ComposeProject, name: str) -> list[Mapping[str, Any]]:
     """Ask a node for its active faults."""
-    rules = ask_node(engine, project, name, {"op": "faults"}, ANSWER_WITHIN).get("faults")
+    rules = ask_node(engine, project, name, {"op": "faults"}, RESPONSE_TIMEOUT_S).get("faults")
     if not isinstance(rules, list):
         return []
     return [rule for rule in rules if isinstance(rule, dict)]
 
 
-def active_faults(engine: Engine, project: ComposeProject) -> Answer:
+def active_faults(engine: Engine, project: ComposeProject) -> CommandResult:
     """Return the active faults of all nodes."""
     answers, unreached = _ask_running(engine, project, lambda name: _fetch_rules(engine, project, name))
     rules = [(node, rule) for node, answer in answers.items() for rule in answer]
-    page: list[Part] = [fault_table(rules) if rules else "No active faults.", *_describe_unreached(project, unreached)]
-    return Answer(page, [{"node": node, **rule} for node, rule in rules])
+    page: list[PagePart] = [fault_table(rules) if rules else "No active faults.", *_describe_unreached(project, unreached)]
+    return CommandResult(page, [{"node": node, **rule} for node, rule in rules])
 
 
 def fault_table(rules: Sequence[tuple[int, Mapping[str, Any]]]) -> Table:
     """Return a table with a row for each fault. Equal reports of several nodes are merged."""
     merged: dict[tuple[str, str, str, str], list[tuple[int, float | None]]] = {}
-    for node, rule in merged_by_node((node, FaultRule.parse(row)) for node, row in rules):
+    for node, rule in merge_cuts_by_node((node, FaultRule.parse(row)) for node, row in rules):
         key = (rule.kind, rule.sources_text, rule.targets_text, rule.amount_text)
         merged.setdefault(key, []).append((node, rule.left_ms))
     rows = []
     for key, reports in merged.items():
         nodes = sorted({node for node, _ in reports})
-        ends = end_text(left_ms for _, left_ms in reports)
+        ends = describe_expiry(left_ms for _, left_ms in reports)
         rows.append((*key, ",".join(map(str, nodes)), ends))
     return Table(("fault", "from", "to", "amount", "nodes", "ends"), tuple(rows))
 
@@ -173,7 +173,7 @@ def heal_nodes(engine: Engine, project: ComposeProject, kinds: Sequence[str]) ->
         rule_ids = [None]  # heals all faults
         if wanted:
             rule_ids = [rule["id"] for rule in _fetch_rules(engine, project, name) if rule["kind"] in wanted]
-        replies = [ask_node(engine, project, name, {"op": "heal", "id": rule_id}, ANSWER_WITHIN) for rule_id in rule_ids]
+        replies = [ask_node(engine, project, name, {"op": "heal", "id": rule_id}, RESPONSE_TIMEOUT_S) for rule_id in rule_ids]
         return any(reply.get("healed") for reply in replies)
 
     answers, unreached = _ask_running(engine, project, ask, wanted)
@@ -186,16 +186,16 @@ def heal_nodes(engine: Engine, project: ComposeProject, kinds: Sequence[str]) ->
 
 
 def _describe_unreached(project: ComposeProject, unreached: Mapping[str, str]) -> Iterator[str]:
-    return (f"Skipped {node.title}: {unreached[node.name]}" for node in project.nodes if node.name in unreached)
+    return (f"Skipped {node.display_name}: {unreached[node.name]}" for node in project.nodes if node.name in unreached)
 
 
-def nodes_with(engine: Engine, project: ComposeProject, role: str) -> list[int]:
+def resolve_role(engine: Engine, project: ComposeProject, role: str) -> list[int]:
     """Ask the nodes for their status, and return those that have a role.
 
     Raises: CommandFailed if there is none.
     """
-    nodes = ask_nodes(engine, project, 1.0)
-    matching = having(role, nodes)
+    nodes = query_node_statuses(engine, project, 1.0)
+    matching = nodes_with_role(role, nodes)
     all_answer_without_role = all(node.status and "role" not in node.status for node in nodes)
     if not matching and all_answer_without_role:
         hint = "Name a node instead, or let the nodes answer `status` (docs/reference/node-contract.md)."
@@ -205,7 +205,7 @@ def nodes_with(engine: Engine, project: ComposeProject, role: str) -> list[int]:
     return matching
 
 
-def having(role: str, nodes: Sequence[NodeStatus]) -> list[int]:
+def nodes_with_role(role: str, nodes: Sequence[NodeStatus]) -> list[int]:
     """Return the nodes that have a role. `writer` is the leader if no node has a turn.
 
     `minority` is as many followers as may fail, and `majority` is all other nodes.
@@ -243,13 +243,13 @@ def _ask_running(
     """
     # The links to a node can be disturbed even while it is down.
     down = {
-        node.service: f"{why_silent(node.state)}."
+        node.service: f"{no_response_reason(node.state)}."
         for node in observe_nodes(engine, project)
         if node.state == "absent" or (node.state != "running" and project.links is None)
     }
     for node in project.nodes:
         if healed is not None and node.name in down and node.data_dir is not None:
-            forget(f"{node.data_dir}/{FAULTS}", healed)
-    answers, errors = each((node.name for node in project.nodes if node.name not in down), ask)
+            remove_faults(f"{node.data_dir}/{FAULTS_FILE}", healed)
+    answers, errors = query_in_parallel((node.name for node in project.nodes if node.name not in down), ask)
     unreached = down | {name: error.message for name, error in errors.items()}
     return {project.service(name).id: answer for name, answer in answers.items()}, unreached

@@ -14,15 +14,15 @@ from typing import Any
 from node_runtime.client.history import now_mono, read_events
 from votesync_cli.chaos.results import Counts, Outcome, TimelineRow
 from votesync_cli.engines.base import Engine, NodeStatus
-from votesync_cli.engines.node_status import ask_nodes
-from votesync_cli.engines.polling import each, wait_until
-from votesync_cli.engines.readiness import obstacles
+from votesync_cli.engines.node_status import query_node_statuses
+from votesync_cli.engines.polling import query_in_parallel, wait_until
+from votesync_cli.engines.readiness import unmet_conditions
 from votesync_cli.project import project_files
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.verify.verdict import Report, Status
 from votesync_cli.votes.events import Event, Leader, LogReader, Start, Timeout
-from votesync_cli.votes.recording import onto_axis
-from votesync_cli.votes.wording import phrase
+from votesync_cli.votes.recording import clock_offset
+from votesync_cli.votes.wording import describe_event
 
 _TIMELINE_EVENTS = frozenset({"start", "stop", "leader", "step_down", "timeout", "repair", "restored", "fault", "heal"})
 _COMMON_FIELDS = frozenset({"ts", "mono", "node", "event"})
@@ -38,7 +38,7 @@ class ClientTraffic:
     @classmethod
     def begin(cls, project: ComposeProject) -> ClientTraffic:
         """Return the traffic from now on."""
-        directory = project.shared_dir / project_files.HISTORY
+        directory = project.shared_dir / project_files.HISTORY_DIR
         return cls(directory, {path: path.stat().st_size for path in directory.glob("[!.]*.jsonl")})
 
     def events(self) -> Iterator[Mapping[str, Any]]:
@@ -75,28 +75,28 @@ def _clock_shift(begin: Mapping[str, Any], local_zero: int) -> int:
     """Return the microseconds to add to a client's monotonic times, to get those of a clock with this Unix zero."""
     match begin:
         case {"ts": int(ts) | float(ts), "mono": int(mono)}:
-            return onto_axis(int(ts * 1e6) - mono, local_zero)
+            return clock_offset(int(ts * 1e6) - mono, local_zero)
     return 0
 
 
-def drain(engine: Engine, project: ComposeProject, traffic: ClientTraffic, limit: float) -> list[str]:
+def wait_for_recovery(engine: Engine, project: ComposeProject, traffic: ClientTraffic, limit: float) -> list[str]:
     """Wait until all nodes are healthy and write again, then stop the clients and wait until the nodes agree.
 
     Return what did not happen within `limit` seconds, as sentences. Each breaks the promise that a minority may fail.
     """
     deadline = time.monotonic() + limit
-    statuses = partial(ask_nodes, engine, project, 2.0)
+    statuses = partial(query_node_statuses, engine, project, 2.0)
 
     def file_size() -> int:
-        engine.fetch(project)
+        engine.fetch_files(project)
         return project.output.stat().st_size
 
     failures = []
     running = {
         service.service for service in engine.observe(project) if service.role == "client" and service.state == "running"
     }
-    if not wait_until(lambda: not obstacles(statuses()), limit):
-        missing = ", ".join(map(str, obstacles(statuses())))
+    if not wait_until(lambda: not unmet_conditions(statuses()), limit):
+        missing = ", ".join(map(str, unmet_conditions(statuses())))
         failures.append(
             f"the cluster did not recover within {limit:g} s after the faults were healed: still waiting for {missing}"
         )
@@ -104,7 +104,7 @@ def drain(engine: Engine, project: ComposeProject, traffic: ClientTraffic, limit
         size = file_size()
         if running and not wait_until(lambda: file_size() > size or not traffic.is_waiting(), deadline - time.monotonic()):
             failures.append(f"no progress for {limit:g} s after the faults were healed: nothing was written")
-    _, errors = each(sorted(running), lambda name: engine.stop(project, name, 10.0))
+    _, errors = query_in_parallel(sorted(running), lambda name: engine.stop(project, name, 10.0))
     failures += [f"{name} could not be stopped: {error.message}" for name, error in errors.items()]
 
     def have_converged() -> bool:
@@ -115,11 +115,13 @@ def drain(engine: Engine, project: ComposeProject, traffic: ClientTraffic, limit
         return len(answers) == len(project.nodes) and positions == {(answers[0]["decided"], file_size(), 0)}
 
     if not wait_until(have_converged, deadline + limit - time.monotonic()):
-        failures.append(f"the nodes did not converge on the same round and file size with empty queues ({how_far(statuses())})")
+        failures.append(
+            f"the nodes did not converge on the same round and file size with empty queues ({describe_progress(statuses())})"
+        )
     return failures
 
 
-def how_far(nodes: Sequence[NodeStatus]) -> str:
+def describe_progress(nodes: Sequence[NodeStatus]) -> str:
     """Describe the progress of each node."""
     progress = "round {decided}, byte {written}, queue {queue}"
     return "; ".join(f"{node.service}: {progress.format_map(node.status) if node.status else 'no answer'}" for node in nodes)
@@ -164,19 +166,19 @@ def timeline_rows(
             yield TimelineRow(outcome.ended, "chaos", f"{outcome.fault} ends")
     for event in logs:
         if event.kind in _TIMELINE_EVENTS:
-            yield TimelineRow(event.ts, f"node {event.node}", f"{phrase(event)} (term {event.term})")
+            yield TimelineRow(event.ts, f"node {event.node}", f"{describe_event(event)} (term {event.term})")
     for vote in votes:
         if isinstance(ts := vote.get("ts"), int | float):
             details = {name: value for name, value in vote.items() if name not in _COMMON_FIELDS}
             yield TimelineRow(float(ts), f"node {vote.get('node')}", f"!! {vote['event']} {json.dumps(details)[:160]}")
 
 
-def evidence_against(report: Report) -> list[Mapping[str, Any]]:
+def counterexample_votes(report: Report) -> list[Mapping[str, Any]]:
     """Return the vote-log events of the counterexamples."""
     counterexamples = [verdict.counterexample for verdict in report.failed if verdict.counterexample is not None]
     return [vote for counterexample in counterexamples for vote in counterexample.votes]
 
 
-def unchecked(report: Report) -> list[str]:
+def rules_without_evidence(report: Report) -> list[str]:
     """Return the rules without any evidence. Partial evidence is normal: a killed node loses its last log lines."""
     return [verdict.rule for verdict in report.verdicts if verdict.status is Status.NOT_CHECKED and not verdict.detail]

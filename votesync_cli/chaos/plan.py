@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from random import Random
 
-from node_runtime.net.faults import INNER_KINDS
+from node_runtime.net.faults import LOCAL_KINDS
 from votesync_cli.chaos.fault_words import FAULT_KINDS, Request
 from votesync_cli.result import Table
 
@@ -63,7 +63,7 @@ class PlannedFault:
         return f"{self.kind} {self.target}{detail.get(self.kind, '')}"
 
 
-def draw(seed: int, seconds: float, nodes: int, clients: int, kinds: Sequence[str]) -> tuple[PlannedFault, ...]:
+def draw_chaos_plan(seed: int, seconds: float, nodes: int, clients: int, kinds: Sequence[str]) -> tuple[PlannedFault, ...]:
     """Draw the plan of a run; every fault has ended when the time is over."""
     rng = Random(f"votesync chaos {seed}")
     next_kinds = _cycle_shuffled(rng, kinds)
@@ -84,13 +84,13 @@ def without_roles(faults: Sequence[PlannedFault]) -> tuple[PlannedFault, ...]:
     return tuple(replace(fault, target="one") if fault.target in TARGET_ROLES else fault for fault in faults)
 
 
-def schedule(faults: Sequence[PlannedFault]) -> Table:
+def schedule_table(faults: Sequence[PlannedFault]) -> Table:
     """Return a table with one row per fault."""
     rows = tuple((f"{fault.at:.2f} s", fault.text, f"{fault.lasts:.2f} s") for fault in faults)
     return Table(("at", "fault", "for"), rows, frozenset({"at", "for"}))
 
 
-def victims(fault: PlannedFault, roles: Mapping[str, int], count: int) -> tuple[int, ...]:
+def select_targets(fault: PlannedFault, roles: Mapping[str, int], count: int) -> tuple[int, ...]:
     """Return the nodes (or clients) that the target selects out of `count`. It is empty if none has the role now."""
     if fault.target in TARGET_ROLES:
         node = roles.get(fault.target)
@@ -101,12 +101,12 @@ def victims(fault: PlannedFault, roles: Mapping[str, int], count: int) -> tuple[
     return tuple(sorted(fault.order[: sizes[fault.target]]))
 
 
-def requests(fault: PlannedFault, targets: Sequence[int], nodes: Sequence[int]) -> list[Request]:
+def fault_requests(fault: PlannedFault, targets: Sequence[int], nodes: Sequence[int]) -> list[Request]:
     """Return the requests to the nodes' admin sockets for a fault that the nodes apply and end themselves."""
     base: Request = {"op": "fault", "kind": fault.kind, "for_ms": round(fault.lasts * 1000), "seed": fault.seed}
     affected = list(targets)
     rest = [node for node in nodes if node not in targets]
-    if fault.kind in INNER_KINDS:
+    if fault.kind in LOCAL_KINDS:
         request = base | {"from": affected}
         if fault.amount:
             request["amount"] = fault.amount

@@ -7,7 +7,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from votesync_cli.result import Part, Table
+from votesync_cli.result import PagePart, Table
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,9 +68,9 @@ class ChaosResult:
     seconds: float
     outcomes: tuple[Outcome, ...]
     counts: Counts
-    wrong: tuple[str, ...]
-    doubts: tuple[str, ...]
-    report: tuple[Part, ...]
+    violations: tuple[str, ...]
+    inconclusive_reasons: tuple[str, ...]
+    report: tuple[PagePart, ...]
     timeline: Table | None
     record: Path
     summary: str = ""
@@ -78,9 +78,9 @@ class ChaosResult:
     @property
     def verdict(self) -> str:
         """PASS, FAIL or INCONCLUSIVE."""
-        if self.wrong:
+        if self.violations:
             return "FAIL"
-        if self.doubts:
+        if self.inconclusive_reasons:
             return "INCONCLUSIVE"
         return "PASS"
 
@@ -95,10 +95,10 @@ class ChaosResult:
         return sum(1 for outcome in self.outcomes if not outcome.skipped)
 
     @property
-    def page(self) -> tuple[Part, ...]:
+    def page(self) -> tuple[PagePart, ...]:
         """The text output: that of `verify`, the timeline of a failure, the counts and the verdict."""
         counts = self.counts
-        timeline: tuple[Part, ...] = ()
+        timeline: tuple[PagePart, ...] = ()
         if self.timeline is not None:
             timeline = ("", "Timeline:", self.timeline)
         return (
@@ -108,8 +108,8 @@ class ChaosResult:
             f"Injected {self.injected} of {len(self.outcomes)} faults in {self.seconds:g} s, {counts.under_load} under load.",
             f"{counts.acked:,} messages acknowledged, {counts.leader_changes} leader changes, "
             f"{counts.turns_taken_over} turns taken over, {counts.restarts} restarts.",
-            *(f"FAIL: {what}" for what in self.wrong),
-            *(f"INCONCLUSIVE: {what}" for what in self.doubts),
+            *(f"FAIL: {what}" for what in self.violations),
+            *(f"INCONCLUSIVE: {what}" for what in self.inconclusive_reasons),
             f"{self.verdict}: seed {self.seed}, recorded in {self.record}.",
         )
 
@@ -124,14 +124,16 @@ class ChaosResult:
             "faults": self.injected,
             "skipped": len(self.outcomes) - self.injected,
             **asdict(self.counts),
-            "wrong": list(self.wrong),
-            "doubts": list(self.doubts),
+            "wrong": list(self.violations),
+            "doubts": list(self.inconclusive_reasons),
             "record": str(self.record),
             "summary": self.summary,
         }
 
 
-def doubts_of(outcomes: Sequence[Outcome], counts: Counts, clients: int, unchecked: Sequence[str]) -> tuple[str, ...]:
+def find_inconclusive_reasons(
+    outcomes: Sequence[Outcome], counts: Counts, clients: int, unchecked: Sequence[str]
+) -> tuple[str, ...]:
     """Return the reasons why a run without a violation is inconclusive, if there are any."""
     doubts = []
     if all(outcome.skipped for outcome in outcomes):
@@ -146,7 +148,7 @@ def doubts_of(outcomes: Sequence[Outcome], counts: Counts, clients: int, uncheck
     return tuple(doubts)
 
 
-def time_line(entries: Sequence[TimelineRow], around: Sequence[float], margin: float = 3.0, limit: int = 80) -> Table:
+def timeline_table(entries: Sequence[TimelineRow], around: Sequence[float], margin: float = 3.0, limit: int = 80) -> Table:
     """Return a table of at most `limit` entries. If `around` has Unix times, keep only those within `margin` of them."""
     ordered = sorted(entries)
     if around:

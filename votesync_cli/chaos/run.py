@@ -15,15 +15,15 @@ from typing import NamedTuple
 from node_runtime import platform
 from node_runtime.client.history import now_mono
 from votesync_cli.chaos.fault_words import FAULT_KINDS
-from votesync_cli.chaos.inject import ask_each, having
-from votesync_cli.chaos.plan import TARGET_ROLES, PlannedFault, requests, starts_and_ends, victims
+from votesync_cli.chaos.inject import nodes_with_role, send_to_all_nodes
+from votesync_cli.chaos.plan import TARGET_ROLES, PlannedFault, fault_requests, select_targets, starts_and_ends
 from votesync_cli.chaos.results import Outcome
-from votesync_cli.engines.base import ENDED, Engine
-from votesync_cli.engines.node_status import ask_nodes
-from votesync_cli.engines.polling import each, ticks
+from votesync_cli.engines.base import EXITED_STATES, Engine
+from votesync_cli.engines.node_status import query_node_statuses
+from votesync_cli.engines.polling import poll_for, query_in_parallel
 from votesync_cli.errors import Interrupted, VotesyncError
-from votesync_cli.progress import say
-from votesync_cli.project.project_files import give
+from votesync_cli.progress import print_progress
+from votesync_cli.project.project_files import chown_to_invoking_user
 from votesync_cli.project.services import ComposeProject, Service
 
 _CHECK_INTERVAL_S = 3.0  # between two checks for services that have ended
@@ -49,14 +49,14 @@ class ChaosRun:
     engine: Engine
     project: ComposeProject
     plan: Sequence[PlannedFault]
-    journal: Path
+    outcome_log: Path
     outcomes: list[Outcome] = field(default_factory=list)
-    ended_alone: dict[str, str] = field(default_factory=dict)
-    not_started: dict[str, str] = field(default_factory=dict)
+    unexpected_exits: dict[str, str] = field(default_factory=dict)
+    start_errors: dict[str, str] = field(default_factory=dict)
     _down: dict[str, str] = field(default_factory=dict)  # by service: "start" or "unpause", which restores it
     _active: dict[int, _ActiveFault] = field(default_factory=dict)  # by number
 
-    def carry_out(self) -> None:
+    def execute(self) -> None:
         """Inject all faults at their times. All are undone even after Ctrl-C, a `timeout` or a closed terminal.
 
         Raises: Interrupted after one of these, VotesyncError.
@@ -87,7 +87,7 @@ class ChaosRun:
 
     def undo(self) -> None:
         """Heal all links, unpause and restart what this run stopped; report what cannot be undone."""
-        for _ in ticks(_UNDO_TIMEOUT_S, 0.5):
+        for _ in poll_for(_UNDO_TIMEOUT_S, 0.5):
             for name, action in list(self._down.items()):
                 self._restore(name, action)
             if not self._down:
@@ -95,9 +95,9 @@ class ChaosRun:
         for number in list(self._active):
             self._record_end(number)
         try:
-            ask_each(self.engine, self.project, [{"op": "heal"}])
+            send_to_all_nodes(self.engine, self.project, [{"op": "heal"}])
         except VotesyncError as error:
-            say(f"Some faults could not be healed: {error.message} Run `votesync fault heal`.")
+            print_progress(f"Some faults could not be healed: {error.message} Run `votesync fault heal`.")
 
     # --- one fault ---
 
@@ -116,7 +116,9 @@ class ChaosRun:
             self._active.pop(fault.number, None)
             self._skip(fault, error.message)
             return
-        say(f"{fault.at:7.2f} s  {fault.text} -> {', '.join(service.title for service in targets)}, for {fault.lasts:g} s")
+        print_progress(
+            f"{fault.at:7.2f} s  {fault.text} -> {', '.join(service.display_name for service in targets)}, for {fault.lasts:g} s"
+        )
 
     def _choose_targets(self, fault: PlannedFault) -> tuple[Service, ...]:
         """Return the services that a fault affects, without those that this run has already taken down."""
@@ -125,9 +127,9 @@ class ChaosRun:
         if fault.kind == "client":
             services = self.project.clients
         elif fault.target in TARGET_ROLES:
-            matching = having(fault.target, ask_nodes(self.engine, self.project, 2.0))
+            matching = nodes_with_role(fault.target, query_node_statuses(self.engine, self.project, 2.0))
             roles = {fault.target: matching[0]} if matching else {}
-        targets = (services[index] for index in victims(fault, roles, len(services)))
+        targets = (services[index] for index in select_targets(fault, roles, len(services)))
         return tuple(service for service in targets if service.name not in self._down)
 
     def _inject(self, fault: PlannedFault, targets: Sequence[Service]) -> None:
@@ -140,14 +142,14 @@ class ChaosRun:
         if fault.kind in FAULT_KINDS:
             target_ids = [service.id for service in targets]
             node_ids = [node.id for node in project.nodes]
-            ask_each(engine, project, requests(fault, target_ids, node_ids))
+            send_to_all_nodes(engine, project, fault_requests(fault, target_ids, node_ids))
             return
         actions: dict[str, Callable[..., None]] = {"pause": engine.pause, "stop": partial(engine.stop, timeout=5.0)}
         take_down = actions.get(fault.kind, engine.kill)
         names = [service.name for service in targets]
         # Noted first, because a service may be down even if the engine reports an error.
         self._down |= dict.fromkeys(names, "unpause" if fault.kind == "pause" else "start")
-        stopped, errors = each(names, partial(take_down, project))
+        stopped, errors = query_in_parallel(names, partial(take_down, project))
         if not stopped:
             raise errors[names[0]]
 
@@ -157,7 +159,7 @@ class ChaosRun:
         if fault.kind not in FAULT_KINDS:
             targets = self._active[fault.number].targets
             down = [service.name for service in targets if service.name in self._down]
-            each(down, lambda name: self._restore(name, self._down[name]))
+            query_in_parallel(down, lambda name: self._restore(name, self._down[name]))
         self._record_end(fault.number)
 
     def _restore(self, name: str, action: str) -> None:
@@ -168,11 +170,11 @@ class ChaosRun:
                 self.engine.start(self.project, name)
         except VotesyncError as error:
             if action != "unpause":
-                if self.not_started.get(name) != error.message:
-                    say(f"{name} could not be started: {error.message}")
-                self.not_started[name] = error.message
+                if self.start_errors.get(name) != error.message:
+                    print_progress(f"{name} could not be started: {error.message}")
+                self.start_errors[name] = error.message
                 return  # it stays on the list, for the next attempt
-        self.not_started.pop(name, None)
+        self.start_errors.pop(name, None)
         self._down.pop(name, None)
 
     def _record_end(self, number: int) -> None:
@@ -183,28 +185,28 @@ class ChaosRun:
     def _skip(self, fault: PlannedFault, reason: str) -> None:
         now = time.time()
         mono = now_mono()
-        say(f"{fault.at:7.2f} s  {fault.text} skipped: {reason}")
+        print_progress(f"{fault.at:7.2f} s  {fault.text} skipped: {reason}")
         self._record(Outcome(fault.number, fault.text, (), now, now, (mono, mono), reason))
 
     def _record(self, outcome: Outcome) -> None:
         self.outcomes.append(outcome)
-        with self.journal.open("a", encoding="utf-8") as stream:
+        with self.outcome_log.open("a", encoding="utf-8") as stream:
             stream.write(json.dumps(outcome.to_json(), ensure_ascii=False) + "\n")
-        give(self.journal)
+        chown_to_invoking_user(self.outcome_log)
 
     def _check_services(self) -> None:
         """Restart clients that have finished or died; record nodes that exited unexpectedly."""
         # Other services were added by an `up` during the run, and another `up` may remove them.
         planned = {service.name for service in self.project.services}
         for observed in self.engine.observe(self.project):
-            if observed.state not in ENDED or observed.service in self._down or observed.service not in planned:
+            if observed.state not in EXITED_STATES or observed.service in self._down or observed.service not in planned:
                 continue
-            if observed.role == "node" and observed.service not in self.ended_alone:
+            if observed.role == "node" and observed.service not in self.unexpected_exits:
                 message = f"{observed.service} exited unexpectedly"
                 if observed.exit_code is not None:
                     message += f" with exit code {observed.exit_code}"
-                self.ended_alone[observed.service] = message
-                say(f"{message}!")
+                self.unexpected_exits[observed.service] = message
+                print_progress(f"{message}!")
             elif observed.role == "client":
                 self._restore(observed.service, "start")
 
@@ -212,7 +214,7 @@ class ChaosRun:
 @contextlib.contextmanager
 def _treat_termination_as_interrupt() -> Iterator[None]:
     """Let SIGTERM and SIGHUP raise KeyboardInterrupt, unless they are ignored, as under `nohup`."""
-    signals = [number for number in platform.ENDINGS if signal.getsignal(number) == signal.SIG_DFL]
+    signals = [number for number in platform.STOP_SIGNALS if signal.getsignal(number) == signal.SIG_DFL]
     for number in signals:
         signal.signal(number, signal.default_int_handler)
     try:

@@ -15,15 +15,15 @@ from typing import Annotated
 import typer
 
 from node_runtime import platform
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines import choice
-from votesync_cli.engines.base import Observed
+from votesync_cli.engines.base import ServiceState
 from votesync_cli.engines.context import open_project, read_project
 from votesync_cli.errors import CommandFailed
-from votesync_cli.progress import say
-from votesync_cli.project.project_files import HISTORY, using
+from votesync_cli.progress import print_progress
+from votesync_cli.project.project_files import HISTORY_DIR, translate_os_errors
 from votesync_cli.project.services import ComposeProject
-from votesync_cli.result import Answer, File
+from votesync_cli.result import CommandResult, FileContent
 
 HostOption = Annotated[
     str | None,
@@ -34,7 +34,7 @@ HereOption = Annotated[
 ]
 
 
-def access(common: Common, host: HostOption = None, here: HereOption = False) -> Answer:
+def access(common: GlobalOptions, host: HostOption = None, here: HereOption = False) -> CommandResult:
     """Print what a client on any machine needs: addresses, certificate and tokens. Anyone who has it can write and read.
 
     Keep it secret. `votesync send --access FILE`, `votesync file --access FILE` and `votesync.open(FILE)` use it. For
@@ -45,7 +45,7 @@ def access(common: Common, host: HostOption = None, here: HereOption = False) ->
       votesync access --host lab.example.org > team.votesync
     """
     with open_project(_infer_project(common) if here else common) as (engine, project):
-        is_open = project.exposed is not None and engine.name not in choice.ON_LOOPBACK and not here
+        is_open = project.exposed_service is not None and engine.name not in choice.LOOPBACK_ENGINES and not here
         services = engine.observe(project)
         nodes = dict(client_addresses(project, services, host, is_open=is_open))
     if not services:
@@ -53,7 +53,9 @@ def access(common: Common, host: HostOption = None, here: HereOption = False) ->
     if not nodes:
         raise CommandFailed("No node has an address that clients can use.", "Publish them: votesync up --listen 0.0.0.0")
     if not is_open and not here:
-        say("These addresses work on this machine only. To let others connect, use Docker: votesync up --listen 0.0.0.0")
+        print_progress(
+            "These addresses work on this machine only. To let others connect, use Docker: votesync up --listen 0.0.0.0"
+        )
     facts: dict[str, object] = {
         "cluster": project.cluster,
         "nodes": nodes,
@@ -65,25 +67,27 @@ def access(common: Common, host: HostOption = None, here: HereOption = False) ->
         from votesync_cli.project.authority import authority_of
 
         authority = authority_of(project)
-        with using(authority.ca.parent):
-            facts["authority"] = authority.ca.read_text("ascii")
-            facts["token"] = authority.token.read_text("ascii").strip()
-            facts["read_token"] = authority.read_token.read_text("ascii").strip()
-        _guard_output()
-    if here and engine.name not in choice.ELSEWHERE:
-        facts |= {"output": str(project.output), "history": str(project.shared_dir / HISTORY)}
-    return Answer([File(json.dumps(facts, indent=2))], [facts])
+        with translate_os_errors(authority.ca_file.parent):
+            facts["authority"] = authority.ca_file.read_text("ascii")
+            facts["token"] = authority.token_file.read_text("ascii").strip()
+            facts["read_token"] = authority.read_token_file.read_text("ascii").strip()
+        _make_stdout_private()
+    if here and engine.name not in choice.REMOTE_ENGINES:
+        facts |= {"output": str(project.output), "history": str(project.shared_dir / HISTORY_DIR)}
+    return CommandResult([FileContent(json.dumps(facts, indent=2))], [facts])
 
 
-def _infer_project(common: Common) -> Common:
+def _infer_project(common: GlobalOptions) -> GlobalOptions:
     """Select the only cluster that runs from this directory, whatever its name, since a program cannot pass `-p`."""
     project = read_project(common)
-    is_named = common.project is not None or os.environ.get("COMPOSE_PROJECT_NAME") or choice.noted_engine(project) is not None
-    others = [] if is_named else choice.others(project)
+    is_named = (
+        common.project is not None or os.environ.get("COMPOSE_PROJECT_NAME") or choice.recorded_engine(project) is not None
+    )
+    others = [] if is_named else choice.other_projects(project)
     return replace(common, project=others[0]) if len(others) == 1 else common
 
 
-def _guard_output() -> None:
+def _make_stdout_private() -> None:
     """If stdout is a new file (`> team.votesync`), make it private to the user, because it will contain the token."""
     with contextlib.suppress(OSError, ValueError):  # stdout is not a file
         status = os.fstat(sys.stdout.fileno())
@@ -92,7 +96,7 @@ def _guard_output() -> None:
 
 
 def client_addresses(
-    project: ComposeProject, observed: Sequence[Observed], host: str | None, *, is_open: bool
+    project: ComposeProject, observed: Sequence[ServiceState], host: str | None, *, is_open: bool
 ) -> Iterator[tuple[str, str]]:
     """Yield the id and client address of each node. A stopped container has none, so its published port is used."""
     services = {node.name: node for node in project.nodes}
@@ -108,13 +112,13 @@ def client_addresses(
             if host:
                 name = host
             elif public_hosts[0] in {"", "0.0.0.0", "[::]"}:
-                name = own_address()
+                name = detect_host_address()
             else:
                 name = public_hosts[0]
         yield str(service.id), f"{name}:{port}"
 
 
-def own_address() -> str:
+def detect_host_address() -> str:
     """Return this machine's address in its network."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:

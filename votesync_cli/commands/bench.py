@@ -13,18 +13,20 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.common import Common
-from votesync_cli.engines.context import is_elsewhere, open_project, running_nodes
-from votesync_cli.flags import duration_option
-from votesync_cli.insight.bench import LoadPlan, bench_result, report_of
-from votesync_cli.progress import say
+from votesync_cli.common import GlobalOptions
+from votesync_cli.engines.context import is_remote, open_project, running_nodes
+from votesync_cli.flags import parse_duration_option
+from votesync_cli.insight.bench import LoadPlan, build_bench_result, parse_load_report
+from votesync_cli.progress import print_progress
 from votesync_cli.project.services import ComposeProject
-from votesync_cli.result import Answer
+from votesync_cli.result import CommandResult
 
 ClientsOption = Annotated[int, typer.Option("--clients", metavar="N", help="Number of sessions, spread over the nodes.")]
 InFlightOption = Annotated[int, typer.Option("--in-flight", metavar="N", help="Unacknowledged messages per session.")]
 SizeOption = Annotated[int, typer.Option("--size", metavar="BYTES", help="Length of a message.")]
-ForOption = Annotated[float, typer.Option("--for", metavar="DURATION", parser=duration_option, help="How long to measure.")]
+ForOption = Annotated[
+    float, typer.Option("--for", metavar="DURATION", parser=parse_duration_option, help="How long to measure.")
+]
 HistoryOption = Annotated[
     bool, typer.Option("--history/--no-history", help="Keep a history, so that `votesync verify` can check the messages.")
 ]
@@ -33,13 +35,13 @@ TIMEOUT_MARGIN = 30.0  # seconds allowed for starting and ending the load
 
 
 def bench(
-    common: Common,
+    common: GlobalOptions,
     clients: ClientsOption = 5,
     in_flight: InFlightOption = 1,
     size: SizeOption = 16,
     for_: ForOption = 10.0,
     history: HistoryOption = True,
-) -> Answer:
+) -> CommandResult:
     """Measure how many messages per second the running cluster acknowledges, and how fast.
 
     The messages stay in output.txt, in sessions named bench-*. The exit code is 1 if the outcome of any is unknown.
@@ -51,18 +53,20 @@ def bench(
     with open_project(common) as (engine, project):
         nodes = running_nodes(engine, project)
         if len(nodes) < len(project.nodes):
-            say(f"{len(nodes)} of {len(project.nodes)} nodes are running.")
-        command = plan.words({node.id: node.client_address for node in nodes}, f"bench-{secrets.token_hex(3)}")
+            print_progress(f"{len(nodes)} of {len(project.nodes)} nodes are running.")
+        command = plan.command_line({node.id: node.client_address for node in nodes}, f"bench-{secrets.token_hex(3)}")
         with _show_live_table(project, plan.seconds, common):
-            result = engine.run(project, nodes[0].name, command, b"", plan.seconds + TIMEOUT_MARGIN)
-    report = report_of(result.code, result.stdout, result.stderr)
+            result = engine.run_command(project, nodes[0].name, command, b"", plan.seconds + TIMEOUT_MARGIN)
+    report = parse_load_report(result.code, result.stdout, result.stderr)
     writer = nodes[0].environment.get("WRITER", "turns")
-    return bench_result(project.name, len(nodes), writer, report)
+    return build_bench_result(project.name, len(nodes), writer, report)
 
 
-def _show_live_table(project: ComposeProject, seconds: float, common: Common) -> contextlib.AbstractContextManager[object]:
+def _show_live_table(
+    project: ComposeProject, seconds: float, common: GlobalOptions
+) -> contextlib.AbstractContextManager[object]:
     """Return a context that shows how fast the shared file grows, if it is on this machine and stderr is a terminal."""
-    if common.json or not common.redraw or not sys.stderr.isatty() or is_elsewhere(common, project):
+    if common.json or not common.can_redraw or not sys.stderr.isatty() or is_remote(common, project):
         return contextlib.nullcontext()
     from votesync_cli.views.bench import live_table
 

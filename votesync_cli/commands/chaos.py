@@ -13,33 +13,33 @@ from typing import Annotated, Any
 
 import typer
 
-from node_runtime.net.faults import INNER_KINDS
+from node_runtime.net.faults import LOCAL_KINDS
 from node_runtime.protocol.messages import MAX_NODES
 from votesync_cli import completions
 from votesync_cli.actions.start import start_cluster
 from votesync_cli.chaos import judge
 from votesync_cli.chaos.fault_words import FAULT_KINDS
-from votesync_cli.chaos.inject import ANSWER_WITHIN, takes_faults
-from votesync_cli.chaos.plan import CHAOS_KINDS, PlannedFault, draw, schedule, without_roles
-from votesync_cli.chaos.results import ChaosResult, doubts_of, time_line
+from votesync_cli.chaos.inject import RESPONSE_TIMEOUT_S, allows_faults
+from votesync_cli.chaos.plan import CHAOS_KINDS, PlannedFault, draw_chaos_plan, schedule_table, without_roles
+from votesync_cli.chaos.results import ChaosResult, find_inconclusive_reasons, timeline_table
 from votesync_cli.chaos.run import ChaosRun
-from votesync_cli.common import Common
-from votesync_cli.engines.base import Engine, Observed
-from votesync_cli.engines.context import compose_file, open_engine, open_project, read_project
-from votesync_cli.engines.node_status import ask_nodes
+from votesync_cli.common import GlobalOptions
+from votesync_cli.engines.base import Engine, ServiceState
+from votesync_cli.engines.context import compose_file_path, open_engine, open_project, read_project
+from votesync_cli.engines.node_status import query_node_statuses
 from votesync_cli.errors import CommandFailed, UsageError
-from votesync_cli.flags import ClusterOptions, duration_option
-from votesync_cli.progress import say
+from votesync_cli.flags import ClusterOptions, parse_duration_option
+from votesync_cli.progress import print_progress
 from votesync_cli.project import project_files
 from votesync_cli.project.services import ComposeProject
-from votesync_cli.result import Answer, Part, plural
+from votesync_cli.result import CommandResult, PagePart, plural
 from votesync_cli.runs import recorder
-from votesync_cli.runs.case import Case
+from votesync_cli.runs.case import RunEvidence
 from votesync_cli.verify.verdict import Report
 
 SeedOption = Annotated[int | None, typer.Option("--seed", metavar="N", help="Repeat the faults of an earlier run.")]
 LengthOption = Annotated[
-    float, typer.Option("--for", metavar="DURATION", parser=duration_option, help="How long to inject faults.")
+    float, typer.Option("--for", metavar="DURATION", parser=parse_duration_option, help="How long to inject faults.")
 ]
 KindsOption = Annotated[
     str | None,
@@ -47,7 +47,7 @@ KindsOption = Annotated[
         "--kinds",
         metavar="A,B,…",
         help=f"Inject only these: {', '.join(CHAOS_KINDS)}.",
-        autocompletion=completions.listed(*CHAOS_KINDS),
+        autocompletion=completions.from_choices(*CHAOS_KINDS),
     ),
 ]
 NodesOption = Annotated[
@@ -57,21 +57,21 @@ NodesOption = Annotated[
 DrainOption = Annotated[
     float,
     typer.Option(
-        "--drain", metavar="DURATION", parser=duration_option, help="How long the cluster may take to recover afterwards."
+        "--drain", metavar="DURATION", parser=parse_duration_option, help="How long the cluster may take to recover afterwards."
     ),
 ]
 DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Only print the schedule.")]
 
 
 def chaos(
-    common: Common,
+    common: GlobalOptions,
     seed: SeedOption = None,
     for_: LengthOption = 60.0,
     kinds: KindsOption = None,
     nodes: NodesOption = None,
     drain: DrainOption = 60.0,
     dry_run: DryRunOption = False,
-) -> ChaosResult | Answer:
+) -> ChaosResult | CommandResult:
     """Inject random faults into a cluster under load, heal them, then verify the file.
 
     Starts a cluster if none is running. The exit code is 0 for PASS, 1 for FAIL and 3 for INCONCLUSIVE.
@@ -84,12 +84,12 @@ def chaos(
         seed = secrets.randbelow(2**32)
     if dry_run:
         count = nodes or 5
-        if not nodes and compose_file(common).exists():
+        if not nodes and compose_file_path(common).exists():
             count = len(read_project(common).nodes)
-        steps = draw(seed, for_, count, count, fault_kinds)
-        return Answer((f"Seed {seed}: {plural(len(steps), 'fault')}.", schedule(steps)), list(map(asdict, steps)))
+        steps = draw_chaos_plan(seed, for_, count, count, fault_kinds)
+        return CommandResult((f"Seed {seed}: {plural(len(steps), 'fault')}.", schedule_table(steps)), list(map(asdict, steps)))
     project = _ensure_cluster(common, nodes)
-    if not takes_faults(project) and not set(FAULT_KINDS).isdisjoint(fault_kinds):
+    if not allows_faults(project) and not set(FAULT_KINDS).isdisjoint(fault_kinds):
         raise CommandFailed(
             f"Fault injection is off in project {project.name}.",
             "Start it with `votesync up --faults`, or use --kinds kill,pause,stop,client.",
@@ -97,11 +97,11 @@ def chaos(
     with open_engine(common, project) as engine:
         if project.links is not None:
             # These faults are injected inside a node, which is impossible with custom nodes.
-            fault_kinds = tuple(kind for kind in fault_kinds if kind not in INNER_KINDS)
+            fault_kinds = tuple(kind for kind in fault_kinds if kind not in LOCAL_KINDS)
             if not fault_kinds:
                 raise UsageError(f"--kinds {kinds} works only on votesync's own nodes.", "Choose others, or omit --kinds.")
-        steps = draw(seed, for_, len(project.nodes), len(project.clients), fault_kinds)
-        statuses = ask_nodes(engine, project, ANSWER_WITHIN)
+        steps = draw_chaos_plan(seed, for_, len(project.nodes), len(project.clients), fault_kinds)
+        statuses = query_node_statuses(engine, project, RESPONSE_TIMEOUT_S)
         if not any("role" in (node.status or {}) for node in statuses):
             steps = without_roles(steps)
         return _run_chaos(engine, project, steps, seed, for_, drain)
@@ -116,23 +116,23 @@ def _parse_kinds(text: str | None) -> tuple[str, ...]:
     return kinds
 
 
-def _ensure_cluster(common: Common, nodes: int | None) -> ComposeProject:
+def _ensure_cluster(common: GlobalOptions, nodes: int | None) -> ComposeProject:
     """Return the running project, and start it first if necessary."""
-    if compose_file(common).exists():
+    if compose_file_path(common).exists():
         with open_project(common) as (engine, project):
             services = engine.observe(project)
             if any(service.role == "node" for service in services):
                 if nodes not in (None, len(project.nodes)):
                     raise UsageError(f"Project {project.name} has {len(project.nodes)} nodes, not {nodes}.", "Omit --nodes.")
-                refuse_half(project, services)
+                require_all_nodes_running(project, services)
                 return project
     options = ClusterOptions(nodes=nodes, messages=1_000_000, rate=50.0, in_flight=4, faults=True)
     project = start_cluster(common, options).project
-    say(f"Started project {project.name} with {plural(len(project.nodes), 'node')}.")
+    print_progress(f"Started project {project.name} with {plural(len(project.nodes), 'node')}.")
     return project
 
 
-def refuse_half(project: ComposeProject, services: Sequence[Observed]) -> None:
+def require_all_nodes_running(project: ComposeProject, services: Sequence[ServiceState]) -> None:
     """Refuse a cluster with nodes that are already down, since the verdict would be wrong.
 
     Raises: CommandFailed.
@@ -142,7 +142,7 @@ def refuse_half(project: ComposeProject, services: Sequence[Observed]) -> None:
     for node in project.nodes:
         state = states.get(node.name, "missing")
         if state != "running":
-            down.append(f"{node.title} {state}")
+            down.append(f"{node.display_name} {state}")
     if down:
         raise CommandFailed(f"Some nodes are not running: {', '.join(down)}.", "Run `votesync up` to start them.")
 
@@ -152,21 +152,21 @@ def _run_chaos(
 ) -> ChaosResult:
     """Inject the faults, wait until the healed cluster has written everything, and verify the result."""
     record = _create_record_dir(project, steps, seed)
-    say(f"Seed {seed}: {len(steps)} faults in {seconds:g} s, recorded in {record}.")
-    say(_render_text([schedule(steps)]).rstrip())
-    engine.fetch(project)
+    print_progress(f"Seed {seed}: {len(steps)} faults in {seconds:g} s, recorded in {record}.")
+    print_progress(_render_text([schedule_table(steps)]).rstrip())
+    engine.fetch_files(project)
     traffic = judge.ClientTraffic.begin(project)
     since = time.time()
     run = ChaosRun(engine, project, steps, record / "deeds.jsonl")
-    run.carry_out()
-    say("All faults are healed. Waiting for the nodes to write everything.")
-    undrained = judge.drain(engine, project, traffic, drain_timeout)
-    say("The clients are stopped, the nodes keep running. `votesync up` restarts the clients.")
-    case = Case.live(project, engine, patience=ANSWER_WITHIN)
+    run.execute()
+    print_progress("All faults are healed. Waiting for the nodes to write everything.")
+    undrained = judge.wait_for_recovery(engine, project, traffic, drain_timeout)
+    print_progress("The clients are stopped, the nodes keep running. `votesync up` restarts the clients.")
+    case = RunEvidence.from_project(project, engine, wait_seconds=RESPONSE_TIMEOUT_S)
     report = _verify(case)
-    logs = judge.vote_events(case.logs.by_node(), since)
-    violations = list(run.ended_alone.values())
-    if not run.not_started:  # a cluster with nodes missing cannot be expected to drain
+    logs = judge.vote_events(case.logs.lines_by_node(), since)
+    violations = list(run.unexpected_exits.values())
+    if not run.start_errors:  # a cluster with nodes missing cannot be expected to drain
         violations += undrained
     if report.exit_code == 1:
         violations.append(report.sentence)
@@ -174,14 +174,14 @@ def _run_chaos(
     outcomes = tuple(sorted(run.outcomes, key=lambda outcome: outcome.number))
     timeline = None
     if violations:
-        votes = judge.evidence_against(report)
+        votes = judge.counterexample_votes(report)
         vote_times = [float(vote["ts"]) for vote in votes if isinstance(vote.get("ts"), int | float)]
-        timeline = time_line(list(judge.timeline_rows(outcomes, events, votes)), vote_times)
+        timeline = timeline_table(list(judge.timeline_rows(outcomes, events, votes)), vote_times)
         project_files.write_file(record / "votes.jsonl", "".join(f"{line}\n" for _, line in logs))
     counts = judge.count_activity(traffic, outcomes, events)
-    stuck = [f"{name} could not be restarted: {reason}" for name, reason in run.not_started.items()]
-    unchecked = judge.unchecked(report) if project.links is None else []  # custom nodes need not log their votes
-    doubts = (*stuck, *doubts_of(outcomes, counts, len(project.clients), unchecked))
+    stuck = [f"{name} could not be restarted: {reason}" for name, reason in run.start_errors.items()]
+    unchecked = judge.rules_without_evidence(report) if project.links is None else []  # custom nodes need not log their votes
+    doubts = (*stuck, *find_inconclusive_reasons(outcomes, counts, len(project.clients), unchecked))
     result = ChaosResult(
         seed, seconds, outcomes, counts, tuple(violations), doubts, report.page, timeline, record, report.summary.text
     )
@@ -189,8 +189,8 @@ def _run_chaos(
     return result
 
 
-def _verify(case: Case) -> Report:
-    report = case.check(case.evidence(keep_logs=True))
+def _verify(case: RunEvidence) -> Report:
+    report = case.check(case.read_for_checker(keep_logs=True))
     case.save_verdict("verify", report.to_json())
     return report
 
@@ -199,21 +199,21 @@ def _create_record_dir(project: ComposeProject, steps: Sequence[PlannedFault], s
     """Create the directory for the schedule and the verdict."""
     record = project.state_dir / "chaos" / f"{datetime.now(UTC):%Y%m%dT%H%M%S}-{seed}"
     _write_json_lines(record / "schedule.jsonl", list(map(asdict, steps)))
-    recorder.note_chaos(project, record)
+    recorder.record_chaos(project, record)
     return record
 
 
-def _save_verdict(case: Case, result: ChaosResult) -> None:
+def _save_verdict(case: RunEvidence, result: ChaosResult) -> None:
     """Save the verdict as text and as JSON."""
     project_files.write_file(result.record / "verdict.txt", _render_text(result.page))
     _write_json_lines(result.record / "verdict.jsonl", list(result.to_json()))
     case.save_verdict("chaos", result.to_json())
 
 
-def _render_text(page: Sequence[Part]) -> str:
-    from votesync_cli.views.page import text  # rich would slow down `--help`
+def _render_text(page: Sequence[PagePart]) -> str:
+    from votesync_cli.views.page import render_page_text  # rich would slow down `--help`
 
-    return text(page)
+    return render_page_text(page)
 
 
 def _write_json_lines(path: Path, rows: Sequence[dict[str, Any]]) -> None:

@@ -8,7 +8,7 @@ from typing import Annotated, Literal, get_args
 
 import typer
 
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.errors import UsageError
 from votesync_cli.result import Said
 
@@ -20,7 +20,7 @@ ShellArgument = Annotated[
 ]
 
 
-def completion(common: Common, shell: ShellArgument = None) -> Said:
+def completion(common: GlobalOptions, shell: ShellArgument = None) -> Said:
     """Print a script that completes commands, options, nodes and runs when you press TAB.
 
     Examples:

@@ -10,15 +10,15 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from node_runtime import platform
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines import choice
-from votesync_cli.engines.context import compose_file, read_project
-from votesync_cli.engines.local.ports import is_free
+from votesync_cli.engines.context import compose_file_path, read_project
+from votesync_cli.engines.local.ports import is_port_free
 from votesync_cli.errors import VotesyncError, importing
-from votesync_cli.programs import output_of
+from votesync_cli.programs import command_output
 from votesync_cli.project import project_files
 from votesync_cli.project.spec import CLIENT_PORT, DEFAULT_BASE_IMAGE, PEER_PORT
-from votesync_cli.result import Answer, Table, plural
+from votesync_cli.result import CommandResult, Table, plural
 
 MIN_FREE_BYTES = 512 * 1024 * 1024  # enough for an image, five journals and some reserve
 PORTS_TO_CHECK = 5
@@ -45,13 +45,13 @@ class Check:
         return {"name": self.name, "ok": self.ok, "found": self.found, "mend": self.fix, "needed": self.needed}
 
 
-def doctor(common: Common) -> Answer:
+def doctor(common: GlobalOptions) -> CommandResult:
     """Check Python, Docker, the directory, the disk and the ports. The exit code is 4 if a requirement is missing.
 
     Examples:
       votesync doctor --engine swarm    also check the hosts and their ports
     """
-    directory = compose_file(common).parent
+    directory = compose_file_path(common).parent
     checks = [
         _check_python(),
         _check_platform(),
@@ -65,14 +65,14 @@ def doctor(common: Common) -> Answer:
     ]
     if common.engine == "swarm":
         checks += _check_hosts()
-    return checklist(checks)
+    return summarize_checks(checks)
 
 
-def checklist(checks: Sequence[Check]) -> Answer:
+def summarize_checks(checks: Sequence[Check]) -> CommandResult:
     """Return a table with a row for each check, and exit code 4 if a requirement is missing."""
     table = Table(("check", "state", "found", "fix"), tuple(check.cells() for check in checks))
     is_missing = any(check.needed and not check.ok for check in checks)
-    return Answer((table,), [check.to_json() for check in checks], 4 if is_missing else 0)
+    return CommandResult((table,), [check.to_json() for check in checks], 4 if is_missing else 0)
 
 
 def _check_python() -> Check:
@@ -83,7 +83,7 @@ def _check_python() -> Check:
 def _check_platform() -> Check:
     """Report which engines can run here. docs/reference/platforms.md says how each was tested."""
     engines = "containers and local processes" if platform.IS_POSIX else "containers; local processes need WSL"
-    return Check("platform", True, f"{platform.name()}: {engines}", needed=False)
+    return Check("platform", True, f"{platform.system_name()}: {engines}", needed=False)
 
 
 def _check_venv() -> Check:
@@ -95,7 +95,7 @@ def _check_venv() -> Check:
     return Check("venv", ok, detail, f"sudo apt install {package}", needed=False)
 
 
-def _check_docker(common: Common) -> Check:
+def _check_docker(common: GlobalOptions) -> Check:
     needed = common.engine == "docker" or not platform.IS_POSIX  # Windows has no local engine
     try:
         choice.connect_engine("docker").close()
@@ -107,9 +107,9 @@ def _check_docker(common: Common) -> Check:
 
 def _check_compose() -> Check:
     for command in ("docker compose", "docker-compose"):
-        if version := output_of([*command.split(), "version", "--short"], 10):
+        if version := command_output([*command.split(), "version", "--short"], 10):
             return Check("compose", True, f"{command} {version}", needed=False)
-    if platform.name() in {"Linux", "WSL"}:
+    if platform.system_name() in {"Linux", "WSL"}:
         install = "sudo apt install docker-compose-plugin (or docker-compose)"
     else:
         install = "Docker Desktop has it"
@@ -118,7 +118,7 @@ def _check_compose() -> Check:
 
 
 def _check_directory(directory: Path) -> Check:
-    uid, gid = project_files.person()
+    uid, gid = project_files.invoking_user()
     for path in (directory, directory / "shared_data", directory / ".votesync"):
         fix = f"sudo chown -R {uid}:{gid} '{path}'" if platform.IS_POSIX else "Use a directory in your home folder."
         if path.exists() and not os.access(path, os.W_OK | os.X_OK):
@@ -135,7 +135,7 @@ def _check_disk(directory: Path) -> Check:
 
 def _check_ports() -> Check:
     ports = [*range(CLIENT_PORT, CLIENT_PORT + PORTS_TO_CHECK), *range(PEER_PORT, PEER_PORT + PORTS_TO_CHECK)]
-    taken = [str(port) for port in ports if not is_free(port)]
+    taken = [str(port) for port in ports if not is_port_free(port)]
     if taken:
         detail = f"{', '.join(taken)} are in use on 127.0.0.1; votesync picks others"
     else:
@@ -148,20 +148,20 @@ def _check_ports() -> Check:
 def _check_hosts() -> list[Check]:
     """Check for each host of the swarm that the other hosts and this machine can reach its ports."""
     with importing():
-        from votesync_cli.engines.swarm.examine import examine
+        from votesync_cli.engines.swarm.examine import check_hosts
 
     image = os.environ.get("VOTESYNC_BASE_IMAGE") or DEFAULT_BASE_IMAGE
     fix = "Open the port in the firewalls between these hosts: docs/guides/hosts.md lists all that are needed."
     try:
-        hosts = examine(image)
+        hosts = check_hosts(image)
     except VotesyncError as error:
         return [Check("swarm", False, error.message, error.hint)]
     reachable = "reached by this machine and by all hosts"
     return [Check(f"host {name}", not problems, "; ".join(problems) or reachable, fix) for name, problems in hosts.items()]
 
 
-def _check_compose_file(common: Common) -> Check:
-    path = compose_file(common)
+def _check_compose_file(common: GlobalOptions) -> Check:
+    path = compose_file_path(common)
     if not path.exists():
         return Check("compose file", True, f"no {path.name} yet; `votesync up` writes one", needed=False)
     try:

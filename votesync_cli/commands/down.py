@@ -8,15 +8,15 @@ from typing import Annotated
 import typer
 
 from votesync_cli.actions.remove import remove_cluster
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines import choice
-from votesync_cli.engines.context import open_engine, read_or_bare
+from votesync_cli.engines.context import open_engine, read_project_or_empty
 from votesync_cli.project import journals
 from votesync_cli.result import Said, plural
 
 
 def down(
-    common: Common,
+    common: GlobalOptions,
     volumes: Annotated[bool, typer.Option("-v", "--volumes", help="Also remove the nodes' journals.")] = False,
     keep: Annotated[bool, typer.Option("--keep/--no-keep", help="Record the run under .votesync/runs.")] = True,
 ) -> Said:
@@ -26,15 +26,15 @@ def down(
       votesync down
       votesync down -v    also remove the journals
     """
-    project = read_or_bare(common)
-    lock = choice.alone(project, 10.0) if project.state_dir.is_dir() else contextlib.nullcontext()
+    project = read_project_or_empty(common)
+    lock = choice.project_lock(project, 10.0) if project.state_dir.is_dir() else contextlib.nullcontext()
     with lock, open_engine(common, project) as engine:
         result = remove_cluster(engine, project, record=keep, volumes=volumes)
     removed = result.services
     run = result.run
     if volumes:
-        journals.forget_members(project)
-        journals.forget_marks(project)
+        journals.clear_member_count(project)
+        journals.remove_markers(project)
     outcome = f"removed {plural(len(removed), 'service')}" if removed else "nothing to remove"
     text = f"{project.name}: {outcome}."
     if project.services and project.output.exists():

@@ -7,15 +7,15 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.errors import Inconclusive, UsageError
 from votesync_cli.flags import HistoryOption, RunOption, VotesOption
 from votesync_cli.insight.explain import Explanation
 from votesync_cli.insight.explain_custom import explain_custom
 from votesync_cli.insight.lookup import explain_line, explain_message, explain_round
-from votesync_cli.runs.case import Overrides, open_case
+from votesync_cli.runs.case import EvidenceOverrides, open_run_evidence
 from votesync_cli.runs.custom import read_custom_run
-from votesync_cli.runs.locate import find_subject
+from votesync_cli.runs.locate import find_evidence_source
 
 TARGET_PATTERN = re.compile(
     r"[lL]?(?P<line>0*[1-9]\d{0,14})|[rR](?P<round>\d{1,15})|(?P<session>[\w.:-]{1,64}):(?P<seq>\d{1,16})", re.ASCII
@@ -27,7 +27,7 @@ TargetArgument = Annotated[
 
 
 def explain(
-    common: Common, what: TargetArgument, run: RunOption = None, votes: VotesOption = None, history: HistoryOption = None
+    common: GlobalOptions, what: TargetArgument, run: RunOption = None, votes: VotesOption = None, history: HistoryOption = None
 ) -> Explanation:
     """Explain how a block got into the file: when it was sent, proposed, voted on and written, and its longest wait.
 
@@ -40,21 +40,21 @@ def explain(
     if target is None:
         hint = "Use 40 for line 40, r12 for round 12, 2:3 for message 3 of client 2."
         raise UsageError(f"{what!r} is not a line, a round or a message.", hint)
-    overrides = Overrides(history, votes).checked()
-    subject = find_subject(common, run, needs_votes=votes is None)
-    with open_case(common, subject, overrides) as case:
-        index = case.index_votes(earlier=True)
+    overrides = EvidenceOverrides(history, votes).validated()
+    subject = find_evidence_source(common, run, needs_votes=votes is None)
+    with open_run_evidence(common, subject, overrides) as case:
+        index = case.index_votes(with_earlier_runs=True)
         recording = read_custom_run(case, index)
         if recording is not None:
-            return explain_custom(target, recording, case.lines())
+            return explain_custom(target, recording, case.file_lines())
     if target["round"]:
-        return explain_round(what, int(target["round"]), index, case.lines())
+        return explain_round(what, int(target["round"]), index, case.file_lines())
     if target["session"]:
-        return explain_message(what, (target["session"], int(target["seq"])), index, case.history_lines, case.lines())
+        return explain_message(what, (target["session"], int(target["seq"])), index, case.history_lines, case.file_lines())
     if not case.file.is_file():
         raise Inconclusive("There is no output.txt.", "Name a recorded run with --run, or ask for a round (r12).")
     line = int(target["line"])
-    explanation = explain_line(what, line, index, case.history_lines, case.lines())
+    explanation = explain_line(what, line, index, case.history_lines, case.file_lines())
     if explanation is None:
         raise Inconclusive(f"{case.file} has no block or separator on line {line}.", "To count its lines: wc -l output.txt")
     return explanation

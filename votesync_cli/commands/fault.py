@@ -16,13 +16,13 @@ from votesync_cli.actions.faults import heal_faults, start_fault
 from votesync_cli.chaos import inject
 from votesync_cli.chaos.fault_words import FAULT_KINDS
 from votesync_cli.chaos.inject import FaultDone
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.context import open_project
-from votesync_cli.flags import duration_option
-from votesync_cli.result import Answer
-from votesync_cli.verbs import Verbs
+from votesync_cli.flags import parse_duration_option
+from votesync_cli.result import CommandResult
+from votesync_cli.verbs import CommandApp
 
-fault = Verbs(
+fault = CommandApp(
     no_args_is_help=True,
     help="""Inject faults into links, clocks and disks, list them, heal them.
 
@@ -39,7 +39,7 @@ DelayArgument = Annotated[list[str], typer.Argument(metavar="[LINK] DURATION", a
 ShareArgument = Annotated[list[str] | None, typer.Argument(metavar="[LINK] [PERCENT]", autocompletion=completions.nodes)]
 KindsArgument = Annotated[
     list[str] | None,
-    typer.Argument(metavar="[FAULT]...", help="Heal only these.", autocompletion=completions.listed(*FAULT_KINDS)),
+    typer.Argument(metavar="[FAULT]...", help="Heal only these.", autocompletion=completions.from_choices(*FAULT_KINDS)),
 ]
 
 
@@ -48,15 +48,16 @@ class FaultOptions:
     """The duration of a fault (None: until it is healed), and the seed of its random choices."""
 
     seconds: Annotated[
-        float | None, typer.Option("--for", metavar="DURATION", parser=duration_option, help="Heal the fault after this time.")
+        float | None,
+        typer.Option("--for", metavar="DURATION", parser=parse_duration_option, help="Heal the fault after this time."),
     ] = None
     seed: Annotated[
         int | None, typer.Option("--seed", metavar="N", min=0, max=2**63 - 1, help="Repeat the same random choices.")
     ] = None
 
 
-@fault.verb()
-def partition(common: Common, groups: GroupsArgument, options: FaultOptions) -> FaultDone:
+@fault.register()
+def partition(common: GlobalOptions, groups: GroupsArgument, options: FaultOptions) -> FaultDone:
     """Split the cluster into groups that cannot reach each other. Nodes that are not named form one more group.
 
     Examples:
@@ -66,8 +67,8 @@ def partition(common: Common, groups: GroupsArgument, options: FaultOptions) -> 
     return start_fault(common, ["partition", *groups], options.seconds, options.seed)
 
 
-@fault.verb()
-def cut(common: Common, link: LinkArgument, options: FaultOptions) -> FaultDone:
+@fault.register()
+def cut(common: GlobalOptions, link: LinkArgument, options: FaultOptions) -> FaultDone:
     """Drop everything that is sent over a link.
 
     Examples:
@@ -77,8 +78,8 @@ def cut(common: Common, link: LinkArgument, options: FaultOptions) -> FaultDone:
     return start_fault(common, ["cut", link], options.seconds, options.seed)
 
 
-@fault.verb()
-def delay(common: Common, link: DelayArgument, options: FaultOptions) -> FaultDone:
+@fault.register()
+def delay(common: GlobalOptions, link: DelayArgument, options: FaultOptions) -> FaultDone:
     """Delay everything that is sent over a link.
 
     Examples:
@@ -88,8 +89,8 @@ def delay(common: Common, link: DelayArgument, options: FaultOptions) -> FaultDo
     return start_fault(common, ["delay", *link], options.seconds, options.seed)
 
 
-@fault.verb()
-def rate(common: Common, link: RateArgument, options: FaultOptions) -> FaultDone:
+@fault.register()
+def rate(common: GlobalOptions, link: RateArgument, options: FaultOptions) -> FaultDone:
     """Limit how much a link carries per second. The excess is queued.
 
     Examples:
@@ -102,12 +103,12 @@ def rate(common: Common, link: RateArgument, options: FaultOptions) -> FaultDone
 def _add_random_fault(kind: str, effect: str) -> None:
     """Add a subcommand for a fault that affects a share of the messages."""
 
-    def inject_random_fault(common: Common, options: FaultOptions, link: ShareArgument = None) -> FaultDone:
+    def inject_random_fault(common: GlobalOptions, options: FaultOptions, link: ShareArgument = None) -> FaultDone:
         return start_fault(common, [kind, *(link or ())], options.seconds, options.seed)
 
     help_ = f"{effect} a share of the messages. Default: 10% on every link.\n\nExamples:\n  votesync fault {kind} 4 30%"
     inject_random_fault.__doc__ = help_
-    fault.verb(kind)(inject_random_fault)
+    fault.register(kind)(inject_random_fault)
 
 
 _add_random_fault("drop", "Drop")
@@ -115,9 +116,9 @@ _add_random_fault("dup", "Duplicate")
 _add_random_fault("reorder", "Reorder")
 
 
-@fault.verb(context_settings={"ignore_unknown_options": True})  # -2s is an amount
+@fault.register(context_settings={"ignore_unknown_options": True})  # -2s is an amount
 def skew(
-    common: Common,
+    common: GlobalOptions,
     nodes: TargetsArgument,
     amount: Annotated[str, typer.Argument(metavar="AMOUNT", help="Offset of the clocks, such as +2s or -300ms.")],
     options: FaultOptions,
@@ -131,9 +132,9 @@ def skew(
     return start_fault(common, ["skew", nodes, amount], options.seconds, options.seed)
 
 
-@fault.verb()
+@fault.register()
 def fsync(
-    common: Common,
+    common: GlobalOptions,
     nodes: TargetsArgument,
     delay: Annotated[str, typer.Argument(metavar="DURATION", help="How much longer each fsync takes, up to 1s.")],
     options: FaultOptions,
@@ -146,8 +147,8 @@ def fsync(
     return start_fault(common, ["fsync", nodes, delay], options.seconds, options.seed)
 
 
-@fault.verb()
-def eio(common: Common, nodes: TargetsArgument, options: FaultOptions) -> FaultDone:
+@fault.register()
+def eio(common: GlobalOptions, nodes: TargetsArgument, options: FaultOptions) -> FaultDone:
     """Make fsync of the shared file fail (EIO). The nodes keep running and rewrite what may be lost.
 
     Examples:
@@ -156,8 +157,8 @@ def eio(common: Common, nodes: TargetsArgument, options: FaultOptions) -> FaultD
     return start_fault(common, ["eio", nodes], options.seconds, options.seed)
 
 
-@fault.verb()
-def move(common: Common, nodes: TargetsArgument, options: FaultOptions) -> FaultDone:
+@fault.register()
+def move(common: GlobalOptions, nodes: TargetsArgument, options: FaultOptions) -> FaultDone:
     """Disconnect clients, so that they move to other nodes. They return when the fault ends.
 
     Examples:
@@ -166,15 +167,15 @@ def move(common: Common, nodes: TargetsArgument, options: FaultOptions) -> Fault
     return start_fault(common, ["move", nodes], options.seconds, options.seed)
 
 
-@fault.verb("list")
-def list_faults(common: Common) -> Answer:
+@fault.register("list")
+def list_faults(common: GlobalOptions) -> CommandResult:
     """List the active faults."""
     with open_project(common) as (engine, project):
         return inject.active_faults(engine, project)
 
 
-@fault.verb()
-def heal(common: Common, kinds: KindsArgument = None) -> FaultDone:
+@fault.register()
+def heal(common: GlobalOptions, kinds: KindsArgument = None) -> FaultDone:
     """Heal all faults, or only some kinds of them.
 
     Examples:

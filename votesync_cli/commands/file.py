@@ -12,17 +12,17 @@ from typing import Annotated
 
 import typer
 
-from node_runtime.client.entries import Entry, LogReplaced, Parser
+from node_runtime.client.entries import Entry, EntryParser, LogReplaced
 from node_runtime.client.read_cursor import Cursor
 from node_runtime.client.read_file import read_chunk
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.base import Engine
-from votesync_cli.engines.context import is_elsewhere, joined, open_engine, read_project
-from votesync_cli.engines.polling import POLL
+from votesync_cli.engines.context import is_remote, lines_from_chunks, open_engine, read_project
+from votesync_cli.engines.polling import POLL_INTERVAL
 from votesync_cli.errors import CommandFailed, Inconclusive, TimedOut, VotesyncError
-from votesync_cli.flags import point_in_time
-from votesync_cli.jsonlines import pick
-from votesync_cli.progress import say
+from votesync_cli.flags import parse_point_in_time
+from votesync_cli.jsonlines import pick_attributes
+from votesync_cli.progress import print_progress
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.streams import stop_if_output_is_closed
 
@@ -51,7 +51,7 @@ AccessOption = Annotated[
 
 
 def file(
-    common: Common,
+    common: GlobalOptions,
     follow: FollowOption = False,
     messages: MessagesOption = False,
     session: SessionOption = None,
@@ -69,7 +69,7 @@ def file(
       votesync file --after 4410          the messages after this offset
       votesync file --access team.votesync --follow
     """
-    earliest = point_in_time(since, time.time()) if since is not None else 0.0
+    earliest = parse_point_in_time(since, time.time()) if since is not None else 0.0
     cursor = Cursor(after)
     if access is not None:
         source = _read_from_nodes(access, cursor, follow=follow)
@@ -102,7 +102,7 @@ def _flush_between(chunks: Chunks) -> Chunks:
 
 
 def _print_messages(chunks: Iterable[bytes], cursor: Cursor, session: str | None, earliest: float, *, as_json: bool) -> None:
-    parser = Parser()
+    parser = EntryParser()
     for chunk in chunks:
         for entry in parser.feed(chunk, end=cursor.position):
             if session in (None, entry.session) and entry.time.timestamp() >= earliest:
@@ -110,23 +110,25 @@ def _print_messages(chunks: Iterable[bytes], cursor: Cursor, session: str | None
 
 
 def _to_json(entry: Entry) -> str:
-    facts = pick(entry, "text", "session") | {"time": entry.time.isoformat()} | pick(entry, "node", "offset")
+    facts = (
+        pick_attributes(entry, "text", "session") | {"time": entry.time.isoformat()} | pick_attributes(entry, "node", "offset")
+    )
     return json.dumps(facts, ensure_ascii=False)
 
 
 def _print_lines_as_json(chunks: Iterable[bytes]) -> None:
-    for number, line in enumerate(joined(chunks), 1):
+    for number, line in enumerate(lines_from_chunks(chunks), 1):
         sys.stdout.write(json.dumps({"line": number, "text": line.decode(errors="replace")}, ensure_ascii=False) + "\n")
 
 
 def _read_from_nodes(access: Path, cursor: Cursor, *, follow: bool) -> Chunks:
     """Yield the file as the nodes of an access file send it."""
-    from node_runtime.client.places import ClusterPlace, Locator
+    from node_runtime.client.places import ClusterLocation, Locator
     from node_runtime.client.read_blocking import read_chunks
     from votesync_cli.actions.access_file import load_access
 
     locator = Locator(access)
-    locator.known = ClusterPlace(load_access(access))
+    locator.cached_location = ClusterLocation(load_access(access))
     try:
         yield from read_chunks(locator, cursor, follow=follow, timeout=NETWORK_TIMEOUT_S)
     except TimeoutError as error:
@@ -136,16 +138,16 @@ def _read_from_nodes(access: Path, cursor: Cursor, *, follow: bool) -> Chunks:
         raise CommandFailed(str(error), "On the cluster's machine, `votesync file` reads the file itself.") from None
 
 
-def _read_project_file(common: Common, project: ComposeProject, cursor: Cursor, *, follow: bool) -> Chunks:
+def _read_project_file(common: GlobalOptions, project: ComposeProject, cursor: Cursor, *, follow: bool) -> Chunks:
     """Yield the project's file. Where one copy ends another can continue, since each is a prefix of the longest."""
     with contextlib.ExitStack() as stack:
         engine = None
-        is_mirror = is_elsewhere(common, project)  # then the local file may lag behind
+        is_mirror = is_remote(common, project)  # then the local file may lag behind
         if is_mirror:
             try:
                 engine = stack.enter_context(open_engine(common, project))
             except VotesyncError as error:
-                say(f"note: this is only what was copied to this machine: {error.message}")
+                print_progress(f"note: this is only what was copied to this machine: {error.message}")
         complete_at = time.monotonic()
         while True:
             end = yield from _read_local_file(project, cursor, whole_lines=follow)
@@ -159,7 +161,7 @@ def _read_project_file(common: Common, project: ComposeProject, cursor: Cursor, 
             elif time.monotonic() - complete_at > REPAIR_S:
                 raise _truncated_error(project)
             yield b""
-            time.sleep(POLL)
+            time.sleep(POLL_INTERVAL)
     if not cursor.position and not project.output.exists():
         raise Inconclusive(f"There is no {project.output} yet.", "It appears with the first message: votesync send hello")
     if not cursor.is_within(end):
@@ -184,12 +186,12 @@ def _read_from_hosts(engine: Engine, project: ComposeProject, cursor: Cursor, wa
     node, because a cluster that is being written always has a little more.
     """
     ends_left = len(project.nodes)
-    while ends_left and (chunk := engine.news(project, cursor.position, wait)):
+    while ends_left and (chunk := engine.read_remote_output(project, cursor.position, wait)):
         if len(chunk) < FULL_CHUNK:
             ends_left -= 1
         overlap = cursor.position - cursor.start
         if overlap:  # read some known bytes again, to check that it is still the same log
-            cursor.accept(cursor.start, engine.news(project, cursor.start, 0.0)[:overlap])
+            cursor.accept(cursor.start, engine.read_remote_output(project, cursor.start, 0.0)[:overlap])
         yield cursor.accept(cursor.position, chunk)
 
 

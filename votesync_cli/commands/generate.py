@@ -2,23 +2,23 @@
 
 from __future__ import annotations
 
-from votesync_cli.actions.draft import drafted, save_draft
-from votesync_cli.common import Common
+from votesync_cli.actions.draft import draft_compose_file, save_draft
+from votesync_cli.common import GlobalOptions
 from votesync_cli.flags import ClusterOptions, ForceOption
 from votesync_cli.result import Said, plural
 
 
-def generate(common: Common, cluster: ClusterOptions, force: ForceOption = False) -> Said:
+def generate(common: GlobalOptions, cluster: ClusterOptions, force: ForceOption = False) -> Said:
     """Write compose.yml and the build context of its image, so that `docker compose up` works too.
 
     Examples:
       votesync generate --nodes 3
       votesync generate --publish 7000    node 0 on port 7000, node 1 on 7001, …
     """
-    draft = drafted(common, cluster, force=force, anew=True)
+    draft = draft_compose_file(common, cluster, force=force, from_defaults=True)
     save_draft(draft)
     path = draft.project.file
     count = len(draft.project.nodes)
     clients = plural(len(draft.project.clients), "client")
     text = f"{path.name} describes {plural(count, 'node')} and {clients}. Next: votesync up"
-    return Said("generate", text, {"file": str(path), "nodes": count, "written": draft.write})
+    return Said("generate", text, {"file": str(path), "nodes": count, "written": draft.needs_write})

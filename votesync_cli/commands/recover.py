@@ -10,29 +10,29 @@ from typing import Annotated, Any
 import typer
 
 from node_runtime import platform
-from node_runtime.recovery.salvage import Discard, Salvage
+from node_runtime.recovery.salvage import DiscardingSink, Salvage
 from node_runtime.recovery.survivors import Survivor
-from votesync_cli.actions.recover import Plan, install, old_dir, prepare, read_plan
+from votesync_cli.actions.recover import RecoveryPlan, install_recovery, old_generation_dir, prepare_recovery, read_plan
 from votesync_cli.actions.recover_histories import count_lost_acks
-from votesync_cli.actions.recover_survey import Survey, reading_survivors, survey_cluster
+from votesync_cli.actions.recover_survey import Survey, convert_recovery_errors, survey_cluster
 from votesync_cli.actions.remove import stop_all
 from votesync_cli.actions.start import refuse_second_engine
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines import choice
 from votesync_cli.engines.base import Engine
-from votesync_cli.engines.context import flags_of, open_engine, read_project
+from votesync_cli.engines.context import open_engine, project_flags, read_project
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
-from votesync_cli.progress import say
+from votesync_cli.progress import print_progress
 from votesync_cli.project import journals
-from votesync_cli.project.project_files import HISTORY, from_here
+from votesync_cli.project.project_files import HISTORY_DIR, relative_to_cwd
 from votesync_cli.project.recovery import generation_hint
 from votesync_cli.project.services import ComposeProject
-from votesync_cli.result import Answer, Part, Table, plural
+from votesync_cli.result import CommandResult, PagePart, Table, plural
 
 YesOption = Annotated[bool, typer.Option("--yes", help="Prepare the new cluster; without it, only show what would happen.")]
 
 
-def recover(common: Common, yes: YesOption = False) -> Answer:
+def recover(common: GlobalOptions, yes: YesOption = False) -> CommandResult:
     """Continue the file with a new cluster when a majority of the nodes is permanently lost.
 
     Shows what survived and what may be lost. With --yes, it removes the old services and prepares the same number of new
@@ -47,7 +47,7 @@ def recover(common: Common, yes: YesOption = False) -> Answer:
         raise UsageError("Only votesync's own nodes can be recovered.", "To start over, run `votesync up --fresh`.")
     if not platform.IS_POSIX:
         raise EnvironmentFault("Journals can only be written on Linux, macOS or WSL.", "Run `votesync recover` in WSL.")
-    with choice.alone(project):
+    with choice.project_lock(project):
         plan = read_plan(project)
         if plan is not None:
             return _resume(replace(common, engine=plan.engine), project, plan, yes=yes)
@@ -57,42 +57,42 @@ def recover(common: Common, yes: YesOption = False) -> Answer:
             return _recover(common, engine, project) if yes else _preview(project, survey)
 
 
-def _preview(project: ComposeProject, survey: Survey) -> Answer:
-    salvage = Salvage(survey.files, Discard())
-    with reading_survivors(project):
-        salvage.run(survey.furthest, survey.configs[project.nodes[0].id].policy)
-        lost_acks = sum(count_lost_acks(project.shared_dir / HISTORY, salvage.log.sessions.last).values())
+def _preview(project: ComposeProject, survey: Survey) -> CommandResult:
+    salvage = Salvage(survey.files, DiscardingSink())
+    with convert_recovery_errors(project):
+        salvage.run(survey.most_advanced, survey.configs[project.nodes[0].id].policy)
+        lost_acks = sum(count_lost_acks(project.shared_dir / HISTORY_DIR, salvage.log.sessions.last_seq).values())
     advice = (
         "Nothing was changed. If the other nodes can come back, wait for them: then nothing is lost."
-        f" Otherwise run `votesync recover --yes{flags_of(project)}`."
+        f" Otherwise run `votesync recover --yes{project_flags(project)}`."
     )
-    page: tuple[Part, ...] = (_survivor_table(survey), *_describe_losses(survey, salvage, lost_acks), advice)
-    return Answer(page, [_survey_facts(project, survey, salvage, lost_acks) | {"recovered": False}])
+    page: tuple[PagePart, ...] = (_survivor_table(survey), *_describe_losses(survey, salvage, lost_acks), advice)
+    return CommandResult(page, [_survey_facts(project, survey, salvage, lost_acks) | {"recovered": False}])
 
 
-def _recover(common: Common, engine: Engine, project: ComposeProject) -> Answer:
+def _recover(common: GlobalOptions, engine: Engine, project: ComposeProject) -> CommandResult:
     observed = engine.observe(project)
     stop_all(engine, project, observed)
-    journals.check_free(project, [service.service for service in observed if service.state == "paused"])
+    journals.check_journals_unlocked(project, [service.service for service in observed if service.state == "paused"])
     survey = survey_cluster(engine, project)  # again, now that nothing changes any more
-    say(f"Writing the journals of {plural(len(project.nodes), 'new node')}")
-    plan, salvage = prepare(engine, project, survey)
-    project = install(common, engine, project, plan)
-    page: tuple[Part, ...] = (
+    print_progress(f"Writing the journals of {plural(len(project.nodes), 'new node')}")
+    plan, salvage = prepare_recovery(engine, project, survey)
+    project = install_recovery(common, engine, project, plan)
+    page: tuple[PagePart, ...] = (
         _survivor_table(survey),
         *_describe_losses(survey, salvage, plan.lost_acks),
         _describe_outcome(project, plan),
     )
-    return Answer(page, [_survey_facts(project, survey, salvage, plan.lost_acks) | _plan_facts(project, plan)])
+    return CommandResult(page, [_survey_facts(project, survey, salvage, plan.lost_acks) | _plan_facts(project, plan)])
 
 
-def _resume(common: Common, project: ComposeProject, plan: Plan, *, yes: bool) -> Answer:
+def _resume(common: GlobalOptions, project: ComposeProject, plan: RecoveryPlan, *, yes: bool) -> CommandResult:
     if not yes:
         raise CheckFailed("An earlier `votesync recover` was interrupted.", "Run `votesync recover --yes` to finish it.")
-    say("Finishing the recovery that was interrupted")
+    print_progress("Finishing the recovery that was interrupted")
     with open_engine(common, project) as engine:
-        project = install(common, engine, project, plan)
-    return Answer((_describe_outcome(project, plan),), [_plan_facts(project, plan)])
+        project = install_recovery(common, engine, project, plan)
+    return CommandResult((_describe_outcome(project, plan),), [_plan_facts(project, plan)])
 
 
 def _survivor_table(survey: Survey) -> Table:
@@ -102,14 +102,14 @@ def _survivor_table(survey: Survey) -> Table:
         if survivor.is_readable:
             position = (f"{survivor.last.term:,}", f"{survivor.last.index:,}", f"{survivor.last.end:,}")
         remarks = [_condition(survey, survivor)]
-        if survivor is survey.furthest:
+        if survivor is survey.most_advanced:
             remarks.append("furthest")
         rows.append((str(survivor.node), *position, "; ".join(remarks)))
     return Table(("node", "term", "round", "bytes", "state"), tuple(rows), frozenset({"term", "round", "bytes"}))
 
 
 def _condition(survey: Survey, survivor: Survivor) -> str:
-    if survivor.node in survey.quorum.able:
+    if survivor.node in survey.quorum.able_to_vote:
         return "intact"
     return survivor.problem or "not a voting member"
 
@@ -117,10 +117,10 @@ def _condition(survey: Survey, survivor: Survivor) -> str:
 def _describe_losses(survey: Survey, salvage: Salvage, lost_acks: int) -> Iterator[str]:
     """Yield a sentence for each thing that is kept or lost."""
     size = salvage.log.last.end
-    yield f"{len(survey.quorum.able)} of {plural(len(survey.quorum.voters), 'node')} can still vote, which is not a majority."
-    source = "the file alone" if survey.furthest is None else f"the journal of node {survey.furthest.node}"
+    yield f"{len(survey.quorum.able_to_vote)} of {plural(len(survey.quorum.voters), 'node')} can still vote, which is not a majority."
+    source = "the file alone" if survey.most_advanced is None else f"the journal of node {survey.most_advanced.node}"
     yield f"Kept: {plural(size, 'byte')} of the file and {plural(len(salvage.log.sessions), 'session')}, from {source}."
-    if salvage.from_file and survey.furthest is not None:
+    if salvage.from_file and survey.most_advanced is not None:
         yield f"That includes {plural(salvage.from_file, 'later message')} that only the file has."
     if salvage.undecided:
         yield f"That includes {plural(salvage.undecided, 'message')} that the lost nodes may or may not have decided."
@@ -128,7 +128,7 @@ def _describe_losses(survey: Survey, salvage: Salvage, lost_acks: int) -> Iterat
         yield f"Left out: {plural(salvage.overruled, 'message')} that the lost nodes replaced with others."
     for file in survey.files:
         if file.size > size:
-            yield f"Left out: the last {plural(file.size - size, 'byte')} of {from_here(Path(file.path))}, which do not fit."
+            yield f"Left out: the last {plural(file.size - size, 'byte')} of {relative_to_cwd(Path(file.path))}, which do not fit."
     for damaged in salvage.damaged:
         yield f"Damaged in every copy, and kept as they are: bytes {damaged.start:,} to {damaged.stop:,}."
     if lost_acks:
@@ -136,12 +136,12 @@ def _describe_losses(survey: Survey, salvage: Salvage, lost_acks: int) -> Iterat
     yield f"May be lost: whatever the lost nodes decided after byte {size:,}, even if it was acknowledged."
 
 
-def _describe_outcome(project: ComposeProject, plan: Plan) -> str:
+def _describe_outcome(project: ComposeProject, plan: RecoveryPlan) -> str:
     lines = [
         f"Prepared {plural(len(project.nodes), 'new node')} to continue the file at byte {plan.size:,}."
-        f" The old journals are in {from_here(old_dir(project, plan))}.",
+        f" The old journals are in {relative_to_cwd(old_generation_dir(project, plan))}.",
         generation_hint(project),
-        f"Start the cluster with `votesync up{flags_of(project)}`.",
+        f"Start the cluster with `votesync up{project_flags(project)}`.",
     ]
     return "\n".join(filter(None, lines))
 
@@ -151,7 +151,7 @@ def _survey_facts(project: ComposeProject, survey: Survey, salvage: Salvage, los
         "verb": "recover",
         "project": project.name,
         "nodes": [_survivor_facts(survey, survivor) for survivor in survey.survivors],
-        "furthest": None if survey.furthest is None else survey.furthest.node,
+        "furthest": None if survey.most_advanced is None else survey.most_advanced.node,
         "size": salvage.log.last.end,
         "sessions": len(salvage.log.sessions),
         "from_file": salvage.from_file,
@@ -163,14 +163,14 @@ def _survey_facts(project: ComposeProject, survey: Survey, salvage: Salvage, los
 
 
 def _survivor_facts(survey: Survey, survivor: Survivor) -> dict[str, Any]:
-    facts: dict[str, Any] = {"node": survivor.node, "can_vote": survivor.node in survey.quorum.able}
+    facts: dict[str, Any] = {"node": survivor.node, "can_vote": survivor.node in survey.quorum.able_to_vote}
     facts |= {"problem": survivor.problem, "term": None, "round": None, "size": None}
     if survivor.is_readable:
         facts |= {"term": survivor.last.term, "round": survivor.last.index, "size": survivor.last.end}
     return facts
 
 
-def _plan_facts(project: ComposeProject, plan: Plan) -> dict[str, Any]:
+def _plan_facts(project: ComposeProject, plan: RecoveryPlan) -> dict[str, Any]:
     return {
         "verb": "recover",
         "project": project.name,
@@ -178,5 +178,5 @@ def _plan_facts(project: ComposeProject, plan: Plan) -> dict[str, Any]:
         "lost_acks": plan.lost_acks,
         "recovered": True,
         "generation": plan.generation,
-        "old": str(old_dir(project, plan)),
+        "old": str(old_generation_dir(project, plan)),
     }

@@ -7,14 +7,14 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines import choice
 from votesync_cli.engines.context import open_project
-from votesync_cli.engines.membership import SETTLE_SECONDS, check_replacement, converge
+from votesync_cli.engines.membership import SETTLE_SECONDS, change_members, wait_until_replaceable
 from votesync_cli.engines.plan import Operation
 from votesync_cli.errors import UsageError
 from votesync_cli.flags import TimeoutOption
-from votesync_cli.progress import say
+from votesync_cli.progress import print_progress
 from votesync_cli.project import journals, project_files
 from votesync_cli.result import Said
 from votesync_cli.runs import recorder
@@ -22,7 +22,7 @@ from votesync_cli.runs import recorder
 NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="An id or a service name.", show_default=False)]
 
 
-def replace(common: Common, node: NodeArgument, timeout: TimeoutOption = 60.0) -> Said:
+def replace(common: GlobalOptions, node: NodeArgument, timeout: TimeoutOption = 60.0) -> Said:
     """Replace a node whose journal is lost: the cluster removes it, and a new one joins with an empty journal.
 
     Clients keep writing meanwhile. What is left of the old journal is kept under .votesync. A healthy node is
@@ -34,13 +34,15 @@ def replace(common: Common, node: NodeArgument, timeout: TimeoutOption = 60.0) -
     with open_project(common) as (engine, project):
         service = project.find_node(node)
         if project.links is not None:
-            raise UsageError(f"{service.title} has no journal to replace.", "Name a node, by its id: `votesync replace 2`.")
+            raise UsageError(
+                f"{service.display_name} has no journal to replace.", "Name a node, by its id: `votesync replace 2`."
+            )
 
-        check_replacement(engine, project, service.id, min(timeout, SETTLE_SECONDS))
+        wait_until_replaceable(engine, project, service.id, min(timeout, SETTLE_SECONDS))
         observed = next((current for current in engine.observe(project) if current.service == service.name), None)
         if observed is not None and observed.host:
             problem = f": {observed.problem}" if observed.problem else ""
-            say(f"Replacing {service.name}, which is on {observed.host}{problem}")
+            print_progress(f"Replacing {service.name}, which is on {observed.host}{problem}")
 
         def recreate_node(removed_id: int) -> None:
             """Recreate the service with an empty journal, once the cluster has removed it from the members."""
@@ -48,19 +50,23 @@ def replace(common: Common, node: NodeArgument, timeout: TimeoutOption = 60.0) -
                 return
             exists = any(current.service == service.name for current in engine.observe(project))
             if exists:
-                recorder.last_words(engine, project, begun, service.name)
-            for line in engine.discard(project, [service.name]):
-                say(line)
+                recorder.save_final_log(engine, project, begun, service.name)
+            for line in engine.discard_remote_data(project, [service.name]):
+                print_progress(line)
             if exists:
                 engine.remove(project, service.name)
-            journals.retire(project, service.name, removed_id)
+            journals.retire_journal(project, service.name, removed_id)
             for mount in service.volumes:
-                project_files.make_directory(mount.source, project_files.user_of(service))
-            say(f"Creating {service.name}")
+                project_files.make_directory(mount.source, project_files.service_user(service))
+            print_progress(f"Creating {service.name}")
             engine.create(project, service)
 
-        with choice.alone(project):
-            begun = recorder.begin(engine, project, [Operation("recreate", service.name, "node")], anew=False)
-            with recorder.open_after(engine, project, {}, begun):
-                converge(engine, project, time.monotonic() + timeout, recreate_node, lost=[service.id])
-    return Said("replace", f"Replaced {service.title}.", {"project": project.name, "service": service.name, "id": service.id})
+        with choice.project_lock(project):
+            begun = recorder.prepare_run_start(
+                engine, project, [Operation("recreate", service.name, "node")], is_new_cluster=False
+            )
+            with recorder.open_run_afterwards(engine, project, {}, begun):
+                change_members(engine, project, time.monotonic() + timeout, recreate_node, lost=[service.id])
+    return Said(
+        "replace", f"Replaced {service.display_name}.", {"project": project.name, "service": service.name, "id": service.id}
+    )

@@ -9,23 +9,23 @@ from typing import Annotated
 import typer
 
 from votesync_cli import completions
-from votesync_cli.common import Common
-from votesync_cli.engines.context import compose_sources, open_engine, read_or_bare
+from votesync_cli.common import GlobalOptions
+from votesync_cli.engines.context import compose_sources, open_engine, read_project_or_empty
 from votesync_cli.errors import CommandFailed, UsageError
-from votesync_cli.jsonlines import json_objects
-from votesync_cli.progress import say
-from votesync_cli.project.spec import WATCHED
-from votesync_cli.result import Answer, Said
+from votesync_cli.jsonlines import parse_json_lines
+from votesync_cli.progress import print_progress
+from votesync_cli.project.spec import WATCH_RATE
+from votesync_cli.result import CommandResult, Said
 from votesync_cli.runs import recorder, store
 from votesync_cli.runs.extent import files_in
-from votesync_cli.runs.gather import Budget
-from votesync_cli.runs.locate import as_directory, runs_in
-from votesync_cli.runs.logs import lines_of
-from votesync_cli.runs.prune import age_of, choose, remove_runs
-from votesync_cli.runs.results import Listed, details, pruned, run_listing, size_notice, size_text
-from votesync_cli.verbs import Verbs
+from votesync_cli.runs.gather import CopyBudget
+from votesync_cli.runs.locate import find_runs_directory, resolve_run_directory
+from votesync_cli.runs.logs import read_file_lines
+from votesync_cli.runs.prune import find_prune_candidates, parse_age, remove_runs
+from votesync_cli.runs.results import RunSummary, format_size, prune_result, run_details, run_listing, size_notice
+from votesync_cli.verbs import CommandApp
 
-runs = Verbs(
+runs = CommandApp(
     invoke_without_command=True,
     help="""Manage recorded runs. `votesync down` records each run under .votesync/runs.
 
@@ -43,47 +43,47 @@ RunArgument = Annotated[
 ]
 
 
-@runs.verb("list")
-def list_runs(common: Common) -> Answer:
+@runs.register("list")
+def list_runs(common: GlobalOptions) -> CommandResult:
     """List the recorded runs."""
-    runs_dir = runs_in(compose_sources(common))
-    newest = store.latest(runs_dir)
+    runs_dir = find_runs_directory(compose_sources(common))
+    newest = store.latest_run(runs_dir)
     if notice := size_notice(runs_dir):
-        say(f"note: {notice}")
-    return run_listing(str(runs_dir), [Listed.of(run, newest) for run in store.all_runs(runs_dir)])
+        print_progress(f"note: {notice}")
+    return run_listing(str(runs_dir), [RunSummary.from_run(run, newest) for run in store.all_runs(runs_dir)])
 
 
-@runs.verb()
-def show(common: Common, run: RunArgument = store.LATEST) -> Answer:
+@runs.register()
+def show(common: GlobalOptions, run: RunArgument = store.LATEST) -> CommandResult:
     """Show what was recorded of a run.
 
     Examples:
       votesync runs show
       votesync runs show 2026-01-31
     """
-    runs_dir = runs_in(compose_sources(common))
+    runs_dir = find_runs_directory(compose_sources(common))
     record = _find_run(runs_dir, run)
-    sizes = {name: record.lengths.get(name, status.st_size) for name, status in store.files_of(record.path)}
+    sizes = {name: record.lengths.get(name, status.st_size) for name, status in store.walk_files(record.path)}
     files = tuple((name, size) for name, size in sizes.items() if not name.startswith("."))
     settings = store.read_json(record.path / store.SETTINGS)
     cluster = settings.get("cluster")
     if isinstance(cluster, dict) and cluster:
-        cluster.setdefault("rate", WATCHED)  # compose files leave out the default rate
-    listed = Listed.of(record, store.latest(runs_dir) if record.path.parent == runs_dir else None)
+        cluster.setdefault("rate", WATCH_RATE)  # compose files leave out the default rate
+    listed = RunSummary.from_run(record, store.latest_run(runs_dir) if record.path.parent == runs_dir else None)
     # How the suggested commands name this run: as the user did, unless that was only a prefix of its name.
     is_exact = Path(run).exists() or (listed.latest and run == store.LATEST)
     run_argument = run if is_exact else record.name
-    actions = tuple(json_objects(lines_of(*files_in(record.path / store.DEEDS))))
-    return details(listed, settings, store.verdict_of(record.path), actions, files, run_argument)
+    actions = tuple(parse_json_lines(read_file_lines(*files_in(record.path / store.MANUAL_ACTIONS))))
+    return run_details(listed, settings, store.read_verdict(record.path), actions, files, run_argument)
 
 
-@runs.verb()
+@runs.register()
 def keep(
-    common: Common,
+    common: GlobalOptions,
     whole: Annotated[bool, typer.Option("--whole", help="Record everything, regardless of size.")] = False,
 ) -> Said:
     """Record the run in progress now, without stopping it."""
-    project = read_or_bare(common)
+    project = read_project_or_empty(common)
     with open_engine(common, project) as engine:
         if not any(service.role == "node" for service in engine.observe(project)):
             raise CommandFailed(
@@ -91,20 +91,20 @@ def keep(
                 "Start them with `votesync up`, or list the recorded runs with `votesync runs`.",
             )
         try:
-            run = recorder.record_run(engine, project, budget=Budget.whole() if whole else None)
+            run = recorder.record_run(engine, project, budget=CopyBudget.unlimited() if whole else None)
         except OSError as error:
             raise CommandFailed(
                 f"Cannot record the run: {error.strerror or error} ({error.filename}).", "Check the disk and its permissions."
             ) from error
     size = store.disk_size(run.path)
-    text = f"Recorded run {run.name} ({size_text(size)}). It is still in progress."
+    text = f"Recorded run {run.name} ({format_size(size)}). It is still in progress."
     text += "".join(f"\nNot recorded: {item}." for item in run.missing)
     return Said("runs", text, {"run": run.name, "bytes": size, "missing": list(run.missing), "path": str(run.path)})
 
 
-@runs.verb()
+@runs.register()
 def pack(
-    common: Common,
+    common: GlobalOptions,
     run: RunArgument = store.LATEST,
     output: Annotated[Path | None, typer.Option("-o", "--output", metavar="FILE", help="The archive to write.")] = None,
     force: Annotated[bool, typer.Option("--force", help="Overwrite the archive if it exists.")] = False,
@@ -117,16 +117,16 @@ def pack(
     """
     from votesync_cli.runs.pack import archive_name, pack_run
 
-    runs_dir = runs_in(compose_sources(common))
+    runs_dir = find_runs_directory(compose_sources(common))
     record = _find_run(runs_dir, run)
     if record.state == "open" and record.path.parent == runs_dir:
-        say(f"Run {record.name} is in progress. Recording its current state.")
-        with store.or_note("packing what was recorded earlier"):
+        print_progress(f"Run {record.name} is in progress. Recording its current state.")
+        with store.warn_on_failure("packing what was recorded earlier"):
             keep(common)
         record = store.read_run(record.path) or record
     archive = pack_run(record, output if output is not None else Path(archive_name(record)), force=force)
     for name in archive.left_out:
-        say(f"note: {name} was skipped: its name is not valid on every system.")
+        print_progress(f"note: {name} was skipped: its name is not valid on every system.")
     text = f"Wrote {archive.path}: {archive.files} files, {archive.size:,} bytes, sha256 {archive.sha256}."
     facts = {
         "run": record.name,
@@ -138,14 +138,14 @@ def pack(
     return Said("runs", text, facts | {"left_out": list(archive.left_out)})
 
 
-@runs.verb()
+@runs.register()
 def prune(
-    common: Common,
+    common: GlobalOptions,
     keep: Annotated[int | None, typer.Option("--keep", metavar="N", min=0, help="Remove all but the newest N.")] = None,
     older_than: Annotated[str | None, typer.Option("--older-than", metavar="AGE", help="Remove runs older than AGE.")] = None,
     even_latest: Annotated[bool, typer.Option("--even-latest", help="Also remove the latest run.")] = False,
     yes: Annotated[bool, typer.Option("--yes", help="Remove the runs; without it, only list them.")] = False,
-) -> Answer:
+) -> CommandResult:
     """Remove old runs.
 
     Examples:
@@ -154,13 +154,13 @@ def prune(
     """
     if keep is None and older_than is None:
         raise UsageError("Specify which runs to remove.", "For example: votesync runs prune --keep 10")
-    age = age_of(older_than) if older_than is not None else None
-    runs_dir = runs_in(compose_sources(common))
+    age = parse_age(older_than) if older_than is not None else None
+    runs_dir = find_runs_directory(compose_sources(common))
     total = len(store.all_runs(runs_dir))
-    candidates = choose(runs_dir, datetime.now(UTC), keep=keep, older_than=age, even_latest=even_latest)
+    candidates = find_prune_candidates(runs_dir, datetime.now(UTC), keep=keep, older_than=age, even_latest=even_latest)
     if yes:
         remove_runs(candidates, runs_dir)
-    return pruned(candidates, total, done=yes)
+    return prune_result(candidates, total, done=yes)
 
 
 def _find_run(runs_dir: Path, name: str) -> store.Run:
@@ -168,10 +168,12 @@ def _find_run(runs_dir: Path, name: str) -> store.Run:
 
     Raises: UsageError, EnvironmentFault.
     """
-    directory = as_directory(Path(name))
+    directory = resolve_run_directory(Path(name))
     if directory is None:
         return store.find_run(name, runs_dir)
     run = store.read_run(directory.resolve())
     if run is None:
-        raise UsageError(f"{name} is not a recorded run: it has no {store.MARKER}.", "`votesync runs` lists the recorded runs.")
+        raise UsageError(
+            f"{name} is not a recorded run: it has no {store.RUN_FILE}.", "`votesync runs` lists the recorded runs."
+        )
     return run

@@ -15,16 +15,16 @@ from typing import Annotated, Any
 
 import typer
 
-from node_runtime.protocol.blocks import TYPED, is_session
+from node_runtime.protocol.blocks import SEND_SESSION_PREFIX, is_session
 from node_runtime.protocol.messages import MAX_TIME
 from votesync_cli import completions
-from votesync_cli.actions.input_lines import given_lines
-from votesync_cli.actions.sending import LineBatch, Route, next_to_nodes, over_the_network
-from votesync_cli.common import Common
+from votesync_cli.actions.input_lines import read_input_lines
+from votesync_cli.actions.sending import LineBatch, Route, exec_route, network_route
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.context import open_project
 from votesync_cli.errors import RECOVER_HINT, UsageError
 from votesync_cli.flags import TimeoutOption
-from votesync_cli.result import Answer, plural
+from votesync_cli.result import CommandResult, plural
 
 LinesArgument = Annotated[
     list[str] | None, typer.Argument(metavar="[LINE]...", help="Lines to append; omit them or use - to read standard input.")
@@ -61,7 +61,7 @@ FailoverOption = Annotated[bool, typer.Option("--failover/--no-failover", help="
 
 
 def send(
-    common: Common,
+    common: GlobalOptions,
     lines: LinesArgument = None,
     node: NodeOption = None,
     session: SessionOption = None,
@@ -71,7 +71,7 @@ def send(
     access: AccessOption = None,
     encoding: EncodingOption = None,
     timeout: TimeoutOption = 30.0,
-) -> Iterator[Answer]:
+) -> Iterator[CommandResult]:
     """Append lines to the shared file and wait until they are written. The exit code is 1 if any line is not acknowledged.
 
     Examples:
@@ -89,32 +89,32 @@ def send(
         raise UsageError("--number needs --session.", "Lines are numbered within a session.")
     with contextlib.ExitStack() as stack:
         if access is not None:
-            route = over_the_network(access, node, failover=failover)
+            route = network_route(access, node, failover=failover)
         else:
             engine, project = stack.enter_context(open_project(common))
-            route = next_to_nodes(engine, project, node, failover=failover)
-        yield from send_batches(route, given_lines(lines, encoding), session, number, time, timeout)
+            route = exec_route(engine, project, node, failover=failover)
+        yield from send_batches(route, read_input_lines(lines, encoding), session, number, time, timeout)
 
 
 def send_batches(
     route: Route, batches: Iterable[bytes], session: str | None, number: int | None, time: int | None, timeout: float
-) -> Iterator[Answer]:
+) -> Iterator[CommandResult]:
     """Send the batches one after the other in the same session, and yield each batch's result at once."""
-    session_name = session or f"{TYPED}{secrets.token_hex(6)}"
+    session_name = session or f"{SEND_SESSION_PREFIX}{secrets.token_hex(6)}"
     first_seq = number if session else 1
     lines_before = 0
     for data in batches:
         timestamp = time_ns() // 1000 if time is None else time
         replies = route(LineBatch(data, session_name, first_seq, timestamp, timeout))
         count = data.count(b"\n")
-        yield receipts(replies, count, lines_before)
+        yield summarize_replies(replies, count, lines_before)
         if len(replies) < count or any(reply.get("retry") for reply in replies):
             return  # a later line could overtake one whose outcome is unknown
         lines_before += count
         first_seq = max((reply["seq"] + 1 for reply in replies if reply.get("ok")), default=first_seq)
 
 
-def receipts(replies: Sequence[Mapping[str, Any]], line_count: int, before: int = 0) -> Answer:
+def summarize_replies(replies: Sequence[Mapping[str, Any]], line_count: int, before: int = 0) -> CommandResult:
     """Return a line for each written message and an error for each other one. The exit code is 1 if there are errors.
 
     `line_count` lines were sent, and `before` lines of the input came before them.
@@ -129,7 +129,7 @@ def receipts(replies: Sequence[Mapping[str, Any]], line_count: int, before: int 
     missing = line_count - len(written)
     if missing:
         errors.append(f"{missing} of {plural(line_count, 'line')} {'was' if missing == 1 else 'were'} not acknowledged.")
-    return Answer(written, acks, 1 if missing else 0, tuple(errors))
+    return CommandResult(written, acks, 1 if missing else 0, tuple(errors))
 
 
 def _name_message(ack: Mapping[str, Any]) -> str:
@@ -150,5 +150,7 @@ def _describe_position(ack: Mapping[str, Any]) -> str:
 
 def _describe_failure(ack: Mapping[str, Any]) -> str:
     code = "" if ack.get("code", "unknown") == "unknown" else f" ({ack['code']})"
-    reason = str(ack.get("error", "no reason given")).removesuffix(f". {RECOVER_HINT}")  # `receipts` prints the hint once
+    reason = str(ack.get("error", "no reason given")).removesuffix(
+        f". {RECOVER_HINT}"
+    )  # `summarize_replies` prints the hint once
     return f"not acknowledged{code}: {reason}"

@@ -5,19 +5,19 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.base import NodeStatus
 from votesync_cli.engines.context import open_project
-from votesync_cli.engines.node_status import ask_nodes
+from votesync_cli.engines.node_status import query_node_statuses
 from votesync_cli.errors import RECOVER_HINT
 from votesync_cli.flags import TimeoutOption
-from votesync_cli.result import Answer, Table
-from votesync_cli.votes.text import damaged_part, nodes_text
+from votesync_cli.result import CommandResult, Table
+from votesync_cli.votes.text import describe_damaged_part, format_nodes
 
 _NUMBERS = ("term", "leader", "decided", "written", "lag", "queue")
 
 
-def status(common: Common, timeout: TimeoutOption = 2.0) -> Answer:
+def status(common: GlobalOptions, timeout: TimeoutOption = 2.0) -> CommandResult:
     """Show what each node reports. The exit code is 1 unless a majority of nodes is healthy.
 
     A node is healthy if a message sent to it would be written.
@@ -26,10 +26,10 @@ def status(common: Common, timeout: TimeoutOption = 2.0) -> Answer:
       votesync status
     """
     with open_project(common) as (engine, project):
-        return listing(project.name, ask_nodes(engine, project, timeout), project.warning)
+        return status_table(project.name, query_node_statuses(engine, project, timeout), project.insecure_warning)
 
 
-def listing(project: str, nodes: Sequence[NodeStatus], warning: str = "") -> Answer:
+def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "") -> CommandResult:
     """Return a row for each node, a line for each one with problems or faults, and the cluster's `warning`, if any."""
     columns = ("node", "role", *_NUMBERS)
     table = Table(columns, tuple(map(_cells, nodes)), right=frozenset({"node", *_NUMBERS}))
@@ -41,13 +41,15 @@ def listing(project: str, nodes: Sequence[NodeStatus], warning: str = "") -> Ans
     healthy = sum(1 for node in nodes if node.get("healthy"))
     has_majority = 2 * healthy > len(nodes)
     if any(node.status is not None and "role" not in node.status for node in nodes):
-        notes.append("These nodes report no details. To see their roles and progress, implement `status` (docs/reference/node-contract.md).")
+        notes.append(
+            "These nodes report no details. To see their roles and progress, implement `status` (docs/reference/node-contract.md)."
+        )
     if not has_majority and all(node.get("leader") is None for node in nodes):
         notes.append(RECOVER_HINT)
     if warning:
         notes.append(warning)
     rows = [_to_json(project, node) for node in nodes]
-    return Answer((table, *notes), rows, exit_code=0 if has_majority else 1)
+    return CommandResult((table, *notes), rows, exit_code=0 if has_majority else 1)
 
 
 def _cells(node: NodeStatus) -> tuple[str, ...]:
@@ -74,9 +76,9 @@ def _node_problems(node: NodeStatus) -> Iterator[str]:
     if not node.status.get("healthy"):
         yield str(node.status.get("why", "not healthy"))
     for damage in node.status.get("damage", ()):
-        yield f"damaged, not repaired yet: {damaged_part(damage['part'], damage['start'], damage['end'])}"
+        yield f"damaged, not repaired yet: {describe_damaged_part(damage['part'], damage['start'], damage['end'])}"
     if node.status.get("role") == "leader" and (waited_for := node.status.get("level_waits_for")):
-        yield f"journals are not compacted until {nodes_text(waited_for)} can follow"
+        yield f"journals are not compacted until {format_nodes(waited_for)} can follow"
     if kinds := sorted({str(fault.get("kind")) for fault in node.faults}):
         yield f"faults: {', '.join(kinds)}"
 

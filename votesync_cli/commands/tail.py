@@ -17,28 +17,36 @@ import typer
 
 from node_runtime.protocol.votelog import decode
 from votesync_cli import completions
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.base import Engine, LogLine, NodeStatus
-from votesync_cli.engines.clients import how_to_go_on, why_quiet
+from votesync_cli.engines.clients import idle_clients_hint, idle_clients_reason
 from votesync_cli.engines.context import last_lines, open_engine
-from votesync_cli.engines.node_status import ask_node, ask_nodes
-from votesync_cli.engines.polling import ticks
+from votesync_cli.engines.node_status import ask_node, query_node_statuses
+from votesync_cli.engines.polling import poll_for
 from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
-from votesync_cli.flags import RunOption, point_in_time
-from votesync_cli.progress import say
+from votesync_cli.flags import RunOption, parse_point_in_time
+from votesync_cli.progress import print_progress
 from votesync_cli.project.services import ComposeProject
-from votesync_cli.runs.case import Case
+from votesync_cli.runs.case import RunEvidence
 from votesync_cli.runs.following import start_of_last_rounds
-from votesync_cli.runs.locate import find_subject
+from votesync_cli.runs.locate import find_evidence_source
 from votesync_cli.runs.logs import LogFiles
 from votesync_cli.runs.round_messages import ByteReader, read_from_files, read_from_project, read_messages
-from votesync_cli.views.follow import JsonOutput, LastRounds, Output, Show, follow_logs, read_all, while_output_is_open
-from votesync_cli.votes.events import HAPPENINGS, Happening, LogReader
+from votesync_cli.views.follow import (
+    Backlog,
+    JsonOutput,
+    TailOutput,
+    TailPipeline,
+    follow_logs,
+    print_logs_to_end,
+    while_output_is_open,
+)
+from votesync_cli.votes.events import CLUSTER_EVENT_KINDS, ClusterEvent, LogReader
 from votesync_cli.votes.rounds import ROUND, RoundView
 from votesync_cli.votes.sampling import Sampler
 from votesync_cli.votes.stream import Selection, VoteStream
 from votesync_cli.votes.voters import VoterHistory
-from votesync_cli.votes.wording import fold, sentence
+from votesync_cli.votes.wording import describe_group, group_similar_events
 
 DEFAULT_LAST_ROUNDS = 20  # earlier rounds that are shown before following
 WRITE_TIMEOUT = 1.0  # seconds; a healthy cluster writes a round within this time
@@ -58,7 +66,7 @@ EventOption = Annotated[
         "--event",
         metavar="EVENT",
         help="Only events of this kind: round, leader, timeout, …; repeatable.",
-        autocompletion=completions.listed(ROUND, *sorted(HAPPENINGS)),
+        autocompletion=completions.from_choices(ROUND, *sorted(CLUSTER_EVENT_KINDS)),
     ),
 ]
 SinceOption = Annotated[
@@ -79,7 +87,7 @@ class DisplayOptions:
     automatically.
     """
 
-    common: Common
+    common: GlobalOptions
     selection: Selection
     keep: int | None
     follow: bool
@@ -87,7 +95,7 @@ class DisplayOptions:
 
 
 def tail(
-    common: Common,
+    common: GlobalOptions,
     follow: FollowOption = True,
     last: LastOption = None,
     node: NodeOption = None,
@@ -108,25 +116,25 @@ def tail(
       votesync tail --event leader      the last elections, then new ones
       votesync tail --run latest        a recorded run
     """
-    subject = find_subject(common, run)
-    events = _events(event or ())
+    subject = find_evidence_source(common, run)
+    events = _parse_events(event or ())
     if isinstance(subject, Path):
-        case = Case.recorded(subject)
+        case = RunEvidence.from_recorded_run(subject)
         selection = _select_in_run(case, node or (), events, since)
-        display = DisplayOptions(common, selection, keep=_last(last, follow=False), follow=False, dense=dense)
+        display = DisplayOptions(common, selection, keep=_parse_last(last, follow=False), follow=False, dense=dense)
         return _show_recorded_run(case, display)
     assert isinstance(subject, ComposeProject)
-    keep = _last(last, follow=follow)
+    keep = _parse_last(last, follow=follow)
     with open_engine(common, subject) as engine:
         node_ids = frozenset(subject.find_node(name).id for name in node or ())
-        start = point_in_time(since, time.time()) if since else None
+        start = parse_point_in_time(since, time.time()) if since else None
         selection = Selection(node_ids, events, start)
         return _show_cluster(engine, subject, DisplayOptions(common, selection, keep, follow, dense))
 
 
 def _show_cluster(engine: Engine, project: ComposeProject, display: DisplayOptions) -> int:
     """Print the last rounds of a cluster and, with --follow, new ones as they come. Return the exit code."""
-    nodes = ask_nodes(engine, project, 1.0)
+    nodes = query_node_statuses(engine, project, 1.0)
     if project.links is not None and not _have_vote_logs(engine, project, nodes):
         lines = engine.logs(project, project.vote_loggers, follow=display.follow, since=display.selection.since)
         return _print_raw_logs(display.common, lines)
@@ -136,7 +144,7 @@ def _show_cluster(engine: Engine, project: ComposeProject, display: DisplayOptio
     start = _find_start(engine, project, display)
     lines = engine.logs(project, project.vote_loggers, follow=display.follow, since=start)
     if not display.follow:
-        return read_all(lines, pipeline, lambda last: _wait_for_written_round(engine, project, last))
+        return print_logs_to_end(lines, pipeline, lambda last: _wait_for_written_round(engine, project, last))
     return _follow_cluster(engine, project, display, nodes, lines, pipeline)
 
 
@@ -146,23 +154,23 @@ def _follow_cluster(
     display: DisplayOptions,
     nodes: Sequence[NodeStatus],
     lines: Iterator[LogLine],
-    pipeline: Show,
+    pipeline: TailPipeline,
 ) -> int:
     """Print rounds as their log lines arrive, until the logs end or the user presses Ctrl-C. Return the exit code."""
     for node in nodes:
         if node.state != "running":
-            pipeline.stream.hush(node.node)
+            pipeline.stream.mark_silent(node.node)
     first_round = 0
     if display.keep is not None:
         first_round = _last_written_round(nodes) - _rounds_to_read(display.keep)
-    sampler = Sampler(floor=max(0, first_round))
+    sampler = Sampler(skip_up_to=max(0, first_round))
     if display.common.json:
         return follow_logs(lines, pipeline, sampler, sample=False)
-    reason = why_quiet(engine, project)
+    reason = idle_clients_reason(engine, project)
     if reason:
-        say(f"{reason} These were the last rounds:")
+        print_progress(f"{reason} These were the last rounds:")
     try:
-        return follow_logs(lines, pipeline, sampler, sample=True, why_quiet=lambda: how_to_go_on(engine, project))
+        return follow_logs(lines, pipeline, sampler, sample=True, why_quiet=lambda: idle_clients_hint(engine, project))
     except KeyboardInterrupt:
         if sys.stdout.isatty():
             sys.stdout.write("\r")  # so that the table's border overwrites the "^C" that the terminal has echoed
@@ -203,17 +211,17 @@ def _add_current_voters(voters: VoterHistory, engine: Engine, project: ComposePr
         voters.add(answer["round"], (member["node"] for member in answer["members"] if member["voter"]))
 
 
-def _print_raw_logs(common: Common, lines: Iterable[LogLine]) -> int:
+def _print_raw_logs(common: GlobalOptions, lines: Iterable[LogLine]) -> int:
     """Print the output of custom nodes unchanged, and events about their links as sentences. Return the exit code."""
     reader = LogReader()
-    say("These nodes print no vote-log events (docs/reference/vote-log.md). This is what they print:")
+    print_progress("These nodes print no vote-log events (docs/reference/vote-log.md). This is what they print:")
     with contextlib.suppress(KeyboardInterrupt):
         for line in while_output_is_open(iter(lines)):
             if common.json:
                 text = json.dumps({"service": line.service, "line": line.line}, ensure_ascii=False)
             else:
                 event = reader.read(line.line)
-                message = sentence(*fold([event])) if isinstance(event, Happening) else line.line
+                message = describe_group(*group_similar_events([event])) if isinstance(event, ClusterEvent) else line.line
                 text = f"{line.service} | {message}"
             sys.stdout.write(f"{text}\n")
             sys.stdout.flush()
@@ -227,8 +235,8 @@ def _last_written_round(nodes: Iterable[NodeStatus]) -> int:
 
 def _wait_for_written_round(engine: Engine, project: ComposeProject, last: int) -> int:
     """Return the last round that the cluster has written. Wait briefly for round `last`, unless no node is running."""
-    for _ in ticks(WRITE_TIMEOUT):
-        nodes = ask_nodes(engine, project, 1.0)
+    for _ in poll_for(WRITE_TIMEOUT):
+        nodes = query_node_statuses(engine, project, 1.0)
         if _last_written_round(nodes) >= last or not any(node.status for node in nodes):
             break
     return _last_written_round(nodes)
@@ -239,7 +247,7 @@ def _rounds_to_read(keep: int) -> int:
     return 2 * keep + 64
 
 
-def _select_in_run(case: Case, names: Sequence[str], events: frozenset[str], since: str | None) -> Selection:
+def _select_in_run(case: RunEvidence, names: Sequence[str], events: frozenset[str], since: str | None) -> Selection:
     """Return the selection for a recorded run; `since` counts back from its end.
 
     Raises: Inconclusive if the run has no vote logs; UsageError.
@@ -250,14 +258,14 @@ def _select_in_run(case: Case, names: Sequence[str], events: frozenset[str], sin
         raise Inconclusive(f"Run {case.title} has no vote logs.", "See what it has: votesync runs show")
     end = case.run.kept.timestamp() if case.run and case.run.kept else time.time()
     node_ids = frozenset(_parse_node_id(name, nodes) for name in names)
-    start = point_in_time(since, end) if since else None
+    start = parse_point_in_time(since, end) if since else None
     return Selection(node_ids, events, start)
 
 
-def _show_recorded_run(case: Case, display: DisplayOptions) -> int:
+def _show_recorded_run(case: RunEvidence, display: DisplayOptions) -> int:
     assert isinstance(case.logs, LogFiles)
     pipeline = _build_pipeline(display, case.logs.node_ids(), partial(read_from_files, [case.file]))
-    return read_all(case.logs.by_time(display.selection.since), pipeline)
+    return print_logs_to_end(case.logs.lines_by_time(display.selection.since), pipeline)
 
 
 def _parse_node_id(text: str, nodes: Sequence[int]) -> int:
@@ -276,24 +284,24 @@ def _parse_node_id(text: str, nodes: Sequence[int]) -> int:
     return node
 
 
-def _build_pipeline(display: DisplayOptions, nodes: Sequence[int], read_file: ByteReader) -> Show:
+def _build_pipeline(display: DisplayOptions, nodes: Sequence[int], read_file: ByteReader) -> TailPipeline:
     """Return the pipeline that turns log lines into output. If no rounds are selected, `keep` counts the other events."""
-    last_rounds = LastRounds(display.keep, RoundView if _wants_rounds(display.selection) else Happening)
+    last_rounds = Backlog(display.keep, RoundView if _wants_rounds(display.selection) else ClusterEvent)
     voters = VoterHistory()
     output = JsonOutput() if display.common.json else _build_output(display, nodes, voters, read_file)
-    return Show(VoteStream(nodes), display.selection, output, last_rounds, voters)
+    return TailPipeline(VoteStream(nodes), display.selection, output, last_rounds, voters)
 
 
-def _build_output(display: DisplayOptions, nodes: Sequence[int], voters: VoterHistory, read_file: ByteReader) -> Output:
+def _build_output(display: DisplayOptions, nodes: Sequence[int], voters: VoterHistory, read_file: ByteReader) -> TailOutput:
     from votesync_cli.views import round_table, tail, terminal  # imported late: --json does not need rich
 
     common = display.common
-    console = terminal.console(sys.stdout, color=common.color, plain=common.plain)
+    console = terminal.create_console(sys.stdout, color=common.color, plain=common.plain)
     has_many_nodes = len(nodes) > tail.MAX_TABLE_NODES
     if common.plain or display.dense or (display.dense is None and has_many_nodes):
-        return tail.TailTable(console, nodes, display.selection.events, plain=common.plain)
+        return tail.TailPrinter(console, nodes, display.selection.events, plain=common.plain)
     table = round_table.MessageTable(console, voters, partial(read_messages, read_file))
-    output = tail.TailTable(console, nodes, display.selection.events, table=table)
+    output = tail.TailPrinter(console, nodes, display.selection.events, table=table)
     if display.dense is False:
         return output
     if display.follow:
@@ -301,20 +309,20 @@ def _build_output(display: DisplayOptions, nodes: Sequence[int], voters: VoterHi
     return tail.DenseWhenLong(output)
 
 
-def _events(names: Iterable[str]) -> frozenset[str]:
+def _parse_events(names: Iterable[str]) -> frozenset[str]:
     """Parse the requested events.
 
     Raises: UsageError for an unknown event.
     """
     parts = ",".join(names).replace("-", "_").split(",")
     wanted = frozenset(part for part in parts if part)
-    unknown = sorted(wanted - HAPPENINGS - {ROUND})
+    unknown = sorted(wanted - CLUSTER_EVENT_KINDS - {ROUND})
     if unknown:
-        raise UsageError(f"Unknown event {unknown[0]!r}.", f"Use {', '.join(sorted(HAPPENINGS | {ROUND}))}.")
+        raise UsageError(f"Unknown event {unknown[0]!r}.", f"Use {', '.join(sorted(CLUSTER_EVENT_KINDS | {ROUND}))}.")
     return wanted
 
 
-def _last(text: str | None, *, follow: bool) -> int | None:
+def _parse_last(text: str | None, *, follow: bool) -> int | None:
     """Parse the value of -n: the number of earlier rounds to show, or None for all.
 
     Raises: UsageError.

@@ -8,21 +8,28 @@ from typing import Annotated, Any
 
 import typer
 
-from votesync_cli.actions.pages import diagram_of, has_violations, run_page, save_page, votes_to_draw, whole_run_page
-from votesync_cli.common import Common
+from votesync_cli.actions.pages import (
+    build_timeline,
+    has_violations,
+    read_recording,
+    render_run_page,
+    render_whole_run,
+    save_page,
+)
+from votesync_cli.common import GlobalOptions
 from votesync_cli.errors import Inconclusive, UsageError
 from votesync_cli.flags import HistoryOption, RunOption, VotesOption
 from votesync_cli.insight.lookup import describe_coverage
-from votesync_cli.insight.timeline.diagram import EVERYTHING, DiagramScope, Timeline
-from votesync_cli.insight.timeline.shiviz import shiviz as as_shiviz
-from votesync_cli.insight.timeline.svg import svg as as_svg
+from votesync_cli.insight.timeline.diagram import WHOLE_RUN, DiagramScope, Timeline
+from votesync_cli.insight.timeline.shiviz import render_shiviz as as_shiviz
+from votesync_cli.insight.timeline.svg import render_svg as as_svg
 from votesync_cli.insight.timeline.verdict import read_verdict
-from votesync_cli.progress import say
-from votesync_cli.runs.case import Overrides, open_case
-from votesync_cli.runs.locate import find_subject
+from votesync_cli.progress import print_progress
+from votesync_cli.runs.case import EvidenceOverrides, open_run_evidence
+from votesync_cli.runs.locate import find_evidence_source
 from votesync_cli.votes.log_index import VoteLogIndex
 from votesync_cli.votes.recording import Recording
-from votesync_cli.votes.rounds import MOST_LOST
+from votesync_cli.votes.rounds import MAX_LOST_ROUNDS
 
 MAX_SVG_ROUNDS = 300  # with more, a static picture is hard to read
 
@@ -40,7 +47,7 @@ ShivizOption = Annotated[Path | None, typer.Option("--shiviz", metavar="FILE", h
 
 
 def timeline(
-    common: Common,
+    common: GlobalOptions,
     rounds: RoundsOption = None,
     last: LastOption = None,
     clients: ClientsOption = False,
@@ -59,23 +66,23 @@ def timeline(
       votesync timeline --html run.html    a page to zoom and filter
     """
     scope = _parse_scope(rounds, last)._replace(clients=clients)
-    overrides = Overrides(history, votes).checked()
-    subject = find_subject(common, run, needs_votes=votes is None)
-    with open_case(common, subject, overrides) as case:
+    overrides = EvidenceOverrides(history, votes).validated()
+    subject = find_evidence_source(common, run, needs_votes=votes is None)
+    with open_run_evidence(common, subject, overrides) as case:
         index = case.index_votes()
         verdict_rows = _read_verdict_file(verdict) if verdict is not None else case.saved_verdict()
-        if html is not None and svg is None and shiviz is None and scope == EVERYTHING:
-            save_page(html, whole_run_page(case, index, verdict_rows))
+        if html is not None and svg is None and shiviz is None and scope == WHOLE_RUN:
+            save_page(html, render_whole_run(case, index, verdict_rows))
             return 0
         needs_messages = clients or has_violations(verdict_rows)
-        recording = votes_to_draw(case, index, _select_rounds(index, scope), with_messages=needs_messages)
+        recording = read_recording(case, index, _select_rounds(index, scope), with_messages=needs_messages)
     scope = _limit_to_last(scope, recording)
     _require_rounds(rounds, scope, index, recording)
-    diagram = diagram_of(case, recording, verdict_rows, scope)
+    diagram = build_timeline(case, recording, verdict_rows, scope)
     if svg is None and html is None and shiviz is None:
         return _show_diagram(diagram, common)
     if html is not None:
-        save_page(html, [run_page(case, recording, verdict_rows, diagram)])
+        save_page(html, [render_run_page(case, recording, verdict_rows, diagram)])
     if shiviz is not None:
         save_page(shiviz, as_shiviz(diagram))
     if svg is not None:
@@ -86,14 +93,16 @@ def timeline(
 def _write_svg(path: Path, diagram: Timeline, title: str) -> None:
     save_page(path, as_svg(diagram, f"votesync: {title}"))
     if len(diagram.rounds) > MAX_SVG_ROUNDS:
-        say(f"The SVG has {len(diagram.rounds):,} rounds. Draw fewer with --rounds A..B, or use --html, which can zoom.")
+        print_progress(
+            f"The SVG has {len(diagram.rounds):,} rounds. Draw fewer with --rounds A..B, or use --html, which can zoom."
+        )
 
 
 def _select_rounds(index: VoteLogIndex, scope: DiagramScope) -> range:
     """Return the rounds that have to be decoded to draw `scope`."""
     if scope.newest is not None:
         # Read more than was asked for: some numbers belong to empty rounds, or to votes whose proposals were not read.
-        count = 2 * scope.newest + MOST_LOST
+        count = 2 * scope.newest + MAX_LOST_ROUNDS
         while count < len(index.rounds):
             recording = index.read_rounds(index.rounds[-count:])
             if len(_list_proposed(recording)) >= scope.newest:
@@ -153,7 +162,7 @@ def _round_numbers(recording: Recording) -> list[int]:
 
 def _require_rounds(rounds: str | None, scope: DiagramScope, index: VoteLogIndex, recording: Recording) -> None:
     """Raise Inconclusive if --rounds names only rounds that the logs do not have."""
-    if rounds is not None and not any(map(scope.has, _round_numbers(recording))):
+    if rounds is not None and not any(map(scope.includes, _round_numbers(recording))):
         raise Inconclusive(f"The vote logs do not cover rounds {rounds}.", _describe_coverage(index, recording))
 
 
@@ -171,7 +180,7 @@ def _read_verdict_file(path: Path) -> list[dict[str, Any]]:
         raise UsageError(f"{path} is not a verdict.", "To create one: votesync verify --json > verdict.jsonl") from None
 
 
-def _show_diagram(diagram: Timeline, common: Common) -> Timeline | int:
+def _show_diagram(diagram: Timeline, common: GlobalOptions) -> Timeline | int:
     """Show the diagram in a scrollable view and return 0. Without a terminal, return the diagram to be printed."""
     if not common.interactive:
         return diagram

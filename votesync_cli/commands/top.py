@@ -8,13 +8,13 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.actions.watch import HISTORY_SECONDS, ClusterControls, board_now
-from votesync_cli.common import Common
+from votesync_cli.actions.watch import HISTORY_SECONDS, ClusterControls, take_cluster_snapshot
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.context import open_project
-from votesync_cli.engines.node_status import ask_nodes
+from votesync_cli.engines.node_status import query_node_statuses
 from votesync_cli.flags import TimeoutOption
-from votesync_cli.insight.snapshot import Board, Meter, who_writes
-from votesync_cli.result import Answer
+from votesync_cli.insight.snapshot import ClusterSnapshot, RoundMeter, build_who_result
+from votesync_cli.result import CommandResult
 from votesync_cli.votes.sampling import Sampler
 
 OnceOption = Annotated[bool, typer.Option("--once", help="Show one screen and exit.")]
@@ -23,7 +23,7 @@ IntervalOption = Annotated[
 ]
 
 
-def top(common: Common, once: OnceOption = False, interval: IntervalOption = 1.0) -> Iterator[Board]:
+def top(common: GlobalOptions, once: OnceOption = False, interval: IntervalOption = 1.0) -> Iterator[ClusterSnapshot]:
     """Show the whole cluster on one live screen, and control it: kill, pause or restart nodes, cut links, read logs.
 
     Press ? for all keys. With --once, the exit code is 1 if no majority of the nodes is healthy.
@@ -34,23 +34,23 @@ def top(common: Common, once: OnceOption = False, interval: IntervalOption = 1.0
     """
     with open_project(common) as (engine, project):
         if once or not (sys.stdout.isatty() or common.json):
-            yield board_now(engine, project, HISTORY_SECONDS, max(2.0, interval))
+            yield take_cluster_snapshot(engine, project, HISTORY_SECONDS, max(2.0, interval))
             return
-        ask_nodes(engine, project, max(2.0, interval))  # fails at once if there are none
+        query_node_statuses(engine, project, max(2.0, interval))  # fails at once if there are none
         controls = ClusterControls(common, engine, project, interval)
         if common.interactive:
             from votesync_cli.views.live import application, cluster
 
             application.run_app(lambda: cluster.TopApp(controls), common)
         elif common.json:
-            yield from controls.follow(Meter(), Sampler())
+            yield from controls.follow(RoundMeter(), Sampler())
         else:
-            from votesync_cli.views.top import watch
+            from votesync_cli.views.top import print_changes
 
-            watch(controls.follow(Meter(), Sampler()), common)
+            print_changes(controls.follow(RoundMeter(), Sampler()), common)
 
 
-def who(common: Common, timeout: TimeoutOption = 2.0) -> Answer:
+def who(common: GlobalOptions, timeout: TimeoutOption = 2.0) -> CommandResult:
     """Show which node may write now and which ones are waiting for their turn. The exit code is 1 if there is no leader.
 
     A turn takes about a millisecond, so this often shows the node that wrote last.
@@ -59,4 +59,4 @@ def who(common: Common, timeout: TimeoutOption = 2.0) -> Answer:
       votesync who
     """
     with open_project(common) as (engine, project):
-        return who_writes(board_now(engine, project, 3.0, timeout))
+        return build_who_result(take_cluster_snapshot(engine, project, 3.0, timeout))

@@ -7,16 +7,16 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.actions.draft import drafted
-from votesync_cli.actions.start import Started, refuse_second_engine, start_cluster
-from votesync_cli.common import Common
+from votesync_cli.actions.draft import draft_compose_file
+from votesync_cli.actions.start import StartResult, refuse_second_engine, start_cluster
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.base import NodeStatus
-from votesync_cli.engines.context import flags_of, open_engine
-from votesync_cli.engines.plan import Operation, changes, plan
-from votesync_cli.engines.readiness import leader
+from votesync_cli.engines.context import open_engine, project_flags
+from votesync_cli.engines.plan import Operation, effective_operations, plan
+from votesync_cli.engines.readiness import agreed_leader
 from votesync_cli.flags import ClusterOptions, ForceOption, TimeoutOption
-from votesync_cli.project.services import OUTPUT, ComposeProject
-from votesync_cli.result import Answer, Said, Table, plural
+from votesync_cli.project.services import OUTPUT_FILE, ComposeProject
+from votesync_cli.result import CommandResult, Said, Table, plural
 
 # Suggested after a successful start: a command and its description.
 NEXT_STEPS = (
@@ -29,7 +29,7 @@ NEXT_STEPS = (
 
 
 def up(
-    common: Common,
+    common: GlobalOptions,
     cluster: ClusterOptions,
     force: ForceOption = False,
     timeout: TimeoutOption = 60.0,
@@ -39,7 +39,7 @@ def up(
         bool, typer.Option("--fresh", help="Move output.txt, histories and journals aside and start over.")
     ] = False,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would change.")] = False,
-) -> Said | Answer:
+) -> Said | CommandResult:
     """Create and start a cluster, and wait until it is ready.
 
     Examples:
@@ -51,27 +51,27 @@ def up(
       votesync up --dry-run         only show what would change, and why
     """
     if dry_run:
-        project = drafted(common, cluster, force=force, fresh=fresh).project
+        project = draft_compose_file(common, cluster, force=force, fresh=fresh).project
         with open_engine(common, project) as engine:
             refuse_second_engine(project, engine)
-            steps = plan(project, engine.observe(project), engine.homes(project))
-            return planned(project.name, engine.name, steps)
+            steps = plan(project, engine.observe(project), engine.describe_placement(project))
+            return describe_plan(project.name, engine.name, steps)
     started = start_cluster(common, cluster, force=force, timeout=timeout, wait=wait, rollback=rollback, fresh=fresh)
     return _summarize(started)
 
 
-def planned(project: str, engine: str, steps: Sequence[Operation]) -> Answer:
+def describe_plan(project: str, engine: str, steps: Sequence[Operation]) -> CommandResult:
     """Return the output of `--dry-run`: a row for each step."""
     table = Table(("step", "service", "reason"), tuple((step.kind, step.service, step.reason) for step in steps))
-    summary = f"{plural(len(changes(steps)), 'change')} to project {project} on the {engine} engine."
-    return Answer((table, summary), _steps_to_json(steps))
+    summary = f"{plural(len(effective_operations(steps)), 'change')} to project {project} on the {engine} engine."
+    return CommandResult((table, summary), _steps_to_json(steps))
 
 
 def _steps_to_json(steps: Sequence[Operation]) -> list[dict[str, str]]:
     return [{"kind": step.kind, "service": step.service, "reason": step.reason} for step in steps]
 
 
-def _summarize(started: Started) -> Said:
+def _summarize(started: StartResult) -> Said:
     """Return the output of `up`: what is running, and what to try next."""
     project = started.project
     facts: dict[str, object] = {
@@ -82,8 +82,8 @@ def _summarize(started: Started) -> Said:
         "operations": _steps_to_json(started.changes),
         "formed": started.nodes is not None,
         "secured": project.is_secured,
-        "insecure": bool(project.warning),
-        "leader": leader(started.nodes) if started.nodes else None,
+        "insecure": bool(project.insecure_warning),
+        "leader": agreed_leader(started.nodes) if started.nodes else None,
         "output": str(project.output),
     }
     services = f"{plural(len(project.nodes), 'node')} and {plural(len(project.clients), 'client')}"
@@ -91,8 +91,8 @@ def _summarize(started: Started) -> Said:
     if not started.changes:
         headline += " Everything is up to date."
     lines = [headline]
-    if project.warning:
-        lines.append(project.warning)
+    if project.insecure_warning:
+        lines.append(project.insecure_warning)
     lines.append("Next:")
     lines += _format_next_steps(project)
     return Said("up", "\n".join(lines), facts)
@@ -100,8 +100,8 @@ def _summarize(started: Started) -> Said:
 
 def _format_next_steps(project: ComposeProject) -> list[str]:
     """Return `NEXT_STEPS` as aligned lines that can be pasted for this project."""
-    flags = flags_of(project)
-    output_name = f"*/{OUTPUT}" if project.has_copies else OUTPUT
+    flags = project_flags(project)
+    output_name = f"*/{OUTPUT_FILE}" if project.has_copies else OUTPUT_FILE
     # Custom nodes need not report which of them is the leader, so suggest an id for them.
     node = "leader" if project.links is None else len(project.nodes) - 1
     values = {"node": node, "file": f"{project.shared_dir.name}/{output_name}", "duration": _describe_duration(project)}
@@ -130,5 +130,5 @@ def _describe_duration(project: ComposeProject) -> str:
 def _describe_readiness(nodes: Sequence[NodeStatus] | None) -> str:
     if not nodes:
         return "started without waiting."
-    leader_id = leader(nodes)
+    leader_id = agreed_leader(nodes)
     return "ready." if leader_id is None else f"led by node {leader_id}."

@@ -12,16 +12,16 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.errors import UsageError
 from votesync_cli.flags import HistoryOption, RunOption, VotesOption
-from votesync_cli.project.project_files import MARKS
-from votesync_cli.result import Answer
-from votesync_cli.runs.case import PATIENCE, Case, Overrides, open_case
-from votesync_cli.runs.locate import find_subject
+from votesync_cli.project.project_files import MARKERS_DIR
+from votesync_cli.result import CommandResult
+from votesync_cli.runs.case import ROUND_END_WAIT_SECONDS, EvidenceOverrides, RunEvidence, open_run_evidence
+from votesync_cli.runs.locate import find_evidence_source
 from votesync_cli.verify import self_test as selftest
 from votesync_cli.verify.check import Evidence, check
-from votesync_cli.verify.mending import mended
+from votesync_cli.verify.mending import normalized_file
 from votesync_cli.verify.promises import rules_help
 from votesync_cli.verify.verdict import Report
 
@@ -46,7 +46,7 @@ JournalsOption = Annotated[
 
 
 def verify(
-    common: Common,
+    common: GlobalOptions,
     target: FileArgument = None,
     history: HistoryOption = None,
     votes: VotesOption = None,
@@ -54,7 +54,7 @@ def verify(
     self_test: SelfTestOption = False,
     run: RunOption = None,
     strict: StrictOption = False,
-) -> Report | Answer:
+) -> Report | CommandResult:
     """Check that a file follows the rules. The exit code is 1 for a violation, 3 if there is nothing to check.
 
     Examples:
@@ -67,18 +67,18 @@ def verify(
         raise UsageError("FILE and --run cannot be combined.", "A run has its own output.txt: omit FILE.")
     if strict and self_test:
         raise UsageError("--strict and --self-test cannot be combined.", "Omit one of them.")
-    overrides = Overrides(history, votes, journals)
+    overrides = EvidenceOverrides(history, votes, journals)
     for path in filter(None, overrides):
         path.stat()  # fails if it does not exist
-    subject = find_subject(common, run, target, needs_votes=False)
-    with open_case(common, subject, overrides, target, PATIENCE) as case:
+    subject = find_evidence_source(common, run, target, needs_votes=False)
+    with open_run_evidence(common, subject, overrides, target, ROUND_END_WAIT_SECONDS) as case:
         if self_test or not (case.is_live or case.directory):
             case.require_file()
-        evidence = case.evidence()
+        evidence = case.read_for_checker()
     if self_test:
         return _run_self_test(case, evidence)
     # A file outside a cluster's shared directory is a copy, which an editor or a mail program may have changed.
-    is_copy = target is not None and not case.is_live and not (case.file.parent / MARKS).is_dir()
+    is_copy = target is not None and not case.is_live and not (case.file.parent / MARKERS_DIR).is_dir()
     if is_copy:
         report = _check_copy(common, case.file, evidence)
     else:
@@ -94,15 +94,15 @@ verify.__doc__ = "\n".join(
 )
 
 
-def _run_self_test(case: Case, evidence: Evidence) -> Report | Answer:
+def _run_self_test(case: RunEvidence, evidence: Evidence) -> Report | CommandResult:
     if not case.file.is_file():
         raise UsageError("--self-test has to read the file more than once, which a pipe does not allow.", "Name a file.")
     return selftest.self_test(case.file, evidence, case.size)
 
 
-def _check_copy(common: Common, file: Path, evidence: Evidence) -> Report:
+def _check_copy(common: GlobalOptions, file: Path, evidence: Evidence) -> Report:
     """Check a copy of the file, ignoring changes of encoding and line endings by Windows, an editor or a mail program."""
-    with mended(file) as (text, differences):
+    with normalized_file(file) as (text, differences):
         if differences:
             note = f"This copy has {' and '.join(differences)}; only its text is checked."
             evidence = replace(evidence, notes=(*evidence.notes, note))
@@ -113,9 +113,9 @@ def _check_copy(common: Common, file: Path, evidence: Evidence) -> Report:
 
 
 @contextlib.contextmanager
-def _show_progress(common: Common, size: int) -> Iterator[Callable[[int], None] | None]:
+def _show_progress(common: GlobalOptions, size: int) -> Iterator[Callable[[int], None] | None]:
     """Yield a function that updates a progress bar, or None if the file is small or stderr is not a terminal."""
-    if size < PROGRESS_MIN_SIZE or not common.redraw or not sys.stderr.isatty():
+    if size < PROGRESS_MIN_SIZE or not common.can_redraw or not sys.stderr.isatty():
         yield None
         return
     with typer.progressbar(length=size, label="Checking", file=sys.stderr) as bar:

@@ -10,27 +10,27 @@ from typing import Annotated
 import typer
 
 from node_runtime.protocol.config import has_default_rate
-from votesync_cli.common import Common
-from votesync_cli.engines.base import ENDED, Engine, Observed, no_such_service
+from votesync_cli.common import GlobalOptions
+from votesync_cli.engines.base import EXITED_STATES, Engine, ServiceState, no_such_service_error
 from votesync_cli.engines.context import last_lines, open_project
-from votesync_cli.engines.node_status import why_idle
-from votesync_cli.engines.polling import each, ticks
+from votesync_cli.engines.node_status import not_working_reason
+from votesync_cli.engines.polling import poll_for, query_in_parallel
 from votesync_cli.errors import Inconclusive, TimedOut
-from votesync_cli.flags import seconds
-from votesync_cli.progress import say
+from votesync_cli.flags import parse_timeout
+from votesync_cli.progress import print_progress
 from votesync_cli.project.services import ComposeProject
-from votesync_cli.result import Answer
+from votesync_cli.result import CommandResult
 
 REQUEST_TIMEOUT = 30.0  # seconds for starting a Python process next to a client
 SIGNAL_EXIT_CODES = {137: "was killed", 143: "was stopped"}  # exit codes that say nothing about the client itself
 
 TimeoutOption = Annotated[
     float | None,
-    typer.Option("--timeout", metavar="SECONDS", help="How long to wait; default: forever.", parser=seconds),
+    typer.Option("--timeout", metavar="SECONDS", help="How long to wait; default: forever.", parser=parse_timeout),
 ]
 
 
-def wait(common: Common, timeout: TimeoutOption = None) -> Answer:
+def wait(common: GlobalOptions, timeout: TimeoutOption = None) -> CommandResult:
     """Wait until all clients have finished. The exit code is 1 if any of them failed.
 
     Clients send one message a second by default, so that you can watch them. `wait` lets them send the rest at full speed,
@@ -49,7 +49,7 @@ def wait(common: Common, timeout: TimeoutOption = None) -> Answer:
         return client_summary(ended, last_output)
 
 
-def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> list[Observed]:
+def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> list[ServiceState]:
     """Wait until all clients have ended, and return them.
 
     Raises: CommandFailed if one does not exist; TimedOut.
@@ -58,26 +58,26 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
     reported: set[str] = set()
     has_looked_again = False
     slow = {client.name for client in project.clients if has_default_rate(client.environment)}
-    for _ in ticks(deadline - time.monotonic()):
+    for _ in poll_for(deadline - time.monotonic()):
         seen = {service.service: service for service in engine.observe(project)}
         missing = [client.name for client in project.clients if client.name not in seen]
         if missing:
-            raise no_such_service(project, missing[0])
+            raise no_such_service_error(project, missing[0])
         clients = [seen[client.name] for client in project.clients]
-        running = [client for client in clients if client.state not in ENDED]
+        running = [client for client in clients if client.state not in EXITED_STATES]
         if not running and (has_looked_again or all(client.exit_code is not None for client in clients)):
             return clients
         has_looked_again = not running  # the exit code of a process is known a moment after its end
         if len(running) != waiting:
             waiting = len(running)
-            say(f"Waiting for {waiting} of {len(clients)} clients")
+            print_progress(f"Waiting for {waiting} of {len(clients)} clients")
         reachable = [client.service for client in running if client.state == "running" and not client.problem]
         ready = [name for name in reachable if name in slow]
         slow.difference_update(ready)
         request_full_speed(engine, project, ready)
-        idle_reasons = set(filter(None, map(why_idle, running)))
+        idle_reasons = set(filter(None, map(not_working_reason, running)))
         for reason in sorted(idle_reasons - reported):
-            say(reason)
+            print_progress(reason)
         reported = idle_reasons
     names = ", ".join(f"{client.service} ({client.state})" for client in running[:4])
     if len(running) > 4:
@@ -91,7 +91,7 @@ def request_full_speed(engine: Engine, project: ComposeProject, names: Sequence[
     if not names:
         return
     command = ["python", "-m", "node_runtime", "client", "full-speed"]
-    results, errors = each(names, lambda name: engine.run(project, name, command, timeout=REQUEST_TIMEOUT))
+    results, errors = query_in_parallel(names, lambda name: engine.run_command(project, name, command, timeout=REQUEST_TIMEOUT))
     problems = {name: error.message for name, error in errors.items()}
     for name, result in results.items():
         if result.code != 0:
@@ -99,21 +99,21 @@ def request_full_speed(engine: Engine, project: ComposeProject, names: Sequence[
     if not problems:
         return
     for service in engine.observe(project):
-        if service.service in problems and service.state not in ENDED:  # a client that has just finished is no problem
-            say(f"{service.service} continues at its default rate: {problems[service.service]}")
+        if service.service in problems and service.state not in EXITED_STATES:  # a client that has just finished is no problem
+            print_progress(f"{service.service} continues at its default rate: {problems[service.service]}")
 
 
-def client_summary(clients: Sequence[Observed], last_output: Mapping[str, str]) -> Answer:
+def client_summary(clients: Sequence[ServiceState], last_output: Mapping[str, str]) -> CommandResult:
     """Return a summary, and a line for each client that failed. `last_output` has the last line that each of those wrote."""
     failed = [client for client in clients if client.exit_code != 0]
     done = len(clients) - len(failed)
     head = f"{done} of {len(clients)} clients finished{', all their messages acknowledged' if done else ''}."
     failures = [_describe_failure(client, last_output.get(client.service, "")) for client in failed]
     rows = [{"service": client.service, "exit_code": client.exit_code, "ok": client.exit_code == 0} for client in clients]
-    return Answer((head, *failures), rows, exit_code=1 if failed else 0)
+    return CommandResult((head, *failures), rows, exit_code=1 if failed else 0)
 
 
-def _describe_failure(client: Observed, last_line: str) -> str:
+def _describe_failure(client: ServiceState, last_line: str) -> str:
     """Describe how a client failed and how far it got. Its last line is an event, or the error that stopped it."""
     outcome = SIGNAL_EXIT_CODES.get(client.exit_code or 0, f"failed with exit code {client.exit_code}")
     try:

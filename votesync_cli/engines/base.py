@@ -14,11 +14,11 @@ from typing import Any, Protocol
 from votesync_cli.errors import CommandFailed, TimedOut
 from votesync_cli.project.services import ComposeProject, Service
 
-ENDED = frozenset({"exited", "dead"})  # states of a service that no longer runs
+EXITED_STATES = frozenset({"exited", "dead"})  # states of a service that no longer runs
 
 
 @dataclass(frozen=True, slots=True)
-class Observed:
+class ServiceState:
     """The current state of a service, as the engine reports it.
 
     `state` is one of Docker's: created, running, paused, restarting, exited, dead. `health` is starting, healthy, unhealthy, or
@@ -37,7 +37,7 @@ class Observed:
     container: str | None = None
     exit_code: int | None = None
     client_address: str | None = None
-    starved: bool = False
+    oom_killed: bool = False
     is_recorded: bool = True
     host: str | None = None
     problem: str = ""
@@ -86,7 +86,7 @@ class LogLine:
 
 
 @dataclass(frozen=True, slots=True)
-class Finished:
+class CommandResult:
     """The exit code and the output of a command."""
 
     code: int
@@ -94,7 +94,7 @@ class Finished:
     stderr: bytes = b""
 
 
-Sieve = Callable[[bytes], bytes]
+LineFilter = Callable[[bytes], bytes]
 
 
 class Engine(Protocol):
@@ -114,17 +114,17 @@ class Engine(Protocol):
     def prepare(self, project: ComposeProject) -> None:
         """Create what all services need, unless it exists: an image and a network, or ports."""
 
-    def observe(self, project: ComposeProject) -> Sequence[Observed]:
+    def observe(self, project: ComposeProject) -> Sequence[ServiceState]:
         """Return all services of the project that exist, including those that the compose file no longer names."""
 
-    def homes(self, project: ComposeProject) -> Mapping[str, str]:
+    def describe_placement(self, project: ComposeProject) -> Mapping[str, str]:
         """Return the host of each service with the reason, such as "vm1 has its volume".
 
         Empty if there is only this machine.
         """
         return {}
 
-    def discard(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
+    def discard_remote_data(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
         """Erase the data that these services (default: all) have on other hosts, so that `create` starts them empty.
 
         Nodes that are named must no longer be members. Returns a warning about what could not be erased.
@@ -134,7 +134,7 @@ class Engine(Protocol):
     def teardown(self, project: ComposeProject) -> Sequence[str]:
         """Undo `prepare`, and remove any service that is left. Return the names of what was removed."""
 
-    def fetch(self, project: ComposeProject) -> Sequence[str]:
+    def fetch_files(self, project: ComposeProject) -> Sequence[str]:
         """Copy the services' files from other hosts to the local directories that the compose file mounts.
 
         Histories are copied first, then journals, then the shared file, so that the file contains everything that they refer
@@ -149,7 +149,7 @@ class Engine(Protocol):
         """
         return None
 
-    def news(self, project: ComposeProject, place: int, wait: float) -> bytes:
+    def read_remote_output(self, project: ComposeProject, offset: int, wait: float) -> bytes:
         """Return the shared file from byte `offset` on, if it is on other hosts. Wait up to `wait` seconds for new bytes."""
         return b""
 
@@ -179,7 +179,13 @@ class Engine(Protocol):
     # --- logs and requests ---
 
     def logs(
-        self, project: ComposeProject, names: Sequence[str], *, follow: bool, since: float | None, sieve: Sieve | None = None
+        self,
+        project: ComposeProject,
+        names: Sequence[str],
+        *,
+        follow: bool,
+        since: float | None,
+        line_filter: LineFilter | None = None,
     ) -> Iterator[LogLine]:
         """Yield the lines that these services logged after `since` (Unix seconds), in order of time.
 
@@ -193,25 +199,29 @@ class Engine(Protocol):
     def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
         """Yield a service's log, byte for byte and across restarts, in chunks of any size. Much faster than `logs`."""
 
-    def run(
+    def run_command(
         self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
-    ) -> Finished:
+    ) -> CommandResult:
         """Run a command with the environment of a running service. `<service>:<port>` in it reaches that service."""
 
-    def admin(self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0) -> dict[str, object]:
+    def admin_request(
+        self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0
+    ) -> dict[str, object]:
         """Send a request to a node's admin socket (docs/reference/protocols.md), and return its answer."""
 
 
-def no_such_service(project: ComposeProject, name: str) -> CommandFailed:
+def no_such_service_error(project: ComposeProject, name: str) -> CommandFailed:
     """Return the error for a service that has not been created."""
     return CommandFailed(f"{name} does not exist in project {project.name}.", "Start the cluster with `votesync up`.")
 
 
-def already_exists(name: str) -> CommandFailed:
+def already_exists_error(name: str) -> CommandFailed:
     """Return the error for a service that another process has just created."""
     return CommandFailed(f"{name} already exists.", "See `votesync ps`, then run the command again.")
 
 
-def no_response(name: str, timeout: float, hint: str = "See `votesync ps`, or allow more time with --timeout.") -> TimedOut:
+def no_response_error(
+    name: str, timeout: float, hint: str = "See `votesync ps`, or allow more time with --timeout."
+) -> TimedOut:
     """Return the error for a service that does not answer a request in time."""
     return TimedOut(f"{name} did not respond within {timeout:g} seconds.", hint)

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING
 
 from node_runtime import platform
 from votesync_cli.errors import EnvironmentFault, UsageError, VotesyncError, importing
-from votesync_cli.progress import say
-from votesync_cli.project.project_files import locked, make_directory, using, write_file
+from votesync_cli.progress import print_progress
+from votesync_cli.project.project_files import hold_lock, make_directory, translate_os_errors, write_file
 
 if TYPE_CHECKING:
     from votesync_cli.engines.base import Engine
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from votesync_cli.project.services import ComposeProject
 
 _MAX_NAME_LENGTH = 255 - len("last-engine-")  # characters of a project's name that fit into the name of a file
-DOCKER_ANSWERS_WITHIN = 2.0  # seconds
+DOCKER_CONNECT_TIMEOUT = 2.0  # seconds
 
 
 def connect_docker() -> DockerEngine:
@@ -31,7 +31,7 @@ def connect_docker() -> DockerEngine:
     with importing():
         from votesync_cli.engines.docker.engine import DockerEngine
 
-    return DockerEngine.connect(DOCKER_ANSWERS_WITHIN)
+    return DockerEngine.connect(DOCKER_CONNECT_TIMEOUT)
 
 
 def _connect_local() -> Engine:
@@ -45,16 +45,16 @@ def _connect_local() -> Engine:
 def _connect_swarm() -> Engine:
     with importing():
         from votesync_cli.engines.swarm.engine import SwarmEngine
-        from votesync_cli.engines.swarm.manager import Manager
+        from votesync_cli.engines.swarm.manager import SwarmManager
 
-    return SwarmEngine(Manager.connect())
+    return SwarmEngine(SwarmManager.connect())
 
 
 ENGINES: Mapping[str, Callable[[], Engine]] = {"docker": connect_docker, "local": _connect_local, "swarm": _connect_swarm}
 
 AUTOMATIC = ("docker", "local") if platform.IS_POSIX else ("docker",)  # what `auto` tries, in this order
-ELSEWHERE = frozenset({"swarm"})  # engines whose services may keep their files on other machines
-ON_LOOPBACK = frozenset({"local"})  # engines whose services no other machine can reach, whatever the compose file says
+REMOTE_ENGINES = frozenset({"swarm"})  # engines whose services may keep their files on other machines
+LOOPBACK_ENGINES = frozenset({"local"})  # engines whose services no other machine can reach, whatever the compose file says
 
 
 def connect_engine(name: str) -> Engine:
@@ -74,7 +74,7 @@ def select(name: str, project: ComposeProject) -> Engine:
     """
     if name != "auto":
         return connect_engine(name)
-    if (in_use := noted_engine(project)) is not None:
+    if (in_use := recorded_engine(project)) is not None:
         return connect_engine(in_use)
     return _select_automatically(project)
 
@@ -105,7 +105,7 @@ def _select_automatically(project: ComposeProject) -> Engine:
     for engine in unused:
         engine.close()
     if selected.name != last:
-        say(f"Using the {selected.name} engine{reason or '.'}")
+        print_progress(f"Using the {selected.name} engine{reason or '.'}")
     return selected
 
 
@@ -116,7 +116,7 @@ def _has_services(engine: Engine, project: ComposeProject) -> bool:
 
 
 @contextlib.contextmanager
-def alone(project: ComposeProject, wait: float = 0.0) -> Iterator[None]:
+def project_lock(project: ComposeProject, wait: float = 0.0) -> Iterator[None]:
     """Hold the project's lock. It keeps out every other `up` and `down`, since they would undo each other's changes.
 
     Raises: EnvironmentFault if the lock is still held after `wait` seconds, or the project's name is too long for a file name.
@@ -132,7 +132,7 @@ def alone(project: ComposeProject, wait: float = 0.0) -> Iterator[None]:
             make_directory(project.state_dir)
             stack.callback(_remove_if_empty, project.state_dir)
         stack.callback(platform.remove_lock_file, lock, is_held=False)
-        stack.enter_context(locked(lock, wait, f"Another votesync is starting or removing project {project.name}"))
+        stack.enter_context(hold_lock(lock, wait, f"Another votesync is starting or removing project {project.name}"))
         stack.callback(platform.remove_lock_file, lock, is_held=True)
         yield
 
@@ -142,12 +142,12 @@ def _remove_if_empty(directory: Path) -> None:
         directory.rmdir()
 
 
-def noted_engine(project: ComposeProject) -> str | None:
+def recorded_engine(project: ComposeProject) -> str | None:
     """Return the engine that `up` recorded for the project, or None."""
     return _read_engine_name(_engine_file(project))
 
 
-def others(project: ComposeProject) -> list[str]:
+def other_projects(project: ComposeProject) -> list[str]:
     """Return the other projects that run from this directory. After a rename of the directory, the old name is among them.
 
     A copied directory has the marker files too, but no services, so the engine is asked.
@@ -158,30 +158,30 @@ def others(project: ComposeProject) -> list[str]:
 
 def _may_have_services(project: ComposeProject) -> bool:
     """Return whether a recorded project has services. Assume that it does if its engine cannot tell."""
-    engine_name = noted_engine(project)
+    engine_name = recorded_engine(project)
     if engine_name is None:
         return False
-    return engine_name in ELSEWHERE or exists_on(engine_name, project) is not False
+    return engine_name in REMOTE_ENGINES or exists_on_engine(engine_name, project) is not False
 
 
-def exists_on(name: str, project: ComposeProject) -> bool | None:
+def exists_on_engine(name: str, project: ComposeProject) -> bool | None:
     """Return whether the project has services on the engine of this name, or None if that does not answer."""
     with contextlib.suppress(VotesyncError), contextlib.closing(connect_engine(name)) as engine:
         return bool(engine.observe(project))
     return None
 
 
-def note_engine(project: ComposeProject, name: str | None) -> None:
+def record_engine(project: ComposeProject, name: str | None) -> None:
     """Record the engine that the project runs on. None clears the record, but the next `up` still prefers that engine.
 
     Raises: EnvironmentFault.
     """
-    if noted_engine(project) == name:
+    if recorded_engine(project) == name:
         return  # a full disk does not stop an `up` that has nothing to do
     if name is not None:
         write_file(_engine_file(project), name + "\n")
         return
-    with using(_engine_file(project)):
+    with translate_os_errors(_engine_file(project)):
         _engine_file(project).replace(_last_engine_file(project))
 
 

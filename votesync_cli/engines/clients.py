@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from votesync_cli.engines.base import ENDED, Engine
-from votesync_cli.engines.context import flags_of
+from votesync_cli.engines.base import EXITED_STATES, Engine
+from votesync_cli.engines.context import project_flags
 from votesync_cli.errors import VotesyncError
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import plural
 
 
-def why_quiet(engine: Engine, project: ComposeProject) -> str:
+def idle_clients_reason(engine: Engine, project: ComposeProject) -> str:
     """Return why no client is sending. Empty if one runs, if some were not created yet, or if the engine cannot tell."""
     if not project.clients:
         return "This cluster has no clients."
@@ -18,7 +18,7 @@ def why_quiet(engine: Engine, project: ComposeProject) -> str:
         clients = [service for service in engine.observe(project) if service.service in names]
     except VotesyncError:
         return ""
-    if len(clients) < len(names) or any(client.state not in ENDED for client in clients):
+    if len(clients) < len(names) or any(client.state not in EXITED_STATES for client in clients):
         return ""
     finished = [client for client in clients if client.exit_code == 0]
     if len(finished) < len(clients):
@@ -28,16 +28,16 @@ def why_quiet(engine: Engine, project: ComposeProject) -> str:
     return f"All {plural(len(clients), 'client')} have finished."
 
 
-def how_to_go_on(engine: Engine, project: ComposeProject) -> str:
+def idle_clients_hint(engine: Engine, project: ComposeProject) -> str:
     """Return why nothing is being sent, and the commands that send more. Empty while a client runs."""
-    reason = why_quiet(engine, project)
+    reason = idle_clients_reason(engine, project)
     if not reason:
         return ""
     suggestions = []
     if project.clients:
         suggestions.append(("start clients", "each sends its messages once more"))
     suggestions.append(('send "some text"', "send a line yourself"))
-    flags = flags_of(project)
+    flags = project_flags(project)
     width = 16 + len(flags)
     lines = [f"{reason} To see more (Ctrl-C ends this view):"]
     for command, effect in suggestions:

@@ -8,25 +8,25 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from node_runtime import platform
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines import choice
-from votesync_cli.engines.base import Engine, Observed, no_such_service
+from votesync_cli.engines.base import Engine, ServiceState, no_such_service_error
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
-from votesync_cli.progress import say
+from votesync_cli.progress import print_progress
 from votesync_cli.project import compose_file as files
 from votesync_cli.project.services import ComposeProject, Service
-from votesync_cli.project.sources import ComposeSources, find
+from votesync_cli.project.sources import ComposeSources, find_sources
 
 
-def compose_sources(common: Common) -> ComposeSources:
+def compose_sources(common: GlobalOptions) -> ComposeSources:
     """Return the compose files, and the variables for them.
 
     Raises: UsageError, EnvironmentFault.
     """
-    return find(common.file, os.environ)
+    return find_sources(common.file, os.environ)
 
 
-def compose_file(common: Common) -> Path:
+def compose_file_path(common: GlobalOptions) -> Path:
     """Return the path of the compose file that votesync writes, whether it exists or not.
 
     Raises: UsageError, EnvironmentFault.
@@ -34,15 +34,15 @@ def compose_file(common: Common) -> Path:
     return compose_sources(common).main
 
 
-def name_of(common: Common) -> str:
+def resolve_project_name(common: GlobalOptions) -> str:
     """Return the project's name.
 
     Raises: UsageError.
     """
-    return files.name_in(compose_sources(common), common.project)
+    return files.read_project_name(compose_sources(common), common.project)
 
 
-def read_project(common: Common) -> ComposeProject:
+def read_project(common: GlobalOptions) -> ComposeProject:
     """Read the compose files.
 
     Raises: UsageError, ComposeFileError, EnvironmentFault.
@@ -50,44 +50,44 @@ def read_project(common: Common) -> ComposeProject:
     return files.load(compose_sources(common), common.project)
 
 
-def read_or_bare(common: Common) -> ComposeProject:
+def read_project_or_empty(common: GlobalOptions) -> ComposeProject:
     """Read the project. If the file is missing or invalid, return one without services, so that `down` still works."""
     try:
         return read_project(common)
     except UsageError as error:
-        file = compose_file(common)
+        file = compose_file_path(common)
         if file.exists():
-            say(f"{error.message} Continuing without the file.")
-        return ComposeProject(name=name_of(common), directory=file.parent, file=file, services=())
+            print_progress(f"{error.message} Continuing without the file.")
+        return ComposeProject(name=resolve_project_name(common), directory=file.parent, file=file, services=())
 
 
-def flags_of(project: ComposeProject) -> str:
+def project_flags(project: ComposeProject) -> str:
     """Return the options that the suggested commands need to find this project from this shell."""
-    sources = find(None, os.environ)
+    sources = find_sources(None, os.environ)
     file_flag = ""
     if project.files != sources.files:
-        file_flag = f" --file {platform.quoted(os.path.relpath(project.file))}"
-        sources = find(project.file, os.environ)
+        file_flag = f" --file {platform.shell_quote(os.path.relpath(project.file))}"
+        sources = find_sources(project.file, os.environ)
     name_flag = ""
-    if project.name != files.name_in(sources):
+    if project.name != files.read_project_name(sources):
         name_flag = f" -p {project.name}"
     return name_flag + file_flag
 
 
 @contextlib.contextmanager
-def open_engine(common: Common, project: ComposeProject) -> Iterator[Engine]:
+def open_engine(common: GlobalOptions, project: ComposeProject) -> Iterator[Engine]:
     """Connect to the engine that runs this project, and close it when the block ends.
 
     Raises: EnvironmentFault.
     """
-    if common.project is None and choice.noted_engine(project) is None and (others := choice.others(project)):
-        say(f"Project {project.name} has no cluster, but {others[0]} has one in this directory: add -p {others[0]}.")
+    if common.project is None and choice.recorded_engine(project) is None and (others := choice.other_projects(project)):
+        print_progress(f"Project {project.name} has no cluster, but {others[0]} has one in this directory: add -p {others[0]}.")
     with contextlib.closing(choice.select(common.engine or "auto", project)) as engine:
         yield engine
 
 
 @contextlib.contextmanager
-def open_project(common: Common) -> Iterator[tuple[Engine, ComposeProject]]:
+def open_project(common: GlobalOptions) -> Iterator[tuple[Engine, ComposeProject]]:
     """Read the project and connect to its engine. Yield both.
 
     Raises: UsageError, ComposeFileError, EnvironmentFault.
@@ -97,9 +97,9 @@ def open_project(common: Common) -> Iterator[tuple[Engine, ComposeProject]]:
         yield engine, project
 
 
-def is_elsewhere(common: Common, project: ComposeProject) -> bool:
+def is_remote(common: GlobalOptions, project: ComposeProject) -> bool:
     """Return whether the services may keep their files on other machines."""
-    return (common.engine or choice.noted_engine(project)) in choice.ELSEWHERE
+    return (common.engine or choice.recorded_engine(project)) in choice.REMOTE_ENGINES
 
 
 def running_nodes(engine: Engine, project: ComposeProject) -> list[Service]:
@@ -116,7 +116,7 @@ def running_nodes(engine: Engine, project: ComposeProject) -> list[Service]:
     return nodes
 
 
-def existing(engine: Engine, project: ComposeProject, name: str) -> Observed:
+def observe_service(engine: Engine, project: ComposeProject, name: str) -> ServiceState:
     """Return the current state of a service.
 
     Raises: CommandFailed if it does not exist.
@@ -124,15 +124,15 @@ def existing(engine: Engine, project: ComposeProject, name: str) -> Observed:
     for observed in engine.observe(project):
         if observed.service == name:
             return observed
-    raise no_such_service(project, name)
+    raise no_such_service_error(project, name)
 
 
-def whole_log(engine: Engine, project: ComposeProject, name: str) -> Iterator[bytes]:
+def read_log_lines(engine: Engine, project: ComposeProject, name: str) -> Iterator[bytes]:
     """Yield all lines of a service's log. On Docker this is many times faster than `Engine.logs`, which adds timestamps."""
-    return joined(engine.raw_log(project, name))
+    return lines_from_chunks(engine.raw_log(project, name))
 
 
-def joined(chunks: Iterable[bytes]) -> Iterator[bytes]:
+def lines_from_chunks(chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Split a stream of chunks of any size into lines."""
     rest = b""
     for chunk in chunks:

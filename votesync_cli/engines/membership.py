@@ -11,13 +11,13 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from votesync_cli.engines.base import Engine, NodeStatus
-from votesync_cli.engines.node_status import ask_nodes
-from votesync_cli.engines.polling import POLL, ticks, wait_until
+from votesync_cli.engines.node_status import query_node_statuses
+from votesync_cli.engines.polling import POLL_INTERVAL, poll_for, wait_until
 from votesync_cli.errors import RECOVER_HINT, CommandFailed, TimedOut, VotesyncError
-from votesync_cli.progress import say
+from votesync_cli.progress import print_progress
 from votesync_cli.project.authority import authority_of
 from votesync_cli.project.services import ComposeProject
-from votesync_cli.project.spec import PEER_PORT, node_service
+from votesync_cli.project.spec import PEER_PORT, node_service_name
 
 SETTLE_SECONDS = 10.0  # how long the other nodes may take to become healthy before a replacement is refused
 
@@ -29,8 +29,8 @@ class MemberChange(NamedTuple):
     text: str
 
 
-def next_step(
-    members: Mapping[str, Any], wanted: Mapping[int, str], lost: Collection[int] = (), unfit: Collection[int] = ()
+def next_member_change(
+    members: Mapping[str, Any], wanted: Mapping[int, str], lost: Collection[int] = (), cannot_lead: Collection[int] = ()
 ) -> MemberChange | None:
     """Return the next change from the leader's `members` toward `wanted` (node id -> peer address), or None if they match.
 
@@ -61,7 +61,7 @@ def next_step(
     removed = to_remove[0]
     if members["leader"] == removed:
         candidates = [node for node in sorted(is_voter) if is_voter[node] and node not in to_remove]
-        successor = next((node for node in candidates if node not in unfit), candidates[0])
+        successor = next((node for node in candidates if node not in cannot_lead), candidates[0])
         return MemberChange({"op": "lead", "node": successor}, f"Node {removed} hands leadership over to node {successor}")
     return MemberChange({"op": "members", "remove": removed}, f"Removing node {removed} from the members")
 
@@ -82,14 +82,14 @@ def replacement_risk(nodes: Sequence[NodeStatus], replaced: int) -> str:
     return ""
 
 
-def check_replacement(engine: Engine, project: ComposeProject, replaced: int, seconds: float) -> None:
+def wait_until_replaceable(engine: Engine, project: ComposeProject, replaced: int, seconds: float) -> None:
     """Wait until a node can be replaced without further weakening a degraded cluster.
 
     Raises: CommandFailed.
     """
     risk = ""
-    for _ in ticks(seconds):
-        risk = replacement_risk(ask_nodes(engine, project, 2.0), replaced)
+    for _ in poll_for(seconds):
+        risk = replacement_risk(query_node_statuses(engine, project, 2.0), replaced)
         if not risk:
             return
     raise CommandFailed(
@@ -98,7 +98,7 @@ def check_replacement(engine: Engine, project: ComposeProject, replaced: int, se
     )
 
 
-def converge(
+def change_members(
     engine: Engine,
     project: ComposeProject,
     deadline: float,
@@ -120,7 +120,7 @@ def converge(
     still_lost = set(lost)
     previous_ids = {*lost, *leaving}
     cannot_lead: set[int] = set()
-    for _ in ticks(deadline - time.monotonic()):
+    for _ in poll_for(deadline - time.monotonic()):
         members = _fetch_members(engine, project)
         if members is not None:
             current_ids = {member["node"] for member in members["members"]}
@@ -129,12 +129,12 @@ def converge(
             _retire_removed_nodes(project, previous_ids - current_ids, retire)
             previous_ids = current_ids
             still_lost &= current_ids
-            step = next_step(members, wanted, still_lost, cannot_lead)
+            step = next_member_change(members, wanted, still_lost, cannot_lead)
             if step is None:
                 return
             if step.text != progress:
                 progress = step.text
-                say(progress)
+                print_progress(progress)
             refusal = _request_change(engine, project, members["leader"], step.request)
             problem = refusal or problem
             successor = step.request.get("node")
@@ -164,9 +164,9 @@ def _fetch_members(engine: Engine, project: ComposeProject) -> Mapping[str, Any]
     """Return the leader's decided list of members, or None if no node knows a leader that answers."""
     for node in project.nodes:
         try:
-            leader = engine.admin(project, node.name, {"op": "status"}).get("leader")
+            leader = engine.admin_request(project, node.name, {"op": "status"}).get("leader")
             if isinstance(leader, int):
-                members = engine.admin(project, node_service(leader), {"op": "members"})
+                members = engine.admin_request(project, node_service_name(leader), {"op": "members"})
                 if members.get("decided") and members.get("leader") == leader:
                     return members
                 return None
@@ -178,26 +178,26 @@ def _fetch_members(engine: Engine, project: ComposeProject) -> Mapping[str, Any]
 def _request_change(engine: Engine, project: ComposeProject, leader: int, request: dict[str, object]) -> str:
     """Ask the leader for a change. Return the reason if it refuses, else "". Removing a node also revokes its key."""
     if project.is_secured and isinstance(node := request.get("remove"), int):
-        request = request | {"key": authority_of(project).key(node)}
+        request = request | {"key": authority_of(project).key_fingerprint(node)}
     try:
-        return str(engine.admin(project, node_service(leader), request).get("error") or "")
+        return str(engine.admin_request(project, node_service_name(leader), request).get("error") or "")
     except VotesyncError as error:
         return error.message
 
 
-def hand_over(engine: Engine, project: ComposeProject, name: str) -> None:
+def transfer_leadership(engine: Engine, project: ComposeProject, name: str) -> None:
     """Transfer leadership away from `name` before it stops, so that clients hardly notice. Do nothing if it does not lead.
 
     If no node takes over within a second, the others elect a leader after this one has stopped.
     """
 
     def is_leader() -> bool:
-        return engine.admin(project, name, {"op": "status"}, 1.0).get("role") == "leader"
+        return engine.admin_request(project, name, {"op": "status"}, 1.0).get("role") == "leader"
 
     with contextlib.suppress(VotesyncError):  # a node that does not answer cannot transfer leadership
         for other in project.nodes:
             if not is_leader():
                 return
-            if other.name != name and engine.admin(project, name, {"op": "lead", "node": other.id}, 1.0).get("ok"):
+            if other.name != name and engine.admin_request(project, name, {"op": "lead", "node": other.id}, 1.0).get("ok"):
                 break
-        wait_until(lambda: not is_leader(), 1.0, POLL / 10)
+        wait_until(lambda: not is_leader(), 1.0, POLL_INTERVAL / 10)

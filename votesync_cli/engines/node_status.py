@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from votesync_cli.engines.base import Engine, NodeStatus, Observed
-from votesync_cli.engines.polling import each
+from votesync_cli.engines.base import Engine, NodeStatus, ServiceState
+from votesync_cli.engines.polling import query_in_parallel
 from votesync_cli.errors import CommandFailed, VotesyncError
 from votesync_cli.project.services import ComposeProject
 
@@ -16,11 +16,11 @@ def ask_node(
     Raises: CommandFailed, TimedOut, EnvironmentFault.
     """
     if project.links is None:
-        return engine.admin(project, name, request, timeout)
-    return engine.admin(project, project.links.name, request | {"node": project.service(name).id}, timeout)
+        return engine.admin_request(project, name, request, timeout)
+    return engine.admin_request(project, project.links.name, request | {"node": project.service(name).id}, timeout)
 
 
-def ask_nodes(engine: Engine, project: ComposeProject, timeout: float) -> tuple[NodeStatus, ...]:
+def query_node_statuses(engine: Engine, project: ComposeProject, timeout: float) -> tuple[NodeStatus, ...]:
     """Return the status of every node of the project, or why there is none; `timeout` in seconds.
 
     Raises: CommandFailed if the project has no nodes on this engine.
@@ -32,17 +32,17 @@ def ask_nodes(engine: Engine, project: ComposeProject, timeout: float) -> tuple[
     statuses: dict[str, dict[str, object]] = {}
     errors: dict[str, VotesyncError] = {}
     if project.links is None:
-        statuses, errors = each((node.name for node in project.nodes), ask)
+        statuses, errors = query_in_parallel((node.name for node in project.nodes), ask)
         if statuses and not errors:  # all nodes answered, so all are running
             return tuple(NodeStatus(node.name, node.id, "running", statuses[node.name]) for node in project.nodes)
     observed = observe_nodes(engine, project)
     if project.links is not None:  # the links would also answer for nodes that are down
         running = [node.service for node in observed if node.state == "running" and not node.problem]
-        statuses, errors = each(running, ask)
+        statuses, errors = query_in_parallel(running, ask)
     nodes = []
     for node in observed:
         status = None
-        problem = node.problem or why_silent(node.state)
+        problem = node.problem or no_response_reason(node.state)
         if node.state == "running":
             status = statuses.get(node.service)
             if node.service in errors:
@@ -51,7 +51,7 @@ def ask_nodes(engine: Engine, project: ComposeProject, timeout: float) -> tuple[
     return tuple(nodes)
 
 
-def observe_nodes(engine: Engine, project: ComposeProject) -> list[Observed]:
+def observe_nodes(engine: Engine, project: ComposeProject) -> list[ServiceState]:
     """Return the state of each node of the compose file. A node that the engine does not have is `absent`.
 
     Raises: CommandFailed if it finds none.
@@ -61,10 +61,10 @@ def observe_nodes(engine: Engine, project: ComposeProject) -> list[Observed]:
         raise CommandFailed(
             f"Project {project.name} has no nodes on the {engine.name} engine.", "Start them with `votesync up`."
         )
-    return [nodes.get(node.name) or Observed(node.name, "node", node.id, "absent") for node in project.nodes]
+    return [nodes.get(node.name) or ServiceState(node.name, "node", node.id, "absent") for node in project.nodes]
 
 
-def why_idle(service: Observed) -> str:
+def not_working_reason(service: ServiceState) -> str:
     """Return why a service that has not exited is not working, and on which host. Empty if it is working."""
     reasons = {
         "paused": f"it is paused: `votesync unpause {service.service}`",
@@ -78,6 +78,6 @@ def why_idle(service: Observed) -> str:
     return f"{service.service}{where} does not run: {reason.removesuffix('.')}."
 
 
-def why_silent(state: str) -> str:
+def no_response_reason(state: str) -> str:
     """Return why a service in this state cannot respond."""
     return "not running" if state == "exited" else state

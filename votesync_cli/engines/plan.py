@@ -10,23 +10,23 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
-from votesync_cli.engines.base import Observed
+from votesync_cli.engines.base import ServiceState
 from votesync_cli.project.services import ComposeProject, Service
 
-Kind = Literal["create", "start", "unpause", "recreate", "remove", "stop", "pause", "nothing"]
+OperationKind = Literal["create", "start", "unpause", "recreate", "remove", "stop", "pause", "nothing"]
 
 
 @dataclass(frozen=True, slots=True)
 class Operation:
     """One step: what to do with which service, and why."""
 
-    kind: Kind
+    kind: OperationKind
     service: str
     role: str
     reason: str = ""
 
     @property
-    def progress(self) -> str:
+    def progress_line(self) -> str:
         """The progress line of this step."""
         action = f"{self.kind.removesuffix('e').capitalize()}ing"
         if self.kind == "stop":
@@ -37,7 +37,7 @@ class Operation:
 
 
 def plan(
-    project: ComposeProject, observed: Iterable[Observed], homes: Mapping[str, str] | None = None
+    project: ComposeProject, observed: Iterable[ServiceState], placement: Mapping[str, str] | None = None
 ) -> tuple[Operation, ...]:
     """Return the operations that turn the observed services into the project's. `placement` is from `describe_placement`."""
     by_name = {existing.service: existing for existing in observed}
@@ -50,14 +50,14 @@ def plan(
         if orphan.host:
             reason += f"; it is on {orphan.host}"
         operations.append(Operation("remove", orphan.service, orphan.role, reason))
-    homes = homes or {}
+    placement = placement or {}
     for service in project.services:
-        operations.append(_plan_service(service, by_name.get(service.name), homes.get(service.name, "")))
+        operations.append(_plan_service(service, by_name.get(service.name), placement.get(service.name, "")))
     return tuple(operations)
 
 
-def _plan_service(service: Service, existing: Observed | None, placement: str) -> Operation:
-    def step(kind: Kind, reason: str) -> Operation:
+def _plan_service(service: Service, existing: ServiceState | None, placement: str) -> Operation:
+    def step(kind: OperationKind, reason: str) -> Operation:
         return Operation(kind, service.name, service.role, reason)
 
     if existing is None:
@@ -82,15 +82,20 @@ def _plan_service(service: Service, existing: Observed | None, placement: str) -
     return step("start", f"exited with code {existing.exit_code}")
 
 
-def rollback(done: Sequence[Operation]) -> tuple[Operation, ...]:
+def plan_rollback(done: Sequence[Operation]) -> tuple[Operation, ...]:
     """Return the steps that undo exactly `done`, in reverse order.
 
     Recreated services are removed, since the old ones are gone.
     """
-    opposite: dict[Kind, Kind] = {"create": "remove", "recreate": "remove", "start": "stop", "unpause": "pause"}
+    opposite: dict[OperationKind, OperationKind] = {
+        "create": "remove",
+        "recreate": "remove",
+        "start": "stop",
+        "unpause": "pause",
+    }
     return tuple(Operation(opposite[step.kind], step.service, step.role) for step in reversed(done) if step.kind in opposite)
 
 
-def changes(operations: Iterable[Operation]) -> tuple[Operation, ...]:
+def effective_operations(operations: Iterable[Operation]) -> tuple[Operation, ...]:
     """Return the operations that do something."""
     return tuple(step for step in operations if step.kind != "nothing")

@@ -11,10 +11,10 @@ from votesync_cli.errors import VotesyncError
 K = TypeVar("K")
 T = TypeVar("T")
 
-POLL = 0.2  # seconds between two checks of a condition that is waited for
+POLL_INTERVAL = 0.2  # seconds between two checks of a condition that is waited for
 
 
-def each(items: Iterable[K], query: Callable[[K], T]) -> tuple[dict[K, T], dict[K, VotesyncError]]:
+def query_in_parallel(items: Iterable[K], query: Callable[[K], T]) -> tuple[dict[K, T], dict[K, VotesyncError]]:
     """Call `query` for all items in parallel. Return the results and the errors by item, both in the order of `items`."""
     from concurrent.futures import ThreadPoolExecutor
 
@@ -33,15 +33,15 @@ def each(items: Iterable[K], query: Callable[[K], T]) -> tuple[dict[K, T], dict[
     return answers, errors
 
 
-def ticks(seconds: float, every: float = POLL) -> Iterator[None]:
+def poll_for(seconds: float, interval: float = POLL_INTERVAL) -> Iterator[None]:
     """Yield immediately, then once per `interval` until `seconds` have passed. Use it as the head of a polling loop."""
     deadline = time.monotonic() + seconds
     yield
     while time.monotonic() < deadline:
-        time.sleep(every)
+        time.sleep(interval)
         yield
 
 
-def wait_until(condition: Callable[[], object], seconds: float, every: float = POLL) -> bool:
+def wait_until(condition: Callable[[], object], seconds: float, interval: float = POLL_INTERVAL) -> bool:
     """Wait until a condition is true. Return False if it is still false after `seconds`."""
-    return any(condition() for _ in ticks(seconds, every))
+    return any(condition() for _ in poll_for(seconds, interval))

@@ -8,25 +8,25 @@ from typing import Any, Literal, get_args
 
 from votesync_cli.engines.base import NodeStatus
 
-Lack = Literal["answer", "leader", "agreement", "majority", "health"]  # later ones depend on earlier ones
+ReadyCondition = Literal["answer", "leader", "agreement", "majority", "health"]  # later ones depend on earlier ones
 
 
 @dataclass(frozen=True, slots=True)
-class Obstacle:
+class UnmetCondition:
     """A condition that some nodes do not meet yet."""
 
-    lack: Lack
+    condition: ReadyCondition
     nodes: tuple[NodeStatus, ...]
 
     @property
-    def why(self) -> str:
+    def reason(self) -> str:
         """The reason that the first of these nodes gives."""
         return self.nodes[0].problem or self.nodes[0].get("why") or "no reason given"
 
     def __str__(self) -> str:
         """Return what is being waited for."""
         names = ", ".join(node.service for node in self.nodes[:3]) + (" …" if len(self.nodes) > 3 else "")
-        match self.lack:
+        match self.condition:
             case "leader":
                 return "a leader"
             case "agreement":
@@ -35,21 +35,21 @@ class Obstacle:
                 return f"{names} to answer"
             case "majority":
                 return f"{names} to reach a majority of the nodes"
-        return f"{names} to become healthy ({self.why})"
+        return f"{names} to become healthy ({self.reason})"
 
 
-def obstacles(nodes: Sequence[NodeStatus]) -> tuple[Obstacle, ...]:
+def unmet_conditions(nodes: Sequence[NodeStatus]) -> tuple[UnmetCondition, ...]:
     """Return the conditions that keep the cluster from being ready, the most basic first. Empty if it is ready."""
     leaders = {node.get("leader") for node in nodes} - {None}
-    waiting: dict[Lack, list[NodeStatus]] = {condition: [] for condition in get_args(Lack)}
+    waiting: dict[ReadyCondition, list[NodeStatus]] = {condition: [] for condition in get_args(ReadyCondition)}
     for node in nodes:
         condition = _first_unmet_condition(node.status, len(nodes), leaders_differ=len(leaders) > 1)
         if condition is not None:
             waiting[condition].append(node)
-    return tuple(Obstacle(condition, tuple(unready)) for condition, unready in waiting.items() if unready)
+    return tuple(UnmetCondition(condition, tuple(unready)) for condition, unready in waiting.items() if unready)
 
 
-def beyond_repair(nodes: Sequence[NodeStatus]) -> list[str]:
+def unrepairable_nodes(nodes: Sequence[NodeStatus]) -> list[str]:
     """Return the nodes with damaged journals if too few others are left to elect a leader that could repair them."""
     if any(node.get("leader") is not None for node in nodes):
         return []
@@ -59,13 +59,13 @@ def beyond_repair(nodes: Sequence[NodeStatus]) -> list[str]:
     return [] if has_majority else damaged
 
 
-def leader(nodes: Sequence[NodeStatus]) -> int | None:
+def agreed_leader(nodes: Sequence[NodeStatus]) -> int | None:
     """Return the leader if all nodes that answer name the same one, else None."""
     named = {node.get("leader") for node in nodes if node.status is not None}
     return next(iter(named)) if len(named) == 1 else None
 
 
-def _first_unmet_condition(status: Mapping[str, Any] | None, count: int, *, leaders_differ: bool) -> Lack | None:
+def _first_unmet_condition(status: Mapping[str, Any] | None, count: int, *, leaders_differ: bool) -> ReadyCondition | None:
     if status is None:
         return "answer"
     if "leader" not in status:  # a custom node reports only whether it is healthy

@@ -6,12 +6,12 @@ import time
 from collections.abc import Sequence
 
 from votesync_cli.engines.base import NodeStatus
-from votesync_cli.engines.node_status import ask_nodes
+from votesync_cli.engines.node_status import query_node_statuses
 from votesync_cli.engines.plan import Operation
-from votesync_cli.engines.polling import ticks
+from votesync_cli.engines.polling import poll_for
 from votesync_cli.engines.rollout import Rollout
 from votesync_cli.errors import TimedOut, VotesyncError
-from votesync_cli.progress import say
+from votesync_cli.progress import print_progress
 
 REJOIN_SECONDS = 5.0  # after this, a node with new settings is assumed to be unable to talk to those with the old ones
 
@@ -21,11 +21,11 @@ def disruptive_steps(run: Rollout, steps: Sequence[Operation]) -> list[Operation
     recreated = [step for step in steps if (step.role, step.kind) == ("node", "recreate")]
     if not recreated or run.project.links is not None:
         return []
-    healthy = {node.service for node in ask_nodes(run.engine, run.project, 5.0) if node.is_healthy}
+    healthy = {node.service for node in query_node_statuses(run.engine, run.project, 5.0) if node.is_healthy}
     return [step for step in recreated if step.service in healthy]
 
 
-def roll(run: Rollout, steps: Sequence[Operation], *, wait: bool) -> None:
+def roll_update(run: Rollout, steps: Sequence[Operation], *, wait: bool) -> None:
     """Execute the steps one at a time, each after all members have caught up. The timeout applies to each node separately.
 
     Raises: VotesyncError. The remaining nodes are then left as they are.
@@ -37,14 +37,16 @@ def roll(run: Rollout, steps: Sequence[Operation], *, wait: bool) -> None:
             leaders = {member.service for member in members if member.get("role") == "leader"}
             remaining.sort(key=lambda step: step.service in leaders)  # the leader last
             run.deadline = time.monotonic() + timeout
-            run.carry_out([remaining.pop(0)])
+            run.execute([remaining.pop(0)])
     except VotesyncError:
         if remaining:
-            say(f"Stopped the update. Still running as before: {', '.join(sorted(step.service for step in remaining))}")
+            print_progress(
+                f"Stopped the update. Still running as before: {', '.join(sorted(step.service for step in remaining))}"
+            )
         raise
     if remaining:
-        say("Not all nodes have rejoined. Recreating the others at once, which interrupts clients.")
-        run.carry_out(remaining)
+        print_progress("Not all nodes have rejoined. Recreating the others at once, which interrupts clients.")
+        run.execute(remaining)
 
 
 def _wait_for_members(run: Rollout, *, wait: bool) -> Sequence[NodeStatus]:
@@ -55,8 +57,8 @@ def _wait_for_members(run: Rollout, *, wait: bool) -> Sequence[NodeStatus]:
     recreated = {step.service for step in run.done if step.kind == "recreate"}
     target_round = None
     give_up_at = time.monotonic() + REJOIN_SECONDS
-    for _ in ticks(run.deadline - time.monotonic()):
-        members = _current_members(ask_nodes(run.engine, run.project, 5.0))
+    for _ in poll_for(run.deadline - time.monotonic()):
+        members = _current_members(query_node_statuses(run.engine, run.project, 5.0))
         lagging = [member for member in members if not member.is_healthy]
         is_cut_off = any(member.status and member.service in recreated for member in lagging)
         if not lagging:

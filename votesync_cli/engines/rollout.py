@@ -7,15 +7,15 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
-from votesync_cli.engines.base import ENDED, Engine, NodeStatus, Observed
+from votesync_cli.engines.base import EXITED_STATES, Engine, NodeStatus, ServiceState
 from votesync_cli.engines.context import last_lines
-from votesync_cli.engines.membership import hand_over
-from votesync_cli.engines.node_status import ask_nodes
-from votesync_cli.engines.plan import Operation, rollback
-from votesync_cli.engines.polling import ticks
-from votesync_cli.engines.readiness import beyond_repair, obstacles
+from votesync_cli.engines.membership import transfer_leadership
+from votesync_cli.engines.node_status import query_node_statuses
+from votesync_cli.engines.plan import Operation, plan_rollback
+from votesync_cli.engines.polling import poll_for
+from votesync_cli.engines.readiness import unmet_conditions, unrepairable_nodes
 from votesync_cli.errors import RECOVER_HINT, CheckFailed, CommandFailed, EnvironmentFault, TimedOut, VotesyncError
-from votesync_cli.progress import say
+from votesync_cli.progress import print_progress
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import plural
 
@@ -37,7 +37,7 @@ class Rollout:
     before_removal: Callable[[str], None] = lambda _: None
     is_upgrade: bool = False
 
-    def carry_out(self, steps: Sequence[Operation]) -> None:
+    def execute(self, steps: Sequence[Operation]) -> None:
         """Execute these steps in order.
 
         Raises: VotesyncError.
@@ -46,10 +46,10 @@ class Rollout:
             if time.monotonic() > self.deadline:
                 raise TimedOut(f"Timed out before starting {step.service}.", "Allow more time with --timeout.")
             if step.kind != "nothing":
-                say(step.progress)
+                print_progress(step.progress_line)
                 if step.role == "node" and step.kind in {"remove", "recreate"}:
                     if self.project.links is None:
-                        hand_over(self.engine, self.project, step.service)
+                        transfer_leadership(self.engine, self.project, step.service)
                     self.before_removal(step.service)
                 self._execute_step(step)
 
@@ -85,18 +85,18 @@ class Rollout:
             if not any((service.service, service.state) == (name, "running") for service in self.engine.observe(self.project)):
                 raise
 
-    def await_ready(self) -> Sequence[NodeStatus]:
+    def wait_until_ready(self) -> Sequence[NodeStatus]:
         """Wait until the cluster is ready, and return the last status of its nodes.
 
         Raises: CommandFailed if a node exited, CheckFailed if a majority lost part of their journals, TimedOut.
         """
         progress = ""
-        for _ in ticks(self.deadline - time.monotonic()):
-            nodes = ask_nodes(self.engine, self.project, 5.0)
-            if not (unmet := obstacles(nodes)):
+        for _ in poll_for(self.deadline - time.monotonic()):
+            nodes = query_node_statuses(self.engine, self.project, 5.0)
+            if not (unmet := unmet_conditions(nodes)):
                 return nodes
             self.check_alive("node")
-            if damaged := beyond_repair(nodes):
+            if damaged := unrepairable_nodes(nodes):
                 raise CheckFailed(
                     f"The journals of {', '.join(damaged)} are incomplete, which takes a majority of others to repair."
                     " Perhaps they were copied while the nodes were writing (a backup, `git stash`).",
@@ -105,8 +105,8 @@ class Rollout:
                 )
             if progress != str(unmet[0]):
                 progress = str(unmet[0])
-                say(f"Waiting for {progress} …")
-        reason = f" ({unmet[0].why.rstrip('.')})" if unmet[0].lack == "answer" else ""
+                print_progress(f"Waiting for {progress} …")
+        reason = f" ({unmet[0].reason.rstrip('.')})" if unmet[0].condition == "answer" else ""
         hint = "Allow more time with --timeout, or run `votesync up --no-wait` and see `votesync status`."
         if all(node.get("leader") is None for node in nodes):
             hint += f" {RECOVER_HINT}"
@@ -120,14 +120,14 @@ class Rollout:
         checks_clients = role == "client"
         wanted = {service.name for service in self.project.services if (service.role == "client") == checks_clients}
         for service in self.engine.observe(self.project):
-            if service.service not in wanted or service.state not in ENDED:
+            if service.service not in wanted or service.state not in EXITED_STATES:
                 continue
             if checks_clients and not service.exit_code:
                 continue  # it has finished its work
             raise self._exit_error(service)
 
-    def _exit_error(self, service: Observed) -> VotesyncError:
-        if service.starved:
+    def _exit_error(self, service: ServiceState) -> VotesyncError:
+        if service.oom_killed:
             return EnvironmentFault(
                 f"{service.service} was killed: out of memory.",
                 "Raise its `mem_limit` in the compose file, or free some memory, and run `votesync up` again.",
@@ -144,17 +144,17 @@ class Rollout:
             "Fix the cause and run `votesync up` again; `votesync doctor` checks this machine.",
         )
 
-    def undo(self, *, alone: bool) -> None:
+    def roll_back(self, *, is_new_project: bool) -> None:
         """Undo this run in reverse order. With `is_new_project`, nothing existed before, so the network is removed too."""
-        steps = rollback(self.done)
+        steps = plan_rollback(self.done)
         if steps:
-            say(f"Rolling back {plural(len(steps), 'service')} (--no-rollback keeps them)")
+            print_progress(f"Rolling back {plural(len(steps), 'service')} (--no-rollback keeps them)")
         actions: list[Callable[[], object]] = [partial(self._execute_step, step) for step in steps]
-        if alone:
+        if is_new_project:
             actions.append(partial(self.engine.teardown, self.project))
         for action in actions:
             try:
                 action()
             except VotesyncError as error:  # continue with the remaining steps
-                say(f"Rollback: {error.message} {error.hint}")
+                print_progress(f"Rollback: {error.message} {error.hint}")
         self.done = []

@@ -11,12 +11,12 @@ from typing import Any
 from node_runtime.protocol.block_parser import BLOCK_START, ROUND_END
 from node_runtime.protocol.messages import MAX_MESSAGE
 from votesync_cli.errors import CommandFailed, check_range
-from votesync_cli.jsonlines import json_object
-from votesync_cli.result import Answer, Part, Table
+from votesync_cli.jsonlines import parse_json_object
+from votesync_cli.result import CommandResult, PagePart, Table
 from votesync_cli.votes.blocks import LineCounter
-from votesync_cli.votes.text import duration, round_numbers
+from votesync_cli.votes.text import format_duration, one_two_five_series
 
-ROWS = 14
+MAX_HISTOGRAM_ROWS = 14
 RATES_KEPT = 60
 
 
@@ -39,7 +39,7 @@ class LoadPlan:
         check_range("--size", self.size, 1, MAX_MESSAGE)
         check_range("--for", self.seconds, 0.5, 3600)
 
-    def words(self, nodes: Mapping[int, str], name: str) -> list[str]:
+    def command_line(self, nodes: Mapping[int, str], name: str) -> list[str]:
         """Return the command that generates the load, to be run next to a node. `nodes` maps ids to addresses.
 
         Options with default values are omitted, because nodes of an older version may not know them.
@@ -65,7 +65,7 @@ class FileMeter(LineCounter):
         self._last_size = 0
         self.rates: deque[float] = deque(maxlen=RATES_KEPT)  # messages per second in the latest samples
 
-    def look(self, seconds: float) -> tuple[Table, str]:
+    def sample(self, seconds: float) -> tuple[Table, str]:
         """Return the rates since the last sample as a table of messages and a summary. `seconds` counts from the start."""
         elapsed = max(seconds - self._last_seconds, 0.1)  # the first samples are close together, and would show a spike
         rates = {pattern: (count - self._last_counts[pattern]) / elapsed for pattern, count in self.counts.items()}
@@ -88,7 +88,7 @@ class FileMeter(LineCounter):
         return Table(columns, tuple(rows), frozenset(columns)), summary
 
 
-def bench_result(project: str, nodes: int, writer: str, report: Mapping[str, Any]) -> Answer:
+def build_bench_result(project: str, nodes: int, writer: str, report: Mapping[str, Any]) -> CommandResult:
     """Build the output of `bench` from the `report` of `python -m node_runtime bench`.
 
     The exit code is 1 if nothing was acknowledged or the outcome of some messages is unknown.
@@ -101,8 +101,8 @@ def bench_result(project: str, nodes: int, writer: str, report: Mapping[str, Any
         f"{report['seconds']:g} s, {nodes} nodes, writer {writer}."
     )
     names = (("p50", "p50_us"), ("p90", "p90_us"), ("p99", "p99_us"), ("p99.9", "p999_us"), ("max", "max_us"))
-    latencies = "  ".join(f"{name} {duration(report[key])}" for name, key in names)
-    parts: list[Part] = [head, f"latency  {latencies}", "", _histogram_table(coarse(report["histogram"]))]
+    latencies = "  ".join(f"{name} {format_duration(report[key])}" for name, key in names)
+    parts: list[PagePart] = [head, f"latency  {latencies}", "", _histogram_table(rebin_histogram(report["histogram"]))]
     if report["errors"]:
         error_counts = ", ".join(f"{code} {count:,}" for code, count in sorted(report["errors"].items()))
         parts += ["", f"Clients had to reconnect: {error_counts}."]
@@ -114,38 +114,38 @@ def bench_result(project: str, nodes: int, writer: str, report: Mapping[str, Any
         parts += ["", f"`votesync verify` cannot check {left_out} messages: the history is full."]
     row = {"verb": "bench", "project": project, "nodes": nodes, "writer": writer, **report}
     has_succeeded = report["messages"] and not report["unknown"]
-    return Answer(parts, [row], 0 if has_succeeded else 1)
+    return CommandResult(parts, [row], 0 if has_succeeded else 1)
 
 
 def _histogram_table(rows: Sequence[tuple[int, int]]) -> Table:
     largest = max((count for _, count in rows), default=0)
     total = sum(count for _, count in rows)
-    cells = tuple((duration(upper), f"{count:,}", f"{count / total:.1%}") for upper, count in rows)
+    cells = tuple((format_duration(upper), f"{count:,}", f"{count / total:.1%}") for upper, count in rows)
     columns = ("up to", "messages", "share")
     bars = tuple(count / largest if largest else 0.0 for _, count in rows)
     return Table(columns, cells, frozenset(columns), bars)
 
 
-def coarse(rows: Sequence[Sequence[int]]) -> list[tuple[int, int]]:
+def rebin_histogram(rows: Sequence[Sequence[int]]) -> list[tuple[int, int]]:
     """Rebin a histogram with the limits 1, 2, 5, 10 …, or every third of them if there are too many."""
     counts: Counter[int] = Counter()
     for upper, count in rows:
-        counts[next(limit for limit in round_numbers() if limit >= upper)] += count
+        counts[next(limit for limit in one_two_five_series() if limit >= upper)] += count
     if not counts:
         return []
-    candidates = itertools.takewhile(lambda limit: limit <= max(counts), round_numbers())
+    candidates = itertools.takewhile(lambda limit: limit <= max(counts), one_two_five_series())
     limits = [limit for limit in candidates if limit >= min(counts)]
-    step = 1 if len(limits) <= ROWS else 3
+    step = 1 if len(limits) <= MAX_HISTOGRAM_ROWS else 3
     groups = [limits[start : start + step] for start in range(0, len(limits), step)]
     return [(group[-1], sum(counts[limit] for limit in group)) for group in groups]
 
 
-def report_of(code: int, stdout: bytes, stderr: bytes) -> Mapping[str, Any]:
+def parse_load_report(code: int, stdout: bytes, stderr: bytes) -> Mapping[str, Any]:
     """Parse the output of the load generator.
 
     Raises: CommandFailed if it failed.
     """
-    report = json_object(stdout.strip().rpartition(b"\n")[2])
+    report = parse_json_object(stdout.strip().rpartition(b"\n")[2])
     if "histogram" in report:
         return report
     error_lines = stderr.decode(errors="replace").strip().splitlines()

@@ -12,17 +12,25 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from node_runtime.protocol.blocks import render_block
-from votesync_cli.insight.timing import Cast, Held, casts, holds, proposed_at, replaced, turns_text
-from votesync_cli.jsonlines import pick
-from votesync_cli.result import Part, Quote, Table, plural
+from votesync_cli.insight.timing import (
+    CastVote,
+    TurnHold,
+    describe_turns,
+    list_cast_votes,
+    list_holds,
+    list_replaced_proposals,
+    proposed_at,
+)
+from votesync_cli.jsonlines import pick_attributes
+from votesync_cli.result import PagePart, Quote, Table, plural
 from votesync_cli.votes.blocks import Block, FileRound
-from votesync_cli.votes.events import AboutRound, Event, Leader, Timeout
-from votesync_cli.votes.recording import Recording, Sent
+from votesync_cli.votes.events import Event, Leader, RoundEvent, Timeout
+from votesync_cli.votes.recording import Recording, SentMessage
 from votesync_cli.votes.rounds import Proposal, RoundTrace
-from votesync_cli.votes.text import duration
-from votesync_cli.votes.wording import past, phrase
+from votesync_cli.votes.text import format_duration
+from votesync_cli.votes.wording import describe_event, describe_in_past_tense
 
-STEPS = ("replaced", "sent", "proposed", "vote", "decided", "stalled", "granted", "wrote", "written", "acked", "happening")
+STEP_ORDER = ("replaced", "sent", "proposed", "vote", "decided", "stalled", "granted", "wrote", "written", "acked", "happening")
 _STEP_LABELS = {"happening": "meanwhile", "acked": "answered"}  # where the table differs from the kind in the JSON
 
 
@@ -33,7 +41,7 @@ class ExplainedStep(NamedTuple):
     kind: str
     node: int | None
     text: str
-    sure: bool = True
+    is_exact: bool = True
 
 
 class Wait(NamedTuple):
@@ -50,8 +58,8 @@ class Explanation:
 
     question: str
     round: int | None
-    place: FileRound | None
-    message: Sent | None
+    file_round: FileRound | None
+    message: SentMessage | None
     trace: RoundTrace | None
     steps: tuple[ExplainedStep, ...]
     waits: tuple[Wait, ...]
@@ -64,72 +72,72 @@ class Explanation:
         return 0 if self.steps else 3
 
     @property
-    def longest(self) -> Wait | None:
+    def longest_wait(self) -> Wait | None:
         """The longest wait."""
         return max(self.waits, key=lambda wait: wait.us, default=None)
 
     @property
-    def zero(self) -> int:
+    def start_time(self) -> int:
         """The time of the first step."""
         return min((step.t for step in self.steps), default=0)
 
     @property
-    def page(self) -> tuple[Part, ...]:
+    def page(self) -> tuple[PagePart, ...]:
         """The reasons, the steps with their times, and the waits."""
-        parts: list[Part] = [*self.why]
-        if self.place is not None and (block := self.place.block) is not None:
+        parts: list[PagePart] = [*self.why]
+        if self.file_round is not None and (block := self.file_round.block) is not None:
             header, body, _ = render_block(block.node, block.body).decode().split("\n")
             lines = (str(block.line), header), (str(block.line + 1), body)
             parts += ["", Quote(lines)]
         if self.steps:
             parts += ["", Table(("after", "", ""), tuple(map(self._format_step, self.steps)), frozenset({"after"}))]
-        if self.longest is not None and len(self.waits) > 1:
+        if self.longest_wait is not None and len(self.waits) > 1:
             waits = [wait for wait in self.waits if wait.us]
-            bars = tuple(wait.us / max(1, self.longest.us) for wait in waits)
-            rows = tuple((duration(wait.us), wait.text) for wait in waits)
+            bars = tuple(wait.us / max(1, self.longest_wait.us) for wait in waits)
+            rows = tuple((format_duration(wait.us), wait.text) for wait in waits)
             parts += ["", Table(("waited", ""), rows, frozenset({"waited"}), bars)]
         for sentence in self.missing:
             parts += ["", sentence]
         return tuple(parts)
 
     def _format_step(self, step: ExplainedStep) -> tuple[str, str, str]:
-        prefix = "" if step.sure else "~"
-        return prefix + duration(step.t - self.zero), _STEP_LABELS.get(step.kind, step.kind), step.text
+        prefix = "" if step.is_exact else "~"
+        return prefix + format_duration(step.t - self.start_time), _STEP_LABELS.get(step.kind, step.kind), step.text
 
     def to_json(self) -> Iterator[dict[str, Any]]:
         """Yield the explanation as one JSON object."""
-        origin = self.zero
-        file_round = self.place
+        origin = self.start_time
+        file_round = self.file_round
         block = file_round.block if file_round else None
         ballots = []
         turns = []
         if self.trace:
-            proposals = replaced(self.trace)
+            proposals = list_replaced_proposals(self.trace)
             if self.trace.winner:
                 proposals.append(self.trace.winner)
             ballots = [_ballot_json(self.trace, proposal, origin) for proposal in proposals]
-            turns = [_hold_json(hold, origin) for hold in holds(self.trace)]
+            turns = [_hold_json(hold, origin) for hold in list_holds(self.trace)]
         yield {
             "question": self.question,
             "round": self.round,
-            "block": block and pick(block, "line", "offset", "node", "session", "time", "text", "number"),
+            "block": block and pick_attributes(block, "line", "offset", "node", "session", "time", "text", "number"),
             "message": self.message and _message_json(self.message, origin),
             "file": file_round and _file_json(file_round),
             "ballots": ballots,
             "turns": turns,
             "steps": [
-                {"us": step.t - origin, "step": step.kind, "node": step.node, "text": step.text, "sure": step.sure}
+                {"us": step.t - origin, "step": step.kind, "node": step.node, "text": step.text, "sure": step.is_exact}
                 for step in self.steps
             ],
             "waits": [wait._asdict() for wait in self.waits],
-            "longest": self.longest._asdict() if self.longest else None,
+            "longest": self.longest_wait._asdict() if self.longest_wait else None,
             "why": list(self.why),
             "missing": list(self.missing),
         }
 
 
 def build_explanation(
-    question: str, recording: Recording, trace: RoundTrace | None, file_round: FileRound | None, message: Sent | None
+    question: str, recording: Recording, trace: RoundTrace | None, file_round: FileRound | None, message: SentMessage | None
 ) -> Explanation:
     """Build the explanation of a block, a round or a message from the evidence that was found for it."""
     steps = list(_client_steps(message))
@@ -141,7 +149,7 @@ def build_explanation(
         steps += _round_steps(trace, hold)
     steps.sort(key=lambda step: step.t)
     steps += list(_disruption_steps(recording, steps))
-    steps.sort(key=lambda step: (step.t, STEPS.index(step.kind)))
+    steps.sort(key=lambda step: (step.t, STEP_ORDER.index(step.kind)))
 
     disruptions = [event for event in recording.events if isinstance(event, Leader | Timeout)]
     waits = tuple(_list_waits(message, trace, hold, disruptions))
@@ -153,9 +161,9 @@ def build_explanation(
     return Explanation(question, round_number, file_round, message, trace, tuple(steps), waits, tuple(why), missing)
 
 
-def _find_hold(trace: RoundTrace, block: Block | None) -> Held | None:
+def _find_hold(trace: RoundTrace, block: Block | None) -> TurnHold | None:
     """Return the hold during which the block was written. Without a block, return the last hold of the round."""
-    all_holds = holds(trace)
+    all_holds = list_holds(trace)
     if not all_holds:
         return None
     if block is None:
@@ -164,28 +172,30 @@ def _find_hold(trace: RoundTrace, block: Block | None) -> Held | None:
     for grant in reversed(trace.grants):
         for number, turn in enumerate(grant.turns, grant.turn):
             if turn.start <= block.offset < turn.end:
-                matching = [hold for hold in all_holds if hold.turn <= number <= hold.upto]
-                return max(matching, key=lambda hold: (hold.sure, hold.grant.attempt == last_attempt, hold.end), default=None)
+                matching = [hold for hold in all_holds if hold.turn <= number <= hold.last_turn]
+                return max(
+                    matching, key=lambda hold: (hold.is_exact, hold.grant.attempt == last_attempt, hold.end), default=None
+                )
     return None
 
 
 # --- steps ---
 
 
-def _client_steps(message: Sent | None) -> Iterator[ExplainedStep]:
+def _client_steps(message: SentMessage | None) -> Iterator[ExplainedStep]:
     if message is None:
         return
-    for number, (t, node) in enumerate(message.tries):
+    for number, (t, node) in enumerate(message.send_attempts):
         word = "sent it to" if number == 0 else "sent it again, to"
         yield ExplainedStep(t, "sent", node, f"client {message.session} {word} node {node}")
-    if message.answered is not None:
+    if message.answered_at is not None:
         outcomes = {"ok": "received the acknowledgement", "fail": f"received a rejection ({message.code})"}
         text = f"client {message.session} {outcomes.get(message.outcome, 'ended without an answer')}"
-        yield ExplainedStep(message.answered, "acked", message.tries[-1][1], text)
+        yield ExplainedStep(message.answered_at, "acked", message.send_attempts[-1][1], text)
 
 
-def _round_steps(trace: RoundTrace, hold: Held | None) -> Iterator[ExplainedStep]:
-    for proposal in replaced(trace):
+def _round_steps(trace: RoundTrace, hold: TurnHold | None) -> Iterator[ExplainedStep]:
+    for proposal in list_replaced_proposals(trace):
         if (start := proposed_at(proposal)) is not None:
             what = "it" if trace.winner is None else "another version"
             text = f"node {proposal.leader} proposed {what} in term {proposal.term}, which was not decided"
@@ -193,26 +203,26 @@ def _round_steps(trace: RoundTrace, hold: Held | None) -> Iterator[ExplainedStep
     if trace.winner is not None:
         yield from _ballot_steps(trace, trace.winner)
     for grant in trace.grants:
-        yield ExplainedStep(grant.t, "granted", grant.node, past(grant) or "")
+        yield ExplainedStep(grant.t, "granted", grant.node, describe_in_past_tense(grant) or "")
     for stall in trace.timeouts:
-        yield ExplainedStep(stall.t, "stalled", stall.node, phrase(stall))
-    for other_hold in holds(trace):
-        wrote = f"node {other_hold.writer} wrote {turns_text(other_hold.turn, other_hold.upto)}"
-        if other_hold.stale is not None:
+        yield ExplainedStep(stall.t, "stalled", stall.node, describe_event(stall))
+    for other_hold in list_holds(trace):
+        wrote = f"node {other_hold.writer} wrote {describe_turns(other_hold.turn, other_hold.last_turn)}"
+        if other_hold.stale_write is not None:
             harmless = "with a stale permission: the same bytes in the same place, no harm done"
-            yield ExplainedStep(other_hold.stale.t, "wrote", other_hold.writer, f"{wrote} {harmless}")
-        elif other_hold.sure or other_hold == hold:
-            yield ExplainedStep(other_hold.end, "wrote", other_hold.writer, wrote, other_hold.sure)
+            yield ExplainedStep(other_hold.stale_write.t, "wrote", other_hold.writer, f"{wrote} {harmless}")
+        elif other_hold.is_exact or other_hold == hold:
+            yield ExplainedStep(other_hold.end, "wrote", other_hold.writer, wrote, other_hold.is_exact)
     if trace.written:
         report = trace.written[0]
-        yield ExplainedStep(report.t, "written", report.node, past(report) or "")
+        yield ExplainedStep(report.t, "written", report.node, describe_in_past_tense(report) or "")
 
 
 def _ballot_steps(trace: RoundTrace, proposal: Proposal) -> Iterator[ExplainedStep]:
     if (start := proposed_at(proposal)) is not None:
         text = f"node {proposal.leader} proposed round {trace.round}{_describe_contents(proposal)}"
         yield ExplainedStep(start, "proposed", proposal.leader, text)
-    for cast in casts(trace, proposal):
+    for cast in list_cast_votes(trace, proposal):
         if cast.t is not None:
             is_needless = _is_needless(cast, proposal)
             t = cast.t
@@ -222,7 +232,9 @@ def _ballot_steps(trace: RoundTrace, proposal: Proposal) -> Iterator[ExplainedSt
                 t = max([t, *(event.t for event in endings if event is not None)])
             yield ExplainedStep(t, "vote", cast.node, _describe_vote(cast, proposal), not is_needless)
     if proposal.decided is not None:
-        yield ExplainedStep(proposal.decided.t, "decided", proposal.decided.node, past(proposal.decided) or "")
+        yield ExplainedStep(
+            proposal.decided.t, "decided", proposal.decided.node, describe_in_past_tense(proposal.decided) or ""
+        )
 
 
 def _describe_contents(proposal: Proposal) -> str:
@@ -232,19 +244,19 @@ def _describe_contents(proposal: Proposal) -> str:
     return f" with {plural(proposal.ballot.count, 'message')}"
 
 
-def _is_needless(cast: Cast, proposal: Proposal) -> bool:
+def _is_needless(cast: CastVote, proposal: Proposal) -> bool:
     """Return whether the round was decided and written without this vote."""
-    return cast.ok and cast.came is None and proposal.decided is not None
+    return cast.ok and cast.counted_at is None and proposal.decided is not None
 
 
-def _describe_vote(cast: Cast, proposal: Proposal) -> str:
+def _describe_vote(cast: CastVote, proposal: Proposal) -> str:
     decided = proposal.decided
     answer = "yes" if cast.vote is None or cast.vote.ok else f"no: {cast.vote.reason}"
     role = ", its leader," if cast.node == proposal.leader else ""
     text = f"node {cast.node}{role} voted {answer}"
     if cast.persist_us is not None:
-        text += f" (its journal took {duration(cast.persist_us)})"
-    if decided is not None and cast.came is not None and cast.node not in decided.votes:
+        text += f" (its journal took {format_duration(cast.persist_us)})"
+    if decided is not None and cast.counted_at is not None and cast.node not in decided.votes:
         text += ", after the decision"
     if _is_needless(cast, proposal):
         text += ", which was no longer needed"
@@ -258,12 +270,16 @@ def _disruption_steps(recording: Recording, steps: Sequence[ExplainedStep]) -> I
     start = steps[0].t
     end = max((step.t for step in steps if step.kind != "vote"), default=start)
     for event in recording.events:
-        if start <= event.t <= end and not isinstance(event, AboutRound) and (text := past(event)) is not None:
+        if (
+            start <= event.t <= end
+            and not isinstance(event, RoundEvent)
+            and (text := describe_in_past_tense(event)) is not None
+        ):
             yield ExplainedStep(event.t, "happening", event.node, text)
     for since, until, node in recording.paused:
         if since <= end and until >= start:
             yield ExplainedStep(
-                max(since, start), "happening", node, f"node {node} was paused manually for {duration(until - since)}"
+                max(since, start), "happening", node, f"node {node} was paused manually for {format_duration(until - since)}"
             )
 
 
@@ -271,7 +287,7 @@ def _disruption_steps(recording: Recording, steps: Sequence[ExplainedStep]) -> I
 
 
 def _list_waits(
-    message: Sent | None, trace: RoundTrace | None, hold: Held | None, disruptions: Sequence[Event]
+    message: SentMessage | None, trace: RoundTrace | None, hold: TurnHold | None, disruptions: Sequence[Event]
 ) -> Iterator[Wait]:
     """Yield the time between consecutive stages, each with a reason.
 
@@ -281,14 +297,14 @@ def _list_waits(
     grants = trace.grants if trace else []
     regrant_times = [grant.t for grant in grants if hold and grant.attempt == hold.grant.attempt and grant.t > grants[0].t]
     stages: list[tuple[str, int | None]] = [
-        ("sent", message.invoked if message else None),
+        ("sent", message.first_sent_at if message else None),
         ("proposed", proposed_at(winner) if winner else None),
         ("decided", winner.decided.t if winner and winner.decided else None),
         ("granted", min((grant.t for grant in grants), default=None)),
         ("anew", min(regrant_times, default=None)),
         ("turn", hold.start if hold and hold.turn else None),
         ("wrote", hold.end if hold else None),
-        ("acked", message.answered if message and message.outcome == "ok" else None),
+        ("acked", message.answered_at if message and message.outcome == "ok" else None),
         ("written", trace.written[0].t if message is None and trace and trace.written else None),
     ]
     timed = [(name, t) for name, t in stages if t is not None]
@@ -300,7 +316,7 @@ def _list_waits(
         yield Wait(name, max(0, end - start), text)
 
 
-def _describe_wait(stage: str, trace: RoundTrace | None, hold: Held | None, meanwhile: Sequence[Event]) -> str:
+def _describe_wait(stage: str, trace: RoundTrace | None, hold: TurnHold | None, meanwhile: Sequence[Event]) -> str:
     elected = [event.node for event in meanwhile if isinstance(event, Leader)]
     stalled = [event.writer for event in meanwhile if isinstance(event, Timeout)]
     during_election = f", during the election of node {elected[-1]}" if elected else ""
@@ -333,20 +349,20 @@ def _describe_deciding_vote(trace: RoundTrace | None) -> str:
     winner = trace.winner if trace else None
     if trace is None or winner is None or winner.decided is None:
         return ""
-    counted = [cast for cast in casts(trace, winner) if cast.node in winner.decided.votes]
+    counted = [cast for cast in list_cast_votes(trace, winner) if cast.node in winner.decided.votes]
     if not counted:
         return ""
     last = counted[-1]
     disk = ""
     if last.persist_us is not None:
-        disk = f", whose journal took {duration(last.persist_us)}"
+        disk = f", whose journal took {format_duration(last.persist_us)}"
     return f" (the last came from node {last.node}{disk})"
 
 
 # --- sentences ---
 
 
-def _describe_decision(trace: RoundTrace, hold: Held | None, file_round: FileRound | None) -> Iterator[str]:
+def _describe_decision(trace: RoundTrace, hold: TurnHold | None, file_round: FileRound | None) -> Iterator[str]:
     """Yield sentences on who proposed, decided and wrote the round."""
     winner = trace.winner
     if winner is not None and winner.decided is not None:
@@ -355,10 +371,10 @@ def _describe_decision(trace: RoundTrace, hold: Held | None, file_round: FileRou
         if len(voters) > 1:
             who = f"{', '.join(map(str, voters[:-1]))} and {voters[-1]}"
         proposed = f"Round {trace.round} was proposed by node {winner.leader} in term {winner.term}"
-        yield f"{proposed} and decided by the votes of {who}, {duration(winner.decided.quorum_us)} later."
+        yield f"{proposed} and decided by the votes of {who}, {format_duration(winner.decided.quorum_us)} later."
     if winner is None:
         yield f"Round {trace.round} is not in the file. {_describe_undecided(trace)}"
-    elif others := replaced(trace):
+    elif others := list_replaced_proposals(trace):
         terms = ", ".join(str(proposal.term) for proposal in others)
         yield f"Another version of it, proposed in term {terms}, was never decided and got replaced."
     if hold is not None:
@@ -367,7 +383,7 @@ def _describe_decision(trace: RoundTrace, hold: Held | None, file_round: FileRou
 
 def _describe_undecided(trace: RoundTrace) -> str:
     """Explain why a round was never decided."""
-    proposal = replaced(trace)[0]
+    proposal = list_replaced_proposals(trace)[0]
     return (
         f"Node {proposal.leader} proposed it{_describe_contents(proposal)} in term {proposal.term}, but lost leadership before "
         "a majority had it. The next leader replaced it with an empty round, and its messages had to wait for a later one."
@@ -380,11 +396,11 @@ def _describe_longest_wait(waits: Sequence[Wait]) -> Iterator[str]:
         share = ""
         if len(waits) > 1:
             total = sum(wait.us for wait in waits)
-            share = f", out of {duration(total)} in total"
-        yield f"It waited longest {longest.text}: {duration(longest.us)}{share}."
+            share = f", out of {format_duration(total)} in total"
+        yield f"It waited longest {longest.text}: {format_duration(longest.us)}{share}."
 
 
-def _describe_writers(trace: RoundTrace, hold: Held, block: Block | None) -> str:
+def _describe_writers(trace: RoundTrace, hold: TurnHold, block: Block | None) -> str:
     """Name the writer of a block and the node that gave it the permission. Without a block, name all writers."""
     attempt = hold.grant.attempt
     again = ""
@@ -393,19 +409,19 @@ def _describe_writers(trace: RoundTrace, hold: Held, block: Block | None) -> str
     elif attempt > 1:
         again = f", granted again {attempt} times"
     if block is None:
-        writers = " then ".join(f"node {other.writer}" for other in holds(trace) if other.grant.attempt == attempt)
+        writers = " then ".join(f"node {other.writer}" for other in list_holds(trace) if other.grant.attempt == attempt)
         return f"It was written by {writers}{again}."
     instead = f" in place of node {block.node}" if block.node != hold.writer else ""
     wrote = f"wrote it{instead} (turn {hold.turn}{again})"
-    if hold.giver == hold.writer:
+    if hold.grantor == hold.writer:
         return f"Node {hold.writer}, the leader, {wrote}."
-    return f"Node {hold.writer} {wrote}; node {hold.giver} passed it the permission."
+    return f"Node {hold.writer} {wrote}; node {hold.grantor} passed it the permission."
 
 
 _OUTCOME_TEXTS = {"fail": "received a rejection", "unknown": "ended without an answer"}
 
 
-def _describe_position(round_number: int | None, file_round: FileRound | None, message: Sent | None) -> Iterator[str]:
+def _describe_position(round_number: int | None, file_round: FileRound | None, message: SentMessage | None) -> Iterator[str]:
     """Yield sentences on the position of the block or round in the file, and on the block's neighbors."""
     if file_round is None:
         if message is not None and message.outcome != "ok":
@@ -415,15 +431,15 @@ def _describe_position(round_number: int | None, file_round: FileRound | None, m
     name = f"round {round_number}"
     if round_number is None:
         name = f"the file's round {file_round.ordinal}"
-    if file_round.last:
-        lines = f"lines {file_round.first} to {file_round.last}"
+    if file_round.last_line:
+        lines = f"lines {file_round.first_line} to {file_round.last_line}"
     else:
-        lines = f"from line {file_round.first}, not closed yet"
+        lines = f"from line {file_round.first_line}, not closed yet"
     block = file_round.block
     blocks = file_round.blocks
     if block is None:
         if file_round.is_separator:
-            subject = f"Line {file_round.last} is the end of {name}, which"
+            subject = f"Line {file_round.last_line} is the end of {name}, which"
         else:
             subject = name[0].upper() + name[1:]
         yield f"{subject} has {plural(len(blocks), 'block')} ({lines}, from byte {file_round.start:,})."
@@ -445,14 +461,14 @@ def _describe_neighbor(other: Block, block: Block) -> str:
         when = "the same"
     elif other.time.isdecimal() and block.time.isdecimal():
         difference = int(other.time) - int(block.time)
-        when = f"{duration(abs(difference))} {'later' if difference > 0 else 'earlier'}"
+        when = f"{format_duration(abs(difference))} {'later' if difference > 0 else 'earlier'}"
     else:
         when = other.time
     return f"that of client {other.session} at node {other.node}, whose time is {when}"
 
 
 def _list_missing_evidence(
-    recording: Recording, trace: RoundTrace | None, message: Sent | None, file_round: FileRound | None
+    recording: Recording, trace: RoundTrace | None, message: SentMessage | None, file_round: FileRound | None
 ) -> Iterator[str]:
     if not recording.events:
         yield "There are no vote logs, so ballots and turns are unknown: pass them with --votes or --run."
@@ -472,8 +488,8 @@ def _list_missing_evidence(
 def _file_json(file_round: FileRound) -> dict[str, Any]:
     position = file_round.blocks.index(file_round.block) + 1 if file_round.block else None
     return {
-        "first_line": file_round.first,
-        "last_line": file_round.last,
+        "first_line": file_round.first_line,
+        "last_line": file_round.last_line,
         "start": file_round.start,
         "end": file_round.end,
         "blocks": len(file_round.blocks),
@@ -481,12 +497,12 @@ def _file_json(file_round: FileRound) -> dict[str, Any]:
     }
 
 
-def _message_json(message: Sent, origin: int) -> dict[str, Any]:
+def _message_json(message: SentMessage, origin: int) -> dict[str, Any]:
     return {
-        **pick(message, "session", "seq", "time", "text"),
-        "sent": [{"us": t - origin, "node": node} for t, node in message.tries],
+        **pick_attributes(message, "session", "seq", "time", "text"),
+        "sent": [{"us": t - origin, "node": node} for t, node in message.send_attempts],
         "outcome": message.outcome or None,
-        "answered_us": None if message.answered is None else message.answered - origin,
+        "answered_us": None if message.answered_at is None else message.answered_at - origin,
     }
 
 
@@ -497,7 +513,7 @@ def _ballot_json(trace: RoundTrace, proposal: Proposal, origin: int) -> dict[str
     ballot = proposal.ballot
     decided = proposal.decided
     return {
-        **pick(proposal, "term", "leader", "digest"),
+        **pick_attributes(proposal, "term", "leader", "digest"),
         "us": relative(proposed_at(proposal)),
         "count": ballot.count if ballot else None,
         "decided": proposal is trace.winner and decided is not None,
@@ -507,23 +523,23 @@ def _ballot_json(trace: RoundTrace, proposal: Proposal, origin: int) -> dict[str
                 "node": cast.node,
                 "ok": cast.ok,
                 "reason": cast.vote.reason if cast.vote else "yes",
-                "left_us": relative(cast.left),
-                "counted_us": relative(cast.came),
+                "left_us": relative(cast.sent_at),
+                "counted_us": relative(cast.counted_at),
                 "persist_us": cast.persist_us,
             }
-            for cast in casts(trace, proposal)
+            for cast in list_cast_votes(trace, proposal)
         ],
     }
 
 
-def _hold_json(hold: Held, origin: int) -> dict[str, Any]:
+def _hold_json(hold: TurnHold, origin: int) -> dict[str, Any]:
     return {
         "turn": hold.turn,
-        "upto": hold.upto,
+        "upto": hold.last_turn,
         "writer": hold.writer,
-        "from": hold.giver,
+        "from": hold.grantor,
         "attempt": hold.grant.attempt,
         "start_us": hold.start - origin,
         "end_us": hold.end - origin,
-        "sure": hold.sure,
+        "sure": hold.is_exact,
     }

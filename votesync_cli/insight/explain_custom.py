@@ -8,13 +8,13 @@ from dataclasses import replace
 
 from votesync_cli.errors import Inconclusive
 from votesync_cli.insight.explain import ExplainedStep, Explanation, build_explanation
-from votesync_cli.insight.timeline.custom import NO_SECTIONS, content_of, messages_by_content
-from votesync_cli.votes.blocks import FileRound, Wanted, find_round
+from votesync_cli.insight.timeline.custom import NO_SECTIONS_NOTE, block_content, messages_by_content
+from votesync_cli.votes.blocks import FileRound, RoundQuery, find_round
 from votesync_cli.votes.custom_run import CustomRun
 from votesync_cli.votes.events import Fault
-from votesync_cli.votes.recording import Recording, Sent
+from votesync_cli.votes.recording import Recording, SentMessage
 from votesync_cli.votes.sections import find_overlaps
-from votesync_cli.votes.wording import past
+from votesync_cli.votes.wording import describe_in_past_tense
 
 MAX_SECTIONS = 10  # of a message that waited long, only the last ones are listed
 
@@ -33,7 +33,7 @@ def explain_custom(question: re.Match[str], recording: Recording, file: Iterable
             raise Inconclusive(f"No history has the message {question[0]}.", f"Sessions with a history: {sessions}.")
         return _explain(question[0], recording, run, next(iter(_find_copies(sent, run)), None), sent)
     if question["line"]:
-        file_round = find_round(file, Wanted(line=int(question["line"])))
+        file_round = find_round(file, RoundQuery(line=int(question["line"])))
     else:
         file_round = next((round_ for round_ in run.rounds if round_.ordinal == int(question["round"])), None)
     if file_round is None:
@@ -41,33 +41,33 @@ def explain_custom(question: re.Match[str], recording: Recording, file: Iterable
     block = file_round.block or next(iter(file_round.blocks), None)
     sent = None
     if block is not None:
-        sent = messages_by_content(recording).get(content_of(block))
+        sent = messages_by_content(recording).get(block_content(block))
     return _explain(question[0], recording, run, file_round, sent)
 
 
-def _find_copies(sent: Sent, run: CustomRun) -> list[FileRound]:
+def _find_copies(sent: SentMessage, run: CustomRun) -> list[FileRound]:
     """Return the round of each block that has this message, with that block selected."""
     content = (sent.session, str(sent.time), sent.text)
     copies = []
     for round_ in run.rounds:
-        copies += [replace(round_, block=block) for block in round_.blocks if content_of(block) == content]
+        copies += [replace(round_, block=block) for block in round_.blocks if block_content(block) == content]
     return copies
 
 
 def _explain(
-    question: str, recording: Recording, run: CustomRun, file_round: FileRound | None, sent: Sent | None
+    question: str, recording: Recording, run: CustomRun, file_round: FileRound | None, sent: SentMessage | None
 ) -> Explanation:
     basis = build_explanation(question, recording, None, file_round, sent)
     missing = list(run.error_notes)
     if not run.sections:
-        missing.append(NO_SECTIONS)
+        missing.append(NO_SECTIONS_NOTE)
     if sent is None:
         return replace(basis, missing=(*missing, "No history has this message, so when it was sent is unknown."))
-    start = sent.invoked
-    end = max(sent.tries[-1][0], sent.answered or run.end)
-    if len({node for _, node in sent.tries}) > 1:
+    start = sent.first_sent_at
+    end = max(sent.send_attempts[-1][0], sent.answered_at or run.end)
+    if len({node for _, node in sent.send_attempts}) > 1:
         # A node that got the message late may handle it after another node has acknowledged it.
-        for t, node in sent.tries:
+        for t, node in sent.send_attempts:
             entries = (section.start for section in run.sections if section.node == node and section.start >= t)
             end = max(end, next(entries, end))
     steps = sorted([*basis.steps, *_earlier_faults(recording, start), *_node_steps(run, start, end)], key=lambda step: step.t)
@@ -75,7 +75,7 @@ def _explain(
     return replace(basis, steps=tuple(steps), why=tuple(why), missing=tuple(missing))
 
 
-def _describe_problems(run: CustomRun, sent: Sent, start: int, end: int) -> Iterator[str]:
+def _describe_problems(run: CustomRun, sent: SentMessage, start: int, end: int) -> Iterator[str]:
     lines = [str(copy.block.line) for copy in _find_copies(sent, run) if copy.block is not None]
     if len(lines) > 1:
         yield f"Message {sent.name} is in the file {len(lines)} times, in lines {', '.join(lines)}."
@@ -91,7 +91,7 @@ def _earlier_faults(recording: Recording, start: int) -> Iterator[ExplainedStep]
     latest = {getattr(event, "fault", ""): event for event in recording.events if event.t < start}
     for event in latest.values():
         if isinstance(event, Fault):
-            yield ExplainedStep(start, "happening", event.node, f"since earlier: {past(event)}")
+            yield ExplainedStep(start, "happening", event.node, f"since earlier: {describe_in_past_tense(event)}")
 
 
 def _node_steps(run: CustomRun, start: int, end: int) -> Iterator[ExplainedStep]:

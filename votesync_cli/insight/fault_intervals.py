@@ -9,10 +9,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import product
 from typing import NamedTuple
 
-from node_runtime.net.faults import INNER_KINDS
+from node_runtime.net.faults import LOCAL_KINDS
 from votesync_cli.votes.events import Event, Fault, Heal, PeerDown, Start, Stop
 from votesync_cli.votes.recording import Recording
-from votesync_cli.votes.wording import faults_phrase
+from votesync_cli.votes.wording import describe_faults
 
 
 class FaultInterval(NamedTuple):
@@ -104,9 +104,9 @@ def _fault_interval(faults: Sequence[Fault], until: int) -> FaultInterval:
     """Combine the simultaneous faults of one kind at a node."""
     links: set[tuple[int, int]] = set()
     for fault in faults:
-        if fault.detail.kind not in INNER_KINDS:
+        if fault.detail.kind not in LOCAL_KINDS:
             links.update(product(fault.detail.sources, fault.detail.targets))
-    kind, text = faults_phrase(faults)
+    kind, text = describe_faults(faults)
     return FaultInterval(faults[0].node, faults[0].t, until, kind, text, tuple(sorted(links)))
 
 

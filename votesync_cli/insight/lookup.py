@@ -8,10 +8,10 @@ from itertools import chain, islice
 
 from votesync_cli.errors import Inconclusive
 from votesync_cli.insight.explain import Explanation, build_explanation
-from votesync_cli.jsonlines import json_objects
-from votesync_cli.votes.blocks import Block, FileRound, Wanted, find_round
+from votesync_cli.jsonlines import parse_json_lines
+from votesync_cli.votes.blocks import Block, FileRound, RoundQuery, find_round
 from votesync_cli.votes.log_index import VoteLogIndex
-from votesync_cli.votes.recording import Recording, Sent, add_histories, session_key
+from votesync_cli.votes.recording import Recording, SentMessage, add_histories, session_sort_key
 from votesync_cli.votes.rounds import RoundTrace
 
 Histories = Callable[[], Iterable[Iterable[bytes]]]  # returns the lines of each history; it may be called several times
@@ -21,7 +21,7 @@ def explain_line(
     question: str, line: int, votes: VoteLogIndex, histories: Histories, file: Iterable[bytes]
 ) -> Explanation | None:
     """Explain the block or the separator on a line; return None if there is neither."""
-    file_round = find_round(file, Wanted(line=line))
+    file_round = find_round(file, RoundQuery(line=line))
     if file_round is None:
         return None
     recording = votes.read_rounds(votes.find_rounds_near(file_round.start))
@@ -46,7 +46,7 @@ def explain_round(question: str, number: int, votes: VoteLogIndex, file: Iterabl
     ballot = trace.winner.ballot if trace.winner else None
     file_round = None
     if ballot is not None:
-        file_round = find_round(file, Wanted(offset=ballot.offset))
+        file_round = find_round(file, RoundQuery(offset=ballot.offset))
     return build_explanation(question, recording, trace, file_round, None)
 
 
@@ -55,7 +55,7 @@ def explain_message(
 ) -> Explanation:
     """Explain the message (session, number). Raises: Inconclusive if there is no trace of it."""
     session, seq = message
-    file_round = find_round(file, Wanted(message=message))
+    file_round = find_round(file, RoundQuery(message=message))
     if file_round is not None:
         recording = votes.read_rounds(votes.find_rounds_near(file_round.start))
         _read_messages(recording, histories, {seq})
@@ -91,11 +91,11 @@ def _find_trace(recording: Recording, file_round: FileRound) -> RoundTrace | Non
     return max(matching, key=lambda trace: (bool(trace.written), trace.round), default=None)
 
 
-def _find_message(recording: Recording, histories: Histories, block: Block) -> Sent | None:
+def _find_message(recording: Recording, histories: Histories, block: Block) -> SentMessage | None:
     """Return the message of a block: the one with its number if time and text agree, or else any of its session that does."""
     time = block.time.encode()
     lines = chain.from_iterable(histories())
-    with_same_time = json_objects(line for line in lines if time and time in line)
+    with_same_time = parse_json_lines(line for line in lines if time and time in line)
     candidates = (
         event for event in with_same_time if event.get("session") == block.session and event.get("text") == block.text
     )
@@ -120,7 +120,7 @@ def _list_sessions(histories: Histories) -> list[str]:
     """Return the sessions that are named in the first lines of the histories."""
     sessions = set()
     for history in histories():
-        for event in json_objects(islice(history, 10)):
+        for event in parse_json_lines(islice(history, 10)):
             if isinstance(event.get("session"), str):
                 sessions.add(event["session"])
-    return sorted(sessions, key=session_key)
+    return sorted(sessions, key=session_sort_key)

@@ -12,10 +12,10 @@ from itertools import pairwise
 from operator import lt
 from typing import NamedTuple
 
-from votesync_cli.votes.text import round_numbers
+from votesync_cli.votes.text import one_two_five_series
 
-PARTS = 100  # the maximum number of intervals of a time axis
-PER_DECADE = 8  # histogram buckets per factor of ten
+MAX_INTERVALS = 100  # the maximum number of intervals of a time axis
+BUCKETS_PER_DECADE = 8  # histogram buckets per factor of ten
 
 
 def quantile(ordered: Sequence[int], share: float) -> int | None:
@@ -25,70 +25,70 @@ def quantile(ordered: Sequence[int], share: float) -> int | None:
     return ordered[max(0, math.ceil(share * len(ordered) - 1e-9) - 1)]
 
 
-class Spread(NamedTuple):
+class Distribution(NamedTuple):
     """A distribution: the number of values, the median, the 99th percentile and the maximum."""
 
-    many: int
+    samples: int
     p50: int
     p99: int
-    most: int
+    maximum: int
 
     def to_json(self) -> dict[str, int]:
         """Return the values under their released JSON keys."""
-        return {"many": self.many, "p50": self.p50, "p99": self.p99, "most": self.most}
+        return {"many": self.samples, "p50": self.p50, "p99": self.p99, "most": self.maximum}
 
 
-def spread(values: Iterable[int]) -> Spread | None:
+def compute_distribution(values: Iterable[int]) -> Distribution | None:
     """Return the distribution of values, or None if there are none."""
     ordered = sorted(values)
     if not ordered:
         return None
-    return Spread(len(ordered), quantile(ordered, 0.5) or 0, quantile(ordered, 0.99) or 0, ordered[-1])
+    return Distribution(len(ordered), quantile(ordered, 0.5) or 0, quantile(ordered, 0.99) or 0, ordered[-1])
 
 
-class Grid(NamedTuple):
+class TimeGrid(NamedTuple):
     """A time axis that is divided into `parts` intervals of equal `width`."""
 
     start: int
     width: int
     parts: int
 
-    def at(self, t: int) -> int:
+    def index_of(self, t: int) -> int:
         """Return the index of the interval that contains a time, or else of the nearest interval."""
         return min(max(0, (t - self.start) // self.width), self.parts - 1)
 
-    def begin(self, part: int) -> int:
+    def start_of(self, part: int) -> int:
         """Return the start time of an interval."""
         return self.start + part * self.width
 
-    def split(self, values: Iterable[tuple[int, int]]) -> list[list[int]]:
+    def group_values(self, values: Iterable[tuple[int, int]]) -> list[list[int]]:
         """Group (time, value) pairs by interval, and return the values of each interval."""
         parts: list[list[int]] = [[] for _ in range(self.parts)]
         for t, value in values:
-            parts[self.at(t)].append(value)
+            parts[self.index_of(t)].append(value)
         return parts
 
 
-def time_grid(start: int, end: int, limit: int = PARTS) -> Grid:
+def make_time_grid(start: int, end: int, limit: int = MAX_INTERVALS) -> TimeGrid:
     """Divide the time from `start` to `end` into at most `limit` intervals whose width is a round number."""
     span = max(1, end - start)
-    width = next(width for width in round_numbers() if span // width < limit)
-    return Grid(start, width, span // width + 1)
+    width = next(width for width in one_two_five_series() if span // width < limit)
+    return TimeGrid(start, width, span // width + 1)
 
 
 class Bucket(NamedTuple):
     """The number of values from `lower` (inclusive) to `upper` (exclusive)."""
 
-    least: int
-    below: int
-    many: int
+    lower: int
+    upper: int
+    samples: int
 
 
-def histogram(ordered: Sequence[int]) -> list[Bucket]:
+def log_histogram(ordered: Sequence[int]) -> list[Bucket]:
     """Return a logarithmic histogram of sorted values, with eight buckets per factor of ten and without gaps."""
     if not ordered:
         return []
-    number = math.floor(PER_DECADE * math.log10(max(1, ordered[0])))
+    number = math.floor(BUCKETS_PER_DECADE * math.log10(max(1, ordered[0])))
     while _bucket_edge(number) > max(1, ordered[0]):
         number -= 1
     edges = [_bucket_edge(number) if ordered[0] > 0 else 0]
@@ -100,10 +100,10 @@ def histogram(ordered: Sequence[int]) -> list[Bucket]:
 
 
 def _bucket_edge(number: int) -> int:
-    return round(10 ** (number / PER_DECADE))
+    return round(10 ** (number / BUCKETS_PER_DECADE))
 
 
-def inversions(values: Iterable[int]) -> int:
+def count_inversions(values: Iterable[int]) -> int:
     """Count the pairs in descending order, with a merge sort that is fast if the values are nearly sorted."""
     runs = _split_ascending(list(values))
     pairs = 0
@@ -127,7 +127,7 @@ def _split_ascending(values: list[int]) -> list[list[int]]:
     return [values[start:end] for start, end in zip([0, *cuts], [*cuts, len(values)], strict=True) if start < end]
 
 
-def evenness(values: Sequence[float]) -> float | None:
+def jain_index(values: Sequence[float]) -> float | None:
     """Return Jain's fairness index: 1 if all values are equal, 1/n if all but one are 0."""
     if not values:
         return None

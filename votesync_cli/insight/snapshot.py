@@ -9,18 +9,18 @@ from itertools import product
 from typing import Any, NamedTuple
 
 from votesync_cli.engines.base import NodeStatus
-from votesync_cli.insight.numbers import Spread, spread
-from votesync_cli.jsonlines import pick
-from votesync_cli.result import Answer
-from votesync_cli.votes.events import Happening
+from votesync_cli.insight.numbers import Distribution, compute_distribution
+from votesync_cli.jsonlines import pick_attributes
+from votesync_cli.result import CommandResult
+from votesync_cli.votes.events import ClusterEvent
 from votesync_cli.votes.faults import FaultRule
-from votesync_cli.votes.rounds import Item, RoundView, VoteView
+from votesync_cli.votes.rounds import RoundView, StreamItem, VoteView
 
-WINDOW = 10.0  # seconds over which rates are measured
-SECONDS = 60  # the length of the latency history
-MISSED_OF = 200  # rounds in which missing votes are counted
-EVENTS = 50  # cluster events that are kept
-ROUNDS = 20  # rounds that are kept by default
+RATE_WINDOW = 10.0  # seconds over which rates are measured
+HISTORY_SECONDS = 60  # the length of the latency history
+MISSED_VOTE_ROUNDS = 200  # rounds in which missing votes are counted
+MAX_EVENTS = 50  # cluster events that are kept
+DEFAULT_ROUNDS = 20  # rounds that are kept by default
 
 
 class _FinishedRound(NamedTuple):
@@ -30,22 +30,22 @@ class _FinishedRound(NamedTuple):
     quorum_us: int | None
 
 
-class Meter:
+class RoundMeter:
     """Keeps statistics on a stream of rounds, the latest cluster events, and the latest `rounds` rounds."""
 
-    def __init__(self, rounds: int = ROUNDS) -> None:
+    def __init__(self, rounds: int = DEFAULT_ROUNDS) -> None:
         self._finished: deque[_FinishedRound] = deque(maxlen=100_000)
-        self._missed: deque[list[tuple[int, int]]] = deque(maxlen=MISSED_OF)  # (leader, node without which it decided)
+        self._missed: deque[list[tuple[int, int]]] = deque(maxlen=MISSED_VOTE_ROUNDS)  # (leader, node without which it decided)
         self.votes: dict[int, VoteView] = {}
-        self.happenings: deque[Happening] = deque(maxlen=EVENTS)
+        self.cluster_events: deque[ClusterEvent] = deque(maxlen=MAX_EVENTS)
         self.rounds: deque[RoundView] = deque(maxlen=rounds)
 
-    def take(self, items: Iterable[Item], every: int = 1) -> None:
+    def add_items(self, items: Iterable[StreamItem], every: int = 1) -> None:
         """Add items. If rounds are sampled, each one represents `every` rounds."""
         for item in items:
-            if isinstance(item, Happening):
-                if not item.is_minor:
-                    self.happenings.append(item)
+            if isinstance(item, ClusterEvent):
+                if not item.is_routine:
+                    self.cluster_events.append(item)
             elif item.state != "replaced":
                 self._finished.append(_FinishedRound(item.ts, every, every * (item.count or 0), item.quorum_us))
                 self.votes.update(item.votes)
@@ -54,25 +54,25 @@ class Meter:
                     missing = [node for node, vote in item.votes.items() if vote.kind in ("no", "silent")]
                     self._missed.append([(item.leader, node) for node in missing])
 
-    def recent(self, now: float) -> list[_FinishedRound]:
+    def recent_rounds(self, now: float) -> list[_FinishedRound]:
         """Return the rounds of the last `RATE_WINDOW` seconds. `now` is in Unix seconds."""
-        return [finished for finished in self._finished if now - WINDOW <= finished.ts <= now]
+        return [finished for finished in self._finished if now - RATE_WINDOW <= finished.ts <= now]
 
-    def history(self, now: float) -> tuple[int, ...]:
+    def latency_history(self, now: float) -> tuple[int, ...]:
         """Return the maximum latency in each of the last `HISTORY_SECONDS` seconds, or 0 for a second without rounds."""
         maximum: Counter[int] = Counter()
         for finished in self._finished:
             second = int(finished.ts)
             maximum[second] = max(maximum[second], finished.quorum_us or 0)
-        return tuple(maximum[second] for second in range(int(now) - SECONDS + 1, int(now) + 1))
+        return tuple(maximum[second] for second in range(int(now) - HISTORY_SECONDS + 1, int(now) + 1))
 
-    def missed(self) -> Mapping[tuple[int, int], int]:
+    def count_missed_votes(self) -> Mapping[tuple[int, int], int]:
         """Count for each (leader, node) the recent rounds that the leader decided without a vote from the node."""
         return Counter(pair for missed in self._missed for pair in missed)
 
 
 @dataclass(frozen=True, slots=True)
-class NodeLine:
+class NodeSnapshot:
     """The state of one node. None means unknown.
 
     `last` is its last round, `lag` how many it is behind the leader, `written` the size of the file as far as it knows;
@@ -100,9 +100,9 @@ class NodeLine:
         if self.vote is not None:
             vote = {"vote": self.vote.kind, "us": self.vote.us, "reason": self.vote.reason}
         return {
-            **pick(self, "node", "service", "state", "role", "term", "leader"),
+            **pick_attributes(self, "node", "service", "state", "role", "term", "leader"),
             "vote": vote,
-            **pick(self, "queue", "lag", "last", "healthy", "why"),
+            **pick_attributes(self, "queue", "lag", "last", "healthy", "why"),
         }
 
 
@@ -116,7 +116,7 @@ class CurrentTurn(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Board:
+class ClusterSnapshot:
     """Everything that `top` shows. `waiting` lists the writers after the current turn; rates are per second.
 
     `idle_reason` says why no client sends anything, if none does.
@@ -130,16 +130,16 @@ class Board:
     round: int | None
     turn: CurrentTurn | None
     waiting: tuple[int, ...]
-    nodes: tuple[NodeLine, ...]
-    rounds_s: float
-    messages_s: float
-    quorum: Spread | None
-    history: tuple[int, ...]
-    missed: Mapping[tuple[int, int], int]
+    nodes: tuple[NodeSnapshot, ...]
+    rounds_per_second: float
+    messages_per_second: float
+    quorum: Distribution | None
+    latency_history: tuple[int, ...]
+    missed_votes: Mapping[tuple[int, int], int]
     faults: tuple[tuple[int, FaultRule], ...]
-    happenings: tuple[Happening, ...]
+    cluster_events: tuple[ClusterEvent, ...]
     rounds: tuple[RoundView, ...] = ()
-    quiet: str = ""
+    idle_reason: str = ""
     view: str = "top"
 
     @property
@@ -148,7 +148,7 @@ class Board:
         return next((view for view in reversed(self.rounds) if view.turns), None)
 
     @property
-    def cut(self) -> frozenset[tuple[int, int]]:
+    def cut_links(self) -> frozenset[tuple[int, int]]:
         """The (from, to) links that a fault has cut: connected, but nothing gets through."""
         links: set[tuple[int, int]] = set()
         for _, rule in self.faults:
@@ -179,25 +179,25 @@ class Board:
         """Yield the snapshot as one JSON object."""
         quorum: dict[str, int | None] = {"p50": None, "p99": None, "max": None}
         if self.quorum:
-            quorum = {"p50": self.quorum.p50, "p99": self.quorum.p99, "max": self.quorum.most}
+            quorum = {"p50": self.quorum.p50, "p99": self.quorum.p99, "max": self.quorum.maximum}
         yield {
-            **pick(self, "project", "ts", "term", "leader", "round", "written", "healthy"),
+            **pick_attributes(self, "project", "ts", "term", "leader", "round", "written", "healthy"),
             **self.turn_json(),
-            "rounds_s": round(self.rounds_s, 2),
-            "messages_s": round(self.messages_s, 2),
+            "rounds_s": round(self.rounds_per_second, 2),
+            "messages_s": round(self.messages_per_second, 2),
             "quorum_us": quorum,
-            "history_us": list(self.history),
+            "history_us": list(self.latency_history),
             "nodes": [node.to_json() for node in self.nodes],
             "links": {str(node.node): {str(peer): up for peer, up in sorted(node.links.items())} for node in self.nodes},
             "missed": [
-                {"leader": leader, "node": node, "rounds": count} for (leader, node), count in sorted(self.missed.items())
+                {"leader": leader, "node": node, "rounds": count} for (leader, node), count in sorted(self.missed_votes.items())
             ],
             "faults": [{"node": node, **rule.to_json()} for node, rule in self.faults],
-            "events": [event.to_json() for event in self.happenings],
+            "events": [event.to_json() for event in self.cluster_events],
         }
 
 
-def who_writes(snapshot: Board) -> Answer:
+def build_who_result(snapshot: ClusterSnapshot) -> CommandResult:
     """Build the output of `who`: the current writer, the next or last writers, and the number of waiting messages.
 
     The exit code is 1 if there is no leader.
@@ -216,11 +216,11 @@ def who_writes(snapshot: Board) -> Answer:
         lines.append(f"Messages not written yet: {queued}.")
     else:
         lines.append("No messages are waiting.")
-    row = pick(snapshot, "project", "term", "leader") | snapshot.turn_json() | {"queues": queues}
-    return Answer(lines, [row], 0 if snapshot.leader is not None else 1)
+    row = pick_attributes(snapshot, "project", "term", "leader") | snapshot.turn_json() | {"queues": queues}
+    return CommandResult(lines, [row], 0 if snapshot.leader is not None else 1)
 
 
-def _describe_writer(snapshot: Board) -> str:
+def _describe_writer(snapshot: ClusterSnapshot) -> str:
     turn = snapshot.turn
     leads = f"(node {snapshot.leader} leads term {snapshot.term})"
     if snapshot.leader is None:
@@ -232,7 +232,9 @@ def _describe_writer(snapshot: Board) -> str:
     return f"Node {turn.writer} may write: turn {turn.turn} of round {turn.round}{again} {leads}."
 
 
-def board(project: str, nodes: tuple[NodeStatus, ...], meter: Meter, now: float, quiet: str = "") -> Board:
+def build_snapshot(
+    project: str, nodes: tuple[NodeStatus, ...], meter: RoundMeter, now: float, idle_reason: str = ""
+) -> ClusterSnapshot:
     """Combine the status of the nodes with the statistics; `now` is in Unix seconds."""
     statuses = [(node.node, node.status) for node in nodes if node.status]
     # The leader is the node in the highest term that claims to lead a majority.
@@ -243,8 +245,8 @@ def board(project: str, nodes: tuple[NodeStatus, ...], meter: Meter, now: float,
     if holder := status.get("holder"):
         turn = CurrentTurn(holder["round"], holder["turn"], holder["writer"], holder.get("attempt", 0))
         waiting = tuple(status.get("waiting", ()))
-    recent = meter.recent(now)
-    return Board(
+    recent = meter.recent_rounds(now)
+    return ClusterSnapshot(
         project=project,
         ts=now,
         term=status.get("term"),
@@ -254,23 +256,23 @@ def board(project: str, nodes: tuple[NodeStatus, ...], meter: Meter, now: float,
         turn=turn,
         waiting=waiting,
         nodes=tuple(_build_node_line(node, status.get("peers", {}).get(str(node.node), {}), meter) for node in nodes),
-        rounds_s=sum(finished.rounds for finished in recent) / WINDOW,
-        messages_s=sum(finished.messages for finished in recent) / WINDOW,
-        quorum=spread(finished.quorum_us for finished in recent if finished.quorum_us is not None),
-        history=meter.history(now),
-        missed=meter.missed(),
+        rounds_per_second=sum(finished.rounds for finished in recent) / RATE_WINDOW,
+        messages_per_second=sum(finished.messages for finished in recent) / RATE_WINDOW,
+        quorum=compute_distribution(finished.quorum_us for finished in recent if finished.quorum_us is not None),
+        latency_history=meter.latency_history(now),
+        missed_votes=meter.count_missed_votes(),
         faults=tuple((node.node, FaultRule.parse(row)) for node in nodes for row in node.faults),
-        happenings=tuple(meter.happenings),
+        cluster_events=tuple(meter.cluster_events),
         rounds=tuple(meter.rounds),
-        quiet=quiet,
+        idle_reason=idle_reason,
     )
 
 
-def _build_node_line(node: NodeStatus, link: Mapping[str, Any], meter: Meter) -> NodeLine:
+def _build_node_line(node: NodeStatus, link: Mapping[str, Any], meter: RoundMeter) -> NodeSnapshot:
     """Build the state of a node. `link` is the leader's status of its link to this node."""
     status: Mapping[str, Any] = node.status or {}
     lag = link.get("lag") if link.get("match") != 0 else None  # unknown until the node has answered the leader
-    return NodeLine(
+    return NodeSnapshot(
         node=node.node,
         service=node.service,
         state=node.state,

@@ -20,10 +20,10 @@ from votesync_cli.votes.rounds import Proposal, RoundState, RoundTrace
 
 E = TypeVar("E", bound=Event)
 
-LATE = 20_000  # microseconds by which an event may be logged late
+MAX_LOG_DELAY_US = 20_000  # microseconds by which an event may be logged late
 
 
-class Spell(NamedTuple):
+class RoundSpan(NamedTuple):
     """The time from the ballot of a round to its end."""
 
     round: int
@@ -31,21 +31,21 @@ class Spell(NamedTuple):
     end: int
     state: RoundState
     leader: int | None
-    many: int | None
+    message_count: int | None
 
 
-class Cast(NamedTuple):
+class CastVote(NamedTuple):
     """A node's vote: when it was sent and when the leader counted it, if known, and the event in the node's log."""
 
     node: int
-    left: int | None
-    came: int | None
+    sent_at: int | None
+    counted_at: int | None
     vote: Vote | None
 
     @property
     def t(self) -> int | None:
         """The time at which the vote is shown: when it was counted, or else when it was sent."""
-        return self.came if self.came is not None else self.left
+        return self.counted_at if self.counted_at is not None else self.sent_at
 
     @property
     def ok(self) -> bool:
@@ -60,35 +60,35 @@ class Cast(NamedTuple):
         return self.vote.persist_us
 
 
-class Held(NamedTuple):
+class TurnHold(NamedTuple):
     """The time in which a node held the permission to write the turns `turn` to `last_turn` of a round.
 
     `grantor` is the leader or the previous writer. A hold ends with its `write_event`, or when the `grant` is superseded.
     """
 
     turn: int
-    upto: int
+    last_turn: int
     writer: int
-    giver: int
+    grantor: int
     start: int
     end: int
     grant: Grant
-    done: Turn | None
+    write_event: Turn | None
 
     @property
-    def sure(self) -> bool:
+    def is_exact(self) -> bool:
         """Whether `end` is in a log."""
-        return self.done is not None
+        return self.write_event is not None
 
     @property
-    def stale(self) -> Turn | None:
+    def stale_write(self) -> Turn | None:
         """The write event if the permission had been superseded by then. That is harmless: same bytes, same offset."""
-        if self.done is not None and self.done.t > self.end + LATE:
-            return self.done
+        if self.write_event is not None and self.write_event.t > self.end + MAX_LOG_DELAY_US:
+            return self.write_event
         return None
 
 
-def bursts(events: Iterable[E], gap: int) -> list[list[E]]:
+def group_bursts(events: Iterable[E], gap: int) -> list[list[E]]:
     """Group events that follow each other within `gap` microseconds."""
     groups: list[list[E]] = []
     for event in events:
@@ -98,7 +98,7 @@ def bursts(events: Iterable[E], gap: int) -> list[list[E]]:
     return groups
 
 
-def turns_text(turn: int, upto: int) -> str:
+def describe_turns(turn: int, upto: int) -> str:
     """Return `turn 3` or `turns 3 to 5`."""
     return f"turn {turn}" if turn == upto else f"turns {turn} to {upto}"
 
@@ -111,7 +111,7 @@ def proposed_at(proposal: Proposal) -> int | None:
     return min(times, default=None)
 
 
-def spell_of(trace: RoundTrace) -> Spell | None:
+def find_round_span(trace: RoundTrace) -> RoundSpan | None:
     """Return the time span of a round, or None if its start is unknown."""
     winner = trace.winner
     if winner is None:
@@ -128,16 +128,16 @@ def spell_of(trace: RoundTrace) -> Spell | None:
     else:
         end = start
     count = winner.ballot.count if winner.ballot else None
-    return Spell(trace.round, start, max(start, end), trace.state, winner.leader, count)
+    return RoundSpan(trace.round, start, max(start, end), trace.state, winner.leader, count)
 
 
-def replaced(trace: RoundTrace) -> list[Proposal]:
+def list_replaced_proposals(trace: RoundTrace) -> list[Proposal]:
     """Return the proposals that were not decided, in the order of their terms."""
     undecided = [proposal for proposal in trace.proposals.values() if proposal is not trace.winner]
     return sorted(undecided, key=lambda proposal: proposal.term)
 
 
-def casts(trace: RoundTrace, proposal: Proposal) -> list[Cast]:
+def list_cast_votes(trace: RoundTrace, proposal: Proposal) -> list[CastVote]:
     """Return the votes on a proposal, including the leader's own, in the order in which they were counted.
 
     A vote on several rounds counts for the decided proposal of each.
@@ -153,10 +153,10 @@ def casts(trace: RoundTrace, proposal: Proposal) -> list[Cast]:
         sent_at = logged.t if logged else None
         if sent_at is not None and counted_at:
             sent_at = min(sent_at, counted_at)  # a vote may be logged after it has arrived
-        votes.append(Cast(node, sent_at, counted_at, logged))
+        votes.append(CastVote(node, sent_at, counted_at, logged))
     against = (vote for vote in trace.votes if not vote.ok and vote.term == proposal.term)
-    votes += [Cast(vote.node, vote.t, None, vote) for vote in against]
-    return sorted(votes, key=lambda cast: (cast.came or cast.left or 0, cast.node))
+    votes += [CastVote(vote.node, vote.t, None, vote) for vote in against]
+    return sorted(votes, key=lambda cast: (cast.counted_at or cast.sent_at or 0, cast.node))
 
 
 def _find_counted_times(trace: RoundTrace, proposal: Proposal) -> dict[int, int]:
@@ -175,12 +175,12 @@ def _find_counted_times(trace: RoundTrace, proposal: Proposal) -> dict[int, int]
 # --- the permission to write ---
 
 
-def holds(trace: RoundTrace) -> list[Held]:
+def list_holds(trace: RoundTrace) -> list[TurnHold]:
     """Return who held the permission to write and when, for all grants of a round."""
-    return [hold for grant in trace.grants for hold in holds_under(trace, grant)]
+    return [hold for grant in trace.grants for hold in list_grant_holds(trace, grant)]
 
 
-def holds_under(trace: RoundTrace, grant: Grant) -> list[Held]:
+def list_grant_holds(trace: RoundTrace, grant: Grant) -> list[TurnHold]:
     """Return the holds that follow from one grant. Unknown end times are interpolated.
 
     If the turns were granted again, the first writer that had not finished held the permission until then.
@@ -189,12 +189,14 @@ def holds_under(trace: RoundTrace, grant: Grant) -> list[Held]:
     grant_end, was_superseded = _find_grant_end(trace, grant)
     start = grant.t
     grantor = grant.node
-    chain: list[Held] = []
+    chain: list[TurnHold] = []
     for index, hold in enumerate(untimed):
         next_write = _find_next_write(untimed[index:])
-        is_stalled = was_superseded and grant_end is not None and (next_write is None or next_write.t > grant_end + LATE)
-        if hold.done is not None and not is_stalled:
-            end = hold.done.t if grant_end is None else min(hold.done.t, grant_end)
+        is_stalled = (
+            was_superseded and grant_end is not None and (next_write is None or next_write.t > grant_end + MAX_LOG_DELAY_US)
+        )
+        if hold.write_event is not None and not is_stalled:
+            end = hold.write_event.t if grant_end is None else min(hold.write_event.t, grant_end)
         elif grant_end is not None and is_stalled:
             end = grant_end
         elif grant_end is not None and next_write is None:
@@ -204,7 +206,7 @@ def holds_under(trace: RoundTrace, grant: Grant) -> list[Held]:
         else:
             break  # not known to be written
         end = max(start, end)
-        chain.append(Held(hold.turn, hold.upto, hold.writer, grantor, start, end, grant, hold.done))
+        chain.append(TurnHold(hold.turn, hold.last_turn, hold.writer, grantor, start, end, grant, hold.write_event))
         if is_stalled:
             break
         start = end
@@ -219,14 +221,14 @@ class _NextWrite(NamedTuple):
     hold_count: int
 
 
-def _find_next_write(remaining: Iterable[Held]) -> _NextWrite | None:
+def _find_next_write(remaining: Iterable[TurnHold]) -> _NextWrite | None:
     for count, hold in enumerate(remaining, 1):
-        if hold.done is not None:
-            return _NextWrite(hold.done.t, count)
+        if hold.write_event is not None:
+            return _NextWrite(hold.write_event.t, count)
     return None
 
 
-def _list_untimed_holds(trace: RoundTrace, grant: Grant) -> list[Held]:
+def _list_untimed_holds(trace: RoundTrace, grant: Grant) -> list[TurnHold]:
     """Return a hold without times for the consecutive turns of each writer, with the event that reports them as written."""
     events = (event for event in trace.turns if event.term == grant.term and event.attempt == grant.attempt and event.turns)
     writes = {(max(event.numbers), event.node): event for event in events}
@@ -236,7 +238,7 @@ def _list_untimed_holds(trace: RoundTrace, grant: Grant) -> list[Held]:
         first = numbers[0]
         last = numbers[-1]
         write = writes.get((last, writer), writes.get((first, writer)))
-        untimed.append(Held(first, last, writer, grant.node, 0, 0, grant, write))
+        untimed.append(TurnHold(first, last, writer, grant.node, 0, 0, grant, write))
     return untimed
 
 

@@ -26,9 +26,9 @@ from types import TracebackType
 from typing import Any
 
 from node_runtime import platform
-from node_runtime.protocol.config import Address, LoadConfig, own_first, parse_peers
+from node_runtime.protocol.config import Address, LoadConfig, order_nodes_for_client, parse_peers
 from votesync_cli.actions.faults import heal_faults, start_fault
-from votesync_cli.actions.services import act_on
+from votesync_cli.actions.services import apply_action
 from votesync_cli.chaos.inject import FaultDone
 from votesync_cli.commands.down import down
 from votesync_cli.commands.ps import ps
@@ -37,13 +37,13 @@ from votesync_cli.commands.status import status
 from votesync_cli.commands.tail import tail
 from votesync_cli.commands.up import up
 from votesync_cli.commands.verify import verify
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.context import read_project
 from votesync_cli.errors import CommandFailed, VotesyncError
 from votesync_cli.flags import ClusterOptions
 from votesync_cli.lab.load import Load
 from votesync_cli.progress import redirect_progress
-from votesync_cli.project.project_files import HISTORY
+from votesync_cli.project.project_files import HISTORY_DIR
 from votesync_cli.project.sources import DEFAULT_FILE
 from votesync_cli.project.spec import project_name
 from votesync_cli.result import Said
@@ -84,7 +84,7 @@ class Cluster:
         self._is_temporary = directory is None
         self.directory = Path(directory or f"{tempfile.gettempdir()}/votesync-{secrets.token_hex(4)}").resolve()
         compose_file = self.directory / DEFAULT_FILE
-        self._common = Common(project_name(None, {}, self.directory.name), compose_file, engine, no_color=True)
+        self._common = GlobalOptions(project_name(None, {}, self.directory.name), compose_file, engine, no_color=True)
         defaults: dict[str, Any] = {"clients": 0}
         if not compose_file.exists():
             defaults["rate"] = 0.0  # full speed: the default rate is slowed down for people who watch
@@ -98,19 +98,19 @@ class Cluster:
         failed = isinstance(error, Exception)
         self.close(keep=True if failed else None)
         if error is not None and failed:
-            error.add_note(f"The run is kept: cd {platform.quoted(str(self.directory))} && votesync verify")
+            error.add_note(f"The run is kept: cd {platform.shell_quote(str(self.directory))} && votesync verify")
 
     def up(self) -> Said:
         """Start the cluster, or the parts of it that are down, and wait until it is ready."""
         is_new = self._guard is None
         self.directory.mkdir(parents=True, exist_ok=True)
-        self._guard = self._guard or self._guarded()
+        self._guard = self._guard or self._start_guard()
         try:
             started: Said = self._call(up, self._options)
         except BaseException:
             if is_new:  # `up` has rolled its changes back
-                self._clean()
-                self._release()
+                self._remove_temporary_directory()
+                self._release_guard()
             raise
         return started
 
@@ -124,8 +124,8 @@ class Cluster:
             keep = not self._is_temporary
         self._call(down, keep=keep)
         if not keep:
-            self._clean()
-        self._release()
+            self._remove_temporary_directory()
+        self._release_guard()
 
     # --- messages ---
 
@@ -172,7 +172,7 @@ class Cluster:
             if not earlier.is_over:
                 used_ids.update(client.id for client in earlier.clients)
         free_ids = islice((number for number in count() if number not in used_ids), clients)
-        configs = [LoadConfig(number, own_first(number, peers), str(number), **settings) for number in free_ids]
+        configs = [LoadConfig(number, order_nodes_for_client(number, peers), str(number), **settings) for number in free_ids]
         load = Load(configs, timeout)
         self._loads.append(load)
         return load
@@ -240,7 +240,7 @@ class Cluster:
     @property
     def history(self) -> Path:
         """The directory for the histories of clients (docs/reference/file-formats.md), which `verify` reads."""
-        return read_project(self._common).shared_dir / HISTORY
+        return read_project(self._common).shared_dir / HISTORY_DIR
 
     def status(self) -> list[Mapping[str, Any]]:
         """Return what each node reports: its `role`, `term`, `leader`, `decided` rounds, …"""
@@ -270,9 +270,9 @@ class Cluster:
             raise error.with_traceback(None) from None  # the message says it all; hide our frames
 
     def _apply_action(self, command: str, which: Iterable[Node]) -> list[int]:
-        return [int(result.facts["id"]) for result in self._call(act_on, command, [str(node) for node in which])]
+        return [int(result.facts["id"]) for result in self._call(apply_action, command, [str(node) for node in which])]
 
-    def _guarded(self) -> subprocess.Popen[bytes]:
+    def _start_guard(self) -> subprocess.Popen[bytes]:
         """Start a process that removes the cluster if this process dies without doing so.
 
         The guard reads one line from a pipe. If the pipe closes before a line arrives, it runs `votesync down`.
@@ -291,12 +291,12 @@ class Cluster:
             start_new_session=True,
         )
 
-    def _release(self) -> None:
+    def _release_guard(self) -> None:
         """Let the guard process exit without removing anything."""
         if self._guard is not None:
             self._guard.communicate(b"\n")
             self._guard = None
 
-    def _clean(self) -> None:
+    def _remove_temporary_directory(self) -> None:
         if self._is_temporary:
             shutil.rmtree(self.directory, ignore_errors=True)

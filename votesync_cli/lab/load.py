@@ -93,7 +93,7 @@ class Load:
 
     async def _send(self) -> None:
         batches = (
-            run_batch(client, self._stop, lambda _: None, enough=self._stop_sending, latencies=latencies)
+            run_batch(client, self._stop, lambda _: None, end_early=self._stop_sending, latencies=latencies)
             for client, latencies in zip(self.clients, self._latencies, strict=True)
         )
         outcomes = await asyncio.gather(*batches, return_exceptions=True)

@@ -110,11 +110,11 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
 def _failure_sections(cluster: Cluster) -> Iterator[tuple[str, str]]:
     """Yield the title and the text of each section for pytest's report."""
     from votesync_cli.errors import VotesyncError
-    from votesync_cli.views.page import text
+    from votesync_cli.views.page import render_page_text
 
     def render_verdict() -> str:
         report = cluster.verify()
-        return text([*report.counterexamples(votes=False), report.sentence])
+        return render_page_text([*report.counterexamples(votes=False), report.sentence])
 
     sections: dict[str, Callable[[], str]] = {
         "verify": render_verdict,
@@ -127,4 +127,4 @@ def _failure_sections(cluster: Cluster) -> Iterator[tuple[str, str]]:
             excerpt = f"{error.message} {error.hint}"
         if excerpt.strip():
             yield f"votesync {title}", excerpt.strip("\n")
-    yield "recorded run", f"cd {platform.quoted(str(cluster.directory))} && votesync report --run latest"
+    yield "recorded run", f"cd {platform.shell_quote(str(cluster.directory))} && votesync report --run latest"

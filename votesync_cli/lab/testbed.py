@@ -10,17 +10,17 @@ from typing import Any
 from node_runtime import platform
 from node_runtime.protocol.config import Address
 from votesync_cli.commands.up import up
-from votesync_cli.engines.context import open_project, whole_log
-from votesync_cli.engines.local.ports import is_free
+from votesync_cli.engines.context import open_project, read_log_lines
+from votesync_cli.engines.local.ports import is_port_free
 from votesync_cli.lab.cluster import Cluster
-from votesync_cli.project.spec import LINKS, LOOPBACK, node_service
+from votesync_cli.project.spec import LINKS_SERVICE, LOOPBACK, node_service_name
 
 
 def _find_free_ports(count: int) -> int:
     """Return the first of `count` consecutive free ports."""
     candidates = range(20_000, 32_000, 100)
     shuffled = random.sample(candidates, len(candidates))  # so that clusters that start at the same time do not collide
-    return next(port for port in shuffled if all(map(is_free, range(port, port + count))))
+    return next(port for port in shuffled if all(map(is_port_free, range(port, port + count))))
 
 
 class TemporaryCluster(Cluster):
@@ -50,21 +50,21 @@ class TemporaryCluster(Cluster):
         """
         self._options["probe"] = False
         self.directory.mkdir(parents=True, exist_ok=True)
-        self._guard = self._guarded()
+        self._guard = self._start_guard()
         try:
             self._call(up, self._options, wait=False)
         except BaseException:
-            self._clean()
-            self._release()
+            self._remove_temporary_directory()
+            self._release_guard()
             raise
 
-    def ask_links(self, op: str) -> Mapping[str, Any]:
+    def request_links(self, op: str) -> Mapping[str, Any]:
         """Send a request to the service that holds the links between the nodes. Raises: VotesyncError."""
         with open_project(self._common) as (engine, project):
-            return engine.admin(project, LINKS, {"op": op}, 30.0)
+            return engine.admin_request(project, LINKS_SERVICE, {"op": op}, 30.0)
 
-    def printed(self) -> dict[int, list[str]]:
+    def read_output(self) -> dict[int, list[str]]:
         """Return the lines that each node has printed. Raises: VotesyncError."""
         with open_project(self._common) as (engine, project):
-            logs = {node.id: whole_log(engine, project, node_service(node.id)) for node in project.nodes}
+            logs = {node.id: read_log_lines(engine, project, node_service_name(node.id)) for node in project.nodes}
             return {node: [line.decode(errors="replace").rstrip("\r") for line in log] for node, log in logs.items()}

@@ -10,9 +10,9 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from node_runtime import platform
-from votesync_cli.insight.timeline.page import proof
-from votesync_cli.jsonlines import json_objects
-from votesync_cli.live.hub import Hub
+from votesync_cli.insight.timeline.page import describe_verdict
+from votesync_cli.jsonlines import parse_json_lines
+from votesync_cli.live.hub import EventHub
 from votesync_cli.live.watch import ClusterWatcher, read_file_stamp
 
 PAUSE_FACTOR = 15  # the pause after a check, as a multiple of its processor time
@@ -23,9 +23,9 @@ RunVerify = Callable[[], subprocess.CompletedProcess[str]]
 
 
 class FileChecker(threading.Thread):
-    """Publishes the verdict (the event `proof`) and its `violations`. `run_verify` may raise subprocess.TimeoutExpired."""
+    """Publishes the verdict (the event `describe_verdict`) and its `violations`. `run_verify` may raise subprocess.TimeoutExpired."""
 
-    def __init__(self, run_verify: RunVerify, watcher: ClusterWatcher, hub: Hub) -> None:
+    def __init__(self, run_verify: RunVerify, watcher: ClusterWatcher, hub: EventHub) -> None:
         super().__init__(name="checker", daemon=True)
         self._run_verify = run_verify
         self._watcher = watcher
@@ -43,9 +43,9 @@ class FileChecker(threading.Thread):
             now = time.monotonic()
             stamp = read_file_stamp(self._watcher.project.output)
             is_empty = stamp[0] == 0 and checked_stamp[0] == 0
-            if stamp == checked_stamp or is_empty or not self._watcher.filter.is_measured:
+            if stamp == checked_stamp or is_empty or not self._watcher.log_filter.is_measured:
                 unchanged_at = now
-            elif self._watcher.filter.every > 1:
+            elif self._watcher.log_filter.interval > 1:
                 self._publish_outdated("Not checked while the cluster is busy.")
             elif now >= next_check:
                 checked_stamp = stamp
@@ -71,8 +71,8 @@ class FileChecker(threading.Thread):
             return
         finally:
             timer.cancel()
-        rows = list(json_objects(result.stdout.splitlines()))
-        verdict = proof(rows)
+        rows = list(parse_json_lines(result.stdout.splitlines()))
+        verdict = describe_verdict(rows)
         if verdict is None:
             reason = result.stderr.strip().partition("\n")[0] or f"verify ended with exit code {result.returncode}."
             self._publish_outdated(f"Not checked: {reason}")
@@ -95,7 +95,7 @@ class FileChecker(threading.Thread):
 
     def _locate_violations(self, rows: Sequence[Mapping[str, Any]]) -> list[list[Any]]:
         """Return each broken rule at the round that its counterexample names, or else at the present."""
-        feed = self._watcher.chronicle
+        feed = self._watcher.feed
         violations = []
         for row in rows:
             if row.get("status") != "FAIL":

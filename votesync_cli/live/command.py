@@ -9,20 +9,20 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from node_runtime import platform
-from votesync_cli.common import Common
-from votesync_cli.engines.context import compose_file
+from votesync_cli.common import GlobalOptions
+from votesync_cli.engines.context import compose_file_path
 
-LIMIT = 120.0  # seconds
+COMMAND_TIMEOUT = 120.0  # seconds
 # Without -P, a file of the project such as secrets.py would be imported in place of the standard library's.
 PYTHON_MODULE = (sys.executable, "-P", "-m")
 
 
-def run_votesync(common: Common, arguments: Sequence[str], *, nice: int = 0) -> subprocess.CompletedProcess[str]:
+def run_votesync(common: GlobalOptions, arguments: Sequence[str], *, nice: int = 0) -> subprocess.CompletedProcess[str]:
     """Run votesync with these arguments for the same project.
 
     Raises: subprocess.TimeoutExpired after two minutes.
     """
-    command = [*PYTHON_MODULE, "votesync_cli", "--file", str(compose_file(common))]
+    command = [*PYTHON_MODULE, "votesync_cli", "--file", str(compose_file_path(common))]
     if common.project:
         command += ["-p", common.project]
     if common.engine:
@@ -33,16 +33,16 @@ def run_votesync(common: Common, arguments: Sequence[str], *, nice: int = 0) -> 
     return run_program(common, command)
 
 
-def run_program(common: Common, command: Sequence[str]) -> subprocess.CompletedProcess[str]:
+def run_program(common: GlobalOptions, command: Sequence[str]) -> subprocess.CompletedProcess[str]:
     """Run any program in the directory of the project."""
     return subprocess.run(
         command,
-        cwd=compose_file(common).parent,
+        cwd=compose_file_path(common).parent,
         env={**os.environ, "PYTHONPATH": str(Path(__file__).resolve().parents[2]), "COLUMNS": "100", "NO_COLOR": "1"},
         capture_output=True,
         encoding="utf-8",
         errors="replace",
         stdin=subprocess.DEVNULL,
-        timeout=LIMIT,
+        timeout=COMMAND_TIMEOUT,
         check=False,
     )

@@ -8,8 +8,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 MAX_TEXT = 200  # characters of a guest's message
-PAUSE = 5.0  # seconds between two messages of a guest
-PER_SECOND = 5  # messages of all guests together
+GUEST_PAUSE = 5.0  # seconds between two messages of a guest
+MAX_GUEST_RATE = 5  # messages of all guests together
 MAX_GUESTS = 500  # addresses whose last message is remembered
 
 _IP_ADDRESS = re.compile(r"\d{1,3}(\.\d{1,3}){3}|\[[\da-f:.]+\]")
@@ -19,7 +19,7 @@ _IP_ADDRESS = re.compile(r"\d{1,3}(\.\d{1,3}){3}|\[[\da-f:.]+\]")
 class Guard:
     """Checks requests. `host_names` are the names under which the page answers, besides IP addresses."""
 
-    names: frozenset[str]
+    host_names: frozenset[str]
     key: str  # the presenter's secret
     is_shared: bool
     clock: Callable[[], float]
@@ -27,24 +27,24 @@ class Guard:
     _last_sent: dict[str, float] = field(default_factory=dict)
     _recent_times: list[float] = field(default_factory=list)
 
-    def admits(self, headers: Mapping[str, str]) -> bool:
+    def is_same_origin(self, headers: Mapping[str, str]) -> bool:
         """Return whether a request comes from this page, and not from another site or through DNS rebinding.
 
         An IP address cannot be rebound, so all are allowed. So is every port, since a tunnel may use another one.
         """
         host = headers.get("host", "").lower()
         name = re.sub(r":\d+$", "", host)
-        if name not in self.names and not _IP_ADDRESS.fullmatch(name):
+        if name not in self.host_names and not _IP_ADDRESS.fullmatch(name):
             return False
         if headers.get("sec-fetch-site") == "cross-site":
             return False
         return headers.get("origin", f"http://{host}").lower() == f"http://{host}"
 
-    def may_act(self, headers: Mapping[str, str]) -> bool:
+    def is_presenter(self, headers: Mapping[str, str]) -> bool:
         """Return whether a request has the presenter's key."""
         return hmac.compare_digest(headers.get("x-votesync-key", "").encode(), self.key.encode())
 
-    def refuses(self, guest: str, text: str) -> str:
+    def check_guest_message(self, guest: str, text: str) -> str:
         """Return why a guest may not send this message now. If it may, count the message and return an empty string."""
         now = self.clock()
         self._recent_times = [t for t in self._recent_times if now - t < 1.0]
@@ -54,9 +54,9 @@ class Guard:
             return "The presenter has switched messages off."
         if len(text) > MAX_TEXT:
             return f"A message has at most {MAX_TEXT} characters."
-        if now - self._last_sent.get(guest, -PAUSE) < PAUSE:
-            return f"One message every {PAUSE:.0f} seconds, please."
-        if len(self._recent_times) >= PER_SECOND:
+        if now - self._last_sent.get(guest, -GUEST_PAUSE) < GUEST_PAUSE:
+            return f"One message every {GUEST_PAUSE:.0f} seconds, please."
+        if len(self._recent_times) >= MAX_GUEST_RATE:
             return "Too many guests are sending messages. Try again in a moment."
         self._recent_times.append(now)
         self._last_sent.pop(guest, None)

@@ -16,7 +16,7 @@ MAX_UPDATES = 1000  # kept for viewers that are behind; a viewer that has missed
 # All tabs of a browser share six connections to a server. Further tabs poll, which leaves some for the buttons.
 MAX_STREAMS_PER_ADDRESS = 3
 POLL_MS = 500
-SILENCE = 15.0  # seconds after which an empty line keeps a connection alive
+KEEPALIVE_SECONDS = 15.0  # seconds after which an empty line keeps a connection alive
 
 
 class _Event(NamedTuple):
@@ -30,7 +30,7 @@ def format_event(name: str, content: Any, number: int | None = None) -> str:
     return f"{id_line}event: {name}\ndata: {json.dumps(content, ensure_ascii=False, separators=(',', ':'))}\n\n"
 
 
-class Hub:
+class EventHub:
     """Distributes numbered events. Any thread may publish; streams run in one event loop. `cursor` is the last number."""
 
     def __init__(self) -> None:
@@ -93,7 +93,7 @@ class Hub:
                     return
                 yield text + format_event("synced", None, cursor)
                 with contextlib.suppress(TimeoutError):
-                    await asyncio.wait_for(wake_up.wait(), SILENCE)
+                    await asyncio.wait_for(wake_up.wait(), KEEPALIVE_SECONDS)
             yield format_event("gone" if self._is_closed else "reload", None)
         finally:
             self._viewers.discard(wake_up)

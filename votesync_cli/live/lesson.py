@@ -12,21 +12,21 @@ import time
 from collections.abc import Sequence
 from typing import Any
 
-from votesync_cli.common import Common
-from votesync_cli.engines.polling import ticks
+from votesync_cli.common import GlobalOptions
+from votesync_cli.engines.polling import poll_for
 from votesync_cli.live import command
-from votesync_cli.live.hub import Hub
-from votesync_cli.live.lesson_plans import SUMMARIES, LessonStep, plan_lesson
+from votesync_cli.live.hub import EventHub
+from votesync_cli.live.lesson_plans import LESSON_SUMMARIES, LessonStep, plan_lesson
 from votesync_cli.live.watch import LOG_DELAY, ClusterWatcher
 
 MAX_OUTPUT = 1500  # characters
-PATIENCE = 30.0  # seconds within which the result of a step has to appear
+STEP_TIMEOUT = 30.0  # seconds within which the result of a step has to appear
 
 
-class Lesson:
+class LessonRunner:
     """Runs one lesson at a time. It publishes the event `lesson` with the current step: ready, running, done or failed."""
 
-    def __init__(self, common: Common, watcher: ClusterWatcher, hub: Hub) -> None:
+    def __init__(self, common: GlobalOptions, watcher: ClusterWatcher, hub: EventHub) -> None:
         self._common = common
         self._watcher = watcher
         self._hub = hub
@@ -39,10 +39,10 @@ class Lesson:
 
         Raises: CommandFailed if the lesson does not fit the cluster.
         """
-        if operation == "start" and name in SUMMARIES:
+        if operation == "start" and name in LESSON_SUMMARIES:
             project = self._watcher.project
             file = os.path.relpath(project.output, project.file.parent).replace(os.sep, "/")
-            self._steps = plan_lesson(name, self._watcher.chronicle.state, file, secrets.token_hex(2))
+            self._steps = plan_lesson(name, self._watcher.feed.state, file, secrets.token_hex(2))
             self._number = 0
             self._show("ready")
         elif operation == "do" and self._state == "ready":
@@ -64,7 +64,7 @@ class Lesson:
         if self._steps is not steps:
             return  # the lesson was ended meanwhile
         if has_succeeded:
-            self._show("done", conclusion=step.conclusion, output=output, until=self._watcher.chronicle.end)
+            self._show("done", conclusion=step.conclusion, output=output, until=self._watcher.feed.end)
         else:
             self._show("failed", conclusion="This step did not go as planned, so the lesson ends here.", output=output)
 
@@ -72,24 +72,24 @@ class Lesson:
         """Run a step. Return whether it had the expected result, and the end of its output."""
         has_succeeded = False
         output = ""
-        for _ in ticks(PATIENCE if step.is_read_only else 0, 1.0):
+        for _ in poll_for(STEP_TIMEOUT if step.is_read_only else 0, 1.0):
             code, output = run_command(self._common, step.command)
-            has_succeeded = code == step.code and re.search(step.shows, " ".join(output.split())) is not None
+            has_succeeded = code == step.exit_code and re.search(step.output_pattern, " ".join(output.split())) is not None
             if has_succeeded:
                 break
-        if has_succeeded and step.expects is not None:
+        if has_succeeded and step.state_check is not None:
             time.sleep(LOG_DELAY)  # the state from before the command proves nothing
-            has_succeeded = any(step.expects(self._watcher.chronicle.state) for _ in ticks(PATIENCE))
+            has_succeeded = any(step.state_check(self._watcher.feed.state) for _ in poll_for(STEP_TIMEOUT))
         return has_succeeded, output[-MAX_OUTPUT:]
 
     def _show(self, state: str, **result: Any) -> None:
         step = self._steps[self._number]
         self._state = state
         position = {"number": self._number + 1, "steps": len(self._steps)}
-        self._hub.publish("lesson", {**position, "state": state, "intro": step.words, "command": step.command, **result})
+        self._hub.publish("lesson", {**position, "state": state, "intro": step.intro, "command": step.command, **result})
 
 
-def run_command(common: Common, line: str) -> tuple[int | None, str]:
+def run_command(common: GlobalOptions, line: str) -> tuple[int | None, str]:
     """Run `votesync` or `grep`. Return the exit code, which is None after a timeout, and the output."""
     program, *arguments = shlex.split(line)
     try:

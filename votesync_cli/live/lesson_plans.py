@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from votesync_cli.errors import CommandFailed
 from votesync_cli.insight.timeline.captions import can_decide, capitalize, describe_share, spell_number
 from votesync_cli.votes.cluster_state import ClusterState
-from votesync_cli.votes.text import nodes_text
+from votesync_cli.votes.text import format_nodes
 
 MIN_NODES = 3
 _WRITTEN = r"#1: round \d+"
@@ -25,12 +25,12 @@ class LessonStep:
     `state_check`. A read-only step is repeated until it succeeds.
     """
 
-    words: str
+    intro: str
     command: str
     conclusion: str
-    shows: str = ""
-    code: int = 0
-    expects: StateCheck | None = None
+    output_pattern: str = ""
+    exit_code: int = 0
+    state_check: StateCheck | None = None
     is_read_only: bool = False
 
 
@@ -105,13 +105,13 @@ def _plan_dead_leader(setup: _LessonSetup) -> list[LessonStep]:
             f"Node {leader} is the leader. We kill it, as a power cut would. Watch the election timers of the others.",
             f"votesync kill {leader}",
             "The heartbeats stopped, a timer ran out, and another node was elected in a higher term.",
-            expects=lambda state: can_decide(state) and state.leaders[0] != leader,
+            state_check=lambda state: can_decide(state) and state.leaders[0] != leader,
         ),
         LessonStep(
             f"Node {leader} comes back. Its log lacks the rounds of the new term.",
             f"votesync start {leader}",
             "It follows the new leader, which sends it the rounds that it has missed.",
-            expects=_is_healthy,
+            state_check=_is_healthy,
         ),
     ]
 
@@ -125,18 +125,18 @@ def _plan_split_brain(setup: _LessonSetup) -> list[LessonStep]:
     small_text = f"From the smaller side ({setup.tag})"
     return [
         LessonStep(
-            f"We cut the network in two: {nodes_text(minority)} on one side, {spell_number(larger)} nodes on the other."
+            f"We cut the network in two: {format_nodes(minority)} on one side, {spell_number(larger)} nodes on the other."
             f" The leader, node {leader}, is on the smaller side. Will there be two leaders, and two files?",
             f"votesync fault partition {','.join(map(str, minority))}",
             "The larger side has elected a new leader. The old leader lost contact with the majority, and has stepped down.",
-            expects=lambda current: can_decide(current) and leader not in current.leaders,
+            state_check=lambda current: can_decide(current) and leader not in current.leaders,
         ),
         LessonStep(
             "A client sends a message to the smaller side.",
             f'votesync send --node {leader} --no-failover --timeout 5 "{small_text}"',
             f"The message was not confirmed. {capitalize(describe_share(len(minority), state))} is not a majority.",
             "not acknowledged",
-            code=1,
+            exit_code=1,
         ),
         LessonStep(
             "Another client sends one to the larger side.",
@@ -148,7 +148,7 @@ def _plan_split_brain(setup: _LessonSetup) -> list[LessonStep]:
             "We heal the network. Watch the logs of the smaller side.",
             "votesync fault heal",
             "All nodes follow one leader again, and the smaller side gets the rounds that it has missed.",
-            expects=_is_healthy,
+            state_check=_is_healthy,
         ),
         LessonStep(
             "Were there two files for a while? We look for both messages.",
@@ -168,7 +168,7 @@ def _plan_zombie_writer(setup: _LessonSetup) -> list[LessonStep]:
             f"A node writes when the leader gives it permission. We delay messages from the leader to node {writer} by 600 ms.",
             f"votesync fault delay {setup.leader}:{writer} 600ms",
             f"Everything that the leader sends to node {writer} now arrives late, including the permission to write.",
-            expects=lambda state: bool(state.faults) and _is_healthy(state),
+            state_check=lambda state: bool(state.faults) and _is_healthy(state),
         ),
         LessonStep(
             f"A client sends a message to node {writer}.",
@@ -191,7 +191,7 @@ def _plan_zombie_writer(setup: _LessonSetup) -> list[LessonStep]:
             " writer only repeats the bytes that are already there.",
             r"\A1\Z",
         ),
-        LessonStep("We heal the link.", "votesync fault heal", "No fault is left.", expects=lambda state: not state.faults),
+        LessonStep("We heal the link.", "votesync fault heal", "No fault is left.", state_check=lambda state: not state.faults),
     ]
 
 
@@ -204,7 +204,7 @@ def _plan_lost_majority(setup: _LessonSetup) -> list[LessonStep]:
             f"{capitalize(setup.majority)} nodes die at once, among them the leader.",
             f"votesync kill {dead}",
             f"No leader is elected: {survivors} is not a majority.",
-            expects=lambda current: current.has_majority is False and not current.leaders,
+            state_check=lambda current: current.has_majority is False and not current.leaders,
         ),
         LessonStep(
             "A client sends a message anyway.",
@@ -212,13 +212,13 @@ def _plan_lost_majority(setup: _LessonSetup) -> list[LessonStep]:
             "The message was not confirmed. The remaining nodes cannot tell a crash from a network partition, in which the"
             " others could still decide rounds.",
             "not acknowledged",
-            code=1,
+            exit_code=1,
         ),
         LessonStep(
             "The dead nodes come back, and read their journals.",
             f"votesync start {dead}",
             "The nodes have elected a leader, and continue where they stopped.",
-            expects=_is_healthy,
+            state_check=_is_healthy,
         ),
     ]
 
@@ -267,7 +267,7 @@ _PLANS: Mapping[str, Callable[[_LessonSetup], list[LessonStep]]] = {
     "retry": _plan_retry,
 }
 
-SUMMARIES = {
+LESSON_SUMMARIES = {
     "vote": "A message is voted on and written",
     "dead-leader": "The leader dies, and the others elect a new one",
     "split-brain": "The network is cut in two, and only one side keeps working",

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable, Iterator
 from itertools import pairwise
 
-from votesync_cli.votes.events import AboutRound, Vote
+from votesync_cli.votes.events import RoundEvent, Vote
 from votesync_cli.votes.sampling import sampling_interval
 
 BUSY_RATE = 24.0  # rounds per second above which they are sampled
@@ -27,15 +27,15 @@ class LogFilter:
     """Keeps all rounds while the cluster is quiet, and every n-th round while it is busy. `interval` is that n."""
 
     def __init__(self) -> None:
-        self.every = 1
+        self.interval = 1
         self.is_measured = False
         self._highest = 0
         self._changed_after = 0  # the last round that had been seen when `interval` changed
         self._measured: tuple[float, int] | None = None  # when, and the highest round by then
 
-    def sieve(self, text: bytes) -> bytes:
+    def filter_lines(self, text: bytes) -> bytes:
         """Return the needed lines among some whole lines of one node's log."""
-        interval = self.every
+        interval = self.interval
         positions = []
         previous = 0
         for match in _ROUND.finditer(text):
@@ -49,10 +49,10 @@ class LogFilter:
         self._highest = max(self._highest, previous)
         return text if interval == 1 else keep_state_lines(text, positions)
 
-    def is_shown(self, event: AboutRound) -> bool:
+    def is_shown(self, event: RoundEvent) -> bool:
         """Return whether an event belongs to a round of which all lines are kept."""
         first = event.first if isinstance(event, Vote) else event.round
-        multiple = event.round - event.round % self.every
+        multiple = event.round - event.round % self.interval
         return multiple >= first and multiple > self._changed_after
 
     def measure(self, now: float) -> None:
@@ -66,14 +66,14 @@ class LogFilter:
 
     def _adapt(self, rate: float) -> None:
         self.is_measured = True
-        threshold = BUSY_RATE if self.every == 1 else BUSY_RATE / 2  # lower while sampling, so that it does not flap
+        threshold = BUSY_RATE if self.interval == 1 else BUSY_RATE / 2  # lower while sampling, so that it does not flap
         is_busy = rate > threshold
         wanted = sampling_interval(rate, SHOWN_RATE) if is_busy else 1
-        is_small_step_down = 1 < wanted < self.every <= 2.5 * wanted  # not worth a change
-        if wanted != self.every and not is_small_step_down:
-            if self.every > 1:
+        is_small_step_down = 1 < wanted < self.interval <= 2.5 * wanted  # not worth a change
+        if wanted != self.interval and not is_small_step_down:
+            if self.interval > 1:
                 self._changed_after = self._highest
-            self.every = wanted
+            self.interval = wanted
 
 
 def keep_state_lines(text: bytes, positions: Iterable[int] = ()) -> bytes:

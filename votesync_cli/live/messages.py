@@ -10,16 +10,16 @@ import time
 from collections.abc import AsyncIterator
 from dataclasses import asdict, dataclass, replace
 
-from node_runtime.client.credentials import understood
-from node_runtime.client.send import Order, send_lines
-from node_runtime.protocol.blocks import TYPED
+from node_runtime.client.credentials import parse_access
+from node_runtime.client.send import SendJob, send_lines
+from node_runtime.protocol.blocks import SEND_SESSION_PREFIX
 from votesync_cli.actions.faults import start_fault
-from votesync_cli.actions.sending import LineBatch, Replies, next_to_nodes
-from votesync_cli.common import Common
+from votesync_cli.actions.sending import LineBatch, Replies, exec_route
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.context import open_project
 from votesync_cli.errors import CommandFailed, VotesyncError
 from votesync_cli.live.command import run_votesync
-from votesync_cli.live.hub import Hub
+from votesync_cli.live.hub import EventHub
 from votesync_cli.live.watch import LOG_DELAY, ClusterWatcher
 
 TIMEOUT = 30.0  # seconds: long enough to explain why a message waits, and then to heal the cluster
@@ -44,7 +44,7 @@ class PageMessage:
 class MessageSender:
     """Publishes the latest `messages`."""
 
-    def __init__(self, common: Common, watcher: ClusterWatcher, hub: Hub) -> None:
+    def __init__(self, common: GlobalOptions, watcher: ClusterWatcher, hub: EventHub) -> None:
         self._common = common
         self._watcher = watcher
         self._hub = hub
@@ -86,11 +86,15 @@ class MessageSender:
     def _send_next_to_node(self, message: PageMessage, session: str) -> Replies:
         first_number = None if session else 1
         batch = LineBatch(
-            f"{message.text}\n".encode(), session or TYPED + message.id, first_number, time.time_ns() // 1000, TIMEOUT
+            f"{message.text}\n".encode(),
+            session or SEND_SESSION_PREFIX + message.id,
+            first_number,
+            time.time_ns() // 1000,
+            TIMEOUT,
         )
         node = None if message.node is None else str(message.node)
         with open_project(self._common) as (engine, project):
-            return next_to_nodes(engine, project, node, failover=node is None)(batch)
+            return exec_route(engine, project, node, failover=node is None)(batch)
 
     def _cut_off_and_send(self, message: PageMessage) -> Replies:
         """Connect to a node, cut it off, and only then send, because a node without a majority accepts no new session."""
@@ -98,12 +102,12 @@ class MessageSender:
         if result.returncode:
             raise CommandFailed(result.stderr.strip().partition("\n")[0], "")
         access_json = json.loads(result.stdout)
-        access = understood(access_json)
+        access = parse_access(access_json)
         nodes = [entry for entry in access.nodes if entry[0] == message.node]
         if not nodes:
             raise CommandFailed(f"Node {message.node} has no address on this machine.", "")
         shared_dir = str(self._watcher.project.shared_dir) if "history" in access_json else None
-        request = Order(nodes, TYPED + message.id, 1, timeout=TIMEOUT, shared_dir=shared_dir)
+        request = SendJob(nodes, SEND_SESSION_PREFIX + message.id, 1, timeout=TIMEOUT, shared_dir=shared_dir)
         request = replace(request, cluster=access.cluster, credentials=access.credentials)
 
         async def yield_text_after_cut() -> AsyncIterator[str]:

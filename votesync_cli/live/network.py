@@ -83,7 +83,7 @@ def build_guest_url(address: str, port: int) -> str:
     return f"http://{match[1].lower()}{match[2] or f':{port}'}/"
 
 
-def invitation(url: str | None) -> dict[str, Any]:
+def build_invitation(url: str | None) -> dict[str, Any]:
     """Return the guests' URL and its QR code, as the size and the path of an SVG. Return nothing if the page is not shared."""
     if url is None:
         return {}

@@ -7,30 +7,30 @@ import time
 from collections.abc import Sequence
 
 from votesync_cli.actions.faults import heal_faults, start_fault
-from votesync_cli.actions.services import act_on
-from votesync_cli.common import Common
+from votesync_cli.actions.services import apply_action
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.context import open_project
-from votesync_cli.engines.node_status import ask_nodes
-from votesync_cli.engines.polling import POLL
-from votesync_cli.engines.readiness import leader
+from votesync_cli.engines.node_status import query_node_statuses
+from votesync_cli.engines.polling import POLL_INTERVAL
+from votesync_cli.engines.readiness import agreed_leader
 from votesync_cli.errors import CommandFailed
-from votesync_cli.votes.text import nodes_text
+from votesync_cli.votes.text import format_nodes
 
 SLOW_LINKS = ("delay", "all", "300ms")  # covers most of the range of the election timeouts
 SLOW_FOR = 2.5  # seconds: two or three elections
-ELECTION = 5.0  # seconds to wait for a leader
-MOST_WORDS = 64
+ELECTION_WAIT = 5.0  # seconds to wait for a leader
+MAX_LINKS = 64
 
 
-def run_order(common: Common, command: str, arguments: Sequence[str]) -> str:
+def run_action(common: GlobalOptions, command: str, arguments: Sequence[str]) -> str:
     """Run the action that was clicked, and return a sentence on what was done.
 
     Raises: VotesyncError.
     """
     match command, arguments:
         case "kill" | "stop" | "start" | "pause" | "unpause", [_]:
-            return " ".join(f"{result.text}." for result in act_on(common, command, arguments))
-        case "cut" | "delay", [_, *_] if len(arguments) <= MOST_WORDS:
+            return " ".join(f"{result.text}." for result in apply_action(common, command, arguments))
+        case "cut" | "delay", [_, *_] if len(arguments) <= MAX_LINKS:
             amount = ["100ms"] if command == "delay" else []
             for link in arguments:
                 start_fault(common, [command, link.replace("-", "<->"), *amount])
@@ -54,43 +54,43 @@ def run_order(common: Common, command: str, arguments: Sequence[str]) -> str:
     raise CommandFailed("The page asked for an action that does not exist.", "Reload the page.")
 
 
-def _split_cluster(common: Common) -> str:
+def _split_cluster(common: GlobalOptions) -> str:
     """Cut off the largest minority that includes the leader, if there is one."""
     with open_project(common) as (engine, project):
         ids = [node.id for node in project.nodes]
-        leader_id = leader(ask_nodes(engine, project, 2.0)) or 0
+        leader_id = agreed_leader(query_node_statuses(engine, project, 2.0)) or 0
     others = [node for node in ids if node != leader_id]
     minority_size = max(1, (len(ids) - 1) // 2)
     minority = sorted([leader_id, *others[: minority_size - 1]])
     start_fault(common, ["partition", ",".join(map(str, minority))])
-    return f"Cut off {nodes_text(minority)}."
+    return f"Cut off {format_nodes(minority)}."
 
 
-def _recover(common: Common) -> str:
+def _recover(common: GlobalOptions) -> str:
     for command in ("unpause", "start"):
         with contextlib.suppress(CommandFailed):  # there may be nothing to do
-            list(act_on(common, command, ["all"]))
+            list(apply_action(common, command, ["all"]))
     heal_faults(common)
     return "All nodes are running, and all faults are healed."
 
 
-def _split_vote(common: Common) -> str:
+def _split_vote(common: GlobalOptions) -> str:
     """Kill the leader while all links are slow, so that several nodes become candidates before they hear of each other."""
-    _, leader_id = standing(common)
+    _, leader_id = wait_for_running_leader(common)
     start_fault(common, SLOW_LINKS, SLOW_FOR)
-    list(act_on(common, "kill", [str(leader_id)]))
+    list(apply_action(common, "kill", [str(leader_id)]))
     return f"Killed node {leader_id} while all links are slow: several nodes will stand for election at once."
 
 
-def standing(common: Common) -> tuple[list[int], int]:
+def wait_for_running_leader(common: GlobalOptions) -> tuple[list[int], int]:
     """Return the running nodes and the leader. If there is no leader, wait briefly for an election.
 
     Raises: CommandFailed.
     """
-    deadline = time.monotonic() + ELECTION
+    deadline = time.monotonic() + ELECTION_WAIT
     with open_project(common) as (engine, project):
-        while (leader_id := leader(statuses := ask_nodes(engine, project, 2.0))) is None:
+        while (leader_id := agreed_leader(statuses := query_node_statuses(engine, project, 2.0))) is None:
             if time.monotonic() > deadline:
                 raise CommandFailed("There is no leader now.", "Heal the cluster first.")
-            time.sleep(POLL)
+            time.sleep(POLL_INTERVAL)
     return [node.node for node in statuses if node.state == "running"], leader_id

@@ -18,11 +18,11 @@ from starlette.routing import Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from votesync_cli.errors import VotesyncError
-from votesync_cli.jsonlines import json_object
+from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.live.guard import Guard
-from votesync_cli.live.hub import Hub
+from votesync_cli.live.hub import EventHub
 
-MOST_BODY = 4096  # bytes
+MAX_BODY_BYTES = 4096  # bytes
 
 HEADERS = {
     "X-Frame-Options": "DENY",
@@ -42,7 +42,7 @@ class PageActions:
     It returns the id of the message.
     """
 
-    run_order: Callable[[str, list[str]], str]
+    run_action: Callable[[str, list[str]], str]
     send_message: Callable[[str, str, int | None, bool], str]
     control_lesson: Callable[[str, str], None]
 
@@ -66,14 +66,14 @@ class OriginFilter:
             await self._app(scope, receive, send)
             return
         headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in scope.get("headers", ())}
-        if self._guard.admits(headers):
+        if self._guard.is_same_origin(headers):
             await self._app(scope, receive, send_with_headers)
         else:
             response = PlainTextResponse("Requests from other sites or for other host names are not allowed.\n", 403)
             await response(scope, receive, send_with_headers)
 
 
-def page_app(guard: Guard, render_page: Callable[[], str], live: LiveHandlers | None = None) -> ASGIApp:
+def build_page_app(guard: Guard, render_page: Callable[[], str], live: LiveHandlers | None = None) -> ASGIApp:
     """Return the ASGI application. The page of a recorded run has no `live` handlers."""
     routes = [Route("/", lambda _: HTMLResponse(render_page()))]
     if live:
@@ -85,7 +85,7 @@ def page_app(guard: Guard, render_page: Callable[[], str], live: LiveHandlers | 
 class LiveHandlers:
     """The handlers for a running cluster. `invitation` is what guests need to find the page."""
 
-    def __init__(self, guard: Guard, hub: Hub, actions: PageActions, invitation: Mapping[str, Any]) -> None:
+    def __init__(self, guard: Guard, hub: EventHub, actions: PageActions, invitation: Mapping[str, Any]) -> None:
         self._guard = guard
         self._hub = hub
         self._actions = actions
@@ -117,7 +117,7 @@ class LiveHandlers:
         return StreamingResponse(events, media_type="text/event-stream", headers={"X-Accel-Buffering": "no"})
 
     async def _post_hello(self, request: Request) -> Response:
-        if self._guard.may_act(request.headers):
+        if self._guard.is_presenter(request.headers):
             return JSONResponse({"can": True, **self._invitation})
         return JSONResponse({"can": False})
 
@@ -126,7 +126,7 @@ class LiveHandlers:
         arguments = []
         if isinstance(body.get("words"), list):
             arguments = [str(argument) for argument in body["words"]]
-        text = await run_in_threadpool(self._actions.run_order, str(body.get("verb")), arguments)
+        text = await run_in_threadpool(self._actions.run_action, str(body.get("verb")), arguments)
         return JSONResponse({"text": text})
 
     async def _post_lesson(self, request: Request) -> Response:
@@ -157,9 +157,9 @@ class LiveHandlers:
         if node is not None and type(node) is not int:
             raise HTTPException(400, "A node is named by its number.")
         session = ""
-        if not self._guard.may_act(request.headers):
+        if not self._guard.is_presenter(request.headers):
             guest = _client_address(request)
-            if reason := self._guard.refuses(guest, text):
+            if reason := self._guard.check_guest_message(guest, text):
                 raise HTTPException(429, reason)
             digest = hashlib.sha256(f"{guest}{self._guard.key}".encode()).hexdigest()
             session = f"guest-{digest[:5]}"
@@ -169,7 +169,7 @@ class LiveHandlers:
 
     async def _read_presenter_request(self, request: Request) -> dict[str, Any]:
         """Return the body of a request that only the presenter may send."""
-        if not self._guard.may_act(request.headers):
+        if not self._guard.is_presenter(request.headers):
             raise HTTPException(403, "Only the presenter can do this. Open the address that `votesync live` printed.")
         if body := await _read_body(request):
             return body
@@ -185,9 +185,9 @@ async def _read_body(request: Request) -> dict[str, Any]:
     data = b""
     async for chunk in request.stream():
         data += chunk
-        if len(data) > MOST_BODY:
+        if len(data) > MAX_BODY_BYTES:
             return {}
-    return json_object(data)
+    return parse_json_object(data)
 
 
 async def _error_response(_: Request, error: Any) -> Response:

@@ -7,14 +7,14 @@ from dataclasses import replace
 from pathlib import Path
 
 from node_runtime.protocol.blocks import SEPARATOR
-from votesync_cli.insight.timeline.page import ShownMessage, entries
-from votesync_cli.votes.blocks import FileRound, rounds_in
+from votesync_cli.insight.timeline.page import ShownMessage, list_shown_messages
+from votesync_cli.votes.blocks import FileRound, parse_file_rounds
 
 _CHUNK_SIZE = 1 << 20
-MOST_BYTES = 1 << 16  # only this much of a round is read
+MAX_ROUND_BYTES = 1 << 16  # only this much of a round is read
 
 
-class SharedText:
+class SharedFileReader:
     """Reads the shared file once from start to end. Rounds have to be requested in their order."""
 
     def __init__(self, path: Path) -> None:
@@ -23,7 +23,7 @@ class SharedText:
         self._line_count = 0  # before `_position`
         self._round_count = 0
 
-    def closed(self) -> list[FileRound]:
+    def read_closed_rounds(self) -> list[FileRound]:
         """Return the rounds that were closed since the last call. For nodes without vote logs, that is the only source."""
         try:
             with self._path.open("rb") as stream:
@@ -32,12 +32,12 @@ class SharedText:
         except OSError:  # the file is created with the first message
             return []
         text = body + separator
-        rounds = [self._renumber(round_) for round_ in rounds_in(io.BytesIO(text))]
+        rounds = [self._renumber(round_) for round_ in parse_file_rounds(io.BytesIO(text))]
         self._advance(text)
         self._round_count += len(rounds)
         return rounds
 
-    def between(self, start: int, end: int, keep: str | None = None) -> list[ShownMessage]:
+    def read_messages(self, start: int, end: int, keep: str | None = None) -> list[ShownMessage]:
         """Return the messages between two offsets, if the file has them yet. For `keep`, see `list_shown_messages`."""
         try:
             with self._path.open("rb") as stream:
@@ -50,11 +50,11 @@ class SharedText:
                     if not chunk:
                         return []
                     self._advance(chunk)
-                text = stream.read(end - start if keep else min(end - start, MOST_BYTES))
+                text = stream.read(end - start if keep else min(end - start, MAX_ROUND_BYTES))
         except OSError:  # a copy that is being rebuilt
             return []
-        round_ = next(rounds_in(io.BytesIO(text)), None)
-        return entries(self._renumber(round_), keep) if round_ is not None else []
+        round_ = next(parse_file_rounds(io.BytesIO(text)), None)
+        return list_shown_messages(self._renumber(round_), keep) if round_ is not None else []
 
     def _advance(self, text: bytes) -> None:
         self._position += len(text)

@@ -19,36 +19,36 @@ from urllib.parse import urlsplit
 import typer
 from starlette.types import ASGIApp
 
-from votesync_cli.actions.pages import page_with, whole_run_page
+from votesync_cli.actions.pages import render_page_data, render_whole_run
 from votesync_cli.commands.up import up
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.base import Engine
-from votesync_cli.engines.context import compose_file, open_project, running_nodes
+from votesync_cli.engines.context import compose_file_path, open_project, running_nodes
 from votesync_cli.errors import CommandFailed
 from votesync_cli.flags import ClusterOptions, RunOption
 from votesync_cli.insight.timeline.diagram import Timeline
-from votesync_cli.insight.timeline.page import run_data
+from votesync_cli.insight.timeline.page import build_page_data
 from votesync_cli.live import command, orders
 from votesync_cli.live.checker import FileChecker
 from votesync_cli.live.guard import Guard
-from votesync_cli.live.hub import Hub
-from votesync_cli.live.lesson import Lesson
-from votesync_cli.live.lesson_plans import SUMMARIES
+from votesync_cli.live.hub import EventHub
+from votesync_cli.live.lesson import LessonRunner
+from votesync_cli.live.lesson_plans import LESSON_SUMMARIES
 from votesync_cli.live.messages import MessageSender
-from votesync_cli.live.server import LiveHandlers, PageActions, page_app
+from votesync_cli.live.server import LiveHandlers, PageActions, build_page_app
 from votesync_cli.live.watch import ClusterWatcher
-from votesync_cli.progress import say
-from votesync_cli.project.project_files import from_here
-from votesync_cli.runs.case import open_case
-from votesync_cli.runs.following import NICE
-from votesync_cli.runs.locate import find_subject
+from votesync_cli.progress import print_progress
+from votesync_cli.project.project_files import relative_to_cwd
+from votesync_cli.runs.case import open_run_evidence
+from votesync_cli.runs.following import VIEWER_NICENESS
+from votesync_cli.runs.locate import find_evidence_source
 
-PORT = 8765
-TRIED = 20  # if the first ports are in use
+DEFAULT_PORT = 8765
+PORTS_TO_TRY = 20  # if the first ports are in use
 
 ShareOption = Annotated[bool, typer.Option("--share", help="Let other devices in this network watch, and write messages.")]
 PortOption = Annotated[
-    int | None, typer.Option("--port", metavar="PORT", min=1, max=65535, help=f"Default: {PORT}, or the next free one.")
+    int | None, typer.Option("--port", metavar="PORT", min=1, max=65535, help=f"Default: {DEFAULT_PORT}, or the next free one.")
 ]
 AddressOption = Annotated[
     str | None,
@@ -58,7 +58,7 @@ OpenOption = Annotated[bool, typer.Option("--open/--no-open", help="Open the pag
 
 
 def live(
-    common: Common,
+    common: GlobalOptions,
     share: ShareOption = False,
     run: RunOption = None,
     port: PortOption = None,
@@ -77,7 +77,7 @@ def live(
     from votesync_cli.live import network
 
     is_shared = share or address is not None
-    server_socket = network.listen("0.0.0.0" if is_shared else "127.0.0.1", port, PORT, TRIED)
+    server_socket = network.listen("0.0.0.0" if is_shared else "127.0.0.1", port, DEFAULT_PORT, PORTS_TO_TRY)
     bound_port = server_socket.getsockname()[1]
     own_url = f"http://127.0.0.1:{bound_port}/"
     with server_socket, contextlib.ExitStack() as stack:
@@ -86,11 +86,11 @@ def live(
             guest_url = network.build_guest_url(address or network.choose_address(network.list_adapters()), bound_port)
         guard = Guard(_list_host_names(guest_url), secrets.token_urlsafe(12), is_shared, time.monotonic)
         if run is not None:
-            text = recorded_page(common, run)
-            app = page_app(guard, lambda: text)
+            text = render_recorded_page(common, run)
+            app = build_page_app(guard, lambda: text)
             on_exit = None
         else:
-            app, on_exit = stack.enter_context(_serve_cluster(common, guard, network.invitation(guest_url)))
+            app, on_exit = stack.enter_context(_serve_cluster(common, guard, network.build_invitation(guest_url)))
             own_url += f"#key={guard.key}"
         _announce(common, own_url, guest_url, open_browser=open_)
         network.serve_page(app, server_socket, on_exit)
@@ -105,13 +105,13 @@ def _list_host_names(guest_url: str | None) -> frozenset[str]:
     return frozenset({"localhost", machine, f"{machine}.local", urlsplit(guest_url).hostname or machine})
 
 
-def recorded_page(common: Common, run: Path) -> str:
+def render_recorded_page(common: GlobalOptions, run: Path) -> str:
     """Return the page of a recorded run. Raises: VotesyncError."""
-    with open_case(common, find_subject(common, run)) as case:
-        return "".join(whole_run_page(case, case.index_votes(), case.saved_verdict()))
+    with open_run_evidence(common, find_evidence_source(common, run)) as case:
+        return "".join(render_whole_run(case, case.index_votes(), case.saved_verdict()))
 
 
-def _announce(common: Common, own_url: str, guest_url: str | None, *, open_browser: bool) -> None:
+def _announce(common: GlobalOptions, own_url: str, guest_url: str | None, *, open_browser: bool) -> None:
     """Print the URLs, and open the page if there is a display."""
     if common.json:
         sys.stdout.write(json.dumps({"url": own_url, "guests": guest_url}) + "\n")
@@ -123,11 +123,13 @@ def _announce(common: Common, own_url: str, guest_url: str | None, *, open_brows
     has_screen = sys.platform in ("win32", "darwin") or "DISPLAY" in os.environ or "WAYLAND_DISPLAY" in os.environ
     if open_browser and has_screen and not common.json:
         webbrowser.open(own_url)
-    say("Press Ctrl-C to close the page. The cluster keeps running.")
+    print_progress("Press Ctrl-C to close the page. The cluster keeps running.")
 
 
 @contextlib.contextmanager
-def _serve_cluster(common: Common, guard: Guard, invitation: dict[str, Any]) -> Iterator[tuple[ASGIApp, Callable[[], None]]]:
+def _serve_cluster(
+    common: GlobalOptions, guard: Guard, invitation: dict[str, Any]
+) -> Iterator[tuple[ASGIApp, Callable[[], None]]]:
     """Start the cluster if needed, and follow it. Yield the application, and a function that disconnects its viewers.
 
     Raises: VotesyncError.
@@ -135,41 +137,41 @@ def _serve_cluster(common: Common, guard: Guard, invitation: dict[str, Any]) -> 
     _ensure_cluster(common)
     with open_project(common) as (engine, project):
         running_nodes(engine, project)
-        hub = Hub()
+        hub = EventHub()
         watcher = ClusterWatcher(common, engine, project, hub)
         send_message = MessageSender(common, watcher, hub).send
-        actions = PageActions(partial(orders.run_order, common), send_message, Lesson(common, watcher, hub).control)
+        actions = PageActions(partial(orders.run_action, common), send_message, LessonRunner(common, watcher, hub).control)
         handlers = LiveHandlers(guard, hub, actions, invitation)
         watcher.start()
-        FileChecker(partial(command.run_votesync, common, ["verify", "--json"], nice=2 * NICE), watcher, hub).start()
+        FileChecker(partial(command.run_votesync, common, ["verify", "--json"], nice=2 * VIEWER_NICENESS), watcher, hub).start()
         try:
-            yield page_app(guard, partial(_render_page, engine, watcher, hub), handlers), hub.close
+            yield build_page_app(guard, partial(_render_page, engine, watcher, hub), handlers), hub.close
         finally:
             watcher.stopped.set()
 
 
-def _ensure_cluster(common: Common) -> None:
+def _ensure_cluster(common: GlobalOptions) -> None:
     """Start the cluster, unless some of its nodes run."""
-    if compose_file(common).exists():
+    if compose_file_path(common).exists():
         with open_project(common) as (engine, project), contextlib.suppress(CommandFailed):
             running_nodes(engine, project)
             return
-    say("There is no cluster here. Starting one.")
+    print_progress("There is no cluster here. Starting one.")
     up(common, ClusterOptions())
 
 
-def _render_page(engine: Engine, watcher: ClusterWatcher, hub: Hub) -> str:
+def _render_page(engine: Engine, watcher: ClusterWatcher, hub: EventHub) -> str:
     cursor = hub.cursor  # read first: the page ignores updates that it gets twice, but it must not miss any
     project = watcher.project
-    feed = watcher.chronicle
-    lessons = list(SUMMARIES.items())
-    data = run_data(Timeline(), project.name) | watcher.describe_axis()
+    feed = watcher.feed
+    lessons = list(LESSON_SUMMARIES.items())
+    data = build_page_data(Timeline(), project.name) | watcher.describe_axis()
     data |= {
-        "path": str(from_here(project.output)),
+        "path": str(relative_to_cwd(project.output)),
         "rounds": list(feed.rows),
         "states": feed.states.to_json(),
         "between": feed.between,
         "proof": None,
         "live": {"lessons": lessons, "engine": engine.name, "isForeign": project.links is not None, "cursor": cursor},
     }
-    return page_with(data)
+    return render_page_data(data)

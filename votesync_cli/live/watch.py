@@ -14,29 +14,29 @@ from typing import Any
 
 from node_runtime import platform
 from node_runtime.client.history import now_mono
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.base import Engine, LogLine
 from votesync_cli.engines.context import read_project
 from votesync_cli.errors import VotesyncError
-from votesync_cli.live.chronicle import Chronicle, Update
-from votesync_cli.live.hub import Hub
+from votesync_cli.live.chronicle import FeedUpdate, RoundFeed
+from votesync_cli.live.hub import EventHub
 from votesync_cli.live.log_filter import LogFilter, read_state_lines
-from votesync_cli.live.text import SharedText
+from votesync_cli.live.text import SharedFileReader
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs import store
-from votesync_cli.runs.following import NICE, start_of_last_rounds
-from votesync_cli.votes.cluster_state import Process
-from votesync_cli.votes.events import AboutRound, LogReader, PeerDown, Start
-from votesync_cli.votes.recording import deeds_of
+from votesync_cli.runs.following import VIEWER_NICENESS, start_of_last_rounds
+from votesync_cli.votes.cluster_state import ProcessState
+from votesync_cli.votes.events import LogReader, PeerDown, RoundEvent, Start
+from votesync_cli.votes.recording import parse_manual_actions
 from votesync_cli.votes.sampling import mentions_round
 
-STEP = 0.25  # seconds between two updates
+UPDATE_INTERVAL = 0.25  # seconds between two updates
 LOG_DELAY = 1.0  # seconds until what a node has logged is on the page
 OBSERVE_EVERY = 2.0  # seconds between two checks of the processes, unless a node reports that it has lost another
 PAST_ROUNDS = 200  # the number of earlier rounds that the page starts with
 REOPEN_AFTER = 0.5  # seconds after which logs that have ended are opened again
 
-_PROCESSES: dict[str, Process] = {"running": "running", "paused": "paused"}  # by the engine's state; all others are down
+_PROCESSES: dict[str, ProcessState] = {"running": "running", "paused": "paused"}  # by the engine's state; all others are down
 
 
 def read_file_stamp(path: Path) -> tuple[int, int]:
@@ -51,7 +51,7 @@ def read_file_stamp(path: Path) -> tuple[int, int]:
 class ClusterWatcher(threading.Thread):
     """Keeps the `RoundFeed` up to date and publishes its updates, until `stopped` is set."""
 
-    def __init__(self, common: Common, engine: Engine, project: ComposeProject, hub: Hub) -> None:
+    def __init__(self, common: GlobalOptions, engine: Engine, project: ComposeProject, hub: EventHub) -> None:
         super().__init__(name="watcher", daemon=True)
         self.project = project
         self.stopped = threading.Event()
@@ -66,22 +66,22 @@ class ClusterWatcher(threading.Thread):
         self._start_over()
 
     def _start_over(self) -> None:
-        self.chronicle = Chronicle(SharedText(self.project.output).between, [node.id for node in self.project.nodes])
-        self.filter = LogFilter()
+        self.feed = RoundFeed(SharedFileReader(self.project.output).read_messages, [node.id for node in self.project.nodes])
+        self.log_filter = LogFilter()
         self._reader = LogReader()
-        self._file_reader = SharedText(self.project.output)
+        self._file_reader = SharedFileReader(self.project.output)
         self._actions_stamp = (0, 0)
 
     def run(self) -> None:
         """Follow the cluster. If that fails unexpectedly, the page says that it is no longer live."""
         if sys.platform == "linux":  # where this applies to the calling thread only
-            platform.let_others_go_first(NICE)
+            platform.lower_priority(VIEWER_NICENESS)
         try:
             since = start_of_last_rounds(self._engine, self.project, PAST_ROUNDS)
             if since:
                 self._read_past(since)
             self._follow_new_logs(since)
-            while not self.stopped.wait(STEP):
+            while not self.stopped.wait(UPDATE_INTERVAL):
                 self._step()
         except Exception as error:
             self._hub.publish("problem", f"votesync live no longer follows the cluster: {error}")
@@ -93,7 +93,7 @@ class ClusterWatcher(threading.Thread):
             with contextlib.suppress(VotesyncError):  # a node on a host that is off
                 for line in read_state_lines(self._engine.raw_log(self.project, name), until):
                     if (event := self._reader.read(line, time.monotonic())) is not None:
-                        self.chronicle.add_event(event, is_shown=False)
+                        self.feed.add_event(event, is_shown=False)
 
     def _follow_new_logs(self, since: float) -> None:
         names = [name for name in self.project.vote_loggers if name not in self._followed]
@@ -107,7 +107,7 @@ class ClusterWatcher(threading.Thread):
             with contextlib.suppress(VotesyncError):  # `_observe` reports an engine that does not answer
                 present = [name for name in names if name in self.project.vote_loggers]
                 for line in self._engine.logs(
-                    self.project, present, follow=True, since=since or None, sieve=self._filter_lines
+                    self.project, present, follow=True, since=since or None, line_filter=self._filter_lines
                 ):
                     self._lines.append(line)
                     since = max(since, min(line.ts, time.time()) + 1e-6)
@@ -115,20 +115,20 @@ class ClusterWatcher(threading.Thread):
 
     def _filter_lines(self, text: bytes) -> bytes:
         """Apply the current filter, which `_start_over` replaces while the logs are being read."""
-        return self.filter.sieve(text)
+        return self.log_filter.filter_lines(text)
 
     def _step(self) -> None:
         now = time.monotonic()
         self._reread_project()
         for line in self._take_lines():
             self._add_line(line, now)
-        self.filter.measure(now)
+        self.log_filter.measure(now)
         self._read_manual_actions(now)
         if now >= self._observe_at:
             self._observe(now)
         if self.project.links is not None:
-            self.chronicle.add_file_rounds(self._file_reader.closed(), now_mono())
-        self._publish(self.chronicle.take(time.monotonic()))
+            self.feed.add_file_rounds(self._file_reader.read_closed_rounds(), now_mono())
+        self._publish(self.feed.take_update(time.monotonic()))
 
     def _reread_project(self) -> None:
         """Follow the nodes that `up --nodes` has added."""
@@ -146,30 +146,30 @@ class ClusterWatcher(threading.Thread):
             line = self._lines.popleft()
             by_service[line.service].append(f"{line.line}\n")
         for lines in by_service.values():
-            yield from self.filter.sieve("".join(lines).encode(errors="replace")).splitlines()
+            yield from self.log_filter.filter_lines("".join(lines).encode(errors="replace")).splitlines()
 
     def _add_line(self, line: bytes, now: float) -> None:
         event = self._reader.read(line, now)
         if event is None:
             return
-        if event.before.cluster:  # `up --fresh` has begun another cluster
+        if event.position_before.cluster:  # `up --fresh` has begun another cluster
             self._start_over()
             self._hub.reset()
             self._add_line(line, now)
             return
         if isinstance(event, PeerDown | Start):
             self._observe_at = now
-        self.chronicle.add_event(event, is_shown=isinstance(event, AboutRound) and self.filter.is_shown(event))
+        self.feed.add_event(event, is_shown=isinstance(event, RoundEvent) and self.log_filter.is_shown(event))
 
     def _read_manual_actions(self, now: float) -> None:
-        run = store.current(self.project)
+        run = store.current_run(self.project)
         if run is None:
             return
-        path = run.path / store.DEEDS
+        path = run.path / store.MANUAL_ACTIONS
         stamp = read_file_stamp(path)
         if stamp != self._actions_stamp:
             with contextlib.suppress(OSError):  # a run moves when it ends
-                self.chronicle.set_deeds(deeds_of(path.read_bytes().splitlines()), now)
+                self.feed.set_manual_actions(parse_manual_actions(path.read_bytes().splitlines()), now)
             self._actions_stamp = stamp
             self._observe_at = now
 
@@ -184,22 +184,22 @@ class ClusterWatcher(threading.Thread):
             self._report_problem(error.message)
             return
         self._report_problem("")
-        processes: dict[int, Process] = dict.fromkeys(self.chronicle.state.nodes, "down")
+        processes: dict[int, ProcessState] = dict.fromkeys(self.feed.state.nodes, "down")
         for service in services:
             if service.role == "node":
                 processes[service.id] = _PROCESSES.get(service.state, "down")
         # Running nodes are dated before the query and the others after it, so that no event in between contradicts them.
         running = {node: process for node, process in processes.items() if process == "running"}
         others = {node: process for node, process in processes.items() if process != "running"}
-        self.chronicle.observe(running, start_mono, start_wall, now)
-        self.chronicle.observe(others, now_mono(), time.time(), now)
+        self.feed.record_processes(running, start_mono, start_wall, now)
+        self.feed.record_processes(others, now_mono(), time.time(), now)
 
     def _report_problem(self, problem: str) -> None:
         if problem != self._problem:
             self._problem = problem
             self._hub.publish("problem", problem)
 
-    def _publish(self, update: Update) -> None:
+    def _publish(self, update: FeedUpdate) -> None:
         if update.rows or update.states:
             self._hub.append("update", {"rows": update.rows, "states": update.states.to_json(), **self.describe_axis()})
         if update.between is not None:
@@ -207,7 +207,7 @@ class ClusterWatcher(threading.Thread):
 
     def describe_axis(self) -> dict[str, Any]:
         """Return the lanes, when the page's time began, and where it ends."""
-        feed = self.chronicle
+        feed = self.feed
         lanes = [f"node {node}" for node in range(feed.lane_count)]
         return {"lanes": lanes, "nodes": len(lanes), "began": feed.began or time.time(), "end": feed.end}
 
@@ -220,4 +220,4 @@ class ClusterWatcher(threading.Thread):
         except VotesyncError:  # the message is written anyway
             return []
         events = list(filter(None, map(LogReader().read, lines)))
-        return self.chronicle.rows_of(events, number, partial(SharedText(project.output).between, keep=text))
+        return self.feed.build_single_round(events, number, partial(SharedFileReader(project.output).read_messages, keep=text))

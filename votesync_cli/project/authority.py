@@ -18,9 +18,9 @@ from typing import TYPE_CHECKING
 
 from node_runtime import platform
 from node_runtime.protocol.config import TlsFiles
-from node_runtime.tls import NODE_NAME, READ_TOKEN, key_of, monitoring_token, uri_of
+from node_runtime.tls import NODE_NAME, READ_TOKEN_FILE, identity_uri, monitoring_token, public_key_digest
 from votesync_cli.errors import importing
-from votesync_cli.project.project_files import give, make_directory, unusable, using
+from votesync_cli.project.project_files import chown_to_invoking_user, file_error, make_directory, translate_os_errors
 from votesync_cli.project.services import ComposeProject
 
 if TYPE_CHECKING:
@@ -38,7 +38,7 @@ _VALID_FROM = datetime(1970, 1, 1, tzinfo=UTC)
 _VALID_UNTIL = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
 
 
-class Authority:
+class CertificateAuthority:
     """The CA of one cluster. Files are created on first use and do not change afterwards."""
 
     def __init__(self, directory: Path, cluster: str) -> None:
@@ -46,62 +46,62 @@ class Authority:
         self._cluster = cluster
 
     @property
-    def ca(self) -> Path:
+    def ca_file(self) -> Path:
         """The CA's certificate, which is not secret."""
         return self._directory / "authority" / CA
 
     @property
     def fingerprint(self) -> str:
         """A short hash that identifies this CA."""
-        return hashlib.sha256(_read(self.ca)).hexdigest()[:16]
+        return hashlib.sha256(_read(self.ca_file)).hexdigest()[:16]
 
     @property
-    def token(self) -> Path:
+    def token_file(self) -> Path:
         """The file with the token that clients must present."""
-        return self.clients / TOKEN
+        return self.clients_dir / TOKEN
 
     @property
-    def read_token(self) -> Path:
+    def read_token_file(self) -> Path:
         """The file with the token for readers. It is random and independent of the token for writing."""
-        return self._directory / "readers" / READ_TOKEN
+        return self._directory / "readers" / READ_TOKEN_FILE
 
     @property
-    def clients(self) -> Path:
+    def clients_dir(self) -> Path:
         """The directory with what a client needs: the authority's certificate and the token."""
         return self._directory / "clients"
 
     @property
-    def monitoring(self) -> Path:
+    def monitoring_dir(self) -> Path:
         """The directory with what a monitoring tool needs: the CA's certificate and a token that cannot write."""
         return self._directory / "monitoring"
 
-    def node(self, node: int) -> TlsFiles:
+    def node_certificate(self, node: int) -> TlsFiles:
         """Return the certificate of a node. The tokens are in the same directory.
 
         Raises: EnvironmentFault.
         """
-        files = self._ensure_certificate(f"node_{node}", uri_of(self._cluster, "node", node))
-        _copy_secret(self.read_token, Path(files.key).parent)  # directories of earlier versions lack it
+        files = self._ensure_certificate(f"node_{node}", identity_uri(self._cluster, "node", node))
+        _copy_secret(self.read_token_file, Path(files.key).parent)  # directories of earlier versions lack it
         return files
 
-    def client(self, client: int) -> TlsFiles:
+    def client_certificate(self, client: int) -> TlsFiles:
         """Return the certificate for the supervisor of a client service. The client itself needs only the token.
 
         Raises: EnvironmentFault.
         """
-        return self._ensure_certificate(f"client_{client}", uri_of(self._cluster, "client", client))
+        return self._ensure_certificate(f"client_{client}", identity_uri(self._cluster, "client", client))
 
-    def operator(self) -> TlsFiles:
+    def operator_certificate(self) -> TlsFiles:
         """Return the certificate of the operator, which is not valid for any node.
 
         Raises: EnvironmentFault.
         """
-        return self._ensure_certificate("operator", uri_of(self._cluster, "operator"))
+        return self._ensure_certificate("operator", identity_uri(self._cluster, "operator"))
 
-    def key(self, node: int) -> str:
+    def key_fingerprint(self, node: int) -> str:
         """Return the fingerprint by which the cluster knows a node's key, in hexadecimal. Empty if it has no certificate."""
         try:
-            return key_of((self._directory / f"node_{node}" / CERT).read_text("ascii")).hex()
+            return public_key_digest((self._directory / f"node_{node}" / CERT).read_text("ascii")).hex()
         except (OSError, ValueError):
             return ""
 
@@ -113,43 +113,45 @@ class Authority:
         path = self._directory / f"node_{node}"
         with contextlib.suppress(FileNotFoundError):
             shutil.rmtree(path)
-        return self.node(node)
+        return self.node_certificate(node)
 
     def _ensure_certificate(self, name: str, uri: str) -> TlsFiles:
         """Return the certificate in the directory `name`, after creating it for `uri` if there is none."""
         path = self._directory / name
         if not (path / CERT).exists():
-            ca, ca_key, token = map(_read, (self.ca, self.ca.parent / KEY, self.token))
+            ca, ca_key, token = map(_read, (self.ca_file, self.ca_file.parent / KEY, self.token_file))
             cert, key = _create_certificate(self._cluster, name, uri, ca, ca_key)
             _create_directory(path, {CA: ca, CERT: cert, KEY: key, TOKEN: token})
         return TlsFiles(str(path / CA), str(path / CERT), str(path / KEY))
 
 
-def authority_of(project: ComposeProject) -> Authority:
+def authority_of(project: ComposeProject) -> CertificateAuthority:
     """Return the CA of a project's cluster."""
     return open_authority(project.state_dir, project.cluster)
 
 
-def open_authority(state_dir: Path, cluster: str) -> Authority:
+def open_authority(state_dir: Path, cluster: str) -> CertificateAuthority:
     """Return the CA of the cluster with this state directory. The first call creates it.
 
     Raises: EnvironmentFault.
     """
-    authority = Authority(state_dir / "tls", cluster)
+    authority = CertificateAuthority(state_dir / "tls", cluster)
     make_directory(state_dir / "tls")
     _restrict_permissions(state_dir / "tls")
-    if not authority.ca.exists():
+    if not authority.ca_file.exists():
         cert, key = _create_certificate(cluster, "authority")
-        _create_directory(authority.ca.parent, {CA: cert, KEY: key})
-    if not authority.token.exists():
-        _create_directory(authority.clients, {CA: _read(authority.ca), TOKEN: f"{secrets.token_urlsafe(32)}\n".encode()})
-        shutil.rmtree(authority.monitoring, ignore_errors=True)  # it was derived from the previous token
-        shutil.rmtree(authority.read_token.parent, ignore_errors=True)  # a revoked access file contains both tokens
-    if not authority.read_token.exists():
-        _create_directory(authority.read_token.parent, {READ_TOKEN: f"{secrets.token_urlsafe(32)}\n".encode()})
-    if not authority.monitoring.exists():
-        token = monitoring_token(_read(authority.token).decode().strip())
-        _create_directory(authority.monitoring, {CA: _read(authority.ca), TOKEN: token.encode()})
+        _create_directory(authority.ca_file.parent, {CA: cert, KEY: key})
+    if not authority.token_file.exists():
+        _create_directory(
+            authority.clients_dir, {CA: _read(authority.ca_file), TOKEN: f"{secrets.token_urlsafe(32)}\n".encode()}
+        )
+        shutil.rmtree(authority.monitoring_dir, ignore_errors=True)  # it was derived from the previous token
+        shutil.rmtree(authority.read_token_file.parent, ignore_errors=True)  # a revoked access file contains both tokens
+    if not authority.read_token_file.exists():
+        _create_directory(authority.read_token_file.parent, {READ_TOKEN_FILE: f"{secrets.token_urlsafe(32)}\n".encode()})
+    if not authority.monitoring_dir.exists():
+        token = monitoring_token(_read(authority.token_file).decode().strip())
+        _create_directory(authority.monitoring_dir, {CA: _read(authority.ca_file), TOKEN: token.encode()})
     return authority
 
 
@@ -165,7 +167,7 @@ def _restrict_permissions(directory: Path) -> None:
 
 
 def _read(path: Path) -> bytes:
-    with using(path):
+    with translate_os_errors(path):
         return path.read_bytes()
 
 
@@ -179,7 +181,7 @@ def _copy_secret(source: Path, directory: Path) -> None:
     if target.exists() and _read(target) == content:
         return
     temporary = directory / f".{source.name}.{secrets.token_hex(4)}.new"
-    with using(target):
+    with translate_os_errors(target):
         _write_secret(temporary, content)
         temporary.replace(target)
         platform.sync_path(directory)
@@ -189,7 +191,7 @@ def _write_secret(path: Path, content: bytes) -> None:
     with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
         file.write(content)
     platform.sync_path(path)
-    give(path)
+    chown_to_invoking_user(path)
 
 
 def _create_directory(path: Path, files: Mapping[str, bytes]) -> None:
@@ -200,7 +202,7 @@ def _create_directory(path: Path, files: Mapping[str, bytes]) -> None:
     temporary = path.with_name(f".{path.name}.{secrets.token_hex(4)}.new")
     try:
         temporary.mkdir(mode=0o700)
-        give(temporary)
+        chown_to_invoking_user(temporary)
         for name, data in files.items():
             _write_secret(temporary / name, data)
         platform.sync_path(temporary)
@@ -211,7 +213,7 @@ def _create_directory(path: Path, files: Mapping[str, bytes]) -> None:
                 raise
         platform.sync_path(path.parent)
     except OSError as error:
-        raise unusable(path, error) from None
+        raise file_error(path, error) from None
     finally:
         shutil.rmtree(temporary, ignore_errors=True)
 

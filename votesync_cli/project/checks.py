@@ -10,7 +10,7 @@ from typing import NoReturn, TypeVar
 
 from node_runtime.errors import ConfigError
 from node_runtime.protocol.config import TUNABLES, Address, LinksConfig, LoadConfig, NodeConfig, format_peers
-from votesync_cli.project.document import MEND, Document
+from votesync_cli.project.document import FIX_LINE_HINT, ComposeDocument
 from votesync_cli.project.services import Service
 
 _NODE_VARIABLES = (
@@ -28,11 +28,11 @@ _VARIABLES = {
     "links": {*_LINKS_VARIABLES.split()},
 }
 
-Links = Mapping[tuple[int, int], Address]  # (from, to) -> the address that the link listens on
+LinkAddresses = Mapping[tuple[int, int], Address]  # (from, to) -> the address that the link listens on
 T = TypeVar("T", NodeConfig, LoadConfig, LinksConfig)
 
 
-def check_services(source: Document, services: Sequence[Service]) -> None:
+def check_services(source: ComposeDocument, services: Sequence[Service]) -> None:
     """Check every service against the others.
 
     Raises: ComposeFileError for the first problem.
@@ -63,16 +63,16 @@ def check_services(source: Document, services: Sequence[Service]) -> None:
 
 def unknown_variables(service: Service) -> list[str]:
     """Return the variables of a service that have no effect."""
-    if service.is_foreign:
+    if service.is_custom_node:
         return []
     return [name for name in service.environment if name not in _VARIABLES[service.role]]
 
 
-def _fail(source: Document, service: Service, variable: str, problem: str, hint: str = MEND) -> NoReturn:
+def _fail(source: ComposeDocument, service: Service, variable: str, problem: str, hint: str = FIX_LINE_HINT) -> NoReturn:
     source.fail(("services", service.name, "environment", variable), f"{service.name}: {problem}.", hint)
 
 
-def _check_unique(source: Document, services: Sequence[Service], variable: str) -> None:
+def _check_unique(source: ComposeDocument, services: Sequence[Service], variable: str) -> None:
     seen: dict[str, Service] = {}
     for service in services:
         value = str(service.id)
@@ -85,7 +85,7 @@ def _check_unique(source: Document, services: Sequence[Service], variable: str) 
             _fail(source, service, variable, problem, f"Give each of them its own {variable}.")
 
 
-def _parse_config(source: Document, service: Service, read: Callable[[Mapping[str, str]], T]) -> T:
+def _parse_config(source: ComposeDocument, service: Service, read: Callable[[Mapping[str, str]], T]) -> T:
     try:
         return read(service.environment)
     except ConfigError as error:
@@ -93,7 +93,7 @@ def _parse_config(source: Document, service: Service, read: Callable[[Mapping[st
         _fail(source, service, error.variable, problem, f"It must be {error.takes}.")
 
 
-def _check_links(source: Document, services: Sequence[Service], nodes: Mapping[str, NodeConfig]) -> Links:
+def _check_links(source: ComposeDocument, services: Sequence[Service], nodes: Mapping[str, NodeConfig]) -> LinkAddresses:
     """Check the `links` service, and return the address of each link. Empty if the nodes connect directly.
 
     Raises: ComposeFileError if the links do not lead to the nodes.
@@ -113,7 +113,7 @@ def _check_links(source: Document, services: Sequence[Service], nodes: Mapping[s
 
 
 def _check_peers(
-    source: Document, node: Service, configs: Mapping[str, NodeConfig], links: Links, *, has_changed: bool
+    source: ComposeDocument, node: Service, configs: Mapping[str, NodeConfig], links: LinkAddresses, *, has_changed: bool
 ) -> None:
     """Check that PEERS lists exactly the node services, unless the members have changed since the start (invariant 75)."""
     config = configs[node.name]
@@ -134,14 +134,14 @@ def _check_peers(
         _fail(source, node, "CLUSTER", f"CLUSTER is {config.cluster}, so the other nodes would reject this one", hint)
 
 
-def _check_mounts(source: Document, node: Service, config: NodeConfig) -> None:
+def _check_mounts(source: ComposeDocument, node: Service, config: NodeConfig) -> None:
     for variable, path in (("SHARED_DIR", config.shared_dir), ("DATA_DIR", config.data_dir)):
         if node.host_path(path) is None:
             hint = f"Mount a directory there under `volumes`, such as ./somewhere:{path}."
             _fail(source, node, variable, f"{variable} is {path}, but no volume is mounted there", hint)
 
 
-def _check_directories(source: Document, nodes: Sequence[Service], configs: Mapping[str, NodeConfig]) -> None:
+def _check_directories(source: ComposeDocument, nodes: Sequence[Service], configs: Mapping[str, NodeConfig]) -> None:
     """Check that the nodes have one shared directory (with copies: one each), and a separate data directory each."""
     seen: dict[object, Service] = {}
     for node in nodes:
@@ -161,7 +161,7 @@ def _check_directories(source: Document, nodes: Sequence[Service], configs: Mapp
             _fail(source, node, "DATA_DIR", problem, "Mount a separate directory for each node's DATA_DIR.")
 
 
-def _check_client(source: Document, client: Service, configs: Mapping[str, NodeConfig], *, has_changed: bool) -> None:
+def _check_client(source: ComposeDocument, client: Service, configs: Mapping[str, NodeConfig], *, has_changed: bool) -> None:
     for node, address in _parse_config(source, client, LoadConfig.from_env).nodes:
         config = configs.get(address.host)
         if config is None and has_changed:

@@ -16,14 +16,14 @@ from typing import Literal, get_args
 
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
 from votesync_cli.project.checks import check_services, unknown_variables
-from votesync_cli.project.document import FLATTEN, MEND, Document
+from votesync_cli.project.document import FIX_LINE_HINT, FLATTEN_HINT, ComposeDocument
 from votesync_cli.project.ignored_keys import notes_on_service
-from votesync_cli.project.old_versions import with_guard
+from votesync_cli.project.old_versions import add_version_guard
 from votesync_cli.project.reader import is_active, read_service
 from votesync_cli.project.services import LOG_DRIVER, LOG_OPTIONS, ComposeProject, Role, Service
-from votesync_cli.project.sources import UTF16_MARKS, ComposeSources, read_bytes, unify_line_ends
-from votesync_cli.project.spec import ClusterSpec, client_service, node_service, project_name
-from votesync_cli.project.variables import Unset, substituted
+from votesync_cli.project.sources import UTF16_BOMS, ComposeSources, normalize_newlines, read_bytes
+from votesync_cli.project.spec import ClusterSpec, client_service_name, node_service_name, project_name
+from votesync_cli.project.variables import UnsetVariable, substitute_variables
 
 _HEADER = (
     "# Written by votesync, digest {digest}. Edit it as you like: `votesync up` and `docker compose up` run what it says.\n"
@@ -84,10 +84,10 @@ def render(spec: ClusterSpec, *, is_exposed: bool = False, is_compacted: bool = 
     """
     settings = spec.settings()
     if is_compacted or spec.keep == "recent" or spec.generation > 0:
-        settings = with_guard(settings)
+        settings = add_version_guard(settings)
     per_node = ["ID", "PORT", "CLUSTER_PORT"]  # the variables that differ from node to node
-    if spec.is_foreign:
-        environments = [spec.foreign_environment(node) for node in range(spec.nodes)]
+    if spec.has_custom_nodes:
+        environments = [spec.custom_node_environment(node) for node in range(spec.nodes)]
         per_node.append("PEERS")
     else:
         environments = [spec.node_environment(node) for node in range(spec.nodes)]
@@ -104,9 +104,9 @@ def render(spec: ClusterSpec, *, is_exposed: bool = False, is_compacted: bool = 
         node_command=[_escape_dollars(word) for word in spec.node_command],
         node_environment={name: value for name, value in environments[0].items() if name not in per_node},
         client_environment={name: value for name, value in spec.client_environment(0).items() if name != "ID"},
-        links=spec.links_environment() if spec.is_foreign else None,
-        nodes=[(node_service(node), {name: env[name] for name in per_node}) for node, env in enumerate(environments)],
-        clients=[(client_service(client), node_service(client % spec.nodes), str(client)) for client in clients],
+        links=spec.links_environment() if spec.has_custom_nodes else None,
+        nodes=[(node_service_name(node), {name: env[name] for name in per_node}) for node, env in enumerate(environments)],
+        clients=[(client_service_name(client), node_service_name(client % spec.nodes), str(client)) for client in clients],
     )
     body = _SURROGATE_PAIR.sub(_escape_as_one_character, body)
     return _HEADER.format(digest=_digest(body)) + body
@@ -133,15 +133,15 @@ def load(sources: ComposeSources, project: str | None = None, text: str | None =
     environment = {**sources.environment, "COMPOSE_PROJECT_NAME": name}
     try:
         files = zip((path.name for path in sources.files), texts, strict=True)
-        source = Document(*files, environment=environment)
+        source = ComposeDocument(*files, environment=environment)
         return _disable_faults_if_exposed(_build_project(source, sources, name, environment))
     except ComposeFileError as error:
-        if error.hint == MEND and error.file != sources.main.name:
+        if error.hint == FIX_LINE_HINT and error.file != sources.main.name:
             error.hint = "Fix that line."  # `generate` rewrites only the first file
         raise
 
 
-def name_in(sources: ComposeSources, project: str | None = None) -> str:
+def read_project_name(sources: ComposeSources, project: str | None = None) -> str:
     """Return the project's name by compose's rules. Missing and invalid files are ignored.
 
     Raises: UsageError.
@@ -164,13 +164,13 @@ def _name_in_text(text: str, sources: ComposeSources) -> str:
     if not _NAME_KEY.search(text):
         return ""
     try:
-        name = Document((sources.main.name, text)).data.get("name")
+        name = ComposeDocument((sources.main.name, text)).data.get("name")
     except ComposeFileError:
         line = _NAME_LINE.search(text)
-        name = Document((sources.main.name, line[0])).data.get("name") if line else None
+        name = ComposeDocument((sources.main.name, line[0])).data.get("name") if line else None
     try:
-        return substituted(str(name or ""), sources.environment.get)
-    except (Unset, ValueError):
+        return substitute_variables(str(name or ""), sources.environment.get)
+    except (UnsetVariable, ValueError):
         return ""  # reading the whole file reports this with its line
 
 
@@ -182,7 +182,7 @@ def read_text(path: Path) -> str:
     try:
         data = read_bytes(path)
         # Windows PowerShell writes UTF-16 for `docker compose config > all.yml`.
-        return unify_line_ends(data.decode("utf-16" if data.startswith(UTF16_MARKS) else "utf-8-sig"))
+        return normalize_newlines(data.decode("utf-16" if data.startswith(UTF16_BOMS) else "utf-8-sig"))
     except FileNotFoundError:
         raise UsageError(
             f"There is no {path}.", "Change to the directory of your cluster, or start one here with `votesync up`."
@@ -197,9 +197,11 @@ def read_text(path: Path) -> str:
         ) from None
 
 
-def _build_project(source: Document, sources: ComposeSources, name: str, environment: Mapping[str, str]) -> ComposeProject:
+def _build_project(
+    source: ComposeDocument, sources: ComposeSources, name: str, environment: Mapping[str, str]
+) -> ComposeProject:
     if "include" in source.data:
-        source.fail(("include",), "votesync does not read `include`.", FLATTEN)
+        source.fail(("include",), "votesync does not read `include`.", FLATTEN_HINT)
     if not isinstance(source.data.get("services"), dict) or not source.data["services"]:
         source.fail(("services",), "the file has no services.")
     active = [service for service in source.data["services"] if is_active(source, service, environment)]
@@ -221,12 +223,12 @@ def _build_project(source: Document, sources: ComposeSources, name: str, environ
 
 def _disable_faults_if_exposed(project: ComposeProject) -> ComposeProject:
     """Turn fault injection off if other machines can connect without TLS, unless it was explicitly enabled."""
-    if project.exposed is None or project.is_secured or project.settings.get("faults") is True:
+    if project.exposed_service is None or project.is_secured or project.settings.get("faults") is True:
         return project
     services = tuple(map(_without_faults, project.services))
     if services == project.services:
         return project
-    note = f"Fault injection is off because other machines can reach {project.exposed.name}."
+    note = f"Fault injection is off because other machines can reach {project.exposed_service.name}."
     return replace(project, services=services, notes=(*project.notes, note))
 
 
@@ -234,14 +236,14 @@ def _without_faults(service: Service) -> Service:
     return replace(service, environment={name: value for name, value in service.environment.items() if name != "FAULTS"})
 
 
-def _notes_on_services(source: Document, services: Iterable[Service]) -> Iterator[str]:
+def _notes_on_services(source: ComposeDocument, services: Iterable[Service]) -> Iterator[str]:
     """Yield a note for each part of a service that votesync ignores; one for a line that several services share."""
     services_by_note: dict[tuple[str, int, str], list[str]] = {}
     for service in services:
         notes = list(notes_on_service(source.data["services"][service.name], service))
         notes += [(("environment", key), f"the variable {key} has no effect.") for key in unknown_variables(service)]
         for path, note in notes:
-            file, line = source.place(("services", service.name, *path))
+            file, line = source.locate(("services", service.name, *path))
             services_by_note.setdefault((file, line, note), []).append(service.name)
     for (file, line, note), names in services_by_note.items():
         other_count = len(set(names)) - 1
@@ -249,7 +251,7 @@ def _notes_on_services(source: Document, services: Iterable[Service]) -> Iterato
         yield f"{file}:{line}: {names[0]}{others}: {note}"
 
 
-def _notes_on_file(source: Document, name: str) -> Iterator[str]:
+def _notes_on_file(source: ComposeDocument, name: str) -> Iterator[str]:
     """Yield a note for each top-level key that votesync ignores, and for each variable that is not set."""
     default_network = {"default": {"name": f"{name}_default"}}  # as `docker compose config` writes it
     for key, value in source.data.items():
@@ -257,7 +259,7 @@ def _notes_on_file(source: Document, name: str) -> Iterator[str]:
             continue
         if key == "networks" and value == default_network:
             continue
-        file, line = source.place((key,))
+        file, line = source.locate((key,))
         yield f"{file}:{line}: votesync ignores `{key}`."
     for variable, (file, line) in source.unset_variables.items():
         yield f"{file}:{line}: the variable {variable} is not set, so it is empty."

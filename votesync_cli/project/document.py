@@ -11,15 +11,15 @@ from typing import Any, NoReturn
 import yaml
 
 from votesync_cli.errors import ComposeFileError
-from votesync_cli.project.limits import MAX_CHARACTERS, SIMPLIFY, TOO_MUCH_TEXT
-from votesync_cli.project.merging import Conflict, Path, Tagged, merged, settled
-from votesync_cli.project.old_versions import without_guard
-from votesync_cli.project.scalars import plain
-from votesync_cli.project.variables import TooLarge, Unset, substituted
+from votesync_cli.project.limits import MAX_CHARACTERS, SIMPLIFY_HINT, TOO_MUCH_TEXT
+from votesync_cli.project.merging import KeyPath, MergeConflict, Tagged, merge_values, strip_tags
+from votesync_cli.project.old_versions import remove_version_guard
+from votesync_cli.project.scalars import parse_scalar
+from votesync_cli.project.variables import ExpansionTooLarge, UnsetVariable, substitute_variables
 from votesync_cli.project.yaml_nodes import NO_BREAK_SPACE, UNQUOTED, USE_PLAIN_SPACES, YamlError, parse_documents
 
-MEND = "Fix that line, or recreate the file with `votesync generate --force`."
-FLATTEN = "Write everything into one file: `docker compose config > all.yml`, then add `--file all.yml`."
+FIX_LINE_HINT = "Fix that line, or recreate the file with `votesync generate --force`."
+FLATTEN_HINT = "Write everything into one file: `docker compose config > all.yml`, then add `--file all.yml`."
 
 _NO_COMPOSE_FILE = "this is not a compose file: it has no `services:`."
 _IS_RESET_BY_TAG = {"!reset": True, "!override": False}
@@ -27,7 +27,7 @@ _STANDARD_TAGS = frozenset({"tag:yaml.org,2002:" + kind for kind in ("int", "flo
 _BINARY_TAG = "tag:yaml.org,2002:binary"
 
 
-class Document:
+class ComposeDocument:
     """The merged `data` of compose files, given as (name, text). Later files override earlier ones.
 
     Without an `environment`, variables are not substituted.
@@ -42,12 +42,12 @@ class Document:
             for part in _read_documents(name, text, environment):
                 self._parts.append(part)
                 try:
-                    raw = merged(raw, part.data)
-                except Conflict as conflict:
+                    raw = merge_values(raw, part.data)
+                except MergeConflict as conflict:
                     self.fail(conflict.path, f"`{conflict}` has a different type than in {self._parts[0].name}.")
             if not self._parts:  # only override files may be empty
-                raise ComposeFileError(name, 1, _NO_COMPOSE_FILE, MEND)
-        self.data: dict[str, Any] = settled(raw)
+                raise ComposeFileError(name, 1, _NO_COMPOSE_FILE, FIX_LINE_HINT)
+        self.data: dict[str, Any] = strip_tags(raw)
 
     @property
     def unset_variables(self) -> dict[str, tuple[str, int]]:
@@ -63,9 +63,9 @@ class Document:
     def settings(self) -> Mapping[str, Any]:
         """The content of `x-votesync`; nothing if it is not a mapping."""
         settings = self.data.get("x-votesync")
-        return without_guard(settings) if isinstance(settings, dict) else {}
+        return remove_version_guard(settings) if isinstance(settings, dict) else {}
 
-    def place(self, path: Path) -> tuple[str, int]:
+    def locate(self, path: KeyPath) -> tuple[str, int]:
         """Return the file and line of the value at `path`, or of its nearest ancestor that exists."""
         candidates = [(*part.find(path), part.name) for part in self._parts]
         max_depth = max(depth for depth, _, _ in candidates)
@@ -74,13 +74,13 @@ class Document:
             return locations[-1]  # the value exists, and the last file's overrides the others
         return locations[0]
 
-    def line(self, path: Path) -> int:
+    def line(self, path: KeyPath) -> int:
         """Return the line of the value at `path`."""
-        return self.place(path)[1]
+        return self.locate(path)[1]
 
-    def fail(self, path: Path, problem: str, hint: str = MEND) -> NoReturn:
+    def fail(self, path: KeyPath, problem: str, hint: str = FIX_LINE_HINT) -> NoReturn:
         """Raise ComposeFileError for the value at `path`."""
-        raise ComposeFileError(*self.place(path), problem, hint)
+        raise ComposeFileError(*self.locate(path), problem, hint)
 
 
 def _read_documents(name: str, text: str, environment: Mapping[str, str] | None) -> list[_YamlDocument]:
@@ -88,7 +88,7 @@ def _read_documents(name: str, text: str, environment: Mapping[str, str] | None)
     try:
         roots = parse_documents(text)
     except YamlError as error:
-        raise ComposeFileError(name, error.line, error.problem, error.hint or MEND) from None
+        raise ComposeFileError(name, error.line, error.problem, error.hint or FIX_LINE_HINT) from None
     parts = []
     characters = 0
     for root in roots:
@@ -96,7 +96,7 @@ def _read_documents(name: str, text: str, environment: Mapping[str, str] | None)
             parts.append(_YamlDocument(root, name, environment, characters))
             characters = parts[-1].characters
         elif root.value != "":
-            raise ComposeFileError(name, root.start_mark.line + 1, _NO_COMPOSE_FILE, MEND)
+            raise ComposeFileError(name, root.start_mark.line + 1, _NO_COMPOSE_FILE, FIX_LINE_HINT)
     return parts
 
 
@@ -109,13 +109,13 @@ class _YamlDocument:
     def __init__(self, root: yaml.Node, name: str, environment: Mapping[str, str] | None, characters: int) -> None:
         self.name = name
         self.characters = characters
-        self.unset: dict[str, Path] = {}
+        self.unset: dict[str, KeyPath] = {}
         self._root = root
         self._environment = environment
         self._keys: dict[int, dict[str, tuple[int, yaml.Node]]] = {}  # by the id of a mapping's node
         self.data: Any = self._convert(root, ())
 
-    def find(self, path: Path) -> tuple[int, int]:
+    def find(self, path: KeyPath) -> tuple[int, int]:
         """Return how many steps of `path` exist, and the line of the last one."""
         node = self._root
         line = 1
@@ -128,10 +128,10 @@ class _YamlDocument:
             depth += 1
         return depth, line
 
-    def _fail(self, line: int, problem: str, hint: str = MEND) -> NoReturn:
+    def _fail(self, line: int, problem: str, hint: str = FIX_LINE_HINT) -> NoReturn:
         raise ComposeFileError(self.name, line, problem, hint)
 
-    def _convert(self, node: yaml.Node, path: Path) -> Any:
+    def _convert(self, node: yaml.Node, path: KeyPath) -> Any:
         """Convert a YAML node to Python data, and substitute its variables."""
         value: Any
         if isinstance(node, yaml.MappingNode):
@@ -143,26 +143,26 @@ class _YamlDocument:
             value = self._convert_scalar(node, path)
             self.characters += max(len(node.value), len(str(value)))
         if self.characters > MAX_CHARACTERS:
-            self._fail(self.find(path)[1], f"{TOO_MUCH_TEXT}.", SIMPLIFY)
+            self._fail(self.find(path)[1], f"{TOO_MUCH_TEXT}.", SIMPLIFY_HINT)
         if node.tag in _IS_RESET_BY_TAG:
             return Tagged(value, _IS_RESET_BY_TAG[node.tag])
         return value
 
-    def _convert_scalar(self, node: yaml.Node, path: Path) -> Any:
+    def _convert_scalar(self, node: yaml.Node, path: KeyPath) -> Any:
         if node.tag == _BINARY_TAG:
             self._fail(node.start_mark.line + 1, "votesync does not support the tag !!binary.", "Write the value as text.")
         if "\0" in node.value:
             self._fail(node.start_mark.line + 1, "the character '\\x00' is not allowed.")
         is_typed = node.tag == UNQUOTED or node.tag in _STANDARD_TAGS
-        value = plain(node.value) if is_typed else node.value
+        value = parse_scalar(node.value) if is_typed else node.value
         if not isinstance(value, str) or self._environment is None or "$" not in value:
             return value
         try:
-            return substituted(value, self._environment.get, lambda name: self.unset.setdefault(name, path))
-        except Unset as error:
+            return substitute_variables(value, self._environment.get, lambda name: self.unset.setdefault(name, path))
+        except UnsetVariable as error:
             self._fail(self.find(path)[1], f"{error}.", f"Set {error.name} and try again.")
         except ValueError as error:
-            hint = SIMPLIFY if isinstance(error, TooLarge) else "Use `$$` for a literal `$`."
+            hint = SIMPLIFY_HINT if isinstance(error, ExpansionTooLarge) else "Use `$$` for a literal `$`."
             self._fail(self.find(path)[1], f"{error}.", hint)
 
     def _entries(self, node: yaml.MappingNode) -> dict[str, tuple[int, yaml.Node]]:

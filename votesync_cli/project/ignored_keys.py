@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from votesync_cli.project.merging import Path
+from votesync_cli.project.merging import KeyPath
 from votesync_cli.project.reader import SERVICE_KEYS, shell_operator
 from votesync_cli.project.services import LOG_DRIVER, Service
 
@@ -21,7 +21,7 @@ _INNER_KEYS: Mapping[str, frozenset[str]] = {
 _DEFAULT_NETWORK: tuple[object, ...] = (["default"], {"default": None}, {"default": {}})
 
 
-def notes_on_service(raw: Mapping[str, Any], service: Service) -> Iterator[tuple[Path, str]]:
+def notes_on_service(raw: Mapping[str, Any], service: Service) -> Iterator[tuple[KeyPath, str]]:
     """Yield a path within the service and a sentence for each thing that does not work as the file suggests."""
     for key, value in raw.items():
         if key in SERVICE_KEYS:
@@ -37,7 +37,7 @@ def notes_on_service(raw: Mapping[str, Any], service: Service) -> Iterator[tuple
         yield ("logging", "driver"), f"{problem}; {LOG_DRIVER} keeps them."
 
 
-def _ignored_inside(value: Any, path: Path) -> Iterator[tuple[Path, str]]:
+def _ignored_inside(value: Any, path: KeyPath) -> Iterator[tuple[KeyPath, str]]:
     name = ".".join(step for step in path if isinstance(step, str))
     if name not in _INNER_KEYS:
         return
@@ -52,7 +52,7 @@ def _ignored_inside(value: Any, path: Path) -> Iterator[tuple[Path, str]]:
                 yield (*path, key), f"votesync ignores `{name}.{key}`."
 
 
-def _ignored_mount_options(volumes: Any) -> Iterator[tuple[Path, str]]:
+def _ignored_mount_options(volumes: Any) -> Iterator[tuple[KeyPath, str]]:
     for index, volume in enumerate(volumes):
         if not isinstance(volume, str):
             continue
@@ -64,7 +64,7 @@ def _ignored_mount_options(volumes: Any) -> Iterator[tuple[Path, str]]:
                 yield ("volumes", index), f"votesync ignores the option `{option}` of a volume."
 
 
-def _ignored_restarts(depends_on: Any) -> Iterator[tuple[Path, str]]:
+def _ignored_restarts(depends_on: Any) -> Iterator[tuple[KeyPath, str]]:
     if isinstance(depends_on, dict):
         for name, dependency in depends_on.items():
             if dependency.get("restart"):

@@ -15,15 +15,24 @@ from pathlib import Path
 
 from node_runtime import platform
 from votesync_cli.errors import CheckFailed, EnvironmentFault
-from votesync_cli.project.project_files import HISTORY, MARKS, MEMBERS, make_directory, using, write_file
+from votesync_cli.project.project_files import (
+    HISTORY_DIR,
+    MARKERS_DIR,
+    MEMBERS_FILE,
+    make_directory,
+    translate_os_errors,
+    write_file,
+)
 from votesync_cli.project.recovery import RecoveryDir
-from votesync_cli.project.services import JOURNAL_DIR, OUTPUT, ComposeProject, Service
+from votesync_cli.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject, Service
 
-REPLACED = b"replaced\n"  # the content of a node's marker file if a new journal may replace the old (docs/internals/decisions/0005)
+REPLACED = (
+    b"replaced\n"  # the content of a node's marker file if a new journal may replace the old (docs/internals/decisions/0005)
+)
 LOCK = "lock"  # in the data directory; a running node holds a lock on it
 
 
-def check_journals(project: ComposeProject, *, up: bool = False, wait: bool = True) -> None:
+def check_journals(project: ComposeProject, *, is_running: bool = False, wait: bool = True) -> None:
     """Check that the nodes can continue with the existing files.
 
     `is_running` adds `votesync down` to the hints. Without `wait`, a minority may have lost their journals, because `replace`
@@ -31,12 +40,12 @@ def check_journals(project: ComposeProject, *, up: bool = False, wait: bool = Tr
 
     Raises: CheckFailed if output.txt is not theirs, a journal is missing, or the journals are for another number of nodes.
     """
-    if up and project.links is not None:
+    if is_running and project.links is not None:
         return  # custom nodes decide what they store, and whether they can continue with it
     marked_nodes = _marked_nodes(project)
     output = project.output
     fresh = [node for node in project.nodes if _is_fresh(node)]
-    down = "`votesync down`, then " if up else ""
+    down = "`votesync down`, then " if is_running else ""
     has_output = output.is_file() and output.stat().st_size > 0
     has_journals = len(fresh) < len(project.nodes)
     if has_output and not marked_nodes and not has_journals:
@@ -61,7 +70,7 @@ def check_journals(project: ComposeProject, *, up: bool = False, wait: bool = Tr
             f"Restore it under .votesync/data, or {remedy}",
         )
     members = _recorded_member_count(project)
-    if members is not None and members != len(project.nodes) and has_journals and not project.has_changed:
+    if members is not None and members != len(project.nodes) and has_journals and not project.members_changed:
         raise CheckFailed(
             f"The journals belong to a cluster of {members} nodes, not {len(project.nodes)}.",
             f"Use --nodes {members}, or run {down}`votesync up --nodes {len(project.nodes)} --fresh` to start over.",
@@ -75,7 +84,7 @@ def check_majority(project: ComposeProject, running: Collection[str]) -> None:
 
     Raises: CheckFailed.
     """
-    if not project.has_changed:
+    if not project.members_changed:
         return
     wanted = {node.name for node in project.nodes}
     leaving = {path.parent.name for path in (project.state_dir / "data").glob("*/state")} - wanted
@@ -89,7 +98,7 @@ def check_majority(project: ComposeProject, running: Collection[str]) -> None:
         )
 
 
-def check_free(project: ComposeProject, running: Collection[str]) -> None:
+def check_journals_unlocked(project: ComposeProject, running: Collection[str]) -> None:
     """Check that no other project in this directory uses the journals of the nodes that are not `running`.
 
     They could not start then, and --fresh would move the journals away from under the other project.
@@ -108,7 +117,7 @@ def check_free(project: ComposeProject, running: Collection[str]) -> None:
     raise CheckFailed("Another cluster is using the journals in this directory.", "Stop it first, or use another directory.")
 
 
-def note_members(project: ComposeProject) -> None:
+def record_member_count(project: ComposeProject) -> None:
     """Record how many nodes the journals are for, and with how many the cluster started.
 
     Raises: EnvironmentFault.
@@ -118,17 +127,17 @@ def note_members(project: ComposeProject) -> None:
     if not isinstance(initial, int):
         initial = current
     if _read_member_counts(project.state_dir) != [current, initial]:
-        write_file(project.state_dir / "data" / MEMBERS, f"{current} {initial}\n")
+        write_file(project.state_dir / "data" / MEMBERS_FILE, f"{current} {initial}\n")
 
 
-def forget_members(project: ComposeProject) -> None:
+def clear_member_count(project: ComposeProject) -> None:
     """Delete the recorded number of nodes if no node has a journal, so that the next cluster may have any size."""
     if project.nodes and all(map(_is_fresh, project.nodes)):
         with contextlib.suppress(OSError):
-            (project.state_dir / "data" / MEMBERS).unlink()
+            (project.state_dir / "data" / MEMBERS_FILE).unlink()
 
 
-def started_with(state_dir: Path) -> int | None:
+def initial_member_count(state_dir: Path) -> int | None:
     """Return how many nodes the cluster of these journals started with, or None if there was no cluster."""
     counts = _read_member_counts(state_dir)
     return counts[-1] if counts else None
@@ -139,11 +148,11 @@ def is_compacted(state_dir: Path) -> bool:
     return any(state_dir.glob(f"data/*/{JOURNAL_DIR}/*.base"))
 
 
-def frozen_outputs(project: ComposeProject) -> list[Path]:
+def stale_outputs(project: ComposeProject) -> list[Path]:
     """Return the files that no node writes since the cluster has switched between one shared file and copies."""
     shared = project.shared_dir
-    copies = sorted(shared.glob(f"node_*/{OUTPUT}"))
-    candidates = [shared / OUTPUT] if project.has_copies else copies
+    copies = sorted(shared.glob(f"node_*/{OUTPUT_FILE}"))
+    candidates = [shared / OUTPUT_FILE] if project.has_copies else copies
     return [path for path in candidates if path.is_file() and path not in project.outputs.values()]
 
 
@@ -180,10 +189,10 @@ def remove_journals(project: ComposeProject) -> list[str]:
     if removed:
         # A killed node has not synced the file, and without the journals nothing could restore it.
         for output in filter(Path.is_file, {project.output, *project.outputs.values()}):
-            with using(output):
+            with translate_os_errors(output):
                 platform.sync_path(output)
     for path in removed:
-        with using(path):
+        with translate_os_errors(path):
             shutil.rmtree(path)
     return list(map(str, removed))
 
@@ -193,11 +202,11 @@ def _planned_moves(project: ComposeProject, stamp: str) -> Iterator[tuple[Path, 
     shared = project.shared_dir
     state = project.state_dir
     # The previous cluster may have had more nodes, or copies of the file where this one has none.
-    for output in sorted({shared / OUTPUT, *shared.glob(f"node_*/{OUTPUT}"), *project.outputs.values()}):
+    for output in sorted({shared / OUTPUT_FILE, *shared.glob(f"node_*/{OUTPUT_FILE}"), *project.outputs.values()}):
         yield output, output.with_name(f"output-{stamp}.txt")
-    yield shared / HISTORY, shared / f"{HISTORY}-{stamp}"
+    yield shared / HISTORY_DIR, shared / f"{HISTORY_DIR}-{stamp}"
     yield _markers_dir(project), state / f"old-{stamp}" / "marks"
-    yield state / "data" / MEMBERS, state / f"old-{stamp}" / MEMBERS
+    yield state / "data" / MEMBERS_FILE, state / f"old-{stamp}" / MEMBERS_FILE
     yield RecoveryDir(project).path, state / f"old-{stamp}" / "recovery"
     for name, directory in _data_dirs(project).items():
         yield directory, state / f"old-{stamp}" / name
@@ -213,7 +222,7 @@ def _data_dirs(project: ComposeProject) -> dict[str, Path]:
 
 
 def _markers_dir(project: ComposeProject) -> Path:
-    return project.shared_dir / MARKS / project.cluster
+    return project.shared_dir / MARKERS_DIR / project.cluster
 
 
 def _marked_nodes(project: ComposeProject) -> set[str]:
@@ -230,7 +239,7 @@ def _marked_nodes(project: ComposeProject) -> set[str]:
     return names
 
 
-def retire(project: ComposeProject, name: str, node: int) -> None:
+def retire_journal(project: ComposeProject, name: str, node: int) -> None:
     """Move a former member's journal aside, so that the next node with its id starts with an empty one.
 
     Raises: EnvironmentFault.
@@ -238,7 +247,7 @@ def retire(project: ComposeProject, name: str, node: int) -> None:
     journal = project.state_dir / "data" / name
     old = project.state_dir / f"old-{timestamp()}" / name
     marker = _markers_dir(project) / f"node_{node}"
-    with using(journal):
+    with translate_os_errors(journal):
         if journal.exists():
             make_directory(old.parent)
             journal.rename(old)
@@ -270,7 +279,7 @@ def _is_fresh(node: Service) -> bool:
         return True
     except OSError:
         return False
-    if node.is_foreign:
+    if node.is_custom_node:
         return not names
     return "state" not in names and "journal" not in names
 
@@ -280,7 +289,7 @@ def _is_locked(directory: Path | None) -> bool:
     if directory is None:
         return False
     with contextlib.suppress(FileNotFoundError, PermissionError), (directory / LOCK).open("rb") as lock:
-        return not platform.lock(lock.fileno(), shared=True)
+        return not platform.try_lock(lock.fileno(), shared=True)
     return False
 
 
@@ -292,7 +301,7 @@ def _recorded_member_count(project: ComposeProject) -> int | None:
 def _read_member_counts(state_dir: Path) -> list[int]:
     """Return the current and the initial number of nodes, as `record_member_count` wrote them."""
     try:
-        return [int(word) for word in (state_dir / "data" / MEMBERS).read_text(encoding="ascii").split()]
+        return [int(word) for word in (state_dir / "data" / MEMBERS_FILE).read_text(encoding="ascii").split()]
     except (OSError, ValueError):
         return []
 
@@ -303,7 +312,7 @@ def _display_path(path: Path, project: ComposeProject) -> str:
     return str(path)
 
 
-def forget_marks(project: ComposeProject) -> None:
+def remove_markers(project: ComposeProject) -> None:
     """After the journals were removed, delete the marker files unless there is a shared file for them to protect.
 
     They would only prevent a new start.

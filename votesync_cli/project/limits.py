@@ -10,4 +10,4 @@ MAX_CHARACTERS = 8 * 1024 * 1024  # in all values of one file, after aliases and
 MAX_PORTS = 1000  # of one service, after ranges were expanded
 
 TOO_MUCH_TEXT = f"aliases and variables expand to more than {MAX_CHARACTERS:,} characters"
-SIMPLIFY = "Make the file smaller, or nest fewer aliases and variables."
+SIMPLIFY_HINT = "Make the file smaller, or nest fewer aliases and variables."

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
-Path = tuple[str | int, ...]  # keys and list indexes; in a list of NAME=value, the name selects an entry
+KeyPath = tuple[str | int, ...]  # keys and list indexes; in a list of NAME=value, the name selects an entry
 
 
 class Tagged(NamedTuple):
@@ -18,15 +18,15 @@ class Tagged(NamedTuple):
     is_reset: bool
 
 
-class Conflict(Exception):
+class MergeConflict(Exception):
     """Two files have values of different types at `path`."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: KeyPath) -> None:
         super().__init__(".".join(map(str, path)))
         self.path = path
 
 
-def pairs(value: Any) -> Any:
+def pairs_to_mapping(value: Any) -> Any:
     """Convert a list of NAME=value to a mapping, with None for a bare name. Return any other value unchanged."""
     if not _is_list_of_strings(value):
         return value
@@ -57,24 +57,24 @@ def _has_other_driver(base: Any, override: Any) -> bool:
     """Return whether two `logging` sections name different drivers, so that the options of the first do not apply."""
     if not isinstance(base, dict) or not isinstance(override, dict):
         return False
-    return "driver" in base and "driver" in override and settled(base["driver"]) != settled(override["driver"])
+    return "driver" in base and "driver" in override and strip_tags(base["driver"]) != strip_tags(override["driver"])
 
 
 # Paths within a service: those whose value is always replaced, and those with several syntaxes, which are normalized first.
 _REPLACED_PATHS = frozenset({("command",), ("entrypoint",), ("healthcheck", "test")})
-_PAIR_PATHS: frozenset[Path] = frozenset(
+_PAIR_PATHS: frozenset[KeyPath] = frozenset(
     {("annotations",), ("environment",), ("labels",), ("sysctls",), ("build", "args"), ("build", "labels")}
 )
-_NORMALIZERS: Mapping[Path, Callable[[Any], Any]] = {
+_NORMALIZERS: Mapping[KeyPath, Callable[[Any], Any]] = {
     ("build",): _as_build_section,
     ("depends_on",): _as_mapping,
     ("networks",): _as_mapping,
-    **dict.fromkeys(_PAIR_PATHS, pairs),
+    **dict.fromkeys(_PAIR_PATHS, pairs_to_mapping),
     **{(name,): _as_list for name in ("dns", "dns_search", "env_file", "label_file", "tmpfs")},
 }
 
 
-def merged(base: Any, override: Any, path: Path = ()) -> Any:
+def merge_values(base: Any, override: Any, path: KeyPath = ()) -> Any:
     """Return `base` with `override` merged into it.
 
     Raises: Conflict.
@@ -82,7 +82,7 @@ def merged(base: Any, override: Any, path: Path = ()) -> Any:
     if isinstance(override, Tagged):
         return override
     if isinstance(base, Tagged):
-        return override if base.is_reset else merged(base.value, override, path)
+        return override if base.is_reset else merge_values(base.value, override, path)
     service_path = path[2:] if path[:1] == ("services",) else ()
     if service_path in _REPLACED_PATHS or service_path[:-1] in _PAIR_PATHS:  # among pairs, null replaces a value too
         return override
@@ -97,23 +97,23 @@ def merged(base: Any, override: Any, path: Path = ()) -> Any:
     if isinstance(base, dict) and isinstance(override, dict):
         result = dict(base)
         for key, item in override.items():
-            result[key] = merged(base[key], item, (*path, key)) if key in base else item
+            result[key] = merge_values(base[key], item, (*path, key)) if key in base else item
         return result
     if isinstance(base, list) and isinstance(override, list):
         return base + override
     if isinstance(base, dict | list):
-        raise Conflict(path)
+        raise MergeConflict(path)
     return override
 
 
-def settled(value: Any) -> Any:
+def strip_tags(value: Any) -> Any:
     """Return the value without its tags, and without the parts that were reset."""
     if isinstance(value, Tagged):
-        return settled(value.value)
+        return strip_tags(value.value)
     if isinstance(value, dict):
-        return {key: settled(item) for key, item in value.items() if not _is_reset(item)}
+        return {key: strip_tags(item) for key, item in value.items() if not _is_reset(item)}
     if isinstance(value, list):
-        return [settled(item) for item in value if not _is_reset(item)]
+        return [strip_tags(item) for item in value if not _is_reset(item)]
     return value
 
 

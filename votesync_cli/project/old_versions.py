@@ -13,13 +13,13 @@ from typing import Any
 _REMARK = " (these journals need votesync 0.3.0 or newer)"
 
 
-def with_guard(settings: Mapping[str, Any]) -> dict[str, Any]:
+def add_version_guard(settings: Mapping[str, Any]) -> dict[str, Any]:
     """Return the settings of `x-votesync` in a form that older versions refuse."""
     return {**settings, "writer": f"{settings['writer']}{_REMARK}"}
 
 
-def without_guard(settings: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return the settings as they were before `with_guard`."""
+def remove_version_guard(settings: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the settings as they were before `add_version_guard`."""
     writer = settings.get("writer")
     if not isinstance(writer, str):
         return settings

@@ -11,26 +11,26 @@ from pathlib import Path
 
 from node_runtime import platform
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.programs import output_of
+from votesync_cli.programs import command_output
 from votesync_cli.project.services import Service
 
-HISTORY = "history"
-MARKS = ".votesync"
-MEMBERS = "members"
-IGNORE = ".gitignore"
+HISTORY_DIR = "history"
+MARKERS_DIR = ".votesync"
+MEMBERS_FILE = "members"
+GITIGNORE = ".gitignore"
 
 
-def person() -> tuple[int, int]:
+def invoking_user() -> tuple[int, int]:
     """Return the (uid, gid) of the invoking user: under sudo, of the user who called sudo."""
     if platform.is_root():
         uid = os.environ.get("SUDO_UID", "")
         gid = os.environ.get("SUDO_GID", "")
         if uid.isdigit():
             return int(uid), int(gid) if gid.isdigit() else int(uid)
-    return platform.user()
+    return platform.current_user_ids()
 
 
-def user_of(service: Service) -> tuple[int, int] | None:
+def service_user(service: Service) -> tuple[int, int] | None:
     """Return the (uid, gid) that a service runs as. None unless we are root, since only root can switch users."""
     uid, _, gid = service.user.partition(":")
     if not platform.is_root() or not uid.isdigit():
@@ -38,9 +38,9 @@ def user_of(service: Service) -> tuple[int, int] | None:
     return int(uid), int(gid) if gid.isdigit() else int(uid)
 
 
-def give(path: Path, owner: tuple[int, int] | None = None) -> None:
+def chown_to_invoking_user(path: Path, owner: tuple[int, int] | None = None) -> None:
     """Change the owner of `path`, by default to the user who called sudo. Only root can, so nothing happens otherwise."""
-    owner = owner if owner is not None else person()
+    owner = owner if owner is not None else invoking_user()
     if platform.is_root() and owner != (0, 0):
         platform.change_owner(path, *owner)
 
@@ -51,13 +51,13 @@ def make_directory(path: Path, owner: tuple[int, int] | None = None) -> None:
     Raises: EnvironmentFault.
     """
     missing = list(itertools.takewhile(lambda directory: not directory.exists(), (path, *path.parents)))
-    with using(path):
+    with translate_os_errors(path):
         path.mkdir(parents=True, exist_ok=True)
         for created in missing:
-            give(created, owner)
+            chown_to_invoking_user(created, owner)
 
 
-def open_state_dir(directory: Path) -> str:
+def ensure_state_dir(directory: Path) -> str:
     """Create a project's `.votesync` if needed, with a .gitignore, because it holds keys and live journals.
 
     Returns a warning if git already tracks files in it, else "".
@@ -65,13 +65,13 @@ def open_state_dir(directory: Path) -> str:
     Raises: EnvironmentFault.
     """
     is_new = not directory.exists()
-    ignore = directory / IGNORE
+    ignore = directory / GITIGNORE
     make_directory(directory)
     if ignore.exists():
         return ""
     with contextlib.suppress(EnvironmentFault):  # a full disk: the next `up` tries again
         write_file(ignore, "*\n")
-    if is_new or not output_of(["git", "ls-files", "--", "."], cwd=directory):
+    if is_new or not command_output(["git", "ls-files", "--", "."], cwd=directory):
         return ""
     return (
         f"Git tracks files in {directory.name}, which has journals and may have keys. To untrack them without deleting them:"
@@ -79,28 +79,28 @@ def open_state_dir(directory: Path) -> str:
     )
 
 
-def from_here(path: Path) -> Path:
+def relative_to_cwd(path: Path) -> Path:
     """Return a path relative to the current directory if it is below it, else unchanged."""
     return path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path
 
 
-def unusable(path: Path, error: OSError) -> EnvironmentFault:
+def file_error(path: Path, error: OSError) -> EnvironmentFault:
     """Return the error for a file or directory that cannot be read or written."""
     hint = "Make it writable (it may belong to root), free some disk space, or use another directory."
     return EnvironmentFault(f"Cannot use {path}: {error.strerror or error}.", hint)
 
 
 @contextlib.contextmanager
-def using(path: Path) -> Iterator[None]:
+def translate_os_errors(path: Path) -> Iterator[None]:
     """Turn an OSError in the block into an EnvironmentFault that names `path`."""
     try:
         yield
     except OSError as error:
-        raise unusable(path, error) from None
+        raise file_error(path, error) from None
 
 
 @contextlib.contextmanager
-def replacing(path: Path) -> Iterator[Path]:
+def replace_atomically(path: Path) -> Iterator[Path]:
     """Yield a temporary path to write to. If the block succeeds, that file replaces `path`, atomically and durably.
 
     Raises: EnvironmentFault.
@@ -108,9 +108,9 @@ def replacing(path: Path) -> Iterator[Path]:
     make_directory(path.parent)
     temporary = path.with_name(f".{os.urandom(6).hex()}.new")
     try:
-        with using(path):
+        with translate_os_errors(path):
             yield temporary
-            give(temporary)
+            chown_to_invoking_user(temporary)
             platform.sync_path(temporary)
             temporary.replace(path)
             with contextlib.suppress(PermissionError):  # a directory that may be written, but not read
@@ -120,7 +120,7 @@ def replacing(path: Path) -> Iterator[Path]:
             temporary.unlink()
 
 
-def starts_with(path: Path, beginning: Path) -> bool:
+def file_starts_with(path: Path, beginning: Path) -> bool:
     """Return whether the file `path` starts with the whole content of the file `beginning`.
 
     Raises: OSError.
@@ -137,20 +137,20 @@ def write_file(path: Path, text: str) -> None:
 
     Raises: EnvironmentFault.
     """
-    write_parts(path, [text])
+    write_chunks(path, [text])
 
 
-def write_parts(path: Path, parts: Iterable[str]) -> None:
+def write_chunks(path: Path, parts: Iterable[str]) -> None:
     """Write a file atomically from chunks of text.
 
     Raises: EnvironmentFault.
     """
-    with replacing(path) as temporary, temporary.open("w", encoding="utf-8", newline="\n") as file:
+    with replace_atomically(path) as temporary, temporary.open("w", encoding="utf-8", newline="\n") as file:
         file.writelines(parts)
 
 
 @contextlib.contextmanager
-def locked(path: Path, wait: float, busy: str) -> Iterator[None]:
+def hold_lock(path: Path, wait: float, busy_message: str) -> Iterator[None]:
     """Hold the lock file `path` during the block. `busy_message` begins the error if another process holds it.
 
     No child inherits the lock, so it is released when this process ends, however it ends. If the lock file is removed while we
@@ -160,7 +160,7 @@ def locked(path: Path, wait: float, busy: str) -> Iterator[None]:
     """
     deadline = time.monotonic() + wait
     while True:
-        with using(path.parent):
+        with translate_os_errors(path.parent):
             fd = _open_lock(path)
         try:
             if _take_lock(fd, path):
@@ -170,7 +170,7 @@ def locked(path: Path, wait: float, busy: str) -> Iterator[None]:
         finally:
             os.close(fd)
         if time.monotonic() >= deadline:
-            raise EnvironmentFault(f"{busy} (process {holder}).", "Wait until it has finished, or stop it with Ctrl-C.")
+            raise EnvironmentFault(f"{busy_message} (process {holder}).", "Wait until it has finished, or stop it with Ctrl-C.")
         time.sleep(0.02)
 
 
@@ -183,13 +183,13 @@ def _open_lock(path: Path) -> int:
         fd = os.open(path, os.O_RDWR | os.O_CREAT, 0o644)
     except PermissionError:
         return os.open(path, os.O_RDONLY)
-    give(path)
+    chown_to_invoking_user(path)
     return fd
 
 
 def _take_lock(fd: int, path: Path) -> bool:
     try:
-        if not platform.lock(fd) or not os.path.samestat(os.fstat(fd), path.stat()):
+        if not platform.try_lock(fd) or not os.path.samestat(os.fstat(fd), path.stat()):
             return False
     except FileNotFoundError:
         return False

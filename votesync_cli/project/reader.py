@@ -15,12 +15,12 @@ from typing import Any, NoReturn, TypeVar
 
 from votesync_cli.durations import parse_duration
 from votesync_cli.project import merging
-from votesync_cli.project.document import FLATTEN, MEND, Document
+from votesync_cli.project.document import FIX_LINE_HINT, FLATTEN_HINT, ComposeDocument
 from votesync_cli.project.limits import MAX_PORTS
 from votesync_cli.project.ports import parse_ports
-from votesync_cli.project.scalars import spelled
-from votesync_cli.project.services import Build, Healthcheck, Logging, Mount, Port, Role, Service, own_role
-from votesync_cli.project.sources import variables_of
+from votesync_cli.project.scalars import format_scalar
+from votesync_cli.project.services import Build, Healthcheck, Logging, Mount, Port, Role, Service, role_of_command
+from votesync_cli.project.sources import read_env_file
 
 _SIZE = re.compile(r"(\d{1,19}(?:\.\d+)?)\s*([kmgt]?)i?b?\Z", re.IGNORECASE)
 _FACTOR = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30, "t": 1 << 40}
@@ -41,7 +41,7 @@ T = TypeVar("T")
 def _parse_string(value: Any) -> str:
     if isinstance(value, bool) or not isinstance(value, str | int | float):
         raise ValueError("a string")
-    return spelled(value)
+    return format_scalar(value)
 
 
 def _parse_bool(value: Any) -> bool:
@@ -54,7 +54,7 @@ def _parse_strings(value: Any) -> tuple[str, ...]:
     items = [value] if isinstance(value, str) else value
     if not isinstance(items, list) or not all(isinstance(item, str | int | float) for item in items):
         raise ValueError("a list of strings")
-    return tuple(map(spelled, items))
+    return tuple(map(format_scalar, items))
 
 
 def _parse_unique_names(value: Any) -> tuple[str, ...]:
@@ -118,7 +118,7 @@ def _parse_mapping(value: Any) -> dict[str, Any]:
 
 def _parse_pairs(value: Any) -> dict[str, Any]:
     """Parse a mapping or a list of NAME=value. A bare name gets None."""
-    mapping = merging.pairs(value)
+    mapping = merging.pairs_to_mapping(value)
     if not isinstance(mapping, dict):
         raise ValueError("a mapping or a list of NAME=value")
     return mapping
@@ -164,13 +164,13 @@ SERVICE_KEYS = frozenset(
 class _Fields:
     """One mapping in a service, read key by key. Every method raises ComposeFileError for an invalid value."""
 
-    def __init__(self, source: Document, service: str, path: merging.Path, raw: Mapping[str, Any]) -> None:
+    def __init__(self, source: ComposeDocument, service: str, path: merging.KeyPath, raw: Mapping[str, Any]) -> None:
         self.source = source
         self.service = service
         self.path = path
         self.raw = raw
 
-    def fail(self, problem: str, *path: str | int, hint: str = MEND) -> NoReturn:
+    def fail(self, problem: str, *path: str | int, hint: str = FIX_LINE_HINT) -> NoReturn:
         """Report an error at `path` in this mapping."""
         self.source.fail((*self.path, *path), f"{self.service}: {problem}.", hint)
 
@@ -194,7 +194,7 @@ class _Fields:
         for name, value in mapping.items():
             if isinstance(value, dict | list):
                 self.fail(f"{name} under `{key}` is {_describe_value(value)}, but it must be a string or a number", key, name)
-        return {name: None if value is None else spelled(value) for name, value in mapping.items()}
+        return {name: None if value is None else format_scalar(value) for name, value in mapping.items()}
 
     def inner(self, key: str) -> _Fields:
         """Return the nested mapping under `key`, or an empty one."""
@@ -207,7 +207,7 @@ class _Fields:
             self.fail(f"`{path[0]}` is {_describe_value(value)}, but it must be {error}", *path)
 
 
-def read_service(source: Document, name: str, directory: Path, environment: Mapping[str, str]) -> Service:
+def read_service(source: ComposeDocument, name: str, directory: Path, environment: Mapping[str, str]) -> Service:
     """Read one service. Relative paths start from `directory`; `environment` supplies variables that have no value.
 
     Raises: ComposeFileError.
@@ -220,7 +220,7 @@ def read_service(source: Document, name: str, directory: Path, environment: Mapp
         source.fail(path, f"{name} is {_describe_value(raw)}, but a service has to be a mapping.")
     fields = _Fields(source, name, path, raw)
     if "extends" in raw:
-        fields.fail("votesync does not read `extends`", "extends", hint=FLATTEN)
+        fields.fail("votesync does not read `extends`", "extends", hint=FLATTEN_HINT)
     simple = {key: fields.get(key, convert) for key, convert in _SIMPLE_KEYS.items()}
     build = _read_build(fields, directory, environment)
     if not simple["image"] and build is None:
@@ -248,7 +248,7 @@ def read_service(source: Document, name: str, directory: Path, environment: Mapp
     )
 
 
-def is_active(source: Document, name: str, environment: Mapping[str, str]) -> bool:
+def is_active(source: ComposeDocument, name: str, environment: Mapping[str, str]) -> bool:
     """Return whether a service is part of the project: it has no profiles, or COMPOSE_PROFILES names one of them."""
     raw = source.data["services"][name]
     if not isinstance(raw, dict) or not raw.get("profiles"):
@@ -264,7 +264,7 @@ def _read_environment(fields: _Fields, directory: Path, environment: Mapping[str
     own = _fill_from(environment, given)
     variables = dict(own)
     for path in dict.fromkeys(_env_files(fields, directory, environment)):
-        variables = variables_of(path, {**own, **environment}, variables)
+        variables = read_env_file(path, {**own, **environment}, variables)
     return {name: value for name, value in (variables | own).items() if name in own or name not in given}
 
 
@@ -282,7 +282,7 @@ def _env_files(fields: _Fields, directory: Path, environment: Mapping[str, str])
         if not isinstance(raw.get("path"), str):
             entry.fail("`env_file` must be a path or a list of paths")
         if "format" in raw:
-            entry.fail("votesync does not support `format` in `env_file`", "format", hint=FLATTEN)
+            entry.fail("votesync does not support `format` in `env_file`", "format", hint=FLATTEN_HINT)
         path = _absolute_path(raw["path"], directory, environment)
         if os.path.isfile(path):
             yield path
@@ -292,7 +292,7 @@ def _env_files(fields: _Fields, directory: Path, environment: Mapping[str, str])
 
 def _read_role(fields: _Fields, command: tuple[str, ...], variables: Mapping[str, str]) -> Role:
     """Return the role of a service: that of votesync's program which it runs, or "node" for any program with PEERS."""
-    if role := own_role(command):
+    if role := role_of_command(command):
         return role
     if "PEERS" in variables:
         return "node"

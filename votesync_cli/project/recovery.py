@@ -10,10 +10,10 @@ from typing import Any
 
 from votesync_cli.errors import CheckFailed
 from votesync_cli.project.project_files import write_file
-from votesync_cli.project.services import OUTPUT, ComposeProject, Service
+from votesync_cli.project.services import OUTPUT_FILE, ComposeProject, Service
 from votesync_cli.result import plural
 
-RECORD = "recoveries.json"  # beside the histories, so that it is recorded with a run and moved aside with the file
+RECOVERIES_FILE = "recoveries.json"  # beside the histories, so that it is recorded with a run and moved aside with the file
 _GENERATION = "generation"
 
 
@@ -23,7 +23,7 @@ class RecoveryDir:
     def __init__(self, project: ComposeProject) -> None:
         self.path = project.state_dir / "recovery"
         self.plan = self.path / "plan.json"  # exists from the end of the preparation until all files are installed
-        self.output = self.path / OUTPUT
+        self.output = self.path / OUTPUT_FILE
         self.histories = self.path / "history"
         self.uploads = self.path / "upload"  # the data directories that `up` still has to send to other hosts
 
@@ -34,7 +34,7 @@ def generation_of(node: Service) -> int:
     return int(text) if text.isdecimal() else 0
 
 
-def noted_generation(state_dir: Path) -> int:
+def recorded_generation(state_dir: Path) -> int:
     """Return the generation that the last recovery in this project created, or 0."""
     with contextlib.suppress(OSError, ValueError):
         return int((state_dir / _GENERATION).read_text(encoding="ascii"))
@@ -43,10 +43,10 @@ def noted_generation(state_dir: Path) -> int:
 
 def current_generation(project: ComposeProject) -> int:
     """Return the generation of the project's journals. The compose file may be outdated, or the record lost."""
-    return max([noted_generation(project.state_dir), *map(generation_of, project.nodes)])
+    return max([recorded_generation(project.state_dir), *map(generation_of, project.nodes)])
 
 
-def note_generation(project: ComposeProject, generation: int) -> None:
+def record_generation(project: ComposeProject, generation: int) -> None:
     """Record the generation of the journals.
 
     Raises: EnvironmentFault.
@@ -57,7 +57,7 @@ def note_generation(project: ComposeProject, generation: int) -> None:
 def generation_hint(project: ComposeProject) -> str:
     """Return what to add to a compose file that votesync does not rewrite. Empty if its generation is correct."""
     generation = current_generation(project)
-    if all(generation_of(node) == generation for node in project.nodes if not node.is_foreign):
+    if all(generation_of(node) == generation for node in project.nodes if not node.is_custom_node):
         return ""
     return f'Set GENERATION: "{generation}" in the environment of every node in {project.file.name}.'
 
@@ -73,26 +73,26 @@ def check_recovery(project: ComposeProject) -> None:
         raise CheckFailed(f"The cluster was recovered, but {project.file.name} still describes the old one.", hint)
 
 
-def read_records(history: Path) -> list[dict[str, Any]]:
+def read_recoveries(history: Path) -> list[dict[str, Any]]:
     """Return the recoveries that are recorded in a directory of histories, oldest first."""
     with contextlib.suppress(OSError, ValueError, TypeError):
-        return [dict(record) for record in json.loads((history / RECORD).read_bytes())]
+        return [dict(record) for record in json.loads((history / RECOVERIES_FILE).read_bytes())]
     return []
 
 
-def add_record(history: Path, record: Mapping[str, Any]) -> None:
+def record_recovery(history: Path, record: Mapping[str, Any]) -> None:
     """Record a recovery, in place of any earlier record of the same generation.
 
     Raises: EnvironmentFault.
     """
-    earlier = [other for other in read_records(history) if other.get("generation") != record["generation"]]
-    write_file(history / RECORD, json.dumps([*earlier, record], indent=1) + "\n")
+    earlier = [other for other in read_recoveries(history) if other.get("generation") != record["generation"]]
+    write_file(history / RECOVERIES_FILE, json.dumps([*earlier, record], indent=1) + "\n")
 
 
 def recovery_notes(history: Path) -> list[str]:
     """Return a note for the verdict about each recovery, since the guarantees do not hold across one."""
     notes = []
-    for record in read_records(history):
+    for record in read_recoveries(history):
         match record:
             case {"size": int(size), "lost_acks": int(lost)}:
                 loss = "No history had an acknowledged message that was lost."

@@ -20,7 +20,7 @@ _FLOAT = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?"
 _DATE = re.compile(r"(\d{4}-\d\d?-\d\d?)(?:([Tt ])(\d\d?:\d\d?:\d\d?)(\.\d+)?(Z|[-+]\d\d:\d\d)?)?", re.ASCII)
 
 
-def plain(text: str) -> Scalar:
+def parse_scalar(text: str) -> Scalar:
     """Return the value of an unquoted scalar."""
     if text in _KEYWORDS:
         return _KEYWORDS[text]
@@ -41,7 +41,7 @@ def plain(text: str) -> Scalar:
     return float(digits) if _FLOAT.fullmatch(digits) else text
 
 
-def spelled(value: Scalar) -> str:
+def format_scalar(value: Scalar) -> str:
     """Format a scalar as the string that a container receives."""
     if isinstance(value, bool):
         return str(value).lower()

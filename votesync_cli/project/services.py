@@ -16,7 +16,7 @@ from typing import Any, Literal, get_args
 from votesync_cli.errors import UsageError
 
 Role = Literal["links", "node", "client"]
-OUTPUT = "output.txt"
+OUTPUT_FILE = "output.txt"
 JOURNAL_DIR = "journal"  # in a node's data directory
 
 # How Docker keeps the vote log of a service. Other drivers drop lines under load, or cannot be read back.
@@ -121,12 +121,12 @@ class Service:
     disables_healthcheck: bool = False
 
     @property
-    def title(self) -> str:
+    def display_name(self) -> str:
         """The name in messages, such as `node 4`. Only the engine and `ps` use the service name, `cluster_sync_5`."""
         return self.name if self.role == "links" else f"{self.role} {self.id}"
 
     @property
-    def is_foreign(self) -> bool:
+    def is_custom_node(self) -> bool:
         """Whether it is a custom node, which runs a program other than votesync's."""
         return self.role == "node" and "node_runtime" not in self.command
 
@@ -224,7 +224,7 @@ class ComposeProject:
         return all(node.environment.get("TLS_CERT") for node in self.nodes)
 
     @property
-    def exposed(self) -> Service | None:
+    def exposed_service(self) -> Service | None:
         """A service that other machines can reach, if there is one."""
         for service in self.services:
             if any(not port.is_local for port in service.ports):
@@ -232,11 +232,11 @@ class ComposeProject:
         return None
 
     @property
-    def warning(self) -> str:
+    def insecure_warning(self) -> str:
         """The warning for a cluster that other machines can use without TLS. Empty for any other cluster."""
-        if self.exposed is None or self.is_secured:
+        if self.exposed_service is None or self.is_secured:
             return ""
-        return f"INSECURE: anybody who reaches {self.exposed.name} can read and write, and nothing is encrypted (--insecure)."
+        return f"INSECURE: anybody who reaches {self.exposed_service.name} can read and write, and nothing is encrypted (--insecure)."
 
     @property
     def image(self) -> str:
@@ -254,7 +254,7 @@ class ComposeProject:
         return self.build.args.get("BASE_IMAGE", "") if self.build is not None else ""
 
     @property
-    def has_changed(self) -> bool:
+    def members_changed(self) -> bool:
         """Whether the cluster's members differ, or are about to differ, from its initial members."""
         return "first" in self.settings
 
@@ -273,7 +273,7 @@ class ComposeProject:
     def outputs(self) -> Mapping[int, Path]:
         """Each node's copy of the file, by node id. Without copies, the shared file under the id of the first node."""
         nodes = self.nodes if self.has_copies else self.nodes[:1]
-        return {node.id: (node.shared_dir or self.shared_dir) / OUTPUT for node in nodes}
+        return {node.id: (node.shared_dir or self.shared_dir) / OUTPUT_FILE for node in nodes}
 
     @property
     def output(self) -> Path:
@@ -296,7 +296,7 @@ class ComposeProject:
                 return service
         raise UsageError(f"There is no service {name!r} in {self.file.name}.", f"Services: {_abbreviate_names(self.services)}.")
 
-    def find(self, text: str) -> Service:
+    def find_service(self, text: str) -> Service:
         """Return the service that `text` names: a node id or a service name.
 
         Raises: UsageError.
@@ -313,13 +313,13 @@ class ComposeProject:
 
         Raises: UsageError.
         """
-        service = self.find(text)
+        service = self.find_service(text)
         if service.role != "node":
             raise UsageError(f"{service.name} is a client.", f"Name a node: 0 to {len(self.nodes) - 1}, or its service.")
         return service
 
 
-def own_role(command: Sequence[str]) -> Role | None:
+def role_of_command(command: Sequence[str]) -> Role | None:
     """Which of votesync's own programs a command runs, if any."""
     return next((role for role in get_args(Role) if ("node_runtime", role) in pairwise(command)), None)
 

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from votesync_cli.errors import ComposeFileError, EnvironmentFault
-from votesync_cli.project.limits import MAX_FILE_BYTES, SIMPLIFY
-from votesync_cli.project.variables import read_variables
+from votesync_cli.project.limits import MAX_FILE_BYTES, SIMPLIFY_HINT
+from votesync_cli.project.variables import parse_env_file
 
 DEFAULT_FILE = "compose.yml"  # the file that votesync writes if there is none
 FILE_NAMES = ("compose.yaml", DEFAULT_FILE, "docker-compose.yml", "docker-compose.yaml")
@@ -24,7 +24,7 @@ OVERRIDES = (
     "docker-compose.override.yml",
     "docker-compose.override.yaml",
 )
-UTF16_MARKS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
+UTF16_BOMS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +49,7 @@ class ComposeSources:
         return self.main.parent
 
 
-def find(file: Path | None, environment: Mapping[str, str]) -> ComposeSources:
+def find_sources(file: Path | None, environment: Mapping[str, str]) -> ComposeSources:
     """Return the files of the project in the current directory, or `file` alone if one is named.
 
     Raises: ComposeFileError if `.env` is damaged, EnvironmentFault if it cannot be read.
@@ -93,11 +93,11 @@ def _add_env_files(environment: Mapping[str, str], directory: Path) -> dict[str,
     variables: dict[str, str] = {}
     for path in [_current_directory(environment) / part for part in named] or [directory / ".env"]:
         if named or path.is_file():
-            variables = variables_of(path, environment, variables)
+            variables = read_env_file(path, environment, variables)
     return variables | dict(environment)
 
 
-def variables_of(path: Path, environment: Mapping[str, str], before: Mapping[str, str]) -> dict[str, str]:
+def read_env_file(path: Path, environment: Mapping[str, str], earlier: Mapping[str, str]) -> dict[str, str]:
     """Read an env file, and return its variables on top of `earlier`. In substitutions, `environment` takes precedence.
 
     Raises: ComposeFileError, EnvironmentFault.
@@ -106,11 +106,11 @@ def variables_of(path: Path, environment: Mapping[str, str], before: Mapping[str
         data = read_bytes(path)
     except OSError as error:
         raise EnvironmentFault(f"{path} cannot be read: {error.strerror}.", "Fix its permissions, or remove it.") from None
-    if data.startswith(UTF16_MARKS) or b"\0" in data:
+    if data.startswith(UTF16_BOMS) or b"\0" in data:
         problem = "the file is UTF-16 or binary, which docker compose cannot read either."
         raise ComposeFileError(path.name, 1, problem, "Save it as UTF-8.")
-    text = unify_line_ends(data.decode("utf-8", "surrogateescape"))
-    return read_variables(text, path.name, environment.get, before)
+    text = normalize_newlines(data.decode("utf-8", "surrogateescape"))
+    return parse_env_file(text, path.name, environment.get, earlier)
 
 
 def read_bytes(path: Path) -> bytes:
@@ -121,10 +121,10 @@ def read_bytes(path: Path) -> bytes:
     with path.open("rb") as file:
         data = file.read(MAX_FILE_BYTES + 1)
     if len(data) > MAX_FILE_BYTES:
-        raise ComposeFileError(path.name, 1, f"the file is larger than {MAX_FILE_BYTES >> 20} MiB.", SIMPLIFY)
+        raise ComposeFileError(path.name, 1, f"the file is larger than {MAX_FILE_BYTES >> 20} MiB.", SIMPLIFY_HINT)
     return data
 
 
-def unify_line_ends(text: str) -> str:
+def normalize_newlines(text: str) -> str:
     """Return the text with Unix line endings."""
     return text.replace("\r\n", "\n").replace("\r", "\n")

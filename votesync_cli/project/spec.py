@@ -22,10 +22,10 @@ PEER_PORT = 6000
 LINK_PORT = 7000  # plus 100 times the id of the sending node, plus the id of the receiving node
 LOOPBACK = "127.0.0.1"
 TLS_DIR = "/tls"  # where services see their certificates
-LINKS = "links"  # the name of the service
-MOST_LINKED = 16  # nodes: each has a link to every other one
+LINKS_SERVICE = "links"  # the name of the service
+MAX_CUSTOM_NODES = 16  # nodes: each has a link to every other one
 DEFAULT_BASE_IMAGE = "python:3.12-slim"
-WATCHED = 1.0  # messages per second and client: slow enough to watch
+WATCH_RATE = 1.0  # messages per second and client: slow enough to watch
 
 _PROJECT = re.compile(r"[a-z0-9][a-z0-9_-]*\Z")
 _ADDRESS = re.compile(r"\d{1,3}(\.\d{1,3}){3}\Z")
@@ -33,12 +33,12 @@ _VARIABLE = re.compile(r"[A-Z]+(?:_[A-Z]+)+")  # a node's, such as ELECTION_MIN_
 _IMAGE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/:@-]*\Z")
 
 
-def node_service(node: int) -> str:
+def node_service_name(node: int) -> str:
     """Return the service name of a node id: 0 is `cluster_sync_1`."""
     return f"cluster_sync_{node + 1}"
 
 
-def client_service(client: int) -> str:
+def client_service_name(client: int) -> str:
     """Return the service name of a client id: 0 is `client_1`."""
     return f"client_{client + 1}"
 
@@ -105,13 +105,13 @@ class ClusterSpec(Tunables):
         check_range("--nodes", self.nodes, 1, MAX_NODES)
         check_range("--clients", self.client_count, 0, MAX_NODES)
         check_range("--messages", self.messages, 0, 2**52)
-        check_range("--rate", self.pace, 0, 1e9)
+        check_range("--rate", self.effective_rate, 0, 1e9)
         check_range("--in-flight", self.in_flight, 1, 65_536)
         if self.publish is not None:
             check_range("--publish", self.publish, 1, 65_535 - MAX_NODES)
         self._check_access()
-        if self.is_foreign:
-            check_range("--nodes with --node", self.nodes, 1, MOST_LINKED)
+        if self.has_custom_nodes:
+            check_range("--nodes with --node", self.nodes, 1, MAX_CUSTOM_NODES)
             if self.copies:
                 raise UsageError("Nodes of your own cannot have copies of the file.", "Omit --copies: they share one file.")
         if self.keep == "recent" and not self.copies:
@@ -141,7 +141,7 @@ class ClusterSpec(Tunables):
             )
         if self.tls and self.insecure:
             raise UsageError("--tls and --insecure contradict each other.", "Leave one of them out.")
-        if self.is_secured and self.is_foreign:
+        if self.is_secured and self.has_custom_nodes:
             raise UsageError(
                 "Nodes of your own do not support TLS.",
                 "Use --no-tls. To let other machines connect anyway, add --insecure.",
@@ -153,7 +153,7 @@ class ClusterSpec(Tunables):
         return self.tls or not (self.insecure or self._is_local)
 
     @property
-    def takes_faults(self) -> bool:
+    def allows_faults(self) -> bool:
         """Whether faults can be injected. By default they can, unless other machines can connect without TLS."""
         if self.faults is not None:
             return self.faults
@@ -176,9 +176,9 @@ class ClusterSpec(Tunables):
         return self.nodes if self.clients is None else self.clients
 
     @property
-    def pace(self) -> float:
+    def effective_rate(self) -> float:
         """Messages per second and client; 0: no limit."""
-        return WATCHED if self.rate is None else self.rate
+        return WATCH_RATE if self.rate is None else self.rate
 
     def node_environment(self, node: int) -> dict[str, str]:
         """Return the environment of a node, as `NodeConfig.from_env` reads it."""
@@ -192,11 +192,11 @@ class ClusterSpec(Tunables):
             cluster=self.cluster,
             client_address=Address("0.0.0.0", CLIENT_PORT + node),
             peer_address=Address("0.0.0.0", PEER_PORT + node),
-            peers={peer: Address(node_service(peer), PEER_PORT + peer) for peer in range(self.first or self.nodes)},
+            peers={peer: Address(node_service_name(peer), PEER_PORT + peer) for peer in range(self.first or self.nodes)},
             shared_dir=f"/shared/node_{node}" if self.copies else "/shared",
             data_dir="/data",
             policy=Policy[self.writer.upper()],
-            faults_allowed=self.takes_faults,
+            faults_allowed=self.allows_faults,
             tunables=self,
             keep=self.keep,
             generation=self.generation,
@@ -210,14 +210,14 @@ class ClusterSpec(Tunables):
 
     def client_environment(self, client: int) -> dict[str, str]:
         """Return the environment of a client."""
-        nodes = {node: Address(node_service(node), CLIENT_PORT + node) for node in range(self.nodes)}
+        nodes = {node: Address(node_service_name(node), CLIENT_PORT + node) for node in range(self.nodes)}
         rate_variable = "WATCH_RATE" if self.rate is None else "RATE"
         environment = {
             "ID": str(client),
             "CLUSTER": self.cluster,
             "NODES": format_peers(nodes),
             "MESSAGES": str(self.messages),
-            rate_variable: f"{self.pace:g}",
+            rate_variable: f"{self.effective_rate:g}",
             "IN_FLIGHT": str(self.in_flight),
             "SHARED_DIR": "/shared",
         }
@@ -229,7 +229,7 @@ class ClusterSpec(Tunables):
         return environment
 
     @property
-    def is_foreign(self) -> bool:
+    def has_custom_nodes(self) -> bool:
         """Whether the nodes are custom nodes, which run a program other than votesync's."""
         return self.node is not None or self.node_image is not None
 
@@ -244,7 +244,7 @@ class ClusterSpec(Tunables):
         except ValueError as error:
             raise UsageError(f"--node {self.node!r} is not a command: {error}.", "Check its quotes.") from None
 
-    def foreign_environment(self, node: int) -> dict[str, str]:
+    def custom_node_environment(self, node: int) -> dict[str, str]:
         """Return the environment of a custom node, which reaches the other nodes through the `links` proxy."""
         builtin = self.node_environment(node)
         shared = {name: builtin[name] for name in ("ID", "CLUSTER", "BIND", "PORT", "CLUSTER_PORT", "SHARED_DIR", "DATA_DIR")}
@@ -254,7 +254,7 @@ class ClusterSpec(Tunables):
     def links(self) -> dict[tuple[int, int], Address]:
         """Return the proxy's address for each ordered pair of nodes (source, target)."""
         pairs = permutations(range(self.nodes), 2)
-        return {(source, target): Address(LINKS, LINK_PORT + 100 * source + target) for source, target in pairs}
+        return {(source, target): Address(LINKS_SERVICE, LINK_PORT + 100 * source + target) for source, target in pairs}
 
     def links_environment(self) -> dict[str, str]:
         """Return the environment of the `links` proxy."""
@@ -264,7 +264,7 @@ class ClusterSpec(Tunables):
             "LINKS": format_links(self.links()),
             "DATA_DIR": "/data",
         }
-        if self.takes_faults:
+        if self.allows_faults:
             environment["FAULTS"] = "1"
         if not self.probe or self.node_protocol != "json":
             environment["PROBE"] = "0"
@@ -272,7 +272,7 @@ class ClusterSpec(Tunables):
 
     def settings(self) -> dict[str, Any]:
         """Return the content of `x-votesync` in the compose file, which a later `up` starts from."""
-        always = _ALWAYS_STORED | ({"node", "node_image", "node_dir"} if self.is_foreign else set())
+        always = _ALWAYS_STORED | ({"node", "node_image", "node_dir"} if self.has_custom_nodes else set())
         values = {name: getattr(self, name) for name in SETTINGS}
         return {name: value for name, value in values.items() if name in always or value != SETTINGS[name].default}
 
@@ -299,7 +299,7 @@ def flag_of(name: str) -> str:
     return "--" + name.lower().replace("_", "-").removesuffix("-ms")
 
 
-def spec_from(
+def build_spec(
     settings: Mapping[str, Any], options: Mapping[str, Any], *, cluster: str, image: str, uid: int, gid: int
 ) -> ClusterSpec:
     """Combine the settings of an existing file with the options given now. An option that is None was not given.

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Mapping
 
 from votesync_cli.errors import ComposeFileError
-from votesync_cli.project.limits import MAX_CHARACTERS, MAX_DEPTH, SIMPLIFY, TOO_MUCH_TEXT
+from votesync_cli.project.limits import MAX_CHARACTERS, MAX_DEPTH, SIMPLIFY_HINT, TOO_MUCH_TEXT
 
 Lookup = Callable[[str], str | None]
 
@@ -21,7 +21,7 @@ _ESCAPED = re.compile(r"\\(?:([abfnrtv$\"\\])|0([0-7]{1,3}))")
 _ESCAPES = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "$": "$$", '"': '"', "\\": "\\"}
 
 
-class Unset(Exception):
+class UnsetVariable(Exception):
     """A variable that a text requires is not set."""
 
     def __init__(self, name: str, reason: str) -> None:
@@ -29,11 +29,11 @@ class Unset(Exception):
         self.name = name
 
 
-class TooLarge(ValueError):
+class ExpansionTooLarge(ValueError):
     """Variables are nested too deeply, or expand to too much text."""
 
 
-def substituted(text: str, lookup: Lookup, on_unset: Callable[[str], object] | None = None) -> str:
+def substitute_variables(text: str, lookup: Lookup, on_unset: Callable[[str], object] | None = None) -> str:
     """Return the text with its variables replaced. A `$` before anything but a name, a brace or another `$` stays.
 
     `on_unset` is called with the name of each variable that is not set and has no default.
@@ -58,7 +58,7 @@ def substituted(text: str, lookup: Lookup, on_unset: Callable[[str], object] | N
         parts.append(value)
         length += len(value)
         if length > MAX_CHARACTERS:
-            raise TooLarge(TOO_MUCH_TEXT)
+            raise ExpansionTooLarge(TOO_MUCH_TEXT)
     return "".join((*parts, text[position:]))
 
 
@@ -69,7 +69,7 @@ def _find_closing_brace(text: str, start: int) -> int:
         if depth == 0:
             return brace.start()
         if depth > MAX_DEPTH:
-            raise TooLarge(f"variables are nested more than {MAX_DEPTH} levels deep")
+            raise ExpansionTooLarge(f"variables are nested more than {MAX_DEPTH} levels deep")
     raise ValueError("a `${` is not closed")
 
 
@@ -87,15 +87,15 @@ def _expand(inner: str, lookup: Lookup, on_unset: Callable[[str], object] | None
     word = inner[operator.end() :]
     is_set = bool(value) if operator[0].startswith(":") else value is not None
     if operator[0].endswith("+"):
-        return substituted(word, lookup, on_unset) if is_set else ""
+        return substitute_variables(word, lookup, on_unset) if is_set else ""
     if is_set:
         return value or ""
     if operator[0].endswith("-"):
-        return substituted(word, lookup, on_unset)
-    raise Unset(name[0], substituted(word, lookup))
+        return substitute_variables(word, lookup, on_unset)
+    raise UnsetVariable(name[0], substitute_variables(word, lookup))
 
 
-def read_variables(text: str, file: str, lookup: Lookup, earlier: Mapping[str, str]) -> dict[str, str]:
+def parse_env_file(text: str, file: str, lookup: Lookup, earlier: Mapping[str, str]) -> dict[str, str]:
     """Parse an env file in compose's dialect, and return its variables on top of those of `earlier` files.
 
     In substitutions, `lookup` takes precedence over the file's own variables.
@@ -126,11 +126,13 @@ def read_variables(text: str, file: str, lookup: Lookup, earlier: Mapping[str, s
             continue
         try:
             variables[name], offset = _parse_value(text, offset, value_of)
-        except (Unset, ValueError) as error:
-            raise error_at(gap.end(), str(error), SIMPLIFY if isinstance(error, TooLarge) else _INVALID_LINE_HINT) from None
+        except (UnsetVariable, ValueError) as error:
+            raise error_at(
+                gap.end(), str(error), SIMPLIFY_HINT if isinstance(error, ExpansionTooLarge) else _INVALID_LINE_HINT
+            ) from None
         characters += len(variables[name])
         if characters > MAX_CHARACTERS:
-            raise error_at(gap.end(), TOO_MUCH_TEXT, SIMPLIFY)
+            raise error_at(gap.end(), TOO_MUCH_TEXT, SIMPLIFY_HINT)
     return variables
 
 
@@ -142,13 +144,13 @@ def _parse_value(text: str, offset: int, lookup: Lookup) -> tuple[str, int]:
     if quote not in {"'", '"'}:
         end = text.find("\n", offset)
         end = end if end >= 0 else len(text)
-        return substituted(text[offset:end].partition(" #")[0].rstrip(), lookup), end
+        return substitute_variables(text[offset:end].partition(" #")[0].rstrip(), lookup), end
     closed = re.compile(rf"((?:[^\\{quote}]|\\.)*){quote}", re.DOTALL).match(text, offset + 1)
     if closed is None:
         raise ValueError("a quote is not closed")
     value = closed[1].replace(f"\\{quote}", quote)
     if quote == '"':
-        value = substituted(_ESCAPED.sub(_unescape, value), lookup)
+        value = substitute_variables(_ESCAPED.sub(_unescape, value), lookup)
     return value, closed.end()
 
 

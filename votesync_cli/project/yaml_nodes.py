@@ -12,7 +12,7 @@ from typing import Any
 
 import yaml
 
-from votesync_cli.project.limits import MAX_DEPTH, MAX_VALUES, SIMPLIFY
+from votesync_cli.project.limits import MAX_DEPTH, MAX_VALUES, SIMPLIFY_HINT
 
 UNQUOTED = "!unquoted"  # the tag of a scalar without quotes and without a tag of its own
 NO_BREAK_SPACE = "\xa0"  # text that was copied from a web page has them; YAML treats them as letters
@@ -130,9 +130,9 @@ class _TreeBuilder:
         line = event.start_mark.line + 1
         self._size += subtree.size
         if self._size > MAX_VALUES:
-            raise YamlError(line, f"with its aliases expanded, the file has more than {MAX_VALUES:,} values.", SIMPLIFY)
+            raise YamlError(line, f"with its aliases expanded, the file has more than {MAX_VALUES:,} values.", SIMPLIFY_HINT)
         if len(self._open) + subtree.height > MAX_DEPTH:
-            raise YamlError(line, f"lists and mappings are nested more than {MAX_DEPTH} levels deep.", SIMPLIFY)
+            raise YamlError(line, f"lists and mappings are nested more than {MAX_DEPTH} levels deep.", SIMPLIFY_HINT)
 
     def _add(self, subtree: _Subtree) -> None:
         """Append a finished subtree to the list or mapping around it."""

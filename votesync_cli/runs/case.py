@@ -15,68 +15,72 @@ from itertools import chain
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.base import Engine
-from votesync_cli.engines.context import is_elsewhere, open_engine
-from votesync_cli.engines.polling import POLL
+from votesync_cli.engines.context import is_remote, open_engine
+from votesync_cli.engines.polling import POLL_INTERVAL
 from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
-from votesync_cli.progress import say
-from votesync_cli.project.project_files import HISTORY, from_here
+from votesync_cli.progress import print_progress
+from votesync_cli.project.project_files import HISTORY_DIR, relative_to_cwd
 from votesync_cli.project.recovery import recovery_notes
-from votesync_cli.project.services import JOURNAL_DIR, OUTPUT, ComposeProject
+from votesync_cli.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject
 from votesync_cli.runs import store
 from votesync_cli.runs.extent import file_size, files_in, measure_extent
-from votesync_cli.runs.logs import LINKS_LOG, ClusterLogs, LogFiles, lines_of
-from votesync_cli.runs.sharing import own_files
+from votesync_cli.runs.logs import LINKS_LOG, ClusterLogs, LogFiles, read_file_lines
+from votesync_cli.runs.sharing import unshare_files
 from votesync_cli.verify.check import Evidence, check, check_missing
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.reader import BlockBatch
-from votesync_cli.verify.rules_journal import journal_dirs
+from votesync_cli.verify.rules_journal import find_journal_dirs
 from votesync_cli.verify.verdict import Report
-from votesync_cli.verify.vote_evidence import VoteBook, load_votes
+from votesync_cli.verify.vote_evidence import VoteIndex, load_votes
 from votesync_cli.votes.log_index import VoteLogIndex
-from votesync_cli.votes.recording import Deed, deeds_of, pauses
+from votesync_cli.votes.recording import ManualAction, find_downtimes, parse_manual_actions
 
-PATIENCE = 2.0  # for a round to be fully written and logged; longer than an election
+ROUND_END_WAIT_SECONDS = 2.0  # for a round to be fully written and logged; longer than an election
 
 
-class Overrides(NamedTuple):
+class EvidenceOverrides(NamedTuple):
     """Evidence that was named on the command line. It replaces the run's own."""
 
     history: Path | None = None
     votes: Path | None = None
     journals: Path | None = None
 
-    def checked(self) -> Overrides:
+    def validated(self) -> EvidenceOverrides:
         """Return `self`. Raises: UsageError if one of the paths does not exist."""
         if missing := [path for path in self if path and not path.exists()]:
             raise UsageError(f"{missing[0]} does not exist.", "Name an existing file or directory.")
         return self
 
 
-class LooseFile(NamedTuple):
+class StandaloneFile(NamedTuple):
     """A shared file that belongs to no project and no recorded run."""
 
     title: str
     path: Path
 
 
-Subject = Path | ComposeProject | LooseFile  # a path is the directory of a recorded run
-NO_OVERRIDES = Overrides()
+EvidenceSource = Path | ComposeProject | StandaloneFile  # a path is the directory of a recorded run
+NO_OVERRIDES = EvidenceOverrides()
 
 
 @contextlib.contextmanager
-def open_case(
-    common: Common, subject: Subject, overrides: Overrides = NO_OVERRIDES, file: Path | None = None, patience: float = 0.0
-) -> Iterator[Case]:
+def open_run_evidence(
+    common: GlobalOptions,
+    subject: EvidenceSource,
+    overrides: EvidenceOverrides = NO_OVERRIDES,
+    file: Path | None = None,
+    wait_seconds: float = 0.0,
+) -> Iterator[RunEvidence]:
     """Find the evidence of a run, project or file. If a project's engine does not answer, the local files are still used."""
-    if isinstance(subject, LooseFile):
-        yield Case.named(subject.title, subject.path, overrides)
+    if isinstance(subject, StandaloneFile):
+        yield RunEvidence.from_file(subject.title, subject.path, overrides)
     elif isinstance(subject, Path):
-        yield Case.recorded(subject, overrides)
+        yield RunEvidence.from_recorded_run(subject, overrides)
     else:
         lost_without_engine = []
-        if is_elsewhere(common, subject):
+        if is_remote(common, subject):
             lost_without_engine.append("The files on other hosts were not fetched")
         if not overrides.votes:
             lost_without_engine.append("No vote logs")
@@ -88,9 +92,9 @@ def open_case(
                     engine = stack.enter_context(open_engine(common, subject))
                 except VotesyncError as error:
                     problems = [f"{loss}: {error.message}" for loss in lost_without_engine]
-            found = Case.live(subject, engine, overrides, file, patience)
+            found = RunEvidence.from_project(subject, engine, overrides, file, wait_seconds)
             found.problems += problems
-            found.is_original = not subject.has_copies and not is_elsewhere(common, subject)
+            found.is_original = not subject.has_copies and not is_remote(common, subject)
             yield found
 
 
@@ -100,7 +104,7 @@ def _subdirectory_or_self(directory: Path, name: str) -> Path:
 
 
 @dataclass(slots=True)
-class Case:
+class RunEvidence:
     """Where the evidence of a run is. Any of it may be missing, even the file. Reading it may raise OSError."""
 
     title: str
@@ -108,10 +112,10 @@ class Case:
     size: int  # how much of the file the other evidence covers
     history: Path  # a directory of histories, or one of them
     history_sizes: Mapping[Path, int] | None  # what was acknowledged beyond these need not be in the file
-    overrides: Overrides
+    overrides: EvidenceOverrides
     logs: LogFiles | ClusterLogs = field(default_factory=LogFiles)
     journals: Sequence[Path] = ()  # the nodes' data directories
-    earlier: Sequence[store.Run] = ()  # the runs whose vote logs cover the beginning of the file
+    earlier_runs: Sequence[store.Run] = ()  # the runs whose vote logs cover the beginning of the file
     copies: Mapping[int, Path] = field(default_factory=dict)
     copy_sizes: Mapping[int, int] = field(default_factory=dict)
     run: store.Run | None = None
@@ -125,30 +129,30 @@ class Case:
 
     def __post_init__(self) -> None:
         if self.overrides.votes:
-            self.logs = LogFiles.at(self.overrides.votes)
-            self.earlier = ()
+            self.logs = LogFiles.from_paths(self.overrides.votes)
+            self.earlier_runs = ()
         if self.overrides.journals:
-            self.journals = journal_dirs(self.overrides.journals)
+            self.journals = find_journal_dirs(self.overrides.journals)
 
     @classmethod
-    def named(cls, title: str, file: Path, overrides: Overrides = NO_OVERRIDES) -> Case:
+    def from_file(cls, title: str, file: Path, overrides: EvidenceOverrides = NO_OVERRIDES) -> RunEvidence:
         """Find the evidence of any file: the file itself, and the histories next to it."""
-        history = overrides.history or file.parent / HISTORY
+        history = overrides.history or file.parent / HISTORY_DIR
         sizes = {path: file_size(path) for path in files_in(history, "*.jsonl")}
         return cls(title, file, file_size(file), history, sizes, overrides)
 
     @classmethod
-    def recorded(cls, directory: Path, overrides: Overrides = NO_OVERRIDES) -> Case:
+    def from_recorded_run(cls, directory: Path, overrides: EvidenceOverrides = NO_OVERRIDES) -> RunEvidence:
         """Find the evidence in a recorded run, or in another directory with the same layout."""
         run = store.read_run(directory)
-        run = own_files(run) if run else None
-        earlier = store.before(run) if run else ()
+        run = unshare_files(run) if run else None
+        earlier = store.continued_runs(run) if run else ()
         shared = _subdirectory_or_self(directory, "shared_data")
         votes = _subdirectory_or_self(directory, store.VOTES)
-        file = shared / OUTPUT
-        history = overrides.history or shared / HISTORY
-        logs = LogFiles(LogFiles.at(votes).paths, files_in(directory / store.CLIENTS / LINKS_LOG))
-        journals = journal_dirs(directory / store.JOURNALS) if (directory / store.JOURNALS).is_dir() else ()
+        file = shared / OUTPUT_FILE
+        history = overrides.history or shared / HISTORY_DIR
+        logs = LogFiles(LogFiles.from_paths(votes).paths, files_in(directory / store.CLIENTS / LINKS_LOG))
+        journals = find_journal_dirs(directory / store.JOURNALS) if (directory / store.JOURNALS).is_dir() else ()
         found = cls(directory.resolve().name, file, file_size(file), history, None, overrides, logs, journals, earlier)
         found.run = run
         found.directory = directory
@@ -157,32 +161,32 @@ class Case:
                 found.size = min(found.size, run.size)
             if run.histories and not overrides.history:
                 found.history_sizes = {history / name: size for name, size in run.histories.items()}
-            copy_paths = {node: store.copy_path(directory, node) for node in run.copies}
+            copy_paths = {node: store.node_copy_path(directory, node) for node in run.copies}
             found.copies = {node: path if path.exists() else file for node, path in copy_paths.items()}
             found.copy_sizes = run.copies
             found.notes = [f"Not recorded: {what}." for what in run.missing]
         return found
 
     @classmethod
-    def live(
+    def from_project(
         cls,
         project: ComposeProject,
         engine: Engine | None,
-        overrides: Overrides = NO_OVERRIDES,
+        overrides: EvidenceOverrides = NO_OVERRIDES,
         file: Path | None = None,
-        patience: float = 0.0,
-    ) -> Case:
+        wait_seconds: float = 0.0,
+    ) -> RunEvidence:
         """Find the current evidence of a project; without an engine, only its files.
 
         For `file` and `wait_seconds`, see `measure_extent`.
         """
-        history = overrides.history or project.shared_dir / HISTORY
-        extent = measure_extent(project, engine, history, file, patience)
+        history = overrides.history or project.shared_dir / HISTORY_DIR
+        extent = measure_extent(project, engine, history, file, wait_seconds)
         data_dirs = [node.data_dir for node in project.nodes if node.data_dir is not None]
         journals = data_dirs if any(os.path.exists(path / JOURNAL_DIR) for path in data_dirs) else ()
-        file = file or from_here(extent.file)
+        file = file or relative_to_cwd(extent.file)
         found = cls(project.name, file, extent.size, history, extent.histories, overrides, journals=journals, is_live=True)
-        found.run = store.current(project)
+        found.run = store.current_run(project)
         found.problems = list(extent.problems)
         found.copies = project.outputs if project.has_copies else {}
         if engine is not None and not overrides.votes:
@@ -197,15 +201,15 @@ class Case:
             return
         cluster_exists = bool(self.logs.nodes)
         if self.run:
-            self.earlier = store.before(self.run)
+            self.earlier_runs = store.continued_runs(self.run)
         elif cluster_exists:
-            self.earlier = ()
+            self.earlier_runs = ()
         else:
-            self.earlier = store.left_behind(project)
-        if names := ", ".join(run.name for run in self.earlier):
+            self.earlier_runs = store.runs_of_removed_cluster(project)
+        if names := ", ".join(run.name for run in self.earlier_runs):
             label = "Vote logs of earlier rounds:" if cluster_exists else "Vote logs: recorded"
             self.notes.append(f"{label} run {names}.")
-        elif not cluster_exists and (last := store.latest(project.state_dir / store.RUNS)) is not None:
+        elif not cluster_exists and (last := store.latest_run(project.state_dir / store.RUNS)) is not None:
             path = os.path.relpath(last.path / store.VOTES)
             self.notes.append(f"The vote logs of run {last.name} do not cover this file. To use them anyway: --votes {path}")
 
@@ -234,7 +238,7 @@ class Case:
         self.require_file()
         return check(self.file, evidence, self.size if self.file.is_file() else None, progress, observers)
 
-    def evidence(self, *, keep_logs: bool = False) -> Evidence:
+    def read_for_checker(self, *, keep_logs: bool = False) -> Evidence:
         """Read what the file is checked against.
 
         With `keep_logs`, the logs of a cluster are kept in memory, so that a later reader gets the same lines.
@@ -245,14 +249,14 @@ class Case:
         except VotesyncError as error:
             if self.directory is not None:
                 raise
-            votes = VoteBook()
+            votes = VoteIndex()
             notes.append(f"No vote logs: {error.message}")
         paths = files_in(self.history, "*.jsonl")
         histories = read_histories(paths, self.history_sizes) if paths else None
         recorded = self.run if self.directory is not None else None
         return Evidence(
             histories,
-            votes if votes.events else None,
+            votes if votes.event_count else None,
             self.journals,
             tuple(notes),
             self.copies,
@@ -262,66 +266,68 @@ class Case:
             is_original=self.is_original,
         )
 
-    def _read_votes(self, notes: list[str], keep_logs: bool) -> VoteBook:
+    def _read_votes(self, notes: list[str], keep_logs: bool) -> VoteIndex:
         """Read the vote logs. A leader logs a round after it is written, so wait briefly for a running cluster."""
         cluster = self.logs if isinstance(self.logs, ClusterLogs) else None
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + ROUND_END_WAIT_SECONDS
         while True:
             if cluster and keep_logs:
                 cluster.take_snapshot()
-            votes = load_votes(chain(self._earlier_lines(), self.logs.by_node()))
-            if cluster and cluster.has_links and not votes.events:
-                notes.append("These nodes print no vote-log events (docs/reference/vote-log.md), so their votes cannot be checked.")
+            votes = load_votes(chain(self._earlier_lines(), self.logs.lines_by_node()))
+            if cluster and cluster.has_links and not votes.event_count:
+                notes.append(
+                    "These nodes print no vote-log events (docs/reference/vote-log.md), so their votes cannot be checked."
+                )
                 return votes
-            if not (cluster and cluster.is_growing) or votes.position >= self.size or time.monotonic() > deadline:
+            if not (cluster and cluster.is_growing) or votes.written_size >= self.size or time.monotonic() > deadline:
                 return votes
-            time.sleep(POLL)
+            time.sleep(POLL_INTERVAL)
 
     def _earlier_lines(self) -> Iterable[bytes]:
-        return LogFiles.at(*(run.path / store.VOTES for run in self.earlier)).by_node()
+        return LogFiles.from_paths(*(run.path / store.VOTES for run in self.earlier_runs)).lines_by_node()
 
-    def save_verdict(self, by: str, rows: Iterable[dict[str, Any]]) -> None:
+    def save_verdict(self, command: str, rows: Iterable[dict[str, Any]]) -> None:
         """Store the verdict of `verify` or `chaos` with the run, unless it rests on other evidence or this is an archive."""
         run = self.run
         if run is not None and self.overrides == NO_OVERRIDES and run.path.parent.name == store.RUNS:
-            with store.or_note("the verdict is not recorded"):
-                store.note_verdict(run, by, list(rows), store.now())
+            with store.warn_on_failure("the verdict is not recorded"):
+                store.write_verdict(run, command, list(rows), store.now())
 
     # --- for display ---
 
-    def index_votes(self, *, earlier: bool = False, since: float | None = None) -> VoteLogIndex:
+    def index_votes(self, *, with_earlier_runs: bool = False, since: float | None = None) -> VoteLogIndex:
         """Index the vote logs. `earlier` adds those of earlier runs; `since` (Unix seconds) skips older lines."""
         for problem in self.problems:
-            say(problem)
-        index = VoteLogIndex(chain(self._earlier_lines() if earlier else (), self._vote_lines(since)))
+            print_progress(problem)
+        index = VoteLogIndex(chain(self._earlier_lines() if with_earlier_runs else (), self._vote_lines(since)))
         outline = index.read_outline()
         if outline.events and not self.overrides.votes:  # other logs may be those of another run
-            index.paused = pauses(self.deeds(), outline.base, outline.events[-1].t)
+            index.paused = find_downtimes(self.manual_actions(), outline.base, outline.events[-1].t)
         return index
 
     def history_lines(self) -> Iterator[Iterator[bytes]]:
         """Return the lines of each client's history."""
-        return map(lines_of, files_in(self.history, "*.jsonl"))
+        return map(read_file_lines, files_in(self.history, "*.jsonl"))
 
     def _vote_lines(self, since: float | None) -> Iterator[str | bytes]:
         try:
             if since is None and not self.logs.has_links:
-                yield from self.logs.by_node()
+                yield from self.logs.lines_by_node()
             else:
-                yield from (line.line for line in self.logs.by_time(since))
+                yield from (line.line for line in self.logs.lines_by_time(since))
         except VotesyncError as error:
-            say(f"No vote logs: {error.message}")
+            print_progress(f"No vote logs: {error.message}")
 
-    def lines(self) -> Iterator[bytes]:
+    def file_lines(self) -> Iterator[bytes]:
         """Yield the lines of the file, if there is one."""
-        return lines_of(self.file) if self.file.is_file() else iter(())
+        return read_file_lines(self.file) if self.file.is_file() else iter(())
 
-    def deeds(self) -> list[Deed]:
+    def manual_actions(self) -> list[ManualAction]:
         """Return the commands that were run on the nodes, such as `kill` and `pause`."""
         run_dir = self.run.path if self.run else self.directory
-        return deeds_of(lines_of(*files_in(run_dir / store.DEEDS))) if run_dir else []
+        return parse_manual_actions(read_file_lines(*files_in(run_dir / store.MANUAL_ACTIONS))) if run_dir else []
 
     def saved_verdict(self) -> list[dict[str, Any]]:
         """Return the rows of the last `verify` of a recorded run; none if it was never verified."""
-        rows = store.verdict_of(self.directory).get("verify") if self.directory else None
+        rows = store.read_verdict(self.directory).get("verify") if self.directory else None
         return rows if isinstance(rows, list) else []

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.engines.base import Engine
-from votesync_cli.engines.polling import POLL
+from votesync_cli.engines.polling import POLL_INTERVAL
 from votesync_cli.errors import VotesyncError
 from votesync_cli.project.services import ComposeProject
 
@@ -32,7 +32,7 @@ class Extent(NamedTuple):
 
 
 def measure_extent(
-    project: ComposeProject, engine: Engine | None, history: Path, file: Path | None = None, patience: float = 0.0
+    project: ComposeProject, engine: Engine | None, history: Path, file: Path | None = None, wait_seconds: float = 0.0
 ) -> Extent:
     """Measure a project's `file`, by default its furthest copy. The `engine` fetches the files of other hosts.
 
@@ -42,7 +42,7 @@ def measure_extent(
     histories = {path: file_size(path) for path in files_in(history, "*.jsonl")}
     furthest = project.output
     furthest_size = file_size(furthest)
-    size = _size_at_round_end(file or furthest, patience)
+    size = _size_at_round_end(file or furthest, wait_seconds)
     if size < furthest_size:  # a copy that is behind need not have anything that was acknowledged
         histories = dict.fromkeys(histories, 0)
     return Extent(file or furthest, size, histories, _fetch_remote_files(engine, project))
@@ -50,7 +50,7 @@ def measure_extent(
 
 def _fetch_remote_files(engine: Engine | None, project: ComposeProject) -> Sequence[str]:
     try:
-        return engine.fetch(project) if engine is not None else ()
+        return engine.fetch_files(project) if engine is not None else ()
     except VotesyncError as error:
         return [f"The files on other hosts were not fetched: {error.message}"]
 
@@ -81,6 +81,6 @@ def _size_at_round_end(file: Path, wait_seconds: float) -> int:
         while (index := tail.find(round_end)) < 0:
             if time.monotonic() > deadline:
                 return size
-            time.sleep(POLL / 10)
+            time.sleep(POLL_INTERVAL / 10)
             tail += stream.read()
     return start + index + len(round_end)

@@ -12,11 +12,11 @@ from votesync_cli.engines.base import Engine, LogLine
 from votesync_cli.engines.context import last_lines
 from votesync_cli.errors import VotesyncError
 from votesync_cli.project.services import ComposeProject
-from votesync_cli.votes.sampling import Sampler, begin_of_last
+from votesync_cli.votes.sampling import Sampler, find_start_of_last_rounds
 
-MOST_LINES = 20_000  # lines read and not yet decoded
-NICE = 5  # by how much a viewer lowers its priority
-REOPEN = 1.0  # after which logs that have ended are opened again
+MAX_QUEUED_LINES = 20_000  # lines read and not yet decoded
+VIEWER_NICENESS = 5  # by how much a viewer lowers its priority
+REOPEN_SECONDS = 1.0  # after which logs that have ended are opened again
 
 
 def start_of_last_rounds(engine: Engine, project: ComposeProject, rounds: int) -> float:
@@ -24,23 +24,28 @@ def start_of_last_rounds(engine: Engine, project: ComposeProject, rounds: int) -
 
     Readers start there because the whole logs take long to read once a cluster has run for hours.
     """
-    return begin_of_last(rounds, lambda count: [last_lines(engine, project, node.name, count) for node in project.nodes]) or 0.0
+    return (
+        find_start_of_last_rounds(
+            rounds, lambda count: [last_lines(engine, project, node.name, count) for node in project.nodes]
+        )
+        or 0.0
+    )
 
 
-class LogThread(threading.Thread):
+class LogReaderThread(threading.Thread):
     """Reads the engine's lines into a queue. The last item is None at the end of the logs, or the error that ended them."""
 
     def __init__(self, lines: Iterator[LogLine], sampler: Sampler) -> None:
         super().__init__(name="tail", daemon=True)
         self._lines = lines
         self._sampler = sampler
-        self.queue: queue.Queue[LogLine | VotesyncError | None] = queue.Queue(MOST_LINES)
+        self.queue: queue.Queue[LogLine | VotesyncError | None] = queue.Queue(MAX_QUEUED_LINES)
 
     def run(self) -> None:
         """Read until the end; waits while the queue is full."""
         try:
             for line in self._lines:
-                if self._sampler.wants(line.line):
+                if self._sampler.wants_line(line.line):
                     self.queue.put(line)
             self.queue.put(None)
         except VotesyncError as error:
@@ -70,7 +75,7 @@ class VoteLogFollower:
         self._project = project
         self._sampler = sampler
         self._since = since
-        self._thread: LogThread | None = None
+        self._thread: LogReaderThread | None = None
         self._reopen_at = 0.0
 
     def lines(self, wait: float) -> Iterator[str]:
@@ -83,14 +88,14 @@ class VoteLogFollower:
         try:
             if self._thread is None:
                 logs = self._engine.logs(
-                    project, project.vote_loggers, follow=True, since=self._since or None, sieve=sampler.sieve
+                    project, project.vote_loggers, follow=True, since=self._since or None, line_filter=sampler.prefilter
                 )
-                self._thread = LogThread(logs, sampler)
+                self._thread = LogReaderThread(logs, sampler)
                 self._thread.start()
             yield from (line.line for line in self._thread.lines(wait))
         except (EOFError, VotesyncError) as error:
             self._thread = None
             self._since = time.time()
-            self._reopen_at = time.monotonic() + REOPEN
+            self._reopen_at = time.monotonic() + REOPEN_SECONDS
             if isinstance(error, VotesyncError):
                 raise

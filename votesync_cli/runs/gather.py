@@ -16,17 +16,17 @@ from typing import BinaryIO
 
 from node_runtime import platform
 from node_runtime.protocol.block_parser import BLOCK_START, ROUND_END
-from votesync_cli.engines.base import Engine, Observed
+from votesync_cli.engines.base import Engine, ServiceState
 from votesync_cli.errors import VotesyncError
 from votesync_cli.project import project_files, recovery
-from votesync_cli.project.services import JOURNAL_DIR, OUTPUT, ComposeProject
+from votesync_cli.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject
 from votesync_cli.runs import store
 from votesync_cli.runs.extent import measure_extent
 from votesync_cli.runs.store import Run
 from votesync_cli.votes.blocks import LineCounter
 
-MOST_BYTES = 1024 * 1024 * 1024
-MOST_SECONDS = 15.0  # so that `down` is not delayed
+MAX_RUN_BYTES = 1024 * 1024 * 1024
+MAX_GATHER_SECONDS = 15.0  # so that `down` is not delayed
 _OUTPUT_SECONDS = 5.0  # always available for output.txt, even after the deadline
 _STOP_SECONDS = 1.0  # for a log reader to notice that it has to stop
 _PARALLEL_LOGS = 8  # services whose logs are read at the same time
@@ -36,7 +36,7 @@ _BESIDE_JOURNAL = ("promised", "state")  # files that tell `verify` whether a jo
 
 
 @dataclass(slots=True)
-class Budget:
+class CopyBudget:
     """What may still be copied: bytes, and time until `deadline` on the monotonic clock.
 
     `missing` lists what was omitted and why; `truncated_logs` names the services whose logs are not complete.
@@ -45,22 +45,22 @@ class Budget:
     bytes: int
     deadline: float
     missing: list[str] = field(default_factory=list)
-    cut_logs: list[str] = field(default_factory=list)
+    truncated_logs: list[str] = field(default_factory=list)
 
     @classmethod
-    def usual(cls, location: Path) -> Budget:
+    def default(cls, location: Path) -> CopyBudget:
         """Return the default limits, which allow at most a quarter of the free space on the disk of `location`.
 
         Raises: OSError.
         """
-        return cls(min(MOST_BYTES, shutil.disk_usage(location).free // 4), time.monotonic() + MOST_SECONDS)
+        return cls(min(MAX_RUN_BYTES, shutil.disk_usage(location).free // 4), time.monotonic() + MAX_GATHER_SECONDS)
 
     @classmethod
-    def whole(cls) -> Budget:
+    def unlimited(cls) -> CopyBudget:
         """Return a budget without limits."""
         return cls(2**63, float("inf"))
 
-    def refuses(self, what: str, size: int) -> bool:
+    def skip_if_exceeded(self, what: str, size: int) -> bool:
         """If time is up or `size` bytes do not fit, add `what` to `missing` and return True."""
         if time.monotonic() > self.deadline:
             reason = "out of time"
@@ -72,14 +72,14 @@ class Budget:
         return True
 
 
-def gather(engine: Engine, project: ComposeProject, run: Run, stage: Path, budget: Budget) -> Run:
+def gather_evidence(engine: Engine, project: ComposeProject, run: Run, stage: Path, budget: CopyBudget) -> Run:
     """Copy all evidence to the directory `stage`. Return the run, updated with sizes, counts and what is missing.
 
     output.txt is measured first and copied last, so that it contains everything that the journals do.
 
     Raises: VotesyncError if the engine cannot list the services, OSError.
     """
-    history = project.shared_dir / project_files.HISTORY if project.services else None  # unknown without a compose file
+    history = project.shared_dir / project_files.HISTORY_DIR if project.services else None  # unknown without a compose file
     output = None
     size = 0
     histories: Mapping[Path, int] = {}
@@ -90,7 +90,7 @@ def gather(engine: Engine, project: ComposeProject, run: Run, stage: Path, budge
     budget.bytes -= reserved
     if history:
         _copy_files(history, "*.jsonl", stage, store.HISTORY, budget)
-        _copy_files(history, recovery.RECORD, stage, store.HISTORY, budget)
+        _copy_files(history, recovery.RECOVERIES_FILE, stage, store.HISTORY, budget)
     services = engine.observe(project)
     copy_logs(engine, project, services, stage, budget)
     for name in run.chaos:
@@ -99,7 +99,11 @@ def gather(engine: Engine, project: ComposeProject, run: Run, stage: Path, budge
     budget.bytes += reserved
     budget.deadline = max(budget.deadline, time.monotonic() + _OUTPUT_SECONDS)
     count = LineCounter([BLOCK_START, ROUND_END])
-    is_copied = output is not None and output.is_file() and copy(output, stage / OUTPUT, budget, what=OUTPUT, count=count)
+    is_copied = (
+        output is not None
+        and output.is_file()
+        and copy_file(output, stage / OUTPUT_FILE, budget, what=OUTPUT_FILE, count=count)
+    )
     node_count = sum(1 for service in services if service.role == "node")
     copies = {}
     if is_copied and project.has_copies:
@@ -113,11 +117,11 @@ def gather(engine: Engine, project: ComposeProject, run: Run, stage: Path, budge
         rounds=count.counts[ROUND_END] if is_copied else None,
         copies=copies,
         missing=tuple(budget.missing),
-        cut_logs=tuple(budget.cut_logs),
+        cut_logs=tuple(budget.truncated_logs),
     )
 
 
-def _record_copies(project: ComposeProject, stage: Path, budget: Budget) -> dict[int, int]:
+def _record_copies(project: ComposeProject, stage: Path, budget: CopyBudget) -> dict[int, int]:
     """Return how many bytes of the recorded file each node's copy has. A copy is recorded too only if it differs.
 
     Bytes that were appended to a copy after the file was recorded do not count.
@@ -125,14 +129,14 @@ def _record_copies(project: ComposeProject, stage: Path, budget: Budget) -> dict
     sizes: dict[int, int] = {}
     for node, path in project.outputs.items():
         what = f"the copy of node {node}"
-        target = store.copy_path(stage, node)
+        target = store.node_copy_path(stage, node)
         try:
-            if budget.refuses(what, 0):
+            if budget.skip_if_exceeded(what, 0):
                 continue
-            size = _common_length(path, stage / OUTPUT) if path.exists() else 0
+            size = _common_length(path, stage / OUTPUT_FILE) if path.exists() else 0
             if size is None:
                 target.parent.mkdir(exist_ok=True)
-                if not copy(path, target, budget, what=what):
+                if not copy_file(path, target, budget, what=what):
                     continue
             sizes[node] = target.stat().st_size if size is None else size
         except OSError as error:
@@ -143,7 +147,7 @@ def _record_copies(project: ComposeProject, stage: Path, budget: Budget) -> dict
 def _common_length(path: Path, file: Path) -> int | None:
     """Return the length of the shorter file if it is a prefix of the other one, or None if they differ."""
     size = 0
-    with store.open_plain(path) as copied, store.open_plain(file) as original:
+    with store.open_no_follow(path) as copied, store.open_no_follow(file) as original:
         while chunk := original.read(_CHUNK_BYTES):
             copied_chunk = copied.read(len(chunk))
             if not chunk.startswith(copied_chunk):
@@ -154,14 +158,14 @@ def _common_length(path: Path, file: Path) -> int | None:
     return size
 
 
-def copy(source: Path, target: Path, budget: Budget, *, what: str, count: LineCounter | None = None) -> bool:
+def copy_file(source: Path, target: Path, budget: CopyBudget, *, what: str, count: LineCounter | None = None) -> bool:
     """Copy a regular file up to its current size, though it may grow meanwhile. Return whether it was copied.
 
     Raises: OSError.
     """
-    with store.open_plain(source) as stream:
+    with store.open_no_follow(source) as stream:
         size = os.fstat(stream.fileno()).st_size
-        if budget.refuses(what, size):
+        if budget.skip_if_exceeded(what, size):
             return False
         with target.open("xb") as out:
             for chunk in _read_chunks(stream, size):
@@ -172,24 +176,24 @@ def copy(source: Path, target: Path, budget: Budget, *, what: str, count: LineCo
     return True
 
 
-def _copy_journals(project: ComposeProject, stage: Path, budget: Budget) -> None:
+def _copy_journals(project: ComposeProject, stage: Path, budget: CopyBudget) -> None:
     for node in project.nodes:
         if node.data_dir is not None and (node.data_dir / JOURNAL_DIR).is_dir():
             target = stage / store.JOURNALS / node.name / JOURNAL_DIR
             copy_journal(node.data_dir / JOURNAL_DIR, target, budget, what=f"the journal of {node.name}")
 
 
-def copy_journal(source: Path, target: Path, budget: Budget, *, what: str) -> None:
+def copy_journal(source: Path, target: Path, budget: CopyBudget, *, what: str) -> None:
     """Copy all segments of a journal, or none, without the preallocated space at their ends."""
     try:
         files = _regular_files(source)
-        if budget.refuses(what, sum(platform.disk_space(file.stat()) for file in files)):
+        if budget.skip_if_exceeded(what, sum(platform.disk_usage(file.stat()) for file in files)):
             return
         target.mkdir(parents=True)
         # These are copied first, so that the segments that are copied afterwards contain every round that they mention.
         for file in (source.parent / name for name in _BESIDE_JOURNAL):
             if file.is_file() and not file.is_symlink():
-                copy(file, target.parent / file.name, budget, what=f"{what} ({file.name})")
+                copy_file(file, target.parent / file.name, budget, what=f"{what} ({file.name})")
         files = _regular_files(source)  # again, since the node may have begun a segment
         for file in files:
             budget.bytes -= _copy_trimmed(file, target / file.name)
@@ -202,12 +206,14 @@ def _regular_files(directory: Path) -> list[Path]:
     return [file for file in sorted(directory.iterdir()) if file.is_file() and not file.is_symlink()]
 
 
-def copy_logs(engine: Engine, project: ComposeProject, services: Sequence[Observed], stage: Path, budget: Budget) -> None:
+def copy_logs(
+    engine: Engine, project: ComposeProject, services: Sequence[ServiceState], stage: Path, budget: CopyBudget
+) -> None:
     """Copy each service's log below `stage`. Each has its own thread, since an engine may hang."""
     for start in range(0, len(services), _PARALLEL_LOGS):
         batch = services[start : start + _PARALLEL_LOGS]
         limit = budget.bytes // len(batch)
-        readers = [_LogCopier(engine, project, service, recorded_log(stage, service), limit) for service in batch]
+        readers = [_LogCopier(engine, project, service, recorded_log_path(stage, service), limit) for service in batch]
         for reader in readers:
             reader.target.parent.mkdir(exist_ok=True)
             reader.start()
@@ -224,11 +230,11 @@ def copy_logs(engine: Engine, project: ComposeProject, services: Sequence[Observ
                 reader.problem = "the engine did not deliver it in time"
             budget.bytes -= reader.written
             if reader.problem:
-                budget.cut_logs.append(reader.service)
+                budget.truncated_logs.append(reader.service)
                 budget.missing.append(f"the log of {reader.service} after byte {reader.written:,}: {reader.problem}")
 
 
-def recorded_log(run: Path, service: Observed) -> Path:
+def recorded_log_path(run: Path, service: ServiceState) -> Path:
     """Return the path of a service's log in a run."""
     return run / (store.VOTES if service.role == "node" else store.CLIENTS) / f"{service.service}.log"
 
@@ -236,7 +242,7 @@ def recorded_log(run: Path, service: Observed) -> Path:
 class _LogCopier(threading.Thread):
     """Copies one service's log. After `stop` or `limit` bytes it ends with a complete line, and `problem` says why."""
 
-    def __init__(self, engine: Engine, project: ComposeProject, service: Observed, target: Path, limit: int) -> None:
+    def __init__(self, engine: Engine, project: ComposeProject, service: ServiceState, target: Path, limit: int) -> None:
         super().__init__(name=f"log-{service.service}", daemon=True)
         self.service = service.service
         self.target = target
@@ -265,18 +271,18 @@ class _LogCopier(threading.Thread):
             self.problem = str(error.strerror or error)
 
 
-def _copy_files(source: Path, pattern: str, stage: Path, name: str, budget: Budget) -> None:
+def _copy_files(source: Path, pattern: str, stage: Path, name: str, budget: CopyBudget) -> None:
     for file in sorted(source.glob(pattern)):
         if file.is_file() and not file.is_symlink():
             (stage / name).mkdir(parents=True, exist_ok=True)
-            copy(file, stage / name / file.name, budget, what=f"{name}/{file.name}")
+            copy_file(file, stage / name / file.name, budget, what=f"{name}/{file.name}")
 
 
 def _copy_trimmed(source: Path, target: Path) -> int:
     """Copy a file as a sparse file, without its trailing pages of zeros. Return the length up to its last nonzero byte."""
     offset = 0
     end = 0
-    with store.open_plain(source) as stream, target.open("xb") as out:
+    with store.open_no_follow(source) as stream, target.open("xb") as out:
         for chunk in _read_chunks(stream, os.fstat(stream.fileno()).st_size):
             if chunk != bytes(len(chunk)):  # most of a journal is zeros, and this is faster than stripping them
                 filled = len(chunk.rstrip(b"\0"))

@@ -5,41 +5,45 @@ from __future__ import annotations
 from pathlib import Path
 
 from node_runtime import platform
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.context import compose_sources
 from votesync_cli.errors import Inconclusive, VotesyncError
-from votesync_cli.progress import say
-from votesync_cli.project.compose_file import load, name_in
-from votesync_cli.project.project_files import from_here
-from votesync_cli.project.services import OUTPUT, ComposeProject
+from votesync_cli.progress import print_progress
+from votesync_cli.project.compose_file import load, read_project_name
+from votesync_cli.project.project_files import relative_to_cwd
+from votesync_cli.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.project.sources import ComposeSources
 from votesync_cli.runs import store
-from votesync_cli.runs.case import LooseFile, Subject
+from votesync_cli.runs.case import EvidenceSource, StandaloneFile
 
 
-def find_subject(common: Common, run: Path | None, file: Path | None = None, *, needs_votes: bool = True) -> Subject:
+def find_evidence_source(
+    common: GlobalOptions, run: Path | None, file: Path | None = None, *, needs_votes: bool = True
+) -> EvidenceSource:
     """Return the run or the file that was named, or else the project.
 
     With `needs_votes`, the project's last run is returned if its cluster is gone. Without it, no compose file is required.
     Raises: VotesyncError.
     """
-    if run is not None and (directory := as_directory(run)):
+    if run is not None and (directory := resolve_run_directory(run)):
         return directory
     sources = compose_sources(common)
     if run is not None:
-        record = store.find_run(str(run), runs_in(sources))
+        record = store.find_run(str(run), find_runs_directory(sources))
         if _is_recorded(record, sources, common.project):
-            return from_here(record.path)
+            return relative_to_cwd(record.path)
     if file == Path("-"):
-        return LooseFile("-", Path(platform.input_as_file()))
+        return StandaloneFile("-", Path(platform.stdin_path()))
     if file is not None:
-        return _project_with(file, sources, common.project) or LooseFile(file.name, file)
+        return _project_with(file, sources, common.project) or StandaloneFile(file.name, file)
     if not needs_votes and not sources.main.exists():
-        return LooseFile(name_in(sources, common.project), from_here(sources.directory / "shared_data" / OUTPUT))
+        return StandaloneFile(
+            read_project_name(sources, common.project), relative_to_cwd(sources.directory / "shared_data" / OUTPUT_FILE)
+        )
     project = load(sources, common.project)
-    if needs_votes and (runs := store.left_behind(project)):
-        say(f"The cluster no longer exists. Reading its recorded run {runs[-1].name}.")
-        return from_here(runs[-1].path)
+    if needs_votes and (runs := store.runs_of_removed_cluster(project)):
+        print_progress(f"The cluster no longer exists. Reading its recorded run {runs[-1].name}.")
+        return relative_to_cwd(runs[-1].path)
     return project
 
 
@@ -60,11 +64,11 @@ def _is_recorded(run: store.Run, sources: ComposeSources, name: str | None) -> b
     """
     match run.state:
         case "half":
-            say(f"Recording of run {run.name} was interrupted: its files may be inconsistent.")
+            print_progress(f"Recording of run {run.name} was interrupted: its files may be inconsistent.")
         case "open" if run.kept is not None:
-            say(f"Run {run.name} is still in progress. Reading what was recorded at {store.iso_time(run.kept)}.")
-        case "open" if run.project == name_in(sources, name):
-            say(f"Run {run.name} is still in progress. Reading from the cluster.")
+            print_progress(f"Run {run.name} is still in progress. Reading what was recorded at {store.iso_time(run.kept)}.")
+        case "open" if run.project == read_project_name(sources, name):
+            print_progress(f"Run {run.name} is still in progress. Reading from the cluster.")
             return False
         case "open" | "dropped" | "lost":
             hint = "While its cluster exists, `votesync runs keep` and `votesync down` record it."
@@ -72,18 +76,18 @@ def _is_recorded(run: store.Run, sources: ComposeSources, name: str | None) -> b
     return True
 
 
-def as_directory(path: Path) -> Path | None:
+def resolve_run_directory(path: Path) -> Path | None:
     """Return a directory as it is, or unpack an archive; None for anything else. Raises: UsageError, EnvironmentFault."""
     if path.is_file():
-        from votesync_cli.runs.pack import unpacked
+        from votesync_cli.runs.pack import unpack_archive
 
-        path = unpacked(path)
+        path = unpack_archive(path)
     if not path.is_dir():
         return None
     store.check_readable(path)
     return path.resolve() if path.is_symlink() else path
 
 
-def runs_in(sources: ComposeSources) -> Path:
+def find_runs_directory(sources: ComposeSources) -> Path:
     """Return the directory in which the runs of this project are recorded."""
     return sources.directory.resolve() / ".votesync" / store.RUNS

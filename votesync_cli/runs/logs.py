@@ -7,16 +7,16 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from votesync_cli.engines.base import Engine, LogLine
-from votesync_cli.engines.context import whole_log
+from votesync_cli.engines.context import read_log_lines
 from votesync_cli.project.services import ComposeProject
-from votesync_cli.project.spec import LINKS
+from votesync_cli.project.spec import LINKS_SERVICE
 from votesync_cli.runs.extent import files_in
 from votesync_cli.votes.events import LogReader, Start
 
-LINKS_LOG = f"{LINKS}.log"  # has the faults of all nodes if they are not votesync's own
+LINKS_LOG = f"{LINKS_SERVICE}.log"  # has the faults of all nodes if they are not votesync's own
 
 
-def lines_of(*paths: Path) -> Iterator[bytes]:
+def read_file_lines(*paths: Path) -> Iterator[bytes]:
     """Yield the lines of files, one file after the other. Raises: OSError."""
     for path in paths:
         with path.open("rb") as stream:
@@ -31,7 +31,7 @@ class LogFiles:
     links: Sequence[Path] = ()
 
     @classmethod
-    def at(cls, *locations: Path) -> LogFiles:
+    def from_paths(cls, *locations: Path) -> LogFiles:
         """Return the logs in these files and directories."""
         return cls([path for location in locations for path in files_in(location, "*.log", "*.jsonl")])
 
@@ -40,22 +40,22 @@ class LogFiles:
         """Whether one of the logs is that of the links."""
         return any(path.name == LINKS_LOG for path in (*self.paths, *self.links))
 
-    def by_node(self) -> Iterable[bytes]:
+    def lines_by_node(self) -> Iterable[bytes]:
         """Return the lines of all nodes, one node after the other."""
-        return lines_of(*self.paths)
+        return read_file_lines(*self.paths)
 
-    def by_time(self, since: float | None = None) -> Iterator[LogLine]:
+    def lines_by_time(self, since: float | None = None) -> Iterator[LogLine]:
         """Return the lines of all logs in the order of time, from `since` (Unix seconds) on."""
         from votesync_cli.engines.local import logs
 
-        return logs.read({str(path): path for path in (*self.paths, *self.links)}, since, None)
+        return logs.read_logs({str(path): path for path in (*self.paths, *self.links)}, since, None)
 
     def node_ids(self) -> list[int]:
         """Return the nodes of the cluster, according to the first event of each log."""
         reader = LogReader()
         nodes: set[int] = set()
         for path in (*self.paths, *self.links):
-            first = next(filter(None, map(reader.read, lines_of(path))), None)
+            first = next(filter(None, map(reader.read, read_file_lines(path))), None)
             if first is not None:
                 nodes.add(first.node)
             if isinstance(first, Start):
@@ -78,14 +78,14 @@ class ClusterLogs:
         """Read the logs into memory, so that all readers of `lines_by_node` get the same lines and the engine is asked once."""
         self._snapshot = list(self._fetch())
 
-    def by_node(self) -> Iterable[bytes]:
+    def lines_by_node(self) -> Iterable[bytes]:
         """Return the lines of all nodes, one node after the other."""
         return self._fetch() if self._snapshot is None else self._snapshot
 
-    def by_time(self, since: float | None = None) -> Iterator[LogLine]:
+    def lines_by_time(self, since: float | None = None) -> Iterator[LogLine]:
         """Return the lines of all logs in the order of time, from `since` (Unix seconds) on."""
         return self._engine.logs(self._project, self._project.vote_loggers, follow=False, since=since)
 
     def _fetch(self) -> Iterator[bytes]:
         for node in self.nodes:
-            yield from whole_log(self._engine, self._project, node.service)
+            yield from read_log_lines(self._engine, self._project, node.service)

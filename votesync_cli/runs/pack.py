@@ -19,20 +19,20 @@ from typing import BinaryIO, NamedTuple
 
 from node_runtime.platform import sync_path
 from votesync_cli.errors import EnvironmentFault, UsageError
-from votesync_cli.project.project_files import give
+from votesync_cli.project.project_files import chown_to_invoking_user
 from votesync_cli.runs import store
-from votesync_cli.runs.sharing import own_files
+from votesync_cli.runs.sharing import unshare_files
 
-MOST_FILES = 10_000
-MOST_BYTES = 16 * 1024**3  # unpacked
-MOST_HEADERS = 64 * 1024  # of the tar headers of one file
+MAX_FILES = 10_000
+MAX_ARCHIVE_BYTES = 16 * 1024**3  # unpacked
+MAX_HEADER_BYTES = 64 * 1024  # of the tar headers of one file
 _SAFE_PATH_PART = re.compile(r"[A-Za-z0-9][A-Za-z0-9._:@+-]{0,199}\Z")
 _MAX_DEPTH = 5
 _CHUNK_BYTES = 1024 * 1024
 _unpacked: dict[Path, tuple[tempfile.TemporaryDirectory[str], Path]] = {}  # removed when the program ends
 
 
-class Packed(NamedTuple):
+class PackedArchive(NamedTuple):
     """A new archive; `left_out` are files whose names are not valid on every system."""
 
     path: Path
@@ -48,19 +48,19 @@ def archive_name(run: store.Run) -> str:
     return f"votesync-{project}-{run.name}.tar.gz"
 
 
-def pack_run(run: store.Run, target: Path, *, force: bool) -> Packed:
+def pack_run(run: store.Run, target: Path, *, force: bool) -> PackedArchive:
     """Write the archive, whole or not at all.
 
     Raises: UsageError if `target` exists, EnvironmentFault.
     """
     if target.is_dir() or (target.exists() and not force):
         raise UsageError(f"{target} already exists.", "Choose another file with -o, or overwrite it with --force.")
-    run = own_files(run)
+    run = unshare_files(run)
     temporary = target.with_name(f".{target.name}.{os.getpid()}.new")
     try:
         with temporary.open("xb") as out:
             files, left_out = _write_archive(run, out)
-        give(temporary)
+        chown_to_invoking_user(temporary)
         sync_path(temporary)
         with temporary.open("rb") as stream:
             digest = hashlib.file_digest(stream, "sha256").hexdigest()
@@ -70,7 +70,7 @@ def pack_run(run: store.Run, target: Path, *, force: bool) -> Packed:
         raise EnvironmentFault(f"{target} cannot be written: {error.strerror}.", "Choose another file with -o.") from None
     finally:
         temporary.unlink(missing_ok=True)
-    return Packed(target, files, size, digest, left_out)
+    return PackedArchive(target, files, size, digest, left_out)
 
 
 def _write_archive(run: store.Run, out: BinaryIO) -> tuple[int, tuple[str, ...]]:
@@ -81,13 +81,13 @@ def _write_archive(run: store.Run, out: BinaryIO) -> tuple[int, tuple[str, ...]]
         gzip.GzipFile(filename="", mode="wb", compresslevel=6, fileobj=out, mtime=0) as compressed,
         tarfile.open(fileobj=compressed, mode="w", format=tarfile.PAX_FORMAT) as tar,
     ):
-        for name, _ in store.files_of(run.path):
+        for name, _ in store.walk_files(run.path):
             if name == store.LOCK:
                 continue
             if not _is_safe_name(f"{run.name}/{name}"):
                 left_out.append(name)
                 continue
-            with store.open_plain(run.path / name) as stream:
+            with store.open_no_follow(run.path / name) as stream:
                 entry = tarfile.TarInfo(f"{run.name}/{name}")
                 entry.size = os.fstat(stream.fileno()).st_size
                 entry.mode = 0o644
@@ -99,7 +99,7 @@ def _write_archive(run: store.Run, out: BinaryIO) -> tuple[int, tuple[str, ...]]
 class _LimitedGzipFile(gzip.GzipFile):
     """A gzip reader that limits how much may be read, because tarfile loads headers of any size and number."""
 
-    allowance = MOST_HEADERS  # bytes that may be read until it is set again
+    allowance = MAX_HEADER_BYTES  # bytes that may be read until it is set again
 
     def read(self, size: int | None = -1) -> bytes:
         """Read up to `size` bytes. Raises: tarfile.ReadError if that exceeds the allowance."""
@@ -110,12 +110,12 @@ class _LimitedGzipFile(gzip.GzipFile):
 
     def finish(self) -> None:
         """Read to the end, which checks the checksum; nothing but zeros may follow the tar file."""
-        self.allowance = MOST_BYTES
+        self.allowance = MAX_ARCHIVE_BYTES
         if any(self.read(_CHUNK_BYTES)) or self.read(1):
             raise tarfile.ReadError("there is data after its end")
 
 
-def unpacked(archive: Path) -> Path:
+def unpack_archive(archive: Path) -> Path:
     """Unpack the run in an archive, once, into a directory that is removed when this program ends.
 
     Raises: UsageError if it holds no run, EnvironmentFault.
@@ -167,18 +167,18 @@ def _validated_entries(tar: tarfile.TarFile, compressed: _LimitedGzipFile) -> It
     size = 0
     while (entry := tar.next()) is not None:
         tar.members.clear()  # type: ignore[attr-defined]  # it would keep them all
-        compressed.allowance = MOST_HEADERS
+        compressed.allowance = MAX_HEADER_BYTES
         if entry.isdir():
             continue  # they are created with their files
         size += entry.size
         if not entry.isreg() or entry.issparse() or not _is_safe_name(entry.name) or entry.name in seen:
             raise tarfile.TarError(f"{entry.name[:80]!r} is not allowed in such an archive")
-        if len(seen) >= MOST_FILES or size > MOST_BYTES:
+        if len(seen) >= MAX_FILES or size > MAX_ARCHIVE_BYTES:
             raise tarfile.TarError("it is too large")
         seen.add(entry.name)
         compressed.allowance = entry.size + _CHUNK_BYTES
         yield entry
-        compressed.allowance = MOST_HEADERS
+        compressed.allowance = MAX_HEADER_BYTES
 
 
 def _is_safe_name(name: str) -> bool:

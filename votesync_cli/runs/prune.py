@@ -25,15 +25,15 @@ class PruneCandidate:
 
     run: store.Run
     size: int
-    why: str = ""
+    keep_reason: str = ""
 
     @property
-    def goes(self) -> bool:
+    def will_be_removed(self) -> bool:
         """Whether it is to be removed."""
-        return not self.why
+        return not self.keep_reason
 
 
-def age_of(text: str) -> timedelta:
+def parse_age(text: str) -> timedelta:
     """Parse an age such as `30m`, `12h`, `7d` or `2w`. A bare number means days.
 
     Raises: UsageError.
@@ -44,14 +44,14 @@ def age_of(text: str) -> timedelta:
     return timedelta(seconds=age)
 
 
-def choose(
+def find_prune_candidates(
     directory: Path, now: datetime, *, keep: int | None, older_than: timedelta | None, even_latest: bool
 ) -> tuple[PruneCandidate, ...]:
     """Return the runs beyond the newest `keep` that are older than `older_than`, oldest first. None means no limit."""
     runs = store.all_runs(directory)
     beyond = runs if keep is None else runs[: max(0, len(runs) - keep)]
     old = [run for run in beyond if older_than is None or now - (run.ended or run.started) > older_than]
-    newest = store.latest(directory)
+    newest = store.latest_run(directory)
     return tuple(
         PruneCandidate(run, store.disk_size(run.path), _find_keep_reason(run, newest, even_latest=even_latest)) for run in old
     )
@@ -69,7 +69,7 @@ def _find_keep_reason(run: store.Run, newest: store.Run | None, *, even_latest: 
 
 
 def _is_known_entry(name: str) -> bool:
-    return name in store.OURS or name.startswith((store.DRAFT, f".{store.MARKER}.", f".{store.VERDICT}."))
+    return name in store.KNOWN_ENTRIES or name.startswith((store.STAGING_PREFIX, f".{store.RUN_FILE}.", f".{store.VERDICT}."))
 
 
 def remove_runs(candidates: Sequence[PruneCandidate], directory: Path) -> None:
@@ -78,11 +78,11 @@ def remove_runs(candidates: Sequence[PruneCandidate], directory: Path) -> None:
     Raises: EnvironmentFault.
     """
     for leftover in directory.glob(f"{_REMOVING_PREFIX}*"):
-        if not leftover.is_symlink() and store.is_name(leftover.name.removeprefix(_REMOVING_PREFIX)):
+        if not leftover.is_symlink() and store.is_run_name(leftover.name.removeprefix(_REMOVING_PREFIX)):
             shutil.rmtree(leftover, ignore_errors=True)  # from an interrupted removal
     for candidate in candidates:
         path = candidate.run.path
-        if not candidate.goes:
+        if not candidate.will_be_removed:
             continue
         try:
             if path.is_symlink() or store.read_run(path) is None or path.parent != directory:
@@ -92,4 +92,4 @@ def remove_runs(candidates: Sequence[PruneCandidate], directory: Path) -> None:
             shutil.rmtree(renamed)
         except OSError as error:
             raise EnvironmentFault(f"{path} cannot be removed: {error.strerror}.", "Check its permissions.") from None
-    store.point_latest(directory)
+    store.update_latest_link(directory)

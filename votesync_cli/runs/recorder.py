@@ -24,12 +24,12 @@ from node_runtime.platform import sync_path
 from votesync_cli.engines.base import Engine
 from votesync_cli.engines.plan import Operation
 from votesync_cli.errors import CommandFailed
-from votesync_cli.progress import say
+from votesync_cli.progress import print_progress
 from votesync_cli.project import project_files
 from votesync_cli.project.recovery import current_generation
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs import store
-from votesync_cli.runs.gather import Budget, copy_logs, gather, recorded_log
+from votesync_cli.runs.gather import CopyBudget, copy_logs, gather_evidence, recorded_log_path
 from votesync_cli.runs.results import size_notice
 from votesync_cli.runs.sharing import share_files
 from votesync_cli.version import full_version
@@ -40,19 +40,19 @@ LOCK_WAIT = 5.0  # seconds to wait for another program that gathers the same run
 # --- opening ---
 
 
-class Beginning(NamedTuple):
+class RunStart(NamedTuple):
     """When a run began, how large output.txt was then (None: unknown), and whether the cluster is new.
 
     `ended_run` is the previous run, if it ends now; its nodes keep working until they are replaced.
     """
 
-    at: datetime
+    time: datetime
     size: int | None = None
-    made: bool = True
-    ended: store.Run | None = None
+    is_new_cluster: bool = True
+    ended_run: store.Run | None = None
 
 
-def open_run(project: ComposeProject, engine: str, asked: Mapping[str, Any], begun: Beginning) -> store.Run:
+def open_run(project: ComposeProject, engine: str, up_options: Mapping[str, Any], start: RunStart) -> store.Run:
     """Open a run: its directory with the compose file and the options of `up`.
 
     Raises: VotesyncError, OSError.
@@ -61,25 +61,25 @@ def open_run(project: ComposeProject, engine: str, asked: Mapping[str, Any], beg
     earlier_runs = store.project_runs(project)
     for old in earlier_runs:
         if old.ended is None:
-            store.write_run(replace(old, ended=begun.at))  # its cluster disappeared without `down`
+            store.write_run(replace(old, ended=start.time))  # its cluster disappeared without `down`
     run = store.write_run(
         store.Run(
-            path=store.make(directory, begun.at),
+            path=store.create_run_directory(directory, start.time),
             project=project.name,
             engine=engine,
             nodes=len(project.nodes),
             clients=len(project.clients),
-            started=begun.at,
-            continues=earlier_runs[-1].name if earlier_runs and begun.size else "",
-            begins_at=begun.size or 0,
+            started=start.time,
+            continues=earlier_runs[-1].name if earlier_runs and start.size else "",
+            begins_at=start.size or 0,
             generation=current_generation(project),
         )
     )
     if project.file.exists():
         project_files.write_file(run.path / store.COMPOSE, project.file.read_text(encoding="utf-8"))
-    settings = {"asked": dict(asked), "cluster": dict(project.settings), "engine": engine, "project": project.name}
+    settings = {"asked": dict(up_options), "cluster": dict(project.settings), "engine": engine, "project": project.name}
     project_files.write_file(run.path / store.SETTINGS, json.dumps(settings | _versions(), indent=1, default=str) + "\n")
-    store.point_latest(directory)
+    store.update_latest_link(directory)
     return run
 
 
@@ -91,7 +91,7 @@ def _versions() -> dict[str, str]:
     }
 
 
-def begin(engine: Engine, project: ComposeProject, steps: Sequence[Operation], *, anew: bool) -> Beginning:
+def prepare_run_start(engine: Engine, project: ComposeProject, steps: Sequence[Operation], *, is_new_cluster: bool) -> RunStart:
     """Note where the next run starts. Call this before `up` changes anything; `is_new_cluster`: no service exists yet.
 
     Nodes that are replaced lose their logs, so these are gathered first, and a new run begins.
@@ -100,36 +100,38 @@ def begin(engine: Engine, project: ComposeProject, steps: Sequence[Operation], *
     size = 0
     ended = None
     removes_nodes = any(step.role == "node" and step.kind in ("recreate", "remove") for step in steps)
-    if removes_nodes and store.current(project) is not None:
-        ended = finish(engine, project)
+    if removes_nodes and store.current_run(project) is not None:
+        ended = finish_run(engine, project)
     if ended is not None:
         size = ended.size or 0  # what the nodes write from now on belongs to the new run
     else:
         with contextlib.suppress(OSError):
             size = project.output.stat().st_size
-    return Beginning(started, size, anew or ended is not None, ended)
+    return RunStart(started, size, is_new_cluster or ended is not None, ended)
 
 
-def last_words(engine: Engine, project: ComposeProject, begun: Beginning, name: str) -> None:
+def save_final_log(engine: Engine, project: ComposeProject, start: RunStart, name: str) -> None:
     """Stop a node, and save its complete log in the run that ends. Call this right before `up` removes the node."""
-    run = begun.ended
+    run = start.ended_run
     if run is None or name in run.cut_logs:
         return
-    with store.or_note(f"the last log lines of {name} are not recorded"):
+    with store.warn_on_failure(f"the last log lines of {name} are not recorded"):
         grace_period = next((service.stop_grace_period for service in project.services if service.name == name), 5.0)
         engine.stop(project, name, grace_period)
         service = next(observed for observed in engine.observe(project) if observed.service == name)
-        with tempfile.TemporaryDirectory(dir=run.path, prefix=store.DRAFT) as draft:
-            budget = Budget.usual(run.path)
+        with tempfile.TemporaryDirectory(dir=run.path, prefix=store.STAGING_PREFIX) as draft:
+            budget = CopyBudget.default(run.path)
             copy_logs(engine, project, [service], Path(draft), budget)
             if budget.missing:
                 raise CommandFailed(f"{budget.missing[0]}.", "Check the engine and the free disk space.")
-            project_files.give(recorded_log(Path(draft), service))
-            recorded_log(Path(draft), service).replace(recorded_log(run.path, service))
+            project_files.chown_to_invoking_user(recorded_log_path(Path(draft), service))
+            recorded_log_path(Path(draft), service).replace(recorded_log_path(run.path, service))
 
 
 @contextlib.contextmanager
-def open_after(engine: Engine, project: ComposeProject, asked: Mapping[str, Any], begun: Beginning) -> Iterator[None]:
+def open_run_afterwards(
+    engine: Engine, project: ComposeProject, up_options: Mapping[str, Any], start: RunStart
+) -> Iterator[None]:
     """Open a run after this block, which changes the cluster: for a new cluster, or for one without a run.
 
     A block that fails may leave nodes whose run has ended. What they write from then on belongs to a new run, too.
@@ -139,68 +141,71 @@ def open_after(engine: Engine, project: ComposeProject, asked: Mapping[str, Any]
         yield
         is_done = True
     finally:
-        if begun.ended is not None or (is_done and (begun.made or store.current(project) is None)):
-            with store.or_note("this run is not recorded"):
+        if start.ended_run is not None or (is_done and (start.is_new_cluster or store.current_run(project) is None)):
+            with store.warn_on_failure("this run is not recorded"):
                 if is_done or any(service.role == "node" for service in engine.observe(project)):
-                    open_run(project, engine.name, asked, begun)
+                    open_run(project, engine.name, up_options, start)
 
 
 # --- adding to a run ---
 
 
-def note_chaos(project: ComposeProject, record: Path) -> None:
+def record_chaos(project: ComposeProject, record: Path) -> None:
     """Add a record of chaos to the open run."""
-    if run := store.current(project):
-        with store.or_note("the faults are not recorded"):
+    if run := store.current_run(project):
+        with store.warn_on_failure("the faults are not recorded"):
             store.write_run(replace(run, chaos=(*run.chaos, record.name)))
 
 
-def note_deed(project: ComposeProject, verb: str, what: str) -> None:
+def record_manual_action(project: ComposeProject, command: str, target: str) -> None:
     """Add a manual fault or repair to the open run."""
-    if run := store.current(project):
-        row = {"ts": round(time.time(), 3), "mono": now_mono(), "verb": verb, "what": what}
-        with store.or_note("this is not recorded"), (run.path / store.DEEDS).open("a", encoding="utf-8") as stream:
+    if run := store.current_run(project):
+        row = {"ts": round(time.time(), 3), "mono": now_mono(), "verb": command, "what": target}
+        with (
+            store.warn_on_failure("this is not recorded"),
+            (run.path / store.MANUAL_ACTIONS).open("a", encoding="utf-8") as stream,
+        ):
             stream.write(json.dumps(row, ensure_ascii=False) + "\n")
-            project_files.give(run.path / store.DEEDS)
+            project_files.chown_to_invoking_user(run.path / store.MANUAL_ACTIONS)
 
 
 # --- gathering ---
 
 
-def finish(engine: Engine, project: ComposeProject) -> store.Run | None:
+def finish_run(engine: Engine, project: ComposeProject) -> store.Run | None:
     """Gather all evidence right before the services are removed, and end the run; None if that fails."""
-    with store.or_note("the run is not recorded"):
+    with store.warn_on_failure("the run is not recorded"):
         return record_run(engine, project, end=True)
     return None
 
 
-def drop(project: ComposeProject, engine: str) -> None:
+def drop_run(project: ComposeProject, engine: str) -> None:
     """End a run that is still open, without evidence. Call this after `down`."""
-    run = store.current(project)
+    run = store.current_run(project)
     if run is not None and run.engine == engine:
-        with store.or_note("the run is still marked as open"):
+        with store.warn_on_failure("the run is still marked as open"):
             store.write_run(replace(run, ended=store.now(), dropped=True))
 
 
-def record_run(engine: Engine, project: ComposeProject, *, end: bool = False, budget: Budget | None = None) -> store.Run:
+def record_run(engine: Engine, project: ComposeProject, *, end: bool = False, budget: CopyBudget | None = None) -> store.Run:
     """Gather all evidence into the open run, or a new one if none is open; `end` ends the run.
 
     Raises: VotesyncError, OSError.
     """
-    run = store.current(project) or open_run(project, engine.name, {}, Beginning(store.now()))
-    with project_files.locked(run.path / store.LOCK, LOCK_WAIT, f"Run {run.name} is being recorded"):
+    run = store.current_run(project) or open_run(project, engine.name, {}, RunStart(store.now()))
+    with project_files.hold_lock(run.path / store.LOCK, LOCK_WAIT, f"Run {run.name} is being recorded"):
         run = store.read_run(run.path) or run  # another program may have changed it
-        for leftover in run.path.glob(f"{store.DRAFT}*"):
+        for leftover in run.path.glob(f"{store.STAGING_PREFIX}*"):
             shutil.rmtree(leftover)  # from an interrupted gathering
-        stage = run.path / f"{store.DRAFT}{os.getpid()}"
+        stage = run.path / f"{store.STAGING_PREFIX}{os.getpid()}"
         stage.mkdir()
         try:
-            gathered = gather(engine, project, run, stage, budget if budget is not None else Budget.usual(stage))
+            gathered = gather_evidence(engine, project, run, stage, budget if budget is not None else CopyBudget.default(stage))
             _keep_longer_logs(run.path, stage)
             if earlier := _find_previous_recorded_run(project, run):
                 share_files(stage, earlier)
             for path in (stage, *stage.rglob("*")):
-                project_files.give(path)
+                project_files.chown_to_invoking_user(path)
                 sync_path(path)
             _move_into_run(run, stage)
         finally:
@@ -208,7 +213,7 @@ def record_run(engine: Engine, project: ComposeProject, *, end: bool = False, bu
         now = store.now()
         run = store.write_run(replace(gathered, gathering=False, kept=now, ended=now if end else None, final=end))
     if notice := size_notice(run.path.parent):
-        say(f"note: {notice}")
+        print_progress(f"note: {notice}")
     return run
 
 
@@ -237,7 +242,7 @@ def _is_trimmed_version(new: Path, old: Path) -> bool:
         if first_event is None:
             return False
         is_limited = b'"event":"start"' not in first_event or any(b'"event":"thinned"' in line for line in stream)
-    return is_limited and not project_files.starts_with(old, new)
+    return is_limited and not project_files.file_starts_with(old, new)
 
 
 def _move_into_run(run: store.Run, stage: Path) -> None:

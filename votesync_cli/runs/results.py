@@ -7,13 +7,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from votesync_cli.project.services import OUTPUT
-from votesync_cli.result import Answer, Part, Table
+from votesync_cli.project.services import OUTPUT_FILE
+from votesync_cli.result import CommandResult, PagePart, Table
 from votesync_cli.runs import store
 from votesync_cli.runs.prune import PruneCandidate
 from votesync_cli.runs.store import Run
 
-LARGE = 2 * 1024**3  # if all runs together are larger, a note suggests pruning
+LARGE_TOTAL_BYTES = 2 * 1024**3  # if all runs together are larger, a note suggests pruning
 
 # The keys of `run.json` that `runs --json` leaves out.
 _INTERNAL_KEYS = frozenset(
@@ -21,7 +21,7 @@ _INTERNAL_KEYS = frozenset(
 )
 
 
-def size_text(size: int) -> str:
+def format_size(size: int) -> str:
     """Format a size in powers of 1000: `812 B`, `1.2 MB`."""
     amount = float(size)
     for unit in ("B", "kB", "MB", "GB"):
@@ -33,7 +33,7 @@ def size_text(size: int) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Listed:
+class RunSummary:
     """A run in the list; `verdict` is PASS, FAIL, INCONCLUSIVE or empty, `size` is in bytes on the disk."""
 
     run: Run
@@ -42,9 +42,9 @@ class Listed:
     latest: bool
 
     @classmethod
-    def of(cls, run: Run, newest: Run | None) -> Listed:
+    def from_run(cls, run: Run, newest: Run | None) -> RunSummary:
         """Read the verdict and the size of a run from its directory."""
-        verdict = str(store.verdict_of(run.path).get("verdict") or "")
+        verdict = str(store.read_verdict(run.path).get("verdict") or "")
         return cls(run, verdict, store.disk_size(run.path), newest is not None and run.name == newest.name)
 
     def cells(self) -> tuple[str, ...]:
@@ -52,7 +52,7 @@ class Listed:
         run = self.run
         messages = "-" if run.messages is None else f"{run.messages:,}"
         state = f"{run.state}*" if run.missing else run.state
-        return (run.name, run.project, str(run.nodes), run.engine, state, messages, self.verdict or "-", size_text(self.size))
+        return (run.name, run.project, str(run.nodes), run.engine, state, messages, self.verdict or "-", format_size(self.size))
 
     def to_json(self) -> dict[str, Any]:
         """Return the run as `runs --json` prints it."""
@@ -60,55 +60,68 @@ class Listed:
         return {**facts, "state": self.run.state, "verdict": self.verdict or None, "bytes": self.size, "latest": self.latest}
 
 
-def size_notice(directory: Path, limit: int = LARGE) -> str:
+def size_notice(directory: Path, limit: int = LARGE_TOTAL_BYTES) -> str:
     """Return a note on how to prune the recorded runs if they have grown large, or else ""."""
     runs = store.all_runs(directory)
     size = sum(store.disk_size(run.path) for run in runs)
     if size < limit or len(runs) < 2:
         return ""
     return (
-        f"The {len(runs):,} recorded runs take {size_text(size)}. To see which could be removed, run"
+        f"The {len(runs):,} recorded runs take {format_size(size)}. To see which could be removed, run"
         f" `votesync runs prune --keep {min(len(runs) // 2, 5)}`; add --yes to remove them."
     )
 
 
-def run_listing(directory: str, rows: Sequence[Listed]) -> Answer:
+def run_listing(directory: str, rows: Sequence[RunSummary]) -> CommandResult:
     """Return a row for each run, oldest first, and notes on incomplete runs and on `latest`."""
     if not rows:
-        return Answer((f"No runs are recorded in {directory}. `votesync up` starts one, and `votesync down` records it.",), ())
+        return CommandResult(
+            (f"No runs are recorded in {directory}. `votesync up` starts one, and `votesync down` records it.",), ()
+        )
     notes = []
     if any(row.run.missing for row in rows):
         notes.append("* incomplete: see `votesync runs show RUN`")
     notes += [f"`latest` refers to run {row.run.name}." for row in rows[:-1] if row.latest]
     columns = ("run", "project", "nodes", "engine", "state", "messages", "verdict", "size")
     table = Table(columns, tuple(row.cells() for row in rows), frozenset({"nodes", "messages", "size"}))
-    return Answer((table, *notes), [row.to_json() for row in rows])
+    return CommandResult((table, *notes), [row.to_json() for row in rows])
 
 
-def details(
-    listed: Listed,
+def run_details(
+    summary: RunSummary,
     settings: Mapping[str, Any],
     verdict: Mapping[str, Any],
-    deeds: Sequence[Mapping[str, Any]],
+    actions: Sequence[Mapping[str, Any]],
     files: Sequence[tuple[str, int]],
-    word: str,
-) -> Answer:
+    run_argument: str,
+) -> CommandResult:
     """Describe one run: its cluster, its verdicts, the manual actions, its files (name, bytes), and what to try next.
 
     `run_argument` is what `--run` takes for this run.
     """
-    run = listed.run
+    run = summary.run
     head = f"Run {run.name} of project {run.project}: {run.nodes} nodes and {run.clients} clients on the {run.engine} engine."
     facts = [*_run_facts(run), *_up_option_facts(settings)]
-    facts.append(("verdict", _describe_verdict(verdict, dict(files).get(OUTPUT))))
+    facts.append(("verdict", _describe_verdict(verdict, dict(files).get(OUTPUT_FILE))))
     facts += _verdict_facts(verdict)
-    facts += [("user action", f"{action.get('verb')} {action.get('what')}") for action in deeds]
+    facts += [("user action", f"{action.get('verb')} {action.get('what')}") for action in actions]
     evidence = Table(("evidence", "files", "bytes"), tuple(_evidence_rows(files)), frozenset({"files", "bytes"}))
-    page: list[Part] = [head, Table(("", ""), tuple(facts)), *(f"Not recorded: {what}." for what in run.missing), "", evidence]
+    page: list[PagePart] = [
+        head,
+        Table(("", ""), tuple(facts)),
+        *(f"Not recorded: {what}." for what in run.missing),
+        "",
+        evidence,
+    ]
     if run.kept is not None:
-        page += ["Next:", *(f"  votesync {command} --run {word}" for command in ("explain 2", "timeline", "tail", "verify"))]
+        page += [
+            "Next:",
+            *(f"  votesync {command} --run {run_argument}" for command in ("explain 2", "timeline", "tail", "verify")),
+        ]
     sizes = [{"name": name, "bytes": size} for name, size in files]
-    return Answer(page, [listed.to_json() | {"settings": settings, "verdicts": verdict, "deeds": deeds, "files": sizes}])
+    return CommandResult(
+        page, [summary.to_json() | {"settings": settings, "verdicts": verdict, "deeds": actions, "files": sizes}]
+    )
 
 
 _STATE_DESCRIPTIONS = {
@@ -168,24 +181,32 @@ def _evidence_rows(files: Sequence[tuple[str, int]]) -> Iterator[tuple[str, ...]
     return ((kind, f"{len(of_kind):,}", f"{sum(of_kind):,}") for kind, of_kind in sizes.items())
 
 
-def pruned(candidates: Sequence[PruneCandidate], total: int, *, done: bool) -> Answer:
+def prune_result(candidates: Sequence[PruneCandidate], total: int, *, done: bool) -> CommandResult:
     """Return a line for each candidate among the `total` runs: removed, to be removed (`done` is False), or kept and why."""
     action = "Removed" if done else "Would remove"
     lines = []
     rows = []
     for candidate in candidates:
         name = candidate.run.name
-        if candidate.goes:
-            lines.append(f"{action} {name} ({size_text(candidate.size)})")
+        if candidate.will_be_removed:
+            lines.append(f"{action} {name} ({format_size(candidate.size)})")
         else:
-            lines.append(f"Keeping {name}: {candidate.why}")
-        is_removed = candidate.goes and done
-        rows.append({"run": name, "goes": candidate.goes, "removed": is_removed, "why": candidate.why, "bytes": candidate.size})
-    sizes = [candidate.size for candidate in candidates if candidate.goes]
-    summary = f"{action} {len(sizes)} of {total} runs, {size_text(sum(sizes))}."
+            lines.append(f"Keeping {name}: {candidate.keep_reason}")
+        is_removed = candidate.will_be_removed and done
+        rows.append(
+            {
+                "run": name,
+                "goes": candidate.will_be_removed,
+                "removed": is_removed,
+                "why": candidate.keep_reason,
+                "bytes": candidate.size,
+            }
+        )
+    sizes = [candidate.size for candidate in candidates if candidate.will_be_removed]
+    summary = f"{action} {len(sizes)} of {total} runs, {format_size(sum(sizes))}."
     if sizes and not done:
         summary += " Run the command again with --yes to remove them."
-    return Answer([*lines, summary], rows)
+    return CommandResult([*lines, summary], rows)
 
 
 def _verdict_rows(verdict: Mapping[str, Any], by: str) -> list[Mapping[str, Any]]:

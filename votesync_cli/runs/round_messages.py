@@ -8,7 +8,7 @@ from pathlib import Path
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.engines.base import Engine
 from votesync_cli.project.services import ComposeProject
-from votesync_cli.votes.blocks import Block, rounds_in
+from votesync_cli.votes.blocks import Block, parse_file_rounds
 from votesync_cli.votes.rounds import RoundView
 
 MAX_BYTES = 256 * 1024  # of one round; enough for its first messages, even if each has the maximum length
@@ -32,7 +32,7 @@ def read_from_files(paths: Iterable[Path], offset: int, length: int) -> bytes:
 
 def read_from_project(engine: Engine, project: ComposeProject, offset: int, length: int) -> bytes:
     """Read a byte range of a cluster's file, from this machine or else from the hosts of its nodes."""
-    return read_from_files(project.outputs.values(), offset, length) or engine.news(project, offset, 0.0)[:length]
+    return read_from_files(project.outputs.values(), offset, length) or engine.read_remote_output(project, offset, 0.0)[:length]
 
 
 def read_messages(read: ByteReader, view: RoundView) -> list[Block]:
@@ -44,7 +44,7 @@ def read_messages(read: ByteReader, view: RoundView) -> list[Block]:
         return []
     data = read(view.start, min(view.size, MAX_BYTES))
     whole_lines = data[: data.rfind(b"\n") + 1].split(b"\n")[:-1]
-    found = next(rounds_in(line + b"\n" for line in whole_lines), None)
+    found = next(parse_file_rounds(line + b"\n" for line in whole_lines), None)
     if found is None or not found.blocks or found.blocks[0].offset != 0:
         return []
     if len(data) == view.size and (len(found.blocks) != view.count or not data.endswith(SEPARATOR)):

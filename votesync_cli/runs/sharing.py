@@ -13,8 +13,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from node_runtime import platform
-from votesync_cli.project.project_files import replacing, starts_with
-from votesync_cli.project.services import OUTPUT
+from votesync_cli.project.project_files import file_starts_with, replace_atomically
+from votesync_cli.project.services import OUTPUT_FILE
 from votesync_cli.runs import store
 
 MIN_BYTES = 1024 * 1024  # smaller files are not worth it, so the runs of a class stay plain directories
@@ -35,17 +35,17 @@ def share_files(stage: Path, earlier: store.Run) -> None:
 
 
 def _find_shareable_files(stage: Path, earlier: store.Run) -> Iterator[str]:
-    old_sizes = {name: status.st_size for name, status in store.files_of(earlier.path)}
-    for name, status in store.files_of(stage):
+    old_sizes = {name: status.st_size for name, status in store.walk_files(earlier.path)}
+    for name, status in store.walk_files(stage):
         old_size = old_sizes.get(name, 0)
         is_unchanged_journal = name.startswith(f"{store.JOURNALS}/") and old_size == status.st_size
         is_candidate = old_size >= MIN_BYTES and (_may_grow(name) or is_unchanged_journal)
-        if is_candidate and starts_with(stage / name, earlier.path / name):
+        if is_candidate and file_starts_with(stage / name, earlier.path / name):
             yield name
 
 
 def _may_grow(name: str) -> bool:
-    return name == OUTPUT or name.startswith(f"{store.HISTORY}/")
+    return name == OUTPUT_FILE or name.startswith(f"{store.HISTORY}/")
 
 
 def _append_and_link(old: Path, new: Path) -> None:
@@ -62,16 +62,16 @@ def _append_and_link(old: Path, new: Path) -> None:
     link.replace(new)
 
 
-def own_files(run: store.Run) -> store.Run:
+def unshare_files(run: store.Run) -> store.Run:
     """Give a run its own copies of the files that later runs have continued. Call this before its evidence is read.
 
     Raises: EnvironmentFault.
     """
     if not run.lengths:
         return run
-    for name, status in list(store.files_of(run.path)):
+    for name, status in list(store.walk_files(run.path)):
         if name in run.lengths and (status.st_size > run.lengths[name] or status.st_nlink > 1):
-            with replacing(run.path / name) as draft:
+            with replace_atomically(run.path / name) as draft:
                 shutil.copyfile(run.path / name, draft)
                 os.truncate(draft, min(status.st_size, run.lengths[name]))
     return store.write_run(replace(run, lengths={}))

@@ -1,7 +1,7 @@
 """Recorded runs on disk: `.votesync/runs/<UTC time>/`.
 
 A run is a directory with `run.json`, its summary; other directories are ignored. `up` opens a run, `down` fills and
-ends it. `latest` is a relative link to the newest one.
+ends it. `latest_run` is a relative link to the newest one.
 """
 
 from __future__ import annotations
@@ -20,19 +20,19 @@ from typing import Any, BinaryIO
 
 from node_runtime import platform
 from votesync_cli.errors import UsageError, VotesyncError, check_format
-from votesync_cli.jsonlines import json_object
-from votesync_cli.progress import say
-from votesync_cli.project.project_files import give, make_directory, write_file
+from votesync_cli.jsonlines import parse_json_object
+from votesync_cli.progress import print_progress
+from votesync_cli.project.project_files import chown_to_invoking_user, make_directory, write_file
 from votesync_cli.project.recovery import current_generation
-from votesync_cli.project.services import OUTPUT, ComposeProject
+from votesync_cli.project.services import OUTPUT_FILE, ComposeProject
 
 RUNS = "runs"
 LATEST = "latest"
-MARKER = "run.json"
+RUN_FILE = "run.json"
 COMPOSE = "compose.yml"
 SETTINGS = "settings.json"
 VERDICT = "verdict.json"
-DEEDS = "faults.jsonl"
+MANUAL_ACTIONS = "faults.jsonl"
 VOTES = "votes"
 CLIENTS = "clients"
 HISTORY = "history"
@@ -40,10 +40,10 @@ JOURNALS = "journals"
 COPIES = "copies"
 CHAOS = "chaos"
 LOCK = ".lock"
-DRAFT = ".new-"  # prefix of a directory in which evidence is being gathered
-GATHERED = (VOTES, CLIENTS, HISTORY, JOURNALS, CHAOS, OUTPUT, COPIES)  # copied from the cluster and the project
+STAGING_PREFIX = ".new-"  # prefix of a directory in which evidence is being gathered
+GATHERED = (VOTES, CLIENTS, HISTORY, JOURNALS, CHAOS, OUTPUT_FILE, COPIES)  # copied from the cluster and the project
 REPORT = "report.html"
-OURS = frozenset({MARKER, COMPOSE, SETTINGS, VERDICT, DEEDS, REPORT, LOCK, *GATHERED})
+KNOWN_ENTRIES = frozenset({RUN_FILE, COMPOSE, SETTINGS, VERDICT, MANUAL_ACTIONS, REPORT, LOCK, *GATHERED})
 
 _FORMAT = 1
 _SHARING_FORMAT = 2  # for a run with `lengths`, in which older versions would read the bytes of later runs too
@@ -116,46 +116,46 @@ def now() -> datetime:
     return datetime.now(UTC).replace(microsecond=0)
 
 
-def iso_time(at: datetime | None) -> str | None:
+def iso_time(moment: datetime | None) -> str | None:
     """Format a time as `2026-11-24T02:31:07Z`."""
-    if at is None:
+    if moment is None:
         return None
-    return at.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    return moment.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
-def is_name(text: str) -> bool:
+def is_run_name(text: str) -> bool:
     """Return whether this is the name of a run."""
     return _NAME.match(text) is not None
 
 
-def make(runs: Path, at: datetime) -> Path:
+def create_run_directory(runs: Path, started: datetime) -> Path:
     """Make a directory for a run: `2026-11-24T02-31-07Z`, which needs no quoting anywhere, with a number if that is taken.
 
     Raises: EnvironmentFault, OSError.
     """
     make_directory(runs)
-    name = f"{at.astimezone(UTC):%Y-%m-%dT%H-%M-%SZ}"
+    name = f"{started.astimezone(UTC):%Y-%m-%dT%H-%M-%SZ}"
     for number in itertools.count(1):
         path = runs / (name if number == 1 else f"{name}-{number}")
         with contextlib.suppress(FileExistsError):
             path.mkdir()
             break
-    give(path)
+    chown_to_invoking_user(path)
     return path
 
 
 def read_json(path: Path) -> dict[str, Any]:
     """Return the object in a file; empty if the file is missing or damaged."""
     try:
-        return json_object(path.read_bytes())
+        return parse_json_object(path.read_bytes())
     except OSError:
         return {}
 
 
 def read_run(path: Path) -> Run | None:
     """Return the run in this directory; None if it has no valid `run.json`."""
-    data = read_json(path / MARKER)
-    if data.get("votesync") != "run" or data.get("format") not in (_FORMAT, _SHARING_FORMAT) or (path / MARKER).is_symlink():
+    data = read_json(path / RUN_FILE)
+    if data.get("votesync") != "run" or data.get("format") not in (_FORMAT, _SHARING_FORMAT) or (path / RUN_FILE).is_symlink():
         return None
     if "cut_logs" not in data and data.get("missing"):  # older versions did not record which logs are incomplete
         data["cut_logs"] = [log.stem for log in (path / VOTES).glob("[!.]*.log")]
@@ -172,7 +172,7 @@ def check_readable(path: Path) -> None:
 
     Raises: EnvironmentFault.
     """
-    data = read_json(path / MARKER)
+    data = read_json(path / RUN_FILE)
     if data.get("votesync") == "run":
         check_format(f"Run {path.name}", data.get("format"), _SHARING_FORMAT)
 
@@ -182,7 +182,7 @@ def write_run(run: Run) -> Run:
 
     Raises: EnvironmentFault.
     """
-    write_file(run.path / MARKER, json.dumps(run.to_json(), indent=1, ensure_ascii=False) + "\n")
+    write_file(run.path / RUN_FILE, json.dumps(run.to_json(), indent=1, ensure_ascii=False) + "\n")
     return run
 
 
@@ -195,7 +195,7 @@ def all_runs(runs: Path) -> list[Run]:
 def _list_run_names(runs: Path) -> list[str]:
     try:
         with os.scandir(runs) as entries:
-            names = [entry.name for entry in entries if is_name(entry.name) and entry.is_dir(follow_symlinks=False)]
+            names = [entry.name for entry in entries if is_run_name(entry.name) and entry.is_dir(follow_symlinks=False)]
     except OSError:
         return []
     return sorted(names, key=_name_sort_key)
@@ -206,12 +206,12 @@ def project_runs(project: ComposeProject) -> list[Run]:
     return [run for run in all_runs(project.state_dir / RUNS) if run.project == project.name]
 
 
-def current(project: ComposeProject) -> Run | None:
+def current_run(project: ComposeProject) -> Run | None:
     """Return the run of the current cluster, if one is open."""
     return next((run for run in reversed(project_runs(project)) if run.ended is None), None)
 
 
-def left_behind(project: ComposeProject) -> list[Run]:
+def runs_of_removed_cluster(project: ComposeProject) -> list[Run]:
     """Return the runs whose vote logs cover the file of a cluster that is gone, oldest first; none while a run is open."""
     runs = project_runs(project)
     if not runs:
@@ -222,11 +222,11 @@ def left_behind(project: ComposeProject) -> list[Run]:
         return []
     if last.generation != current_generation(project):
         return []
-    return [*before(last), last]
+    return [*continued_runs(last), last]
 
 
-def point_latest(runs: Path) -> None:
-    """Point `latest` to the newest run. If the file system has no links, `latest_run` still finds that run.
+def update_latest_link(runs: Path) -> None:
+    """Point `latest_run` to the newest run. If the file system has no links, `latest_run` still finds that run.
 
     A file or directory of this name is left alone.
     """
@@ -241,15 +241,15 @@ def point_latest(runs: Path) -> None:
         draft = runs / f".{LATEST}-{os.getpid()}"
         draft.unlink(missing_ok=True)
         draft.symlink_to(records[-1].name)
-        give(draft)
+        chown_to_invoking_user(draft)
         draft.replace(link)
 
 
-def latest(runs: Path) -> Run | None:
-    """Return the run that `latest` points to, or else the newest."""
+def latest_run(runs: Path) -> Run | None:
+    """Return the run that `latest_run` points to, or else the newest."""
     with contextlib.suppress(OSError):
         target = Path(os.readlink(runs / LATEST))
-        run = read_run(runs / target.name) if is_name(target.name) else None
+        run = read_run(runs / target.name) if is_run_name(target.name) else None
         if run is not None:
             return run
     records = all_runs(runs)
@@ -257,7 +257,7 @@ def latest(runs: Path) -> Run | None:
 
 
 def find_run(text: str, runs: Path) -> Run:
-    """Find a run by its name, by a prefix of its name, or as `latest`.
+    """Find a run by its name, by a prefix of its name, or as `latest_run`.
 
     Raises: UsageError, EnvironmentFault if a later version recorded it.
     """
@@ -270,7 +270,7 @@ def find_run(text: str, runs: Path) -> Run:
     records = all_runs(runs)
     if not records:
         raise UsageError(f"No runs are recorded in {runs}.", "`votesync up` starts one, and `votesync down` records it.")
-    if text == LATEST and (newest := latest(runs)) is not None:
+    if text == LATEST and (newest := latest_run(runs)) is not None:
         return newest
     exact = [run for run in records if run.name == text]
     matching = exact or [run for run in records if text and run.name.startswith(text)]
@@ -282,14 +282,14 @@ def find_run(text: str, runs: Path) -> Run:
     raise UsageError(f"There is no run {text!r}.", f"Use latest, or one of: {names}.")
 
 
-def before(run: Run) -> list[Run]:
+def continued_runs(run: Run) -> list[Run]:
     """Return the earlier runs whose file this one continues, oldest first, as far back as their vote logs are complete.
 
     If a log is missing, or the file has grown between two runs, the absence of an event would prove nothing. After a
     recovery, terms and rounds are used again, so the older logs would seem to contradict the newer ones.
     """
     chain = [run]
-    while is_name(chain[0].continues):
+    while is_run_name(chain[0].continues):
         earlier = read_run(run.path.parent / chain[0].continues)
         if earlier is None or not has_all_votes(earlier) or earlier.size != chain[0].begins_at or earlier in chain:
             break
@@ -309,35 +309,41 @@ def has_all_votes(run: Run) -> bool:
 
 
 @contextlib.contextmanager
-def or_note(what: str) -> Iterator[None]:
+def warn_on_failure(what: str) -> Iterator[None]:
     """Print a note if the block fails, and continue: no command fails because its run cannot be recorded."""
     try:
         yield
     except VotesyncError as error:
-        say(f"note: {what}: {error.message}")
+        print_progress(f"note: {what}: {error.message}")
     except OSError as error:
         filename = f" ({error.filename})" if error.filename else ""
-        say(f"note: {what}: {error.strerror or error}{filename}.")
+        print_progress(f"note: {what}: {error.strerror or error}{filename}.")
 
 
-def copy_path(run: Path, node: int) -> Path:
+def node_copy_path(run: Path, node: int) -> Path:
     """Return where a node's copy of the file is recorded. It exists only if the copy is not a prefix of output.txt."""
     return run / COPIES / f"node_{node}.txt"
 
 
-def verdict_of(path: Path) -> Mapping[str, Any]:
+def read_verdict(path: Path) -> Mapping[str, Any]:
     """Return the last results of `verify` and `chaos` from `verdict.json`; empty if neither has run."""
     return read_json(path / VERDICT)
 
 
-def note_verdict(run: Run, by: str, rows: list[dict[str, Any]], moment: datetime) -> None:
+def write_verdict(run: Run, command: str, rows: list[dict[str, Any]], moment: datetime) -> None:
     """Record the result of `verify` or `chaos`; `rows` is what it prints with --json. The other one's verdict stays.
 
     Raises: EnvironmentFault.
     """
-    previous = {key: value for key, value in verdict_of(run.path).items() if key in {"verify", "chaos"}}
+    previous = {key: value for key, value in read_verdict(run.path).items() if key in {"verify", "chaos"}}
     verdict = next((row["verdict"] for row in reversed(rows) if "verdict" in row), "INCONCLUSIVE")
-    data = {"verdict": verdict, "by": by, "at": iso_time(moment), **previous, by: [_strip_directories(row) for row in rows]}
+    data = {
+        "verdict": verdict,
+        "by": command,
+        "at": iso_time(moment),
+        **previous,
+        command: [_strip_directories(row) for row in rows],
+    }
     write_file(run.path / VERDICT, json.dumps(data, indent=1, ensure_ascii=False, default=str) + "\n")
 
 
@@ -346,20 +352,20 @@ def _strip_directories(row: Mapping[str, Any]) -> dict[str, Any]:
     return {key: os.path.basename(value) if key in {"file", "record"} else value for key, value in row.items()}
 
 
-def open_plain(path: Path) -> BinaryIO:
+def open_no_follow(path: Path) -> BinaryIO:
     """Open a file for reading, and fail if it is a symbolic link.
 
     Raises: OSError.
     """
-    if not platform.NO_LINKS and path.is_symlink():
+    if not platform.O_NOFOLLOW and path.is_symlink():
         raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), str(path))
-    return open(path, "rb", opener=lambda name, flags: os.open(name, flags | platform.NO_LINKS))
+    return open(path, "rb", opener=lambda name, flags: os.open(name, flags | platform.O_NOFOLLOW))
 
 
-def files_of(path: Path) -> Iterator[tuple[str, os.stat_result]]:
+def walk_files(path: Path) -> Iterator[tuple[str, os.stat_result]]:
     """Yield the relative name and the status of every regular file below a directory; links are not followed."""
     for root, directories, names in os.walk(path):
-        directories[:] = sorted(name for name in directories if not name.startswith(DRAFT))
+        directories[:] = sorted(name for name in directories if not name.startswith(STAGING_PREFIX))
         for name in sorted(names):
             file = Path(root) / name
             with contextlib.suppress(OSError):
@@ -370,7 +376,7 @@ def files_of(path: Path) -> Iterator[tuple[str, os.stat_result]]:
 
 def disk_size(path: Path) -> int:
     """Return the bytes that a run takes on the disk. A file that several runs share is divided among them."""
-    return sum(platform.disk_space(status) // max(1, status.st_nlink) for _, status in files_of(path))
+    return sum(platform.disk_usage(status) // max(1, status.st_nlink) for _, status in walk_files(path))
 
 
 def _name_sort_key(name: str) -> tuple[str, int]:

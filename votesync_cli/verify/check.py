@@ -10,19 +10,19 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, BinaryIO
 
-from votesync_cli.verify.findings import Earlier, Findings, Judged, place_of
+from votesync_cli.verify.findings import EarlierBlockQuery, RuleResult, Violations, locate_block
 from votesync_cli.verify.history import Histories
 from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.reader import BlockBatch, FileEnd, Malformed, read_blocks
-from votesync_cli.verify.rules_copies import judge_copies
-from votesync_cli.verify.rules_file import Framing, RoundOrder, SessionOrder
-from votesync_cli.verify.rules_history import HistoryJudge
-from votesync_cli.verify.rules_journal import FileFacts, JournalJudge
-from votesync_cli.verify.rules_votes import VotesJudge
+from votesync_cli.verify.rules_copies import check_copies
+from votesync_cli.verify.rules_file import FramingChecker, RoundOrderChecker, SessionOrderChecker
+from votesync_cli.verify.rules_history import HistoryChecker
+from votesync_cli.verify.rules_journal import FileFacts, JournalChecker
+from votesync_cli.verify.rules_votes import VotesChecker
 from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict
-from votesync_cli.verify.vote_evidence import VoteBook
+from votesync_cli.verify.vote_evidence import VoteIndex
 
-POWER_CUT = "The file contains zero bytes. If a power cut caused this, `votesync up` restores it from the journals."
+POWER_CUT_HINT = "The file contains zero bytes. If a power cut caused this, `votesync up` restores it from the journals."
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +30,7 @@ class Evidence:
     """Everything that the file is checked against."""
 
     histories: Histories | None = None
-    votes: VoteBook | None = None
+    votes: VoteIndex | None = None
     journals: Sequence[Path] = ()  # the nodes' data directories
     notes: tuple[str, ...] = ()  # sentences for the report about missing evidence
     copies: Mapping[int, Path] = field(default_factory=dict)  # by node, if each has its own copy of the file
@@ -69,11 +69,11 @@ class _Checker:
         self._path = path
         self._file = file
         self._evidence = evidence
-        self._framing = Framing()
-        self._order = RoundOrder()
-        self._sessions = SessionOrder()
-        self._histories = HistoryJudge(evidence.histories) if evidence.histories else None
-        self._votes = VotesJudge(evidence.votes) if evidence.votes else None
+        self._framing = FramingChecker()
+        self._order = RoundOrderChecker()
+        self._sessions = SessionOrderChecker()
+        self._histories = HistoryChecker(evidence.histories) if evidence.histories else None
+        self._votes = VotesChecker(evidence.votes) if evidence.votes else None
 
     def run(
         self, size: int | None, progress: Callable[[int], None] | None, observers: Sequence[Callable[[BlockBatch], None]]
@@ -89,13 +89,13 @@ class _Checker:
         verdicts = self._make_verdicts(self._finish_rules(end, is_growing=extra_bytes > 0))
         notes = self._evidence.notes
         if self._framing.has_zeros and self._evidence.journals:
-            notes = (*notes, POWER_CUT)
+            notes = (*notes, POWER_CUT_HINT)
         return Report(
             file=str(self._path),
             size=end.size,
             blocks=self._framing.blocks,
             rounds=self._framing.rounds,
-            sessions=self._sessions.sessions,
+            sessions=self._sessions.session_count,
             seconds=time.monotonic() - started,
             verdicts=verdicts,
             notes=notes,
@@ -114,14 +114,14 @@ class _Checker:
                 for consume in consumers:
                     consume(item)
             elif isinstance(item, Malformed):
-                self._framing.fault(item)
+                self._framing.add_malformed(item)
             else:
                 end = item
         return end
 
     def _check_framing_after(self, end: FileEnd) -> None:
         """Look for malformed lines in the part of a recorded file that is newer than the evidence."""
-        if end.torn is not None or end.open_line:
+        if end.torn is not None or end.open_round_line:
             # The checked part ends inside a round, so the rest can only be parsed from the start of the file.
             self._file.seek(0)
             skipped_lines = 0
@@ -130,37 +130,37 @@ class _Checker:
             skipped_lines = end.torn_line - 1
         for item in read_blocks(self._file):
             if isinstance(item, Malformed) and item.line + skipped_lines >= end.torn_line:
-                self._framing.fault(replace(item, line=item.line + skipped_lines))
+                self._framing.add_malformed(replace(item, line=item.line + skipped_lines))
 
-    def _finish_rules(self, end: FileEnd, *, is_growing: bool) -> list[Judged]:
+    def _finish_rules(self, end: FileEnd, *, is_growing: bool) -> list[RuleResult]:
         """Return the results of all rules for which there is evidence."""
         evidence = self._evidence
         results = [self._framing.finish(), self._order.finish()]
-        results.append(self._framing.judge_end(end, is_growing=is_growing, recorded_size=evidence.recorded_size or 0))
+        results.append(self._framing.check_end(end, is_growing=is_growing, recorded_size=evidence.recorded_size or 0))
         if self._histories:
             results.append(self._sessions.finish(self._histories.swaps, self._histories.recorded_sessions()))
             results += self._histories.finish()
         else:
-            results.append(self._sessions.finish(Findings(), ()))
+            results.append(self._sessions.finish(Violations(), ()))
         if self._votes:
             results += self._votes.finish()
         if evidence.journals:
             results.append(self._check_journals(end.size))
         if evidence.copies:
-            results.append(judge_copies(evidence.copies, evidence.copy_sizes))
+            results.append(check_copies(evidence.copies, evidence.copy_sizes))
         return results
 
-    def _check_journals(self, checked_size: int) -> Judged:
+    def _check_journals(self, checked_size: int) -> RuleResult:
         """Return the result of the rule `agreement` for the first `checked_size` bytes of the file."""
         evidence = self._evidence
         owners = [node for node, copy in evidence.copies.items() if copy.resolve() == self._path.resolve()]
         written = 0
         if evidence.votes and evidence.is_original:
-            written = evidence.votes.position
+            written = evidence.votes.written_size
         facts = FileFacts(checked_size, owners, is_final=not evidence.is_running, written=written)
-        return JournalJudge(self._file, evidence.journals, facts).judge()
+        return JournalChecker(self._file, evidence.journals, facts).check()
 
-    def _make_verdicts(self, results: Sequence[Judged]) -> tuple[Verdict, ...]:
+    def _make_verdicts(self, results: Sequence[RuleResult]) -> tuple[Verdict, ...]:
         """Return the verdicts in the order of `RULES`. A rule without a result is NOT CHECKED."""
         verdicts = {}
         for name, rule in RULES.items():
@@ -170,7 +170,7 @@ class _Checker:
             verdicts[result.rule] = self._make_verdict(result)
         return tuple(verdicts.values())
 
-    def _make_verdict(self, result: Judged) -> Verdict:
+    def _make_verdict(self, result: RuleResult) -> Verdict:
         """Return FAIL for a proven violation, PASS if the evidence covers everything, and otherwise NOT CHECKED."""
         findings = result.findings
         if findings.count:
@@ -186,7 +186,7 @@ class _Checker:
             return Verdict(result.rule, Status.PASS, result.detail, coverage=result.coverage)
         return Verdict(result.rule, Status.NOT_CHECKED, result.detail, result.needs, coverage=result.coverage)
 
-    def _make_counterexample(self, findings: Findings) -> Counterexample:
+    def _make_counterexample(self, findings: Violations) -> Counterexample:
         """Return the first violation, with its lines of the file and the vote log's events about them."""
         places = findings.places
         if findings.earlier is not None:
@@ -197,10 +197,10 @@ class _Checker:
         for place in places:
             if self._votes and not place.source:
                 votes += [vote for vote in self._votes.votes_for(place.line) if vote not in votes]
-        return Counterexample(findings.what, places, tuple(votes), findings.hint)
+        return Counterexample(findings.description, places, tuple(votes), findings.hint)
 
 
-def _find_earlier_block(file: BinaryIO, query: Earlier) -> Place | None:
+def _find_earlier_block(file: BinaryIO, query: EarlierBlockQuery) -> Place | None:
     """Read the file again, and return the last block before `query.line` that matches the query."""
     last_match = None
     file.seek(0)
@@ -211,8 +211,8 @@ def _find_earlier_block(file: BinaryIO, query: Earlier) -> Place | None:
             break
         for index, session in enumerate(batch.sessions):
             is_candidate = session == query.session and batch.line_of(index) < query.line
-            if is_candidate and query.fits(batch.times[index], batch.texts[index]):
+            if is_candidate and query.matches(batch.times[index], batch.texts[index]):
                 last_match = batch, index
     if last_match is None:
         return None
-    return place_of(*last_match)
+    return locate_block(*last_match)

@@ -7,14 +7,14 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import BinaryIO, NamedTuple
 
-from votesync_cli.verify.reader import CHUNK, BlockBatch
+from votesync_cli.verify.reader import CHUNK_SIZE, BlockBatch
 from votesync_cli.verify.verdict import Coverage, Place
 
 _MAX_QUOTED_BYTES = 2000
 
 
 @dataclass(frozen=True, slots=True)
-class Earlier:
+class EarlierBlockQuery:
     """A query for the last block of `session` before `line`, with this time and text if given. It needs a second pass."""
 
     session: bytes
@@ -22,31 +22,33 @@ class Earlier:
     time: bytes | None = None
     text: bytes | None = None
 
-    def fits(self, time: bytes, text: bytes) -> bool:
+    def matches(self, time: bytes, text: bytes) -> bool:
         """Return True if a block of the session with this time and text matches."""
         return self.time in (None, time) and self.text in (None, text)
 
 
-class Findings:
+class Violations:
     """Counts violations and keeps the details of the first; `earlier` is looked up only when the report is made."""
 
     count = 0
-    what = ""
+    description = ""
     places: tuple[Place, ...] = ()
-    earlier: Earlier | None = None
+    earlier: EarlierBlockQuery | None = None
     hint = ""
 
-    def add(self, what: str, *places: Place, earlier: Earlier | None = None, count: int = 1, hint: str = "") -> None:
+    def add(
+        self, description: str, *places: Place, earlier: EarlierBlockQuery | None = None, count: int = 1, hint: str = ""
+    ) -> None:
         """Add a violation (or `count` of one kind)."""
         if not self.count:
-            self.what = what
+            self.description = description
             self.places = places
             self.earlier = earlier
             self.hint = hint
         self.count += count
 
 
-class Judged(NamedTuple):
+class RuleResult(NamedTuple):
     """The violations that a rule found, and how much its evidence covers. `check` derives the status from these.
 
     `needs` names the evidence that is missing for the rest. `damaged` names evidence that is at fault instead of the file.
@@ -54,35 +56,35 @@ class Judged(NamedTuple):
 
     rule: str
     detail: str
-    findings: Findings
+    findings: Violations
     coverage: Coverage
     needs: str = ""
     damaged: str = ""
 
 
-def place_of(batch: BlockBatch, index: int) -> Place:
+def locate_block(batch: BlockBatch, index: int) -> Place:
     """Return the line number and the text of a block."""
-    node = text_of(batch.nodes[index])
-    body = text_of(batch.body_of(index))
+    node = printable_text(batch.nodes[index])
+    body = printable_text(batch.body_of(index))
     return Place(batch.line_of(index), f"Container {node} \nMensagem: {body}")
 
 
-def line_at(file: BinaryIO, offset: int, source: str = "") -> Place:
+def locate_offset(file: BinaryIO, offset: int, source: str = "") -> Place:
     """Return the line of a file that contains the byte at `offset`."""
     file.seek(0)
     line = 1
     line_start = 0
-    for chunk_start in range(0, offset, CHUNK):
-        chunk = file.read(min(CHUNK, offset - chunk_start))
+    for chunk_start in range(0, offset, CHUNK_SIZE):
+        chunk = file.read(min(CHUNK_SIZE, offset - chunk_start))
         line += chunk.count(b"\n")
         if b"\n" in chunk:
             line_start = chunk_start + chunk.rfind(b"\n") + 1
     file.seek(line_start)
     text = file.read(_MAX_QUOTED_BYTES + 1).partition(b"\n")[0]
-    return Place(line, text_of(text), source)
+    return Place(line, printable_text(text), source)
 
 
-def text_of(data: bytes) -> str:
+def printable_text(data: bytes) -> str:
     """Return bytes of the file as readable text: escape what is not printable UTF-8, and shorten a long text."""
     data = re.sub(rb"\0{8,}", b"<zero bytes>", data)
     text = data[:_MAX_QUOTED_BYTES].decode(errors="backslashreplace")
@@ -93,7 +95,7 @@ def text_of(data: bytes) -> str:
     return text
 
 
-def number_in(text: bytes) -> int | None:
+def parse_number(text: bytes) -> int | None:
     """Return a text of digits as an integer, and None for any other text."""
     try:
         return int(text) if text.isdigit() else None
@@ -101,7 +103,7 @@ def number_in(text: bytes) -> int | None:
         return None
 
 
-def names(items: Sequence[str], limit: int = 3) -> str:
+def join_names(items: Sequence[str], limit: int = 3) -> str:
     """Join up to `limit` items and count the rest: `a, b, c and 4 more`."""
     text = ", ".join(items[:limit])
     if len(items) > limit:
@@ -113,7 +115,7 @@ def describe_missing_histories(sessions: Collection[bytes]) -> str:
     """Name the histories that would cover the blocks of these sessions, and why they may be missing."""
     if not sessions:
         return "at least one block"
-    session_names = names([text_of(name) or "(no name)" for name in sorted(sessions)])
+    session_names = join_names([printable_text(name) or "(no name)" for name in sorted(sessions)])
     if len(sessions) == 1:
         missing = f"the complete history of session {session_names}"
     else:

@@ -23,12 +23,12 @@ import msgspec
 from node_runtime.protocol.config import HISTORY_VERSION
 from node_runtime.protocol.messages import MAX_NODES
 from votesync_cli.errors import check_format
-from votesync_cli.jsonlines import json_object
+from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.verify.verdict import Place
 
 NEVER = 2**63 - 1  # no acknowledgement
 UNTIMED = NEVER - 1  # an acknowledgement whose time cannot be compared with that of the sending
-NO_CLOCK = 0  # the id of the clock of lines whose `begin` may be missing
+NO_CLOCK = 0  # the id of the clock of lines whose `on_begin` may be missing
 _MAX_GAP = 1_000_000  # a line is ignored if its sequence number is further than this from the recorded ones
 _OBJECT_START = re.compile(rb'\{\s*"\w+"\s*:')
 
@@ -63,7 +63,7 @@ class SentMessage:
 
 
 @dataclass(slots=True)
-class Version:
+class MessageVersion:
     """One of several different messages that were sent with the same sequence number, and the answer to it."""
 
     sent: SentMessage
@@ -84,15 +84,15 @@ class Proof(IntEnum):
     """What a history proves about the message with a certain number. Each level includes those before it."""
 
     NOTHING = 0  # it may be in the file or not, and somebody else may have used the number
-    TEXT = 1  # its `invoke` and its `ok` are in one section, so this text is in the file under this number
-    EVERY_TRY = 2  # the section is numbered, so the block has the time and the node of a recorded attempt
+    TEXT = 1  # its `on_invoke` and its `on_ok` are in one section, so this text is in the file under this number
+    EVERY_ATTEMPT = 2  # the section is numbered, so the block has the time and the node of a recorded attempt
 
 
 @dataclass(slots=True, eq=False)
 class Section:
     """A run of lines of one file with no known gap. If it `is_numbered`, line numbers prove that it has none."""
 
-    clock: int  # the clock id for sessions that have no `begin` in this section
+    clock: int  # the clock id for sessions that have no `on_begin` in this section
     is_numbered: bool = False
 
 
@@ -113,15 +113,17 @@ class SessionHistory:
         self.proofs = bytearray()  # a `Proof` for each message
         self.failed: set[int] = set()  # indexes of refused messages
         self.late: set[int] = set()  # indexes of messages that were acknowledged after the file was measured
-        self.versions: dict[int, list[Version]] = {}  # by index, if there are several; an answer refers to the last one
-        self.holes: set[int] = set()  # indexes without an `invoke`
+        self.versions: dict[int, list[MessageVersion]] = {}  # by index, if there are several; an answer refers to the last one
+        self.holes: set[int] = set()  # indexes without an `on_invoke`
         self.resends: set[Resend] = set()
-        self.zeros: list[tuple[int, int]] = []  # for each clock: the first index that uses it, and the Unix time of its zero
+        self.clock_zeros: list[
+            tuple[int, int]
+        ] = []  # for each clock: the first index that uses it, and the Unix time of its zero
         self.highest_acked = 0  # the file must have at least this many blocks of the session
         self.is_exclusive = False  # no other client writes under this name
         self._last_seq_at_done: int | None = None
-        self._batch_start = first  # the highest `from` of any `begin`
-        self._last_begin_ts = 0.0  # Unix seconds; distinguishes a new batch from an old `begin` that was read twice
+        self._batch_start = first  # the highest `from` of any `on_begin`
+        self._last_begin_ts = 0.0  # Unix seconds; distinguishes a new batch from an old `on_begin` that was read twice
         self._last_done_ts = 0.0
         self._clock = NO_CLOCK
         self._section: Section | None = None
@@ -141,7 +143,7 @@ class SessionHistory:
         return self.first + len(self) - 1
 
     @property
-    def is_open(self) -> bool:
+    def may_continue(self) -> bool:
         """Whether its client may have sent more after the last recorded message."""
         if self._last_seq_at_done is None or self._last_begin_ts > self._last_done_ts > 0:
             return True
@@ -197,11 +199,11 @@ class SessionHistory:
 
     # --- adding events ---
 
-    def enter(self, section: Section) -> None:
-        """Note in which section the next line is. An answer refers only to an `invoke` of its own section."""
+    def enter_section(self, section: Section) -> None:
+        """Note in which section the next line is. An answer refers only to an `on_invoke` of its own section."""
         if section is self._section:
             return
-        if section.clock == NO_CLOCK:  # one of the missing lines may be a `begin` after a reboot
+        if section.clock == NO_CLOCK:  # one of the missing lines may be a `on_begin` after a reboot
             for index in reversed(range(self._section_start, len(self))):
                 if self.was_acked(index):
                     break
@@ -211,22 +213,22 @@ class SessionHistory:
         self._invoked_again.clear()
         self._clock = section.clock
 
-    def begin(self, first: int, clock: int, zero: int | None, ts: float) -> None:
+    def on_begin(self, first: int, clock: int, zero: int | None, ts: float) -> None:
         """Record that a batch starts or continues. `zero` is the Unix time in microseconds of its clock's zero, if known."""
         self._batch_start = max(self._batch_start, first)
         self._last_begin_ts = max(self._last_begin_ts, ts)
-        is_same_clock = self.zeros and self.clocks and self.clocks[-1] == clock
+        is_same_clock = self.clock_zeros and self.clocks and self.clocks[-1] == clock
         if zero is not None and not is_same_clock:
-            self.zeros.append((len(self), zero))
+            self.clock_zeros.append((len(self), zero))
         self._clock = clock
 
-    def end(self, ts: float) -> None:
+    def on_done(self, ts: float) -> None:
         """Record that the client sent no more than the known messages, unless lines are missing after the last one."""
         if self._section is not None and (self._section.clock != NO_CLOCK or self._is_in_section(len(self) - 1)):
             self._last_seq_at_done = self.last
             self._last_done_ts = max(self._last_done_ts, ts)
 
-    def invoke(self, event: _Invoke) -> None:
+    def on_invoke(self, event: _Invoke) -> None:
         """Record that a message was sent. Its number may have been used before, for the same message or another one."""
         gap = event.seq - self.first - len(self.times)
         if gap:
@@ -239,7 +241,7 @@ class SessionHistory:
         self._append(event.time, event.text.encode(), event.node, event.mono)
 
     def _invoke_again(self, event: _Invoke) -> None:
-        """Record an `invoke` whose number is not above the last one: a hole, a resend, a repeated line or another message."""
+        """Record an `on_invoke` whose number is not above the last one: a hole, a resend, a repeated line or another message."""
         if event.seq < self.first:
             self._prepend_holes(self.first - event.seq)
         index = event.seq - self.first
@@ -250,7 +252,7 @@ class SessionHistory:
             return
         if event.node != self.nodes[index] or event.mono != self.invoked[index]:
             self.resends.add(Resend(event.seq, event.seq, event.node, str(event.mono)))
-        if event.mono == self.invoked[index]:  # the same line once more, maybe with its `begin` this time
+        if event.mono == self.invoked[index]:  # the same line once more, maybe with its `on_begin` this time
             self.clocks[index] = max(self.clocks[index], self._clock, key=_rank_clock)
         elif self.clocks[index] != self._clock:
             self.clocks[index] = NO_CLOCK
@@ -263,13 +265,13 @@ class SessionHistory:
         if versions is None:
             if self.sent(index) == sent:
                 return
-            versions = [Version(self.sent(index), acked=self.proofs[index] > Proof.NOTHING, failed=index in self.failed)]
+            versions = [MessageVersion(self.sent(index), acked=self.proofs[index] > Proof.NOTHING, failed=index in self.failed)]
             self.failed.discard(index)
-        latest = next((version for version in versions if version.sent == sent), Version(sent))
+        latest = next((version for version in versions if version.sent == sent), MessageVersion(sent))
         self.versions[index] = [*(version for version in versions if version is not latest), latest]
 
-    def ok(self, seq: int, mono: int, is_late: bool) -> None:
-        """Record an acknowledgement. Its time is kept only if it is from the same clock as the `invoke`."""
+    def on_ok(self, seq: int, mono: int, is_late: bool) -> None:
+        """Record an acknowledgement. Its time is kept only if it is from the same clock as the `on_invoke`."""
         index = seq - self.first
         if not is_late and seq > self.highest_acked:
             self.highest_acked = seq
@@ -281,7 +283,7 @@ class SessionHistory:
             self.late.add(index)
         if self._is_in_section(index):
             is_numbered = self._section is not None and self._section.is_numbered
-            proof = Proof.EVERY_TRY if is_numbered else Proof.TEXT
+            proof = Proof.EVERY_ATTEMPT if is_numbered else Proof.TEXT
             self.proofs[index] = max(self.proofs[index], proof)
             self.failed.discard(index)
             if index in self.versions:
@@ -293,7 +295,7 @@ class SessionHistory:
         if mono < self.acked[index]:
             self.acked[index] = mono
 
-    def fail(self, seq: int) -> None:
+    def on_fail(self, seq: int) -> None:
         """Record that a message was permanently refused."""
         index = seq - self.first
         if not 0 <= index < len(self) or index in self.holes or not self._is_in_section(index):
@@ -340,7 +342,7 @@ class SessionHistory:
         self._invoked_again = {index + count for index in self._invoked_again}
         self.versions = {index + count: versions for index, versions in self.versions.items()}
         self._hole_texts = {index + count: text for index, text in self._hole_texts.items()}
-        self.zeros = [(index + count if index else 0, zero) for index, zero in self.zeros]
+        self.clock_zeros = [(index + count if index else 0, zero) for index, zero in self.clock_zeros]
 
     def _insert_holes(self, index: int, count: int) -> None:
         defaults = [(self.times, -1), (self.nodes, 0), (self.invoked, 0), (self.acked, NEVER), (self.clocks, NO_CLOCK)]
@@ -392,14 +394,14 @@ class Histories:
                     with contextlib.suppress(msgspec.ValidationError, UnicodeError, OverflowError):  # no client writes this
                         self._add_rare_event(line, measured < 0)
 
-    def lines_about(self, session: bytes, seq: int, sent: SentMessage) -> tuple[Place, ...]:
-        """Read the files again, and return the `invoke` line and the `ok` line of a message."""
+    def find_message_lines(self, session: bytes, seq: int, sent: SentMessage) -> tuple[Place, ...]:
+        """Read the files again, and return the `on_invoke` line and the `on_ok` line of a message."""
         places: list[Place] = []
         is_same_message = False
         for name in self.files:
             with Path(name).open("rb") as stream:
                 for number, line in enumerate(stream, 1):
-                    event = event_on(line) if b"%d" % seq in line else {}
+                    event = parse_event(line) if b"%d" % seq in line else {}
                     if (event.get("session"), event.get("seq")) != (session.decode(), seq):
                         continue
                     if event.get("event") == "invoke":
@@ -413,14 +415,14 @@ class Histories:
 
     def _add_event(self, event: _Invoke | _Ok, is_late: bool) -> None:
         if isinstance(event, _Invoke):
-            self._enter_session(event.session, event.seq).invoke(event)
+            self._enter_session(event.session, event.seq).on_invoke(event)
         else:
             self._check_line_number(event.line)
-            self._enter_session(event.session, event.seq + 1).ok(event.seq, event.mono, is_late)
+            self._enter_session(event.session, event.seq + 1).on_ok(event.seq, event.mono, is_late)
 
     def _add_rare_event(self, line: bytes, is_late: bool) -> None:
         """Add an event that the fast decoder rejected: one of another kind, or one on a damaged line."""
-        event = event_on(line)
+        event = parse_event(line)
         if not line.strip():
             self._line -= 1
         if event.get("event") == "begin":
@@ -439,10 +441,10 @@ class Histories:
                 self._enter_session(name, last + 1).resends.add(Resend(first, last, node, str(event.get("mono"))))
             case {"event": "fail", "seq": int(seq)}:
                 self._check_line_number(event.get("line"))
-                self._enter_session(name, seq + 1).fail(seq)
+                self._enter_session(name, seq + 1).on_fail(seq)
             case {"event": "done"} if name.encode() in self.sessions:
                 self._check_line_number(event.get("line"))
-                self._enter_session(name, 1).end(_read_ts(event))
+                self._enter_session(name, 1).on_done(_read_ts(event))
 
     def _check_line_number(self, number: object) -> None:
         """Start a new section if a line's own number shows that lines before it are missing."""
@@ -461,11 +463,11 @@ class Histories:
         session = self.sessions.get(key)
         if session is None:
             session = self.sessions[key] = SessionHistory(key, max(1, first))
-        session.enter(self._section)
+        session.enter_section(self._section)
         return session
 
     def _begin(self, name: str, first: int, event: dict[str, Any]) -> None:
-        """Add a `begin` event."""
+        """Add a `on_begin` event."""
         clock = -len(self.files)  # a clock without a name gets an id that no other file has
         if boot := event.get("boot"):
             clock = self._clock_ids.setdefault(str(boot), len(self._clock_ids) + 1)
@@ -475,7 +477,7 @@ class Histories:
         if isinstance(ts, int | float) and isfinite(ts) and isinstance(mono, int):
             zero = int(ts * 1e6) - mono
         session = self._enter_session(name, first)
-        session.begin(first, clock, zero, _read_ts(event))
+        session.on_begin(first, clock, zero, _read_ts(event))
         session.is_exclusive |= event.get("exclusive") is True and self._section.is_numbered
 
 
@@ -492,11 +494,11 @@ def _read_ts(event: dict[str, Any]) -> float:
     return ts if isinstance(ts, int | float) else 0.0
 
 
-def event_on(line: bytes) -> dict[str, Any]:
+def parse_event(line: bytes) -> dict[str, Any]:
     """Return the event on a line, or an empty dict. If a killed client left half a line, return the event after it."""
-    event = json_object(line)
+    event = parse_json_object(line)
     if not event and (starts := [match.start() for match in _OBJECT_START.finditer(line)]):
-        event = json_object(line[starts[-1] :])
+        event = parse_json_object(line[starts[-1] :])
     return event
 
 
@@ -518,7 +520,7 @@ def read_histories(paths: Iterable[Path], measured: Mapping[Path, int] | None = 
 def _read_start(path: Path) -> tuple[float, int]:
     """Return the Unix time and the sequence number at which a history begins; 0 for what is unknown."""
     with path.open("rb") as stream:
-        event = event_on(stream.readline())
+        event = parse_event(stream.readline())
     ts = event.get("ts")
     if not isinstance(ts, int | float) or not isfinite(ts):
         ts = 0.0

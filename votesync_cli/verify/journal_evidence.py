@@ -13,14 +13,22 @@ from pathlib import Path
 
 from node_runtime import platform
 from node_runtime.disk.checkpoint_files import BASE, CHECKPOINT, CheckpointFile, CheckpointFiles
-from node_runtime.disk.data_dir import PROMISED_NAME
-from node_runtime.disk.frames import FRAME_HEAD, FRAME_MAGIC, SEGMENT_HEADER, FrameReader, Owner, decode_promised, owner_of
-from node_runtime.disk.replay import BEGINNING, End, Scan, segment_name, segment_numbers
-from node_runtime.disk.storage import OsStorage, opened
+from node_runtime.disk.data_dir import WATERMARK_NAME
+from node_runtime.disk.frames import (
+    FRAME_HEADER_BYTES,
+    FRAME_MAGIC,
+    SEGMENT_HEADER_BYTES,
+    FrameReader,
+    JournalOwner,
+    decode_watermark,
+    read_segment_owner,
+)
+from node_runtime.disk.replay import JOURNAL_START, JournalEnd, JournalScan, list_segments, segment_name
+from node_runtime.disk.storage import OsStorage, open_file
 from node_runtime.disk.term_file import STATE_NAME, read_slot
 from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.messages import DIGEST_SIZE, Round
-from node_runtime.protocol.round_codec import rendered
+from node_runtime.protocol.round_codec import file_bytes_of
 from votesync_cli.project.services import JOURNAL_DIR
 
 _PAYLOAD_LENGTH = slice(8, 12)  # its position in the head of a frame
@@ -33,13 +41,13 @@ class _ReadOnly(OsStorage):
         """Open for reading."""
         assert not create
         assert not exclusive
-        return os.open(path, os.O_RDONLY | platform.BINARY)
+        return os.open(path, os.O_RDONLY | platform.O_BINARY)
 
 
 class NodeJournal:
     """One node's journal: digest and end of each round from `first` on, and whether the file has the same bytes there.
 
-    Its length is the index of its last round. It proves that its node had no later rounds only if it `is_whole`.
+    Its length is the index of its last round. It proves that its node had no later rounds only if it `is_complete`.
     """
 
     def __init__(self, file: int, data_dir: Path) -> None:
@@ -48,7 +56,7 @@ class NodeJournal:
         self.node = -1
         self.damage = ""  # describes bytes that were corrupted after they were written
         self.gap = ""  # describes a part that cannot be read for another reason
-        self.is_whole = False
+        self.is_complete = False
         self.has_all_votes = False  # it still has every round that a node with this id voted for
         self.first_members: frozenset[int] = frozenset()
         self.first = 1
@@ -56,14 +64,14 @@ class NodeJournal:
         self.checkpoints: list[CheckpointFile] = []
         self.digests = bytearray()
         self.ends = array("Q")
-        self.fits = bytearray()  # for each round: 1 if the file has the same bytes
+        self.matches_file = bytearray()  # for each round: 1 if the file has the same bytes
         self.decided = 0
         self.synced = 0
         self._mismatch: dict[int, tuple[int, bytes]] = {}  # by index, for the first round that differs from the file
         self._voters: dict[int, frozenset[int]] = {}  # by the index of the round that changed them
 
     def __len__(self) -> int:
-        return self.first - 1 + len(self.fits)
+        return self.first - 1 + len(self.matches_file)
 
     @property
     def owner(self) -> str:
@@ -84,13 +92,13 @@ class NodeJournal:
             return
         self.node = owner.node
         promised = self._read_state(storage, owner)  # before the segments, because a running node keeps raising it
-        scan = Scan(storage, directory, owner, None, self.take)
+        scan = JournalScan(storage, directory, owner, None, self.apply_frame)
         files = CheckpointFiles(storage, directory, owner.tag)
         self._read_checkpoints(files, scan)
-        if files.base is None and files.listed(BASE):
+        if files.base is None and files.list_rounds(BASE):
             self.gap = "it begins with a checkpoint that cannot be read"
             return
-        end = scan.replay(len(self), files.resume(len(self)) or BEGINNING)
+        end = scan.replay(len(self), files.resume_position(len(self)) or JOURNAL_START)
         self.decided = min(self.decided, len(self))
         self.synced = min(max(self.synced, scan.synced), len(self))
         if end.segment and not self.damage:
@@ -100,28 +108,28 @@ class NodeJournal:
             self.damage = next((damage for number, damage in bad_headers.items() if number > end.segment), "")
         # The node may have begun one more segment after the end was read.
         last_expected_segment = end.segment + 1 if end.segment else 0
-        if end.number < (promised or 0) or any(number > last_expected_segment for number in scan.segments):
+        if end.frame_number < (promised or 0) or any(number > last_expected_segment for number in scan.segments):
             self.gap = f"the rounds after round {len(self):,} are missing"
-        self.is_whole = promised is not None and not self.damage and not self.gap
+        self.is_complete = promised is not None and not self.damage and not self.gap
 
-    def _read_state(self, storage: OsStorage, owner: Owner) -> int | None:
+    def _read_state(self, storage: OsStorage, owner: JournalOwner) -> int | None:
         """Read the files beside the journal. Return the number of the last frame that it must have, None if unknown."""
         if (self.data_dir / STATE_NAME).is_file() and (slot := read_slot(storage, str(self.data_dir), owner.tag, owner.node)):
             self.first_members = slot.members or frozenset()
             self.has_all_votes = owner.node in self.first_members and not slot.state.recovering
-        path = self.data_dir / PROMISED_NAME
+        path = self.data_dir / WATERMARK_NAME
         if not path.is_file():
             return None
-        return decode_promised(owner.seed, path.read_bytes(), str(path))
+        return decode_watermark(owner.checksum_seed, path.read_bytes(), str(path))
 
-    def _read_checkpoints(self, files: CheckpointFiles, scan: Scan) -> None:
+    def _read_checkpoints(self, files: CheckpointFiles, scan: JournalScan) -> None:
         files.load(scan.can_resume)
         self.checkpoints = list(files.files.values())
         if files.base is not None:
             self._start_at(files.base.checkpoint)
         for kind in (BASE, CHECKPOINT):
-            for index in files.listed(kind)[-2:]:
-                if index not in files.files and files.examine(files.path(index, kind)) is None:
+            for index in files.list_rounds(kind)[-2:]:
+                if index not in files.files and files.read_and_verify(files.path(index, kind)) is None:
                     self.damage = self.damage or f"the checkpoint {files.path(index, kind)} is unreadable"
 
     def _start_at(self, base: Checkpoint) -> None:
@@ -130,7 +138,7 @@ class NodeJournal:
         self._voters = {change.index: _voters_of(change) for change in base.changes}
         self._add(base.round)
 
-    def take(self, after: int, rounds: Sequence[Round], decided: int) -> None:
+    def apply_frame(self, after: int, rounds: Sequence[Round], decided: int) -> None:
         """Apply one frame of the journal: `rounds` replace everything after round `after`."""
         if after < len(self):
             self._truncate(after)
@@ -140,7 +148,7 @@ class NodeJournal:
 
     def _add(self, round_: Round) -> None:
         """Add the next round, and compare it with the file. The file may end inside it."""
-        data = rendered(round_)
+        data = file_bytes_of(round_)
         actual = platform.read_at(self._file, len(data), round_.offset) if data else b""
         fits = data.startswith(actual)
         if not fits and not self._mismatch:
@@ -152,14 +160,14 @@ class NodeJournal:
             self._voters[round_.index] = _voters_of(round_)
         self.digests += round_.digest
         self.ends.append(round_.end)
-        self.fits.append(fits)
+        self.matches_file.append(fits)
 
     def _truncate(self, after: int) -> None:
         """Remove the rounds after `after`, which were replaced."""
         count = after + 1 - self.first
         del self.digests[count * DIGEST_SIZE :]
         del self.ends[count:]
-        del self.fits[count:]
+        del self.matches_file[count:]
         self._mismatch = {index: mismatch for index, mismatch in self._mismatch.items() if index <= after}
         self._voters = {index: voters for index, voters in self._voters.items() if index <= after}
 
@@ -177,41 +185,43 @@ class NodeJournal:
         last_change = max((change for change in self._voters if change <= index), default=0)
         return self._voters.get(last_change, frozenset())
 
-    def unlike(self, index: int) -> tuple[int, bytes]:
+    def first_difference(self, index: int) -> tuple[int, bytes]:
         """Return the offset at which the file first differs from a round, and the expected line if it is known."""
         return self._mismatch.get(index, (self.end(index - 1), b""))
 
 
 def _voters_of(round_: Round) -> frozenset[int]:
-    return frozenset(member.seat for member in round_.members if member.voter)
+    return frozenset(member.node_id for member in round_.members if member.voter)
 
 
-def _read_headers(storage: OsStorage, directory: str) -> tuple[Owner | None, dict[int, str]]:
+def _read_headers(storage: OsStorage, directory: str) -> tuple[JournalOwner | None, dict[int, str]]:
     """Return the owner that the segments name, and a description of each damaged header, by segment."""
     found_owner = None
     damaged = {}
-    for number in segment_numbers(storage, directory):
+    for number in list_segments(storage, directory):
         path = f"{directory}/{segment_name(number)}"
-        with opened(storage, path) as handle:
-            header = storage.pread(handle, SEGMENT_HEADER, 0)
-        owner = owner_of(header, path)
-        if owner is None and len(header) == SEGMENT_HEADER and any(header):
+        with open_file(storage, path) as handle:
+            header = storage.pread(handle, SEGMENT_HEADER_BYTES, 0)
+        owner = read_segment_owner(header, path)
+        if owner is None and len(header) == SEGMENT_HEADER_BYTES and any(header):
             damaged[number] = f"the header of {path} is unreadable"
         found_owner = found_owner or owner
     return found_owner, damaged
 
 
-def _find_damage(storage: OsStorage, path: str, owner: Owner, end: End, promised: int) -> str:
+def _find_damage(storage: OsStorage, path: str, owner: JournalOwner, end: JournalEnd, promised: int) -> str:
     """Describe the damage that stopped the reading of a segment. Return "" for its end, a torn write or a truncated file."""
-    with opened(storage, path) as handle:
-        size = storage.info(handle).size
-        has_later_frame = FrameReader(storage, handle, size, owner.seed).has_frame(end.offset, end.number + 1)
-        if FrameReader(storage, handle, size, owner.seed).frame_at(end.offset) is not None:
+    with open_file(storage, path) as handle:
+        size = storage.fstat(handle).size
+        has_later_frame = FrameReader(storage, handle, size, owner.checksum_seed).has_frame(end.offset, end.frame_number + 1)
+        if FrameReader(storage, handle, size, owner.checksum_seed).frame_at(end.offset) is not None:
             return ""  # the node has just written it
-        head = storage.pread(handle, FRAME_HEAD, end.offset)
-        frame_end = end.offset + FRAME_HEAD + int.from_bytes(head[_PAYLOAD_LENGTH], "little")
+        head = storage.pread(handle, FRAME_HEADER_BYTES, end.offset)
+        frame_end = end.offset + FRAME_HEADER_BYTES + int.from_bytes(head[_PAYLOAD_LENGTH], "little")
         exceeds_file = head.startswith(FRAME_MAGIC) and frame_end > size
-        is_truncated = len(head) < FRAME_HEAD or (exceeds_file and any(storage.pread(handle, FRAME_HEAD, size - FRAME_HEAD)))
-    if has_later_frame or (promised > end.number and any(head) and not is_truncated):
+        is_truncated = len(head) < FRAME_HEADER_BYTES or (
+            exceeds_file and any(storage.pread(handle, FRAME_HEADER_BYTES, size - FRAME_HEADER_BYTES))
+        )
+    if has_later_frame or (promised > end.frame_number and any(head) and not is_truncated):
         return f"{path} is unreadable from byte {end.offset:,} on"
     return ""

@@ -39,12 +39,12 @@ class _LogState:
     grants: _GrantRange | None = None
 
 
-class LogOrder:
+class LogOrderChecker:
     """Follows the log of each node. `violations` are proven; at the file's `uncertain_offsets` one is possible."""
 
     def __init__(self) -> None:
         self.violations: dict[str, Sequence[Event]] = {}
-        self.doubts: set[int] = set()
+        self.uncertain_offsets: set[int] = set()
         self._states: dict[int, _LogState] = {}
         self._ranges: list[_GrantRange] = []
 
@@ -118,7 +118,7 @@ class LogOrder:
         if isinstance(line, int) and line >= state.complete_from:
             self.add_violation(what, earlier, event)
         else:
-            self.doubts.add(offset)
+            self.uncertain_offsets.add(offset)
 
 
 def _is_earlier(event: Event, latest: Event) -> bool:

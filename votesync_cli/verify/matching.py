@@ -22,7 +22,7 @@ SEEN = 1
 TEXT_SEEN = 2  # seen with another time, which an unrecorded attempt may have had
 
 
-class Kind(Enum):
+class MatchKind(Enum):
     """How a block relates to the history of its session."""
 
     RECORDED = auto()
@@ -36,7 +36,7 @@ class Kind(Enum):
 class Match(NamedTuple):
     """The kind of a block, and the index of its message or of the one that was expected there; -1 if there is none."""
 
-    kind: Kind
+    kind: MatchKind
     position: int = -1
 
 
@@ -56,7 +56,7 @@ class SessionMatcher:
         self._guessed = -1  # the highest index that was matched by its text alone, possibly with another client's block
 
     @property
-    def due(self) -> int:
+    def next_required(self) -> int:
         """The index of the next message that must be in the file, or the length of the history if there is none."""
         if self._due < self.expected:
             found = _HAS_PROOF.search(self.history.proofs, self.expected)
@@ -64,11 +64,11 @@ class SessionMatcher:
         return self._due
 
     @property
-    def is_whole(self) -> bool:
+    def has_complete_history(self) -> bool:
         """Whether the history has every message that was sent under this name, up to its last one."""
         return self.history.is_exclusive and self.history.first == 1 and not self.history.holes
 
-    def is_plain(self, count: int) -> bool:
+    def can_accept_in_bulk(self, count: int) -> bool:
         """Return True if the next `count` blocks must be the next messages, all acknowledged and sent to one node."""
         history = self.history
         start = self.expected
@@ -81,7 +81,7 @@ class SessionMatcher:
             return False
         return len(set(history.nodes[start:end])) == 1
 
-    def skip(self, count: int) -> None:
+    def accept_in_bulk(self, count: int) -> None:
         """Accept the next `count` blocks as the next messages."""
         self.seen[self.expected : self.expected + count] = bytes([SEEN]) * count
         self.expected += count
@@ -93,14 +93,14 @@ class SessionMatcher:
         history = self.history
         self.blocks += 1
         counted_index = self.blocks - history.first  # the block's index, unless another client has used the name
-        due = self.due
-        can_count = not (self.is_whole or self.is_broken)
+        due = self.next_required
+        can_count = not (self.has_complete_history or self.is_broken)
         if can_count and self.expected <= counted_index <= due and self._is_message(counted_index, sent):
             return self._accept(counted_index)
         if can_count and counted_index < due:
             if self._is_message(due, sent):
-                return Match(Kind.TOO_EARLY, due)
-            return Match(Kind.UNCOVERED)
+                return Match(MatchKind.TOO_EARLY, due)
+            return Match(MatchKind.UNCOVERED)
         if self._is_message(self.expected, sent):
             return self._accept(self.expected)
         candidates = history.find(sent.time, sent.text)
@@ -110,13 +110,13 @@ class SessionMatcher:
         if not candidates:
             return self._match_unknown(sent)
         if can_count and self._may_be_unrecorded(sent):
-            return Match(Kind.UNCOVERED)
+            return Match(MatchKind.UNCOVERED)
         return self._reject(candidates)
 
     def _is_message(self, index: int, sent: SentMessage) -> bool:
         return index < len(self.history) and index not in self.history.holes and self.history.is_sent(index, sent)
 
-    def _accept(self, index: int, kind: Kind = Kind.RECORDED) -> Match:
+    def _accept(self, index: int, kind: MatchKind = MatchKind.RECORDED) -> Match:
         self.seen[index] = SEEN
         self.recorded += 1
         self.expected = max(self.expected, index + 1)
@@ -127,35 +127,35 @@ class SessionMatcher:
 
         A client can give several messages the same time. But two clients do not read the same microsecond from their clocks.
         """
-        is_past_end = self.due == len(self.history)
-        if is_past_end and self.history.is_open:
+        is_past_end = self.next_required == len(self.history)
+        if is_past_end and self.history.may_continue:
             return True
         is_precise_clock_time = sent.time > _YEAR_2001 and sent.time % 1000 != 0
         if is_precise_clock_time:
             return False
-        return is_past_end or self.recorded < self.history.first + self.due - 1
+        return is_past_end or self.recorded < self.history.first + self.next_required - 1
 
     def _reject(self, candidates: list[int]) -> Match:
         """Classify a recorded message at a wrong position."""
         index = next((index for index in candidates if not self.seen[index]), None)
-        if index is None and self.history.is_open and self.due == len(self.history) and not self.is_broken:
-            return Match(Kind.UNCOVERED)  # the lost end of the history may have the same message again
+        if index is None and self.history.may_continue and self.next_required == len(self.history) and not self.is_broken:
+            return Match(MatchKind.UNCOVERED)  # the lost end of the history may have the same message again
         self.is_broken = True
         if index is None:
-            return Match(Kind.REPEATED, candidates[0])
-        return self._accept(index, Kind.SWAPPED if index < self.expected else Kind.RECORDED)
+            return Match(MatchKind.REPEATED, candidates[0])
+        return self._accept(index, MatchKind.SWAPPED if index < self.expected else MatchKind.RECORDED)
 
     def _match_unknown(self, sent: SentMessage) -> Match:
         """Classify a block whose time and text are not in the history."""
         history = self.history
-        due = self.due
+        due = self.next_required
         if due == len(history):
-            if self.is_whole and not history.is_open:
-                return Match(Kind.UNKNOWN)
-            return Match(Kind.UNCOVERED)
-        if history.proofs[due] == Proof.TEXT and not self.is_whole and history.acknowledged(due).text == sent.text:
+            if self.has_complete_history and not history.may_continue:
+                return Match(MatchKind.UNKNOWN)
+            return Match(MatchKind.UNCOVERED)
+        if history.proofs[due] == Proof.TEXT and not self.has_complete_history and history.acknowledged(due).text == sent.text:
             self.seen[due] = TEXT_SEEN  # a resent message has the same text, but may have a new time (invariant 58)
             self._guessed = due
             self.expected = due + 1
-            return Match(Kind.UNCOVERED)
-        return Match(Kind.UNKNOWN, due)
+            return Match(MatchKind.UNCOVERED)
+        return Match(MatchKind.UNKNOWN, due)

@@ -22,7 +22,7 @@ _UTF16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
 
 @contextlib.contextmanager
-def mended(file: Path) -> Iterator[tuple[Path, tuple[str, ...]]]:
+def normalized_file(file: Path) -> Iterator[tuple[Path, tuple[str, ...]]]:
     """Yield the file, or a temporary normalized copy of it, and a description of each thing that was normalized.
 
     A pipe can be read only once, so it is always copied. Raises: OSError.

@@ -15,10 +15,10 @@ from functools import cached_property
 from itertools import compress
 from typing import BinaryIO, NamedTuple
 
-from node_runtime.protocol.blocks import SEPARATOR, is_session, parse_body, text_fault
+from node_runtime.protocol.blocks import SEPARATOR, find_text_problem, is_session, parse_body
 from node_runtime.protocol.messages import MAX_MESSAGE, MAX_NODES
 
-CHUNK = 64 * 1024
+CHUNK_SIZE = 64 * 1024
 MAX_LINE = 64 * 1024
 MAX_DIGITS = 18  # of a time, before the decimal point
 _QUOTED_BYTES = 200  # of a malformed line
@@ -52,9 +52,9 @@ class BlockBatch:
     texts: list[bytes]
     gaps: list[bytes]
     raw: bytes = b""
-    plain: bool = True
-    width: int = 0  # the number of digits of every time in a uniform batch; 0 if they differ
-    numeric: bool = False  # all texts are digits or empty
+    is_uniform: bool = True
+    time_width: int = 0  # the number of digits of every time in a uniform batch; 0 if they differ
+    is_numeric: bool = False  # all texts are digits or empty
     bodies: list[bytes] = field(default_factory=list)
     lines: list[int] = field(default_factory=list)
     ends: list[tuple[int, int]] = field(default_factory=list)
@@ -63,29 +63,29 @@ class BlockBatch:
         return len(self.nodes)
 
     @cached_property
-    def starts(self) -> list[int]:
+    def round_starts(self) -> list[int]:
         """The indexes of the blocks that follow a separator; `len(batch)` if a separator ends the batch."""
         return list(compress(range(len(self.gaps)), self.gaps))
 
     def line_of(self, index: int) -> int:
         """Return the number of the first line of a block."""
-        if not self.plain:
+        if not self.is_uniform:
             return self.lines[index]
-        return self.line + 2 * index + bisect_right(self.starts, index)
+        return self.line + 2 * index + bisect_right(self.round_starts, index)
 
     def body_of(self, index: int) -> bytes:
         """Return the text after `Mensagem: ` of a block."""
-        if not self.plain:
+        if not self.is_uniform:
             return self.bodies[index]
         return b"client %b time: %b - message: %b" % (self.sessions[index], self.times[index], self.texts[index])
 
     def round_ends(self) -> list[tuple[int, int]]:
         """Return (line of the separator, offset after it) for each round that ends in this batch."""
-        if not self.plain:
+        if not self.is_uniform:
             return self.ends
         ends = []
         position = 0  # of the separator in `raw`
-        for index in self.starts:
+        for index in self.round_starts:
             if index > 0:
                 position = self.raw.index(b"\n" + SEPARATOR, position) + 1
             line = self.line_of(index) - 1 if index < len(self) else self.last_line
@@ -95,7 +95,7 @@ class BlockBatch:
     @property
     def last_line(self) -> int:
         """The number of the last line of the batch."""
-        return self.line + 2 * len(self) + len(self.starts) - 1
+        return self.line + 2 * len(self) + len(self.round_starts) - 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +104,7 @@ class Malformed:
 
     line: int
     text: bytes
-    what: str
+    reason: str
     count: int = 1
 
 
@@ -113,7 +113,7 @@ class FileEnd:
     """How the file ends."""
 
     size: int
-    open_line: int  # the first line of a last round without a separator, or 0
+    open_round_line: int  # the first line of a last round without a separator, or 0
     torn: bytes | None = None  # an incomplete last line or block
     torn_line: int = 0  # the line at which `torn` begins; without it, the line after the last
 
@@ -128,7 +128,7 @@ def read_blocks(
     scanner = _Scanner()
     rest = b""
     size = 0
-    while data := stream.read(CHUNK if limit is None else min(CHUNK, limit - size)):
+    while data := stream.read(CHUNK_SIZE if limit is None else min(CHUNK_SIZE, limit - size)):
         size += len(data)
         chunk = rest + data if rest else data
         cut = _find_split_point(chunk)
@@ -157,7 +157,7 @@ def _find_split_point(chunk: bytes) -> int:
 def _skip_line(stream: BinaryIO, limit: int | None) -> tuple[bytes, int]:
     """Discard the rest of a line, reading up to `limit` bytes. Return the bytes read after it, and the total read."""
     bytes_read = 0
-    while data := stream.read(CHUNK if limit is None else min(CHUNK, limit - bytes_read)):
+    while data := stream.read(CHUNK_SIZE if limit is None else min(CHUNK_SIZE, limit - bytes_read)):
         bytes_read += len(data)
         end = data.find(b"\n") + 1
         if end:
@@ -181,7 +181,7 @@ class _Scanner:
         self.offset = 0
         self.round_line = 0  # the first line of the open round, or 0
         self._header: _Header | None = None
-        self._batch = BlockBatch(0, 0, [], [], [], [], [b""], plain=False)
+        self._batch = BlockBatch(0, 0, [], [], [], [], [b""], is_uniform=False)
 
     def take_lines(self, chunk: bytes) -> Iterator[BlockBatch | Malformed]:
         """Process complete lines."""
@@ -191,8 +191,8 @@ class _Scanner:
             return
         if batch.gaps[-1]:
             self.round_line = 0
-        elif batch.starts:
-            self.round_line = batch.line_of(batch.starts[-1])
+        elif batch.round_starts:
+            self.round_line = batch.line_of(batch.round_starts[-1])
         elif not self.round_line:
             self.round_line = batch.line_of(0)
         self.line = batch.last_line + 1
@@ -222,7 +222,9 @@ class _Scanner:
         if max(widths) > MAX_DIGITS:
             return None
         width = 0 if len(widths) > 1 else widths.pop()
-        return BlockBatch(self.line, self.offset, nodes, sessions, times, texts, gaps, raw=chunk, width=width, numeric=numeric)
+        return BlockBatch(
+            self.line, self.offset, nodes, sessions, times, texts, gaps, raw=chunk, time_width=width, is_numeric=numeric
+        )
 
     # --- the slow path ---
 
@@ -243,7 +245,7 @@ class _Scanner:
     def _flush(self) -> Iterator[BlockBatch]:
         batch = self._batch
         if batch.nodes or batch.ends:
-            self._batch = BlockBatch(0, 0, [], [], [], [], [b""], plain=False)
+            self._batch = BlockBatch(0, 0, [], [], [], [], [b""], is_uniform=False)
             yield batch
 
     def _take_line(self, line: bytes) -> Iterator[Malformed]:
@@ -350,9 +352,9 @@ def _describe_invalid_body(body: bytes) -> str:
         return "the body is not UTF-8"
     if len(body) > MAX_MESSAGE + 256:
         return f"the body is longer than the limit of {MAX_MESSAGE:,} bytes for a message"
-    # `text_fault` also limits the length, which a body may exceed by its prefix. So each half is checked separately.
+    # `find_text_problem` also limits the length, which a body may exceed by its prefix. So each half is checked separately.
     half = len(text) // 2
-    control = text_fault(text[:half]) or text_fault(text[half:])
+    control = find_text_problem(text[:half]) or find_text_problem(text[half:])
     return f"the body {control}" if control else ""
 
 

@@ -8,18 +8,18 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import BinaryIO
 
-from votesync_cli.verify.findings import Findings, Judged, line_at, names
+from votesync_cli.verify.findings import RuleResult, Violations, join_names, locate_offset
 from votesync_cli.verify.verdict import Coverage
 
 _CHUNK = 1024 * 1024
 
 
-def judge_copies(copies: Mapping[int, Path], limits: Mapping[int, int]) -> Judged:
+def check_copies(copies: Mapping[int, Path], limits: Mapping[int, int]) -> RuleResult:
     """Return the result of `copies`. `limits` has the size of a copy that is only the first part of its file.
 
     Raises: OSError.
     """
-    findings = Findings()
+    findings = Violations()
     sizes = dict.fromkeys(copies, 0)
     for node, path in copies.items():
         if path.exists():
@@ -36,13 +36,13 @@ def judge_copies(copies: Mapping[int, Path], limits: Mapping[int, int]) -> Judge
     behind = [f"node {node}" for node, size in sizes.items() if size < max_size]
     detail = f"{len(sizes)} copies of the same size"
     if behind:
-        detail = f"{len(sizes)} copies, behind: {names(behind)}"
+        detail = f"{len(sizes)} copies, behind: {join_names(behind)}"
     missing = [f"node {node}" for node, path in copies.items() if not path.exists()]
     coverage = Coverage(len(copies) - len(missing), len(copies), "node")
-    return Judged("copies", detail, findings, coverage, f"the copy of {names(missing)}")
+    return RuleResult("copies", detail, findings, coverage, f"the copy of {join_names(missing)}")
 
 
-def _compare_chunks(chunks: dict[int, bytes], start: int, files: dict[int, BinaryIO], findings: Findings) -> None:
+def _compare_chunks(chunks: dict[int, bytes], start: int, files: dict[int, BinaryIO], findings: Violations) -> None:
     """Compare the copies' chunks at byte `start`. A copy that differs is reported once and removed from `files`."""
     while (index := _find_first_difference(list(chunks.values()))) is not None:
         byte_by_node = {node: chunk[index] for node, chunk in chunks.items() if len(chunk) > index}
@@ -56,7 +56,7 @@ def _compare_chunks(chunks: dict[int, bytes], start: int, files: dict[int, Binar
         subject = "copy" if len(deviating) == 1 else "copies"
         node_names = ", ".join(f"node {node}" for node in deviating)
         offset = start + index
-        places = [line_at(files[node], offset, f"node {node}") for node in deviating]
+        places = [locate_offset(files[node], offset, f"node {node}") for node in deviating]
         findings.add(f"the {subject} of {node_names} {predicate} at byte {offset:,}", *places, count=len(deviating))
         for node in deviating:
             del chunks[node]

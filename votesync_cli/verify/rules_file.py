@@ -12,7 +12,14 @@ from operator import eq, lt
 from typing import Any
 
 from votesync_cli.result import plural
-from votesync_cli.verify.findings import Findings, Judged, describe_missing_histories, number_in, place_of, text_of
+from votesync_cli.verify.findings import (
+    RuleResult,
+    Violations,
+    describe_missing_histories,
+    locate_block,
+    parse_number,
+    printable_text,
+)
 from votesync_cli.verify.reader import BlockBatch, FileEnd, Malformed
 from votesync_cli.verify.verdict import Coverage, Place
 
@@ -22,11 +29,11 @@ EXPECTED_FORM = """Each message is two lines, the first with a space at its end,
   ########################################################"""
 
 
-class Framing:
+class FramingChecker:
     """`framing`: every byte belongs to a block or to a separator. `complete`: the last round and line are finished."""
 
     def __init__(self) -> None:
-        self.findings = Findings()
+        self.findings = Violations()
         self.blocks = 0
         self.rounds = 0
         self._free_form_blocks = 0
@@ -37,33 +44,33 @@ class Framing:
         """Count the blocks and rounds, and remember the last batch that has a block."""
         self._last = batch or self._last
         self.blocks += len(batch)
-        self.rounds += len(batch.starts)
-        if not batch.plain:
+        self.rounds += len(batch.round_starts)
+        if not batch.is_uniform:
             self._free_form_blocks += batch.times.count(b"")
 
-    def fault(self, malformed: Malformed) -> None:
+    def add_malformed(self, malformed: Malformed) -> None:
         """Record malformed lines as violations."""
         self.has_zeros |= b"\0" in malformed.text
-        place = Place(malformed.line, text_of(malformed.text))
-        self.findings.add(f"line {malformed.line}: {malformed.what}", place, count=malformed.count, hint=EXPECTED_FORM)
+        place = Place(malformed.line, printable_text(malformed.text))
+        self.findings.add(f"line {malformed.line}: {malformed.reason}", place, count=malformed.count, hint=EXPECTED_FORM)
 
-    def finish(self) -> Judged:
+    def finish(self) -> RuleResult:
         """Return the result of `framing`."""
         detail = f"{plural(self.blocks, 'block')}, {plural(self.rounds, 'separator')}"
         if self._free_form_blocks:
             detail += f"; {plural(self._free_form_blocks, 'free-form message')}"
-        return Judged("framing", detail, self.findings, Coverage(self.blocks, self.blocks, "block"), "at least one block")
+        return RuleResult("framing", detail, self.findings, Coverage(self.blocks, self.blocks, "block"), "at least one block")
 
-    def judge_end(self, end: FileEnd, *, is_growing: bool, recorded_size: int = 0) -> Judged:
+    def check_end(self, end: FileEnd, *, is_growing: bool, recorded_size: int = 0) -> RuleResult:
         """Return the result of `complete`.
 
         An unfinished last round or line is a violation, unless the file is growing. So is a file that is shorter than recorded.
         """
-        findings = Findings()
-        if is_growing and (end.torn is not None or end.open_line):
+        findings = Violations()
+        if is_growing and (end.torn is not None or end.open_round_line):
             coverage = Coverage(self.rounds, self.rounds + 1, "round")
             needs = "a file that is no longer being written"
-            return Judged("complete", "the last round is still being written", findings, coverage, needs)
+            return RuleResult("complete", "the last round is still being written", findings, coverage, needs)
         detail = "restarting the cluster may complete the file"
         if end.size < recorded_size:
             findings.add(f"the file has {plural(end.size, 'byte')}, but had {recorded_size:,} when the run was recorded")
@@ -71,18 +78,18 @@ class Framing:
         elif end.torn is not None:
             self.has_zeros |= b"\0" in end.torn
             what = f"the file ends in the middle of a line or a block (line {end.torn_line})"
-            findings.add(what, Place(end.torn_line, text_of(end.torn)))
-        elif end.open_line and self._last:
-            last = place_of(self._last, len(self._last) - 1)
-            findings.add(f"the last round starts at line {end.open_line} and has no separator at its end", last)
+            findings.add(what, Place(end.torn_line, printable_text(end.torn)))
+        elif end.open_round_line and self._last:
+            last = locate_block(self._last, len(self._last) - 1)
+            findings.add(f"the last round starts at line {end.open_round_line} and has no separator at its end", last)
         else:
             detail = "the last round is complete"
         if not self.blocks:
             detail = ""
-        return Judged("complete", detail, findings, Coverage(self.rounds, self.rounds, "round"), "at least one block")
+        return RuleResult("complete", detail, findings, Coverage(self.rounds, self.rounds, "round"), "at least one block")
 
 
-class RoundOrder:
+class RoundOrderChecker:
     """`order`: within a round, the blocks are sorted by (time, node id). Blocks without a valid time are skipped.
 
     The nodes also sort by session and sequence number, but that cannot be checked: the file has no sequence numbers, and a
@@ -93,21 +100,21 @@ class RoundOrder:
     """
 
     def __init__(self) -> None:
-        self.findings = Findings()
+        self.findings = Violations()
         self._last: tuple[BlockBatch, int] | None = None  # the previous block, if it is in the same round
         self._compared = 0
         self._skipped = 0
 
     def feed(self, batch: BlockBatch) -> None:
         """Compare neighbours; the last block of a batch is compared with the first of the next."""
-        if not batch.plain:
+        if not batch.is_uniform:
             self._feed_each_block(batch)
             return
         if not batch.gaps[0] and self._last is not None:
             self._compare(self._last, (batch, 0))
         self._compared += len(batch)
         times: list[Any] = batch.times
-        if not batch.width:
+        if not batch.time_width:
             times = list(map(int, times))
         # One byte per pair of neighbours, so that `find` can jump to the few pairs whose time does not increase.
         increases = bytes(map(lt, times, islice(times, 1, None)))
@@ -139,12 +146,12 @@ class RoundOrder:
         if first_key <= second_key or first_time < second_time:
             return
         field = "node id" if int(first_time) == int(second_time) else "time"
-        above = place_of(*first)
-        below = place_of(*second)
+        above = locate_block(*first)
+        below = locate_block(*second)
         what = f"line {below.line} comes after line {above.line} in the same round, but has a smaller {field}"
         self.findings.add(what, above, below)
 
-    def finish(self) -> Judged:
+    def finish(self) -> RuleResult:
         """Return the result of `order`."""
         parts = []
         if self.findings.count:
@@ -155,7 +162,7 @@ class RoundOrder:
             parts.append(f"{plural(self._skipped, 'block')} without a valid time")
         coverage = Coverage(self._compared, self._compared + self._skipped, "block")
         needs = "a time in each block" if self._compared else "a block with a valid time"
-        return Judged("order", "; ".join(parts), self.findings, coverage, needs)
+        return RuleResult("order", "; ".join(parts), self.findings, coverage, needs)
 
 
 def _sort_key(batch: BlockBatch, index: int) -> tuple[Decimal | int, tuple[int, int]]:
@@ -165,7 +172,7 @@ def _sort_key(batch: BlockBatch, index: int) -> tuple[Decimal | int, tuple[int, 
     return exact, (int(exact), int(batch.nodes[index]))
 
 
-class SessionOrder:
+class SessionOrderChecker:
     """`session-order`: the blocks of each session are in the order in which its client sent them.
 
     Only a history proves a violation, because a client may send any numbers in any order. Without one, a session is covered
@@ -178,7 +185,7 @@ class SessionOrder:
         self._jumps: dict[bytes, str] = {}  # by session: where its numbers stopped being consecutive
 
     @property
-    def sessions(self) -> int:
+    def session_count(self) -> int:
         """How many sessions there are."""
         return len(self._next_number) + len(self._unnumbered - {b""})
 
@@ -188,7 +195,7 @@ class SessionOrder:
         present = set(batch.sessions)
         if present <= self._unnumbered:
             return
-        if not batch.numeric or not batch.plain or not self._unnumbered.isdisjoint(present):
+        if not batch.is_numeric or not batch.is_uniform or not self._unnumbered.isdisjoint(present):
             self._feed_each_block(batch)
             return
         counters = {session: count(expected[session]) for session in present if session in expected}
@@ -209,7 +216,7 @@ class SessionOrder:
         for index, (session, text) in enumerate(zip(batch.sessions, batch.texts, strict=True)):
             if session in self._unnumbered:
                 continue
-            number = number_in(text) if session else None
+            number = parse_number(text) if session else None
             expected = self._next_number.pop(session, number)
             if number is not None and number == expected:
                 self._next_number[session] = number + 1
@@ -217,10 +224,10 @@ class SessionOrder:
             self._unnumbered.add(session)
             if number is not None and expected is not None:
                 self._jumps[session] = (
-                    f"session {text_of(session)} goes from {expected - 1} to {number} at line {batch.line_of(index)}"
+                    f"session {printable_text(session)} goes from {expected - 1} to {number} at line {batch.line_of(index)}"
                 )
 
-    def finish(self, swaps: Findings, recorded: Collection[bytes]) -> Judged:
+    def finish(self, swaps: Violations, recorded: Collection[bytes]) -> RuleResult:
         """Return the result. `swaps` were found with the histories, which have every block of the `recorded` sessions."""
         ordered = self._unnumbered.intersection(recorded)
         uncovered = self._unnumbered - ordered
@@ -235,4 +242,4 @@ class SessionOrder:
         if jumps:
             parts.append(jumps[0])
         coverage = Coverage(len(self._next_number) + len(ordered), len(self._next_number) + len(self._unnumbered), "session")
-        return Judged("session-order", "; ".join(parts), swaps, coverage, describe_missing_histories(uncovered))
+        return RuleResult("session-order", "; ".join(parts), swaps, coverage, describe_missing_histories(uncovered))

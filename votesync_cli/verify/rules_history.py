@@ -12,9 +12,17 @@ from operator import le
 from typing import NamedTuple
 
 from votesync_cli.result import plural
-from votesync_cli.verify.findings import Earlier, Findings, Judged, describe_missing_histories, names, place_of, text_of
+from votesync_cli.verify.findings import (
+    EarlierBlockQuery,
+    RuleResult,
+    Violations,
+    describe_missing_histories,
+    join_names,
+    locate_block,
+    printable_text,
+)
 from votesync_cli.verify.history import NEVER, NO_CLOCK, Histories, Proof, SentMessage, SessionHistory
-from votesync_cli.verify.matching import UNSEEN, Kind, Match, SessionMatcher
+from votesync_cli.verify.matching import UNSEEN, Match, MatchKind, SessionMatcher
 from votesync_cli.verify.reader import BlockBatch
 from votesync_cli.verify.verdict import Coverage, Place
 
@@ -34,13 +42,13 @@ class _LatestSent(NamedTuple):
 class _Substitute(NamedTuple):
     """The first block found where an acknowledged message was expected. It is reported if that message is lost."""
 
-    kind: Kind
+    kind: MatchKind
     number: int  # of the block in its session
     place: Place
     sent: SentMessage
 
 
-class HistoryJudge:
+class HistoryChecker:
     """Checks all four rules in one pass, and finds the `swaps` for `session-order`."""
 
     def __init__(self, histories: Histories) -> None:
@@ -52,16 +60,16 @@ class HistoryJudge:
         self._blocks = 0
         self._untimed = 0  # recorded blocks whose clock is unknown
         self._unknown_node = 0  # recorded blocks that name a node which their client may have used without a record
-        self.swaps = Findings()
-        self._losses = Findings()
-        self._duplicates = Findings()
-        self._inventions = Findings()
-        self._real_time_violations = Findings()
+        self.swaps = Violations()
+        self._losses = Violations()
+        self._duplicates = Violations()
+        self._inventions = Violations()
+        self._real_time_violations = Violations()
 
     def feed(self, batch: BlockBatch) -> None:
         """Match the blocks with the messages sent."""
         self._blocks += len(batch)
-        if not (batch.plain and self._feed_fast(batch)):
+        if not (batch.is_uniform and self._feed_fast(batch)):
             for block in range(len(batch)):
                 self._feed_block(batch, block)
 
@@ -78,7 +86,7 @@ class HistoryJudge:
         clocks = set[int]()
         for name, count in counts.items():
             session = self._sessions.get(name)
-            if session is None or not session.is_plain(count):
+            if session is None or not session.can_accept_in_bulk(count):
                 return False
             history = session.history
             part = slice(session.expected, session.expected + count)
@@ -103,7 +111,7 @@ class HistoryJudge:
         if newest[-1] > newest[0]:
             self._latest[clock] = _LatestSent(newest[-1], batch, invoked.index(newest[-1]))
         for name, count in counts.items():
-            self._sessions[name].skip(count)
+            self._sessions[name].accept_in_bulk(count)
         return True
 
     # --- block by block ---
@@ -118,15 +126,17 @@ class HistoryJudge:
         highest = history.first + session.expected - 1
         match = session.match(_read_message(batch, block))
         seq = history.first + match.position
-        if match.kind is Kind.REPEATED:
-            place = place_of(batch, block)
-            what = f"message {seq} of session {text_of(name)} in line {place.line} is a duplicate of an earlier one"
-            self._duplicates.add(what, place, earlier=Earlier(name, place.line, batch.times[block], batch.texts[block]))
-        elif match.kind in (Kind.RECORDED, Kind.SWAPPED):
-            if match.kind is Kind.SWAPPED:
-                place = place_of(batch, block)
-                what = f"session {text_of(name)}: line {place.line} has message {seq} after message {highest}"
-                self.swaps.add(what, place, earlier=Earlier(name, place.line))
+        if match.kind is MatchKind.REPEATED:
+            place = locate_block(batch, block)
+            what = f"message {seq} of session {printable_text(name)} in line {place.line} is a duplicate of an earlier one"
+            self._duplicates.add(
+                what, place, earlier=EarlierBlockQuery(name, place.line, batch.times[block], batch.texts[block])
+            )
+        elif match.kind in (MatchKind.RECORDED, MatchKind.SWAPPED):
+            if match.kind is MatchKind.SWAPPED:
+                place = locate_block(batch, block)
+                what = f"session {printable_text(name)}: line {place.line} has message {seq} after message {highest}"
+                self.swaps.add(what, place, earlier=EarlierBlockQuery(name, place.line))
             self._check_content(history, match.position, batch, block)
             self._check_time(history, match.position, batch, block)
         else:
@@ -138,10 +148,10 @@ class HistoryJudge:
         key = (history.name, match.position)
         if match.position >= 0 and key not in self._substitutes:
             self._substitutes[key] = _Substitute(
-                match.kind, session.blocks, place_of(batch, block), _read_message(batch, block)
+                match.kind, session.blocks, locate_block(batch, block), _read_message(batch, block)
             )
-        if match.kind is Kind.UNKNOWN and session.is_whole:
-            self._add_invention(history, match.position, place_of(batch, block))
+        if match.kind is MatchKind.UNKNOWN and session.has_complete_history:
+            self._add_invention(history, match.position, locate_block(batch, block))
         else:
             self._uncovered[history.name] += 1
 
@@ -152,18 +162,18 @@ class HistoryJudge:
             found = _read_message(batch, block)
             lost = next((version.sent for version in versions if version.acked and version.sent.text != found.text), None)
             if lost is not None:
-                self._add_loss(history, index, lost, _Substitute(Kind.UNKNOWN, 0, place_of(batch, block), found))
+                self._add_loss(history, index, lost, _Substitute(MatchKind.UNKNOWN, 0, locate_block(batch, block), found))
                 return
             is_refused = any(version.sent == found and version.failed and not version.acked for version in versions)
         node = int(batch.nodes[block])
         if is_refused:
-            place = place_of(batch, block)
+            place = locate_block(batch, block)
             self._inventions.add(f"line {place.line} contains a message that was permanently rejected", place)
         elif node == history.nodes[index] or node in history.nodes_of(index):
             return
-        elif history.proofs[index] == Proof.EVERY_TRY:
-            place = place_of(batch, block)
-            nodes = names([str(node) for node in sorted(history.nodes_of(index))])
+        elif history.proofs[index] == Proof.EVERY_ATTEMPT:
+            place = locate_block(batch, block)
+            nodes = join_names([str(node) for node in sorted(history.nodes_of(index))])
             what = f"line {place.line} names node {node}, but its client sent the message only to node {nodes}"
             self._inventions.add(what, place, *self._find_invoke(history, index))
         else:
@@ -177,8 +187,8 @@ class HistoryJudge:
             return
         latest = self._latest.get(clock)
         if latest is not None and history.acked[index] < latest.invoked:
-            below = place_of(batch, block)
-            above = place_of(latest.batch, latest.block)
+            below = locate_block(batch, block)
+            above = locate_block(latest.batch, latest.block)
             early = latest.invoked - history.acked[index]
             what = f"line {below.line} was acknowledged {early:,} µs before line {above.line} was sent, but comes after it"
             self._real_time_violations.add(what, above, below)
@@ -188,14 +198,14 @@ class HistoryJudge:
     def _add_invention(self, history: SessionHistory, due: int, place: Place) -> None:
         what = f"no client sent the message in line {place.line}"
         if due >= 0:
-            what += f"; the next message of session {text_of(history.name)} is number {history.first + due}"
+            what += f"; the next message of session {printable_text(history.name)} is number {history.first + due}"
         self._inventions.add(what, place, *self._find_invoke(history, due))
 
     def _find_invoke(self, history: SessionHistory, index: int) -> tuple[Place, ...]:
         """Return the line of the history that records the sending of a message, if it will be shown."""
         if self._inventions.count or index < 0:  # only the first violation is shown
             return ()
-        return self._histories.lines_about(history.name, history.first + index, history.sent(index))[:1]
+        return self._histories.find_message_lines(history.name, history.first + index, history.sent(index))[:1]
 
     # --- the results ---
 
@@ -203,7 +213,7 @@ class HistoryJudge:
         """Return the sessions all of whose blocks are recorded messages."""
         return self._sessions.keys() - self._uncovered.keys()
 
-    def finish(self) -> tuple[Judged, ...]:
+    def finish(self) -> tuple[RuleResult, ...]:
         """Find acknowledged messages that are missing, and return the results."""
         for session in self._sessions.values():
             self._find_losses(session)
@@ -225,10 +235,10 @@ class HistoryJudge:
         invention_detail = f"{plural(recorded, 'block')} found in the histories of {sessions}"
         invention_coverage = Coverage(recorded - self._unknown_node, self._blocks, "message")
         return (
-            Judged("no-loss", f"{plural(acked, 'acknowledged message')} from {sessions}", self._losses, coverage, needs),
-            Judged("no-duplicate", f"{plural(recorded, 'message')} from {sessions}", self._duplicates, coverage, needs),
-            Judged("no-invention", invention_detail, self._inventions, invention_coverage, needs_for_details),
-            Judged("real-time", real_time_detail, self._real_time_violations, real_time_coverage, real_time_needs),
+            RuleResult("no-loss", f"{plural(acked, 'acknowledged message')} from {sessions}", self._losses, coverage, needs),
+            RuleResult("no-duplicate", f"{plural(recorded, 'message')} from {sessions}", self._duplicates, coverage, needs),
+            RuleResult("no-invention", invention_detail, self._inventions, invention_coverage, needs_for_details),
+            RuleResult("real-time", real_time_detail, self._real_time_violations, real_time_coverage, real_time_needs),
         )
 
     def _count_late(self) -> int:
@@ -248,10 +258,10 @@ class HistoryJudge:
                 continue
             substitute = self._substitutes.get((history.name, index))
             self._add_loss(history, index, history.acknowledged(index), substitute)
-            if substitute is not None and substitute.kind is Kind.UNKNOWN and not session.is_whole:
+            if substitute is not None and substitute.kind is MatchKind.UNKNOWN and not session.has_complete_history:
                 self._add_invention(history, index, substitute.place)
-        if self._losses.count == losses_before and session.blocks < history.highest_acked and not session.is_whole:
-            what = f"message {history.highest_acked} of session {text_of(history.name)} was acknowledged"
+        if self._losses.count == losses_before and session.blocks < history.highest_acked and not session.has_complete_history:
+            what = f"message {history.highest_acked} of session {printable_text(history.name)} was acknowledged"
             self._losses.add(f"{what}, but the file has only {plural(session.blocks, 'message')} of that session")
 
     def _add_loss(self, history: SessionHistory, index: int, sent: SentMessage, substitute: _Substitute | None) -> None:
@@ -260,10 +270,10 @@ class HistoryJudge:
             return
         seq = history.first + index
         found = None  # the other message that the file has in its place
-        if substitute is not None and substitute.kind is Kind.UNKNOWN:
+        if substitute is not None and substitute.kind is MatchKind.UNKNOWN:
             found = substitute.sent
-        what = f"message {seq} of session {text_of(history.name)}, {_quote_message(sent, found)}, was acknowledged"
-        lines = self._histories.lines_about(history.name, seq, sent)
+        what = f"message {seq} of session {printable_text(history.name)}, {_quote_message(sent, found)}, was acknowledged"
+        lines = self._histories.find_message_lines(history.name, seq, sent)
         if substitute is None:
             self._losses.add(f"{what} but is not in the file", *lines)
             return
@@ -291,7 +301,7 @@ def _have_common_clock(histories: list[SessionHistory]) -> bool:
 
 def _quote_message(sent: SentMessage, other: SentMessage | None) -> str:
     """Quote a shortened message. Add its time if the `other` message has the same text."""
-    text = text_of(sent.text)
+    text = printable_text(sent.text)
     if len(text) > _MAX_QUOTED_CHARS:
         text = f"{text[:_MAX_QUOTED_CHARS]}…"
     if other is not None and other.text == sent.text and sent.time >= 0:

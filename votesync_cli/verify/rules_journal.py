@@ -18,7 +18,7 @@ from node_runtime.errors import JournalError
 from node_runtime.protocol.checkpoint import Checkpoint
 from votesync_cli.project.services import JOURNAL_DIR
 from votesync_cli.result import plural
-from votesync_cli.verify.findings import Findings, Judged, line_at, names, text_of
+from votesync_cli.verify.findings import RuleResult, Violations, join_names, locate_offset, printable_text
 from votesync_cli.verify.journal_evidence import NodeJournal
 from votesync_cli.verify.verdict import Coverage, Place
 
@@ -37,13 +37,13 @@ class FileFacts:
     written: int = 0  # a size that it is known to have had
 
 
-class JournalJudge:
+class JournalChecker:
     """Compares the journals of all nodes (their data directories) with one another and with the file."""
 
     def __init__(self, file: BinaryIO, directories: Sequence[Path], facts: FileFacts) -> None:
         self._file = file
         self._facts = facts
-        self._findings = Findings()
+        self._findings = Violations()
         self._all_journals = [self._read(directory) for directory in directories]
         self._journals = [journal for journal in self._all_journals if journal.node >= 0]
 
@@ -59,7 +59,7 @@ class JournalJudge:
                 break
         return journal
 
-    def judge(self) -> Judged:
+    def check(self) -> RuleResult:
         """Return the result of `agreement`."""
         if self._journals:
             detail, coverage, needs = self._compare()
@@ -75,14 +75,14 @@ class JournalJudge:
         damaged = [journal for journal in self._all_journals if journal.damage]
         damaged_evidence = ""
         if damaged:
-            owners = names([journal.owner for journal in damaged], 9)
+            owners = join_names([journal.owner for journal in damaged], 9)
             detail = f"damaged: {owners}; {detail}".removesuffix("; ")
             if not self._findings.count:  # the file itself is correct
                 noun = "journal" if len(damaged) == 1 else "journals"
                 damaged_evidence = f"the {noun} of {owners}"
         for journal in damaged:
             self._findings.add(f"the journal of {journal.owner} is damaged: {journal.damage}", hint=_repair_hint(damaged))
-        return Judged("agreement", detail, self._findings, coverage, needs, damaged_evidence)
+        return RuleResult("agreement", detail, self._findings, coverage, needs, damaged_evidence)
 
     def _compare(self) -> tuple[str, Coverage, str]:
         """Compare the readable journals. Return what was checked, how much that covers, and what is missing."""
@@ -107,7 +107,7 @@ class JournalJudge:
             return detail, Coverage(checked, decided_end, "byte"), needs
         voters = self._find_voters(max(journals, key=len), last)
         absent = [f"node {node}" for node in sorted(voters - {journal.node for journal in journals})]
-        return detail, Coverage(len(journals), len(journals) + len(absent), "journal"), f"the journal of {names(absent)}"
+        return detail, Coverage(len(journals), len(journals) + len(absent), "journal"), f"the journal of {join_names(absent)}"
 
     def _compare_nodes(self, journals: Sequence[NodeJournal], most_decided: NodeJournal) -> None:
         """Check that each journal has the same decided rounds as the one that has decided most."""
@@ -122,7 +122,7 @@ class JournalJudge:
         first_seen: dict[tuple[int, ...], tuple[int, bytes]] = {}
         for journal in journals:
             for file in journal.checkpoints:
-                rounds = tuple(span.last for span in file.checkpoint.stretches())
+                rounds = tuple(span.last for span in file.checkpoint.hashed_ranges())
                 node, seal = first_seen.setdefault(rounds, (journal.node, file.seal))
                 if seal != file.seal:
                     self._findings.add(
@@ -132,20 +132,20 @@ class JournalJudge:
     def _compare_hashes(self, node: int, base: Checkpoint, size: int) -> None:
         """Compare the first `size` bytes of the file with the hashes in the checkpoint of a compacted journal."""
         self._file.seek(0)
-        for span in base.stretches():
+        for span in base.hashed_ranges():
             content = hashlib.sha256()
             for offset in range(span.start, span.end, _CHUNK):
                 content.update(self._file.read(min(_CHUNK, span.end - offset)))
             if span.end <= size and content.digest() != span.sha256:
                 what = f"bytes {span.start:,} to {span.end:,} do not match their hash in the checkpoint of node {node}"
-                self._findings.add(f"{what}; compare them with another copy", line_at(self._file, span.start))
+                self._findings.add(f"{what}; compare them with another copy", locate_offset(self._file, span.start))
                 return
 
     def _compare_decided(self, most_decided: NodeJournal) -> None:
         """Compare the file with the rounds that a journal marks as decided."""
         less_compacted = [journal for journal in self._journals if journal.first < most_decided.first]
         for journal in [*less_compacted, most_decided]:
-            position = journal.fits.find(0, 0, journal.decided + 1 - journal.first)
+            position = journal.matches_file.find(0, 0, journal.decided + 1 - journal.first)
             if position >= 0:
                 self._report_difference(journal, journal.first + position)
                 return
@@ -173,7 +173,7 @@ class JournalJudge:
         """Return the largest group of voters that have the same round `index` as one another and as the file."""
         groups: dict[bytes, dict[int, NodeJournal]] = {}
         for journal in self._journals:
-            has_round = journal.first <= index <= len(journal) and journal.fits[index - journal.first]
+            has_round = journal.first <= index <= len(journal) and journal.matches_file[index - journal.first]
             if has_round and journal.node in self._find_voters(journal, index):
                 groups.setdefault(journal.digest(index), {})[journal.node] = journal
         return list(max(groups.values(), key=len, default={}).values())
@@ -190,7 +190,7 @@ class JournalJudge:
         """Check the bytes from `offset` on, whose round no majority has. That is a violation if no voter can have lost it."""
         longest = max(self._journals, key=len)
         voters = self._find_voters(longest, len(longest))
-        whole = {journal.node for journal in self._journals if journal.is_whole}
+        whole = {journal.node for journal in self._journals if journal.is_complete}
         are_voters_known = longest.voters(len(longest)) or longest.first_members
         if not are_voters_known:
             return
@@ -204,9 +204,9 @@ class JournalJudge:
         later = bisect_right(longest.ends, offset)
         if later == len(longest.ends):
             what = f"the file has {self._facts.checked:,} bytes, but the last round in any journal ends at byte {offset:,}"
-            self._findings.add(what, line_at(self._file, offset))
+            self._findings.add(what, locate_offset(self._file, offset))
         elif matching:
-            place = line_at(self._file, offset)
+            place = locate_offset(self._file, offset)
             holders = f"{len(matching & voters)} of {plural(len(voters), 'journal')}"
             self._findings.add(f"line {place.line} was never decided: only {holders} have round {index}", place)
         else:
@@ -216,8 +216,8 @@ class JournalJudge:
         """Report a round if a majority of complete journals agree on it and differ from the file."""
         versions: dict[bytes, dict[int, NodeJournal]] = {}
         for journal in self._journals:
-            is_reliable = journal.is_whole and journal.has_all_votes and journal.node in voters
-            if is_reliable and journal.first <= index <= len(journal) and not journal.fits[index - journal.first]:
+            is_reliable = journal.is_complete and journal.has_all_votes and journal.node in voters
+            if is_reliable and journal.first <= index <= len(journal) and not journal.matches_file[index - journal.first]:
                 versions.setdefault(journal.digest(index), {})[journal.node] = journal
         holders = list(max(versions.values(), key=len, default={}).values())
         if len(holders) > len(voters) // 2:
@@ -235,16 +235,16 @@ class JournalJudge:
             self._findings.add(f"the file has {size:,} bytes, but {written:,} were decided and written", hint=_RESTORE_HINT)
 
     def _report_difference(self, journal: NodeJournal, index: int) -> None:
-        offset, expected = journal.unlike(index)
-        place = line_at(self._file, offset)
+        offset, expected = journal.first_difference(index)
+        place = locate_offset(self._file, offset)
         what = f"line {place.line} is not what was decided: round {index} in the journal of node {journal.node} differs"
-        self._findings.add(what, place, Place(place.line, text_of(expected), f"journal of node {journal.node}"))
+        self._findings.add(what, place, Place(place.line, printable_text(expected), f"journal of node {journal.node}"))
 
 
 def _has_bytes_after(journal: NodeJournal, offset: int) -> bool:
     """Return True if the journal's first round that ends after `offset` matches the file."""
     position = bisect_right(journal.ends, offset)
-    return position < len(journal.ends) and bool(journal.fits[position])
+    return position < len(journal.ends) and bool(journal.matches_file[position])
 
 
 def _repair_hint(journals: Sequence[NodeJournal]) -> str:
@@ -254,7 +254,7 @@ def _repair_hint(journals: Sequence[NodeJournal]) -> str:
     return f"A running node repairs its journal from the others (`votesync up`). If the damage remains, run {commands}."
 
 
-def journal_dirs(directory: Path) -> list[Path]:
+def find_journal_dirs(directory: Path) -> list[Path]:
     """Return `directory` if it has a journal, and otherwise its subdirectories that have one.
 
     Raises: OSError.

@@ -9,16 +9,16 @@ from functools import cached_property
 from typing import Any
 
 from votesync_cli.result import plural
-from votesync_cli.verify.findings import Findings, Judged, names
+from votesync_cli.verify.findings import RuleResult, Violations, join_names
 from votesync_cli.verify.reader import BlockBatch
 from votesync_cli.verify.verdict import Coverage, Place
-from votesync_cli.verify.vote_evidence import LoggedBallot, VoteBook, Voters, nodes_of
-from votesync_cli.verify.writers import judge_writers
+from votesync_cli.verify.vote_evidence import LoggedBallot, VoteIndex, Voters, nodes_in_bit_set
+from votesync_cli.verify.writers import check_writers
 
 _MAX_EMPTY_ROUNDS = 16  # rounds without events between two others: a leader begins its term with one
 
 
-class VotesJudge:
+class VotesChecker:
     """`majority`: a majority of the members at the time voted for each round of the file.
 
     A round of the file is identified by the ballot with the same offset and size. Votes for it are: the leader's own ballot;
@@ -30,12 +30,12 @@ class VotesJudge:
     votes in the logs and no such line is not covered.
     """
 
-    def __init__(self, evidence: VoteBook) -> None:
+    def __init__(self, evidence: VoteIndex) -> None:
         self._evidence = evidence
         self._lines = array("Q", [1])  # where each round starts, and where the next one would
         self._starts = array("Q", [0])
         self._round = 0  # the number of the latest round that could be identified
-        self._findings = Findings()
+        self._findings = Violations()
         self._proven_rounds = 0
         self._voter_counts: set[int] = set()  # how many members voted on rounds of the file
         self._uncovered_lines = array("Q")  # the first line of each round that the logs do not cover
@@ -52,7 +52,7 @@ class VotesJudge:
 
     def _check_round(self, first: int, start: int, end: int) -> str:
         """Check the round of bytes `start` to `end`, from line `first`. Return its violation, or count it and return ""."""
-        ballots = self._evidence.at_offset.get(start, ())
+        ballots = self._evidence.ballots_by_offset.get(start, ())
         for ballot in ballots:
             if self._is_decided(ballot) and (violation := self._describe_violation(ballot, end - start)):
                 return violation
@@ -79,11 +79,11 @@ class VotesJudge:
             return f"is round {ballot.round}, which was decided with two different contents"
         if self._has_majority(ballot):
             return ""
-        supporters = nodes_of(self._collect_votes(ballot))
+        supporters = nodes_in_bit_set(self._collect_votes(ballot))
         members = self._min_voter_count(ballot)
         if len(supporters) > members // 2:
             return ""
-        node_names = names([str(node) for node in supporters], 9)
+        node_names = join_names([str(node) for node in supporters], 9)
         return f"is round {ballot.round}, which got only {len(supporters)} of {members} votes (nodes: {node_names})"
 
     def _has_majority(self, ballot: LoggedBallot) -> bool:
@@ -97,7 +97,7 @@ class VotesJudge:
         """Return the nodes that voted for a ballot, as a bit set."""
         evidence = self._evidence
         supporters = evidence.votes.get((ballot.round, ballot.digest), 0)
-        for vote in evidence.ranged.get(ballot.round, ()):
+        for vote in evidence.implied_votes.get(ballot.round, ()):
             rivals = (other for other in evidence.ballots[ballot.round] if ballot.term < other.term <= vote.term)
             if vote.term >= ballot.term and not any(rivals):
                 supporters |= 1 << vote.node
@@ -112,7 +112,7 @@ class VotesJudge:
         # A list that another leader proposed may have been cut off the log.
         lists = self._evidence.member_lists
         since = max((index for index in lists if index <= ballot.round and lists[index].term == ballot.term), default=0)
-        known = lists[since] if since else Voters(self._evidence.first_size)
+        known = lists[since] if since else Voters(self._evidence.initial_size)
         rounds, terms = self._decided_rounds_and_terms
         with_messages = bisect_right(rounds, ballot.round) - bisect_right(rounds, since)
         elections = bisect_right(terms, ballot.term) - bisect_right(terms, known.term)
@@ -146,17 +146,17 @@ class VotesJudge:
         if not line:
             return []
         start = self._starts[bisect_right(self._lines, line) - 1]
-        ballots = self._evidence.at_offset.get(start, ())
+        ballots = self._evidence.ballots_by_offset.get(start, ())
         events: list[Mapping[str, Any]] = []
         for index in dict.fromkeys(ballot.round for ballot in ballots):
-            events.extend(self._evidence.about(index))
+            events.extend(self._evidence.events_for_round(index))
         return events
 
-    def finish(self) -> tuple[Judged, ...]:
+    def finish(self) -> tuple[RuleResult, ...]:
         """Return the results of both rules."""
         coverage = Coverage(self._proven_rounds, len(self._starts) - 1, "round")
-        majority = Judged("majority", self._describe(), self._findings, coverage, self._describe_missing())
-        return majority, judge_writers(self._evidence, self._starts)
+        majority = RuleResult("majority", self._describe(), self._findings, coverage, self._describe_missing())
+        return majority, check_writers(self._evidence, self._starts)
 
     def _describe(self) -> str:
         if not self._voter_counts:
@@ -172,7 +172,7 @@ class VotesJudge:
             return "at least one round"
         if not self._evidence.member_lists:
             return "logs with the nodes' `start` events"
-        lines = names([str(line) for line in self._uncovered_lines])
+        lines = join_names([str(line) for line in self._uncovered_lines])
         if len(self._uncovered_lines) == 1:
             return f"the complete logs of all nodes (for the round at line {lines})"
         return f"the complete logs of all nodes (for the rounds at lines {lines})"

@@ -14,13 +14,13 @@ from pathlib import Path
 from typing import Any, Generic, TypeVar
 
 from node_runtime.protocol.blocks import SEPARATOR
-from votesync_cli.jsonlines import pick
-from votesync_cli.result import Answer, Table
+from votesync_cli.jsonlines import pick_attributes
+from votesync_cli.result import CommandResult, Table
 from votesync_cli.verify.check import Evidence, check
-from votesync_cli.verify.history import event_on, read_histories
+from votesync_cli.verify.history import parse_event, read_histories
 from votesync_cli.verify.verdict import Report, Status
 
-MOST = 32 * 1024 * 1024  # only this many bytes of a file are copied and damaged
+MAX_COPY_BYTES = 32 * 1024 * 1024  # only this many bytes of a file are copied and damaged
 Data = TypeVar("Data")
 Location = TypeVar("Location")
 
@@ -116,14 +116,14 @@ DAMAGES: tuple[Damage[bytes, re.Match[bytes]], ...] = (
 
 
 def _alter_sent_text(lines: list[bytes], index: int) -> list[bytes]:
-    invoke = event_on(lines[index])
+    invoke = parse_event(lines[index])
     return [*lines[:index], _encode_event(invoke | {"text": f"7{invoke['text']}"}), *lines[index + 1 :]]
 
 
 def _backdate_ack(lines: list[bytes], index: int) -> list[bytes] | None:
-    seq = event_on(lines[index])["seq"]
+    seq = parse_event(lines[index])["seq"]
     for later in range(index, len(lines)):
-        ok = event_on(lines[later]) if b"%d" % seq in lines[later] else {}
+        ok = parse_event(lines[later]) if b"%d" % seq in lines[later] else {}
         if (ok.get("event"), ok.get("seq")) == ("ok", seq):
             return [*lines[:later], _encode_event(ok | {"mono": 1}), *lines[later + 1 :]]
     return None
@@ -131,13 +131,13 @@ def _backdate_ack(lines: list[bytes], index: int) -> list[bytes] | None:
 
 def _add_conflicting_ack(lines: list[bytes], index: int) -> list[bytes]:
     """Add an acknowledged message with the same number as one in the file, but another text."""
-    invoke = event_on(lines[index])
+    invoke = parse_event(lines[index])
     return _add_acked_message(lines, invoke | {"text": f"7{invoke['text']}"})
 
 
 def _add_extra_ack(lines: list[bytes], index: int) -> list[bytes]:
-    seqs = [event_on(line).get("seq", 0) for line in lines if b'"invoke"' in line]
-    return _add_acked_message(lines, event_on(lines[index]) | {"seq": max(seqs) + 1})
+    seqs = [parse_event(line).get("seq", 0) for line in lines if b'"invoke"' in line]
+    return _add_acked_message(lines, parse_event(lines[index]) | {"seq": max(seqs) + 1})
 
 
 def _add_acked_message(lines: list[bytes], invoke: dict[str, Any]) -> list[bytes]:
@@ -179,19 +179,19 @@ class DamageTrial:
         return self.damage, "MISSED" if self.possible else "needs more evidence", "-", "-"
 
 
-def trial_table(file: str, trials: Sequence[DamageTrial]) -> Answer:
+def trial_table(file: str, trials: Sequence[DamageTrial]) -> CommandResult:
     """Return a table of the trials. The exit code is 1 if any damage was missed, and 3 if there are no trials."""
     if not trials:
-        return Answer([f"{file} has no blocks from two different sessions, so there is nothing to damage."], [], 3)
+        return CommandResult([f"{file} has no blocks from two different sessions, so there is nothing to damage."], [], 3)
     table = Table(("damage", "verdict", "rules", "line"), tuple(trial.cells() for trial in trials), frozenset({"line"}))
     detected = [trial for trial in trials if trial.caught]
     sentence = f"{len(detected)} of {len(trials)} kinds of damage detected."
-    rows = [pick(trial, "damage", "caught", "possible", "missed", "line") for trial in trials]
+    rows = [pick_attributes(trial, "damage", "caught", "possible", "missed", "line") for trial in trials]
     exit_code = 1 if any(trial.missed for trial in trials) else 0
-    return Answer((table, "", sentence), rows, exit_code)
+    return CommandResult((table, "", sentence), rows, exit_code)
 
 
-def self_test(path: Path, evidence: Evidence, size: int | None = None) -> Answer | Report:
+def self_test(path: Path, evidence: Evidence, size: int | None = None) -> CommandResult | Report:
     """Try every damage on copies of the first `size` bytes of a file (None: all); if they are invalid, return their report.
 
     If the file is larger than `MAX_COPY_BYTES`, only its beginning is used, and without the evidence, which is about all of it.
@@ -199,9 +199,9 @@ def self_test(path: Path, evidence: Evidence, size: int | None = None) -> Answer
     Raises: OSError.
     """
     with path.open("rb") as stream:
-        data = stream.read(MOST + 1 if size is None else min(size, MOST + 1))
-    if len(data) > MOST:
-        data = data[: data.rfind(SEPARATOR, 0, MOST) + len(SEPARATOR)]
+        data = stream.read(MAX_COPY_BYTES + 1 if size is None else min(size, MAX_COPY_BYTES + 1))
+    if len(data) > MAX_COPY_BYTES:
+        data = data[: data.rfind(SEPARATOR, 0, MAX_COPY_BYTES) + len(SEPARATOR)]
         evidence = Evidence()
     evidence = replace(evidence, recorded_size=None, is_original=False)  # both describe the file, and not its copies
     with tempfile.TemporaryDirectory(prefix="votesync-verify-") as directory:
@@ -241,7 +241,7 @@ def _choose_pair(data: bytes) -> re.Match[bytes] | None:
 def _find_invoke(lines: Sequence[bytes], session: bytes, time: bytes) -> int | None:
     """Return the index of the line of a history that records the message with this session and time."""
     for index, line in enumerate(lines):
-        event = event_on(line) if time in line else {}
+        event = parse_event(line) if time in line else {}
         if event.get("session") == session.decode() and event.get("time") == int(time):
             return index
     return None

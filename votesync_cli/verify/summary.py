@@ -29,11 +29,11 @@ def summarize(rows: Sequence[Row]) -> Summary | None:
     total = next((row for row in rows if "verdict" in row), None)
     if total is None:
         return None
-    text = describe(rows, "the file")
+    text = describe_report(rows, "the file")
     return Summary(str(total["verdict"]), text[0].upper() + text[1:])
 
 
-def describe(rows: Sequence[Row], file: str) -> str:
+def describe_report(rows: Sequence[Row], file: str) -> str:
     """Return one sentence about `file` that says which rules it passes or violates, and how much was checked."""
     total = next(row for row in rows if "verdict" in row)
     rules = [row for row in rows if "rule" in row]

@@ -8,13 +8,13 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Any
 
-from votesync_cli.jsonlines import pick
-from votesync_cli.result import Part, Quote, Table, plural
+from votesync_cli.jsonlines import pick_attributes
+from votesync_cli.result import PagePart, Quote, Table, plural
 from votesync_cli.verify.promises import promise_of
-from votesync_cli.verify.summary import Summary, describe, summarize
+from votesync_cli.verify.summary import Summary, describe_report, summarize
 
-MAX_REPEATED = 60  # a longer description of missing evidence is printed once, and later rows refer to it
-STRICT = "--strict requires every rule to be fully checked."
+MAX_REPEATED_LENGTH = 60  # a longer description of missing evidence is printed once, and later rows refer to it
+STRICT_HINT = "--strict requires every rule to be fully checked."
 
 
 class Status(StrEnum):
@@ -129,9 +129,9 @@ class Verdict:
 
     def to_json(self) -> dict[str, Any]:
         """Return the object for `--json`, without empty optional fields."""
-        optional = pick(self, "needs", "violations", "damaged")
+        optional = pick_attributes(self, "needs", "violations", "damaged")
         optional["counterexample"] = self.counterexample and self.counterexample.to_json()
-        optional["coverage"] = self.coverage and pick(self.coverage, "checked", "total", "unit")
+        optional["coverage"] = self.coverage and pick_attributes(self.coverage, "checked", "total", "unit")
         row = {"rule": self.rule, "status": str(self.status), "detail": self.detail}
         return row | {name: value for name, value in optional.items() if value}
 
@@ -186,7 +186,7 @@ class Report:
     @property
     def sentence(self) -> str:
         """The result in one sentence that names the file."""
-        return describe(list(self.to_json()), self.file)
+        return describe_report(list(self.to_json()), self.file)
 
     @property
     def summary(self) -> Summary:
@@ -196,17 +196,17 @@ class Report:
         return summary
 
     @property
-    def page(self) -> tuple[Part, ...]:
+    def page(self) -> tuple[PagePart, ...]:
         """The text output: a row for each rule, the first counterexample of each failed rule, and the closing sentence."""
         if self.is_empty:
             return (self.sentence,)
         rules = Table(("rule", "verdict", "detail"), tuple(self._rows()))
         broken_promises = dict.fromkeys(promise_of(verdict.rule) for verdict in self.failed if not verdict.damaged)
-        parts: list[Part] = [rules, *self.counterexamples(), ""]
+        parts: list[PagePart] = [rules, *self.counterexamples(), ""]
         parts.extend(f"Broken promise: {promise}." for promise in broken_promises)
         parts.extend(self.notes)
         if self.exit_code == 3:
-            parts.append(STRICT)
+            parts.append(STRICT_HINT)
         parts.append(self.sentence)
         return tuple(parts)
 
@@ -216,11 +216,11 @@ class Report:
         for verdict in self.verdicts:
             first_rule = first_to_need.setdefault(verdict.needs, verdict.rule)
             summary = verdict.summary
-            if first_rule != verdict.rule and len(verdict.needs) > MAX_REPEATED:
+            if first_rule != verdict.rule and len(verdict.needs) > MAX_REPEATED_LENGTH:
                 summary = replace(verdict, needs=f"the same as {first_rule}").summary
             yield verdict.rule, str(verdict.status), summary
 
-    def counterexamples(self, *, votes: bool = True) -> Iterator[Part]:
+    def counterexamples(self, *, votes: bool = True) -> Iterator[PagePart]:
         """Yield the first violation of each failed rule and the lines that show it, after an empty line.
 
         With `votes`, include the related events of the vote log.
@@ -241,7 +241,7 @@ class Report:
             yield verdict.to_json()
         yield {
             "verdict": {0: "PASS", 1: "FAIL", 3: "INCONCLUSIVE"}[self.exit_code],
-            **pick(self, "file", "size", "blocks", "rounds", "sessions", "unchecked_bytes"),
+            **pick_attributes(self, "file", "size", "blocks", "rounds", "sessions", "unchecked_bytes"),
             "seconds": round(self.seconds, 3),
             "failed": [verdict.rule for verdict in self.failed],
             "not_checked": [verdict.rule for verdict in self.unchecked],

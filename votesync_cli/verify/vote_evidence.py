@@ -20,7 +20,7 @@ from node_runtime.protocol import votelog
 from node_runtime.protocol.messages import MAX_NODES
 from node_runtime.protocol.votelog import Event
 from votesync_cli.errors import check_format
-from votesync_cli.verify.log_order import GrantKey, LogOrder
+from votesync_cli.verify.log_order import GrantKey, LogOrderChecker
 
 _MAX_ROUNDS_IN_BALLOT = 65_536  # a frame has 8 MiB, a round more than 128 bytes
 
@@ -37,7 +37,7 @@ class LoggedBallot(NamedTuple):
     messages: int
 
 
-class Ranged(NamedTuple):
+class ImpliedVote(NamedTuple):
     """A vote that covers a round implicitly: it is for a later round of the same ballot, and has only that one's digest."""
 
     node: int
@@ -69,7 +69,7 @@ class WrittenTurns(NamedTuple):
     end: int
 
 
-class Granted(NamedTuple):
+class LoggedGrant(NamedTuple):
     """A logged grant of the turns from `turn` on. `turns` has three numbers for each: owner, start and end.
 
     `more` counts further turns that are not listed. `line_id` distinguishes a second grant from a line that was read twice.
@@ -82,37 +82,37 @@ class Granted(NamedTuple):
     line_id: int
 
 
-class VoteBook:
+class VoteIndex:
     """What the vote logs say, indexed for the rules."""
 
     def __init__(self) -> None:
-        self.first_size = 0  # the initial number of members; 0 if no log has it
+        self.initial_size = 0  # the initial number of members; 0 if no log has it
         self.member_lists: dict[int, Voters] = {}  # by the first round that they vote on
         self._changes: list[int] = []  # the keys of `member_lists`, sorted
         self.ballots: dict[int, list[LoggedBallot]] = {}  # by round
-        self.at_offset: dict[int, list[LoggedBallot]] = {}
+        self.ballots_by_offset: dict[int, list[LoggedBallot]] = {}
         self.votes: dict[tuple[int, str], int] = {}  # by (round, digest): the nodes, as a bit set
-        self.ranged: dict[int, list[Ranged]] = {}  # by round
+        self.implied_votes: dict[int, list[ImpliedVote]] = {}  # by round
         self.decided: dict[int, set[str]] = {}  # by round: the digests
-        self.granted: dict[GrantKey, Granted] = {}
+        self.grants: dict[GrantKey, LoggedGrant] = {}
         self.leaders: dict[int, int] = {}  # by term
         self.repairs: set[tuple[int, int]] = set()  # byte ranges that a node rewrote without a grant
-        self.position = 0  # bytes of the file that were reported as written
-        self.order = LogOrder()
-        self.events = 0
+        self.written_size = 0  # bytes of the file that were reported as written
+        self.order = LogOrderChecker()
+        self.event_count = 0
         self._turns = array("q")  # the fields of each `WrittenTurns`, one after the other
 
     def add(self, event: Event) -> None:
         """Add the next event of its node's log. An event with invalid fields is ignored."""
-        if not 0 <= event["node"] < MAX_NODES or not self.order.advance(event, self.position):
+        if not 0 <= event["node"] < MAX_NODES or not self.order.advance(event, self.written_size):
             return
-        self.events += 1
+        self.event_count += 1
         handler = getattr(self, f"_on_{event['event']}", None)
         if handler is not None:
             try:
                 handler(event)
             except (KeyError, TypeError, ValueError, OverflowError, IndexError):
-                self.events -= 1
+                self.event_count -= 1
 
     def _on_start(self, event: Event) -> None:
         size = int(event["nodes"])
@@ -121,7 +121,7 @@ class VoteBook:
             return
         self.member_lists.setdefault(last, Voters(size))
         if event.get("last") == 0:
-            self.first_size = min(self.first_size or size, size)
+            self.initial_size = min(self.initial_size or size, size)
 
     def _on_members(self, event: Event) -> None:
         """Add a list of members, which is in effect from its own round on."""
@@ -147,7 +147,7 @@ class VoteBook:
         known = self.ballots.setdefault(ballot.round, [])
         if ballot not in known:
             known.append(ballot)
-            self.at_offset.setdefault(ballot.offset, []).append(ballot)
+            self.ballots_by_offset.setdefault(ballot.offset, []).append(ballot)
             self._add_vote(ballot.round, ballot.digest, ballot.leader)
 
     def _on_vote(self, event: Event) -> None:
@@ -159,8 +159,8 @@ class VoteBook:
             raise ValueError("no ballot is that large")
         self._add_vote(last, str(event["digest"]), event["node"])
         for index in range(first, last):
-            vote = Ranged(event["node"], int(event["term"]))
-            known = self.ranged.setdefault(index, [])
+            vote = ImpliedVote(event["node"], int(event["term"]))
+            known = self.implied_votes.setdefault(index, [])
             if vote not in known:
                 known.append(vote)
 
@@ -178,10 +178,10 @@ class VoteBook:
         for owner, _, start, end in event["turns"]:
             turns.extend((int(owner), int(start), int(end)))
         line_id = hash((event["ts"], event.get("mono"), event.get("line")))
-        granted = Granted(event["node"], int(event["turn"]), turns, int(event["more"]), line_id)
+        granted = LoggedGrant(event["node"], int(event["turn"]), turns, int(event["more"]), line_id)
         offset = turns[1]  # where the first turn starts
         self._add_leader(term, event)
-        if self.granted.setdefault(key, granted) != granted:
+        if self.grants.setdefault(key, granted) != granted:
             self.order.add_violation(f"attempt {attempt} of round {index} was granted twice in term {term}", event)
             return
         # A leader logs `written` only for the rounds that it proposed itself.
@@ -189,12 +189,12 @@ class VoteBook:
         self.order.on_grant(event, key, offset, expects_written=is_own)
 
     def _on_written(self, event: Event) -> None:
-        self.position = max(self.position, int(event.get("position", 0)))
+        self.written_size = max(self.written_size, int(event.get("position", 0)))
         self.order.on_written(event, int(event["round"]))
 
     def _on_repair(self, event: Event) -> None:
         end = int(event.get("end", 0))
-        self.position = max(self.position, end)
+        self.written_size = max(self.written_size, end)
         if event.get("changed"):
             self.repairs.add((int(event["start"]), end))
         self.order.on_written(event, inf)
@@ -233,7 +233,7 @@ class VoteBook:
         counts = Counter[int]()
         for (index, _), nodes in self.votes.items():
             counts[index] = max(counts[index], nodes.bit_count())
-        for index, ranged in self.ranged.items():  # in one term, all votes for a round are for the same content
+        for index, ranged in self.implied_votes.items():  # in one term, all votes for a round are for the same content
             counts[index] = max(counts[index], *Counter(vote.term for vote in ranged).values())
         return counts
 
@@ -243,16 +243,16 @@ class VoteBook:
         columns = [iter(self._turns)] * len(WrittenTurns._fields)
         return map(WrittenTurns._make, zip(*columns, strict=True))
 
-    def about(self, index: int) -> Iterator[Mapping[str, Any]]:
+    def events_for_round(self, index: int) -> Iterator[Mapping[str, Any]]:
         """Yield what the logs say about one round, as short events."""
         voters = self.voters_at(index)
         for ballot in self.ballots.get(index, ()):
             yield {"event": "ballot", **ballot._asdict()}
-            yes = nodes_of(self.votes.get((index, ballot.digest), 0))
+            yes = nodes_in_bit_set(self.votes.get((index, ballot.digest), 0))
             decided = ballot.digest in self.decided.get(index, ())
             votes = {"yes": yes, "of": voters.size if voters else None, "decided": decided}
             yield {"event": "votes", "round": index, "digest": ballot.digest, **votes}
-        for vote in self.ranged.get(index, ()):
+        for vote in self.implied_votes.get(index, ()):
             yield {"event": "vote", "round": index, **vote._asdict()}
         for turns in dict.fromkeys(turns for turns in self.written_turns() if turns.round == index):
             yield {"event": "turn", **turns._asdict()}
@@ -262,7 +262,7 @@ def _read_grant_key(event: Event) -> GrantKey:
     return int(event["term"]), int(event["round"]), int(event["attempt"])
 
 
-def nodes_of(bits: int) -> list[int]:
+def nodes_in_bit_set(bits: int) -> list[int]:
     """Return the node ids in a bit set, in ascending order."""
     return [node for node in range(bits.bit_length()) if bits >> node & 1]
 
@@ -287,7 +287,7 @@ class _NewestCluster:
     """
 
     def __init__(self) -> None:
-        self.evidence = VoteBook()
+        self.evidence = VoteIndex()
         self.first_round_times: dict[int, float] = {}  # by node: the time of the first of its events about a round
         self.recreated_at: dict[int, list[float]] = {}  # by node: the times at which it was recreated
         self._generation = 0
@@ -306,7 +306,7 @@ class _NewestCluster:
             self.recreated_at.setdefault(node, []).append(event["ts"])
             if len(self.recreated_at[node]) > self._generation:
                 self._generation += 1
-                self.evidence = VoteBook()
+                self.evidence = VoteIndex()
 
     def add(self, event: Event) -> None:
         """Keep an event if it belongs to the newest cluster."""
@@ -315,12 +315,12 @@ class _NewestCluster:
             self.evidence.add(event)
 
 
-def load_votes(lines: Iterable[bytes]) -> VoteBook:
+def load_votes(lines: Iterable[bytes]) -> VoteIndex:
     """Read vote logs, whole or in parts, in any order and any number of times.
 
     What `docker compose logs` puts before a line is skipped, and so is any line that is not an event.
     """
-    evidence = VoteBook()
+    evidence = VoteIndex()
     newest = _NewestCluster()
     for line in lines:
         json_start = max(0, line.find(b"{"))

@@ -24,18 +24,18 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence
 
 from votesync_cli.result import plural
-from votesync_cli.verify.findings import Findings, Judged
+from votesync_cli.verify.findings import RuleResult, Violations
 from votesync_cli.verify.verdict import Coverage, Place
-from votesync_cli.verify.vote_evidence import Granted, VoteBook, WrittenTurns
+from votesync_cli.verify.vote_evidence import LoggedGrant, VoteIndex, WrittenTurns
 
 _SOURCE = "vote log"
 
 
-def judge_writers(votes: VoteBook, starts: Sequence[int]) -> Judged:
+def check_writers(votes: VoteIndex, starts: Sequence[int]) -> RuleResult:
     """Return the result of `one-writer`. `starts` are the offsets of the file's rounds, followed by the end of the last."""
     violations: dict[WrittenTurns, str] = {}
     writers: dict[tuple[int, int, int, int], int] = {}  # by (term, round, attempt, turn)
-    uncertain_offsets = set(votes.order.doubts)
+    uncertain_offsets = set(votes.order.uncertain_offsets)
     for turns in votes.written_turns():
         attempt, grant = _find_grant(votes, turns)
         if grant is None:
@@ -51,45 +51,45 @@ def judge_writers(votes: VoteBook, starts: Sequence[int]) -> Judged:
         first_writer = writers.setdefault((turns.term, turns.round, attempt, turns.turn), turns.node)
         if first_writer != turns.node:
             violations[turns] = f"was written by nodes {first_writer} and {turns.node} under one grant"
-    findings = Findings()
+    findings = Violations()
     for what, events in votes.order.violations.items():
         findings.add(what, *(Place(0, json.dumps(event), _SOURCE) for event in events))
     for turns, violation in violations.items():
         _add_violation(findings, violation, turns)
-    if votes.granted:
-        detail = f"{plural(len(votes.granted), 'grant')}, {plural(len(writers), 'turn')} written"
+    if votes.grants:
+        detail = f"{plural(len(votes.grants), 'grant')}, {plural(len(writers), 'turn')} written"
         needs = "the complete logs of all nodes"
     else:
         detail = ""
         needs = "logs with grants"
-    return Judged("one-writer", detail, findings, _measure_coverage(votes, starts, uncertain_offsets), needs)
+    return RuleResult("one-writer", detail, findings, _measure_coverage(votes, starts, uncertain_offsets), needs)
 
 
-def _measure_coverage(votes: VoteBook, starts: Sequence[int], uncertain_offsets: Iterable[int]) -> Coverage:
+def _measure_coverage(votes: VoteIndex, starts: Sequence[int], uncertain_offsets: Iterable[int]) -> Coverage:
     """Count the rounds of the file that the logs show as granted or repaired, except those whose writer is uncertain."""
     covered = bytearray(len(starts))  # the last item stands for everything after the checked part of the file
     for start, end in votes.repairs:
         first = bisect_left(starts, start)
         count = len(covered[first : bisect_left(starts, end)])
         covered[first : first + count] = b"\1" * count
-    for grant in votes.granted.values():
+    for grant in votes.grants.values():
         covered[bisect_right(starts, grant.turns[1]) - 1] = 1
     for offset in uncertain_offsets:
         covered[bisect_right(starts, offset) - 1] = 0
     return Coverage(covered[:-1].count(1), len(starts) - 1, "round")
 
 
-def _find_grant(votes: VoteBook, turns: WrittenTurns) -> tuple[int, Granted | None]:
+def _find_grant(votes: VoteIndex, turns: WrittenTurns) -> tuple[int, LoggedGrant | None]:
     """Return the latest attempt, up to the logged one, that granted these turns. If a grant is missing, stop there."""
     attempt = turns.attempt
-    grant = votes.granted.get((turns.term, turns.round, attempt))
+    grant = votes.grants.get((turns.term, turns.round, attempt))
     while grant is not None and grant.turn > turns.turn:
         attempt -= 1
-        grant = votes.granted.get((turns.term, turns.round, attempt))
+        grant = votes.grants.get((turns.term, turns.round, attempt))
     return attempt, grant
 
 
-def _describe_violation(turns: WrittenTurns, grant: Granted) -> str:
+def _describe_violation(turns: WrittenTurns, grant: LoggedGrant) -> str:
     """Return how written turns contradict their grant, or an empty string. A grant may list only its first turns."""
     first = (turns.turn - grant.turn) * 3  # each turn is three numbers
     if first >= len(grant.turns):
@@ -109,6 +109,6 @@ def _describe_violation(turns: WrittenTurns, grant: Granted) -> str:
     return ""
 
 
-def _add_violation(findings: Findings, violation: str, turns: WrittenTurns) -> None:
+def _add_violation(findings: Violations, violation: str, turns: WrittenTurns) -> None:
     name = f"turn {turns.turn} of round {turns.round} (term {turns.term}, attempt {turns.attempt})"
     findings.add(f"{name} {violation}", Place(0, json.dumps({"event": "turn", **turns._asdict()}), _SOURCE))

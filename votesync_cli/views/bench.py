@@ -12,8 +12,8 @@ from rich.text import Text
 
 from votesync_cli.insight.bench import FileMeter
 from votesync_cli.project.services import ComposeProject
-from votesync_cli.views.page import grid
-from votesync_cli.views.terminal import console
+from votesync_cli.views.page import build_rich_table
+from votesync_cli.views.terminal import create_console
 from votesync_cli.votes.text import sparkline
 
 CHUNK_BYTES = 4 * 1024 * 1024
@@ -21,7 +21,7 @@ CHUNK_BYTES = 4 * 1024 * 1024
 
 def live_table(project: ComposeProject, seconds: float, *, color: bool) -> Live:
     """Return a display that reads the new part of the shared file twice a second, in a thread of its own."""
-    stderr = console(sys.stderr, color=color)
+    stderr = create_console(sys.stderr, color=color)
     file = project.output
     meter = FileMeter([node.id for node in project.nodes])
     start_offset = file.stat().st_size if file.exists() else 0
@@ -32,9 +32,9 @@ def live_table(project: ComposeProject, seconds: float, *, color: bool) -> Live:
             stream.seek(start_offset + meter.size)
             while chunk := stream.read(CHUNK_BYTES):
                 meter.feed(chunk)
-        table, summary = meter.look(time.monotonic() - start_time)
+        table, summary = meter.sample(time.monotonic() - start_time)
         rates = Text(sparkline(meter.rates), "yes")
-        return Group(grid(table, stderr.width), rates, Text(f"{summary}  of {seconds:g} s", "dim"))
+        return Group(build_rich_table(table, stderr.width), rates, Text(f"{summary}  of {seconds:g} s", "dim"))
 
     return Live(
         console=stderr, get_renderable=draw, refresh_per_second=2, transient=True, redirect_stdout=False, redirect_stderr=False

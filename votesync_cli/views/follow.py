@@ -19,28 +19,28 @@ from typing import Protocol
 
 from node_runtime import platform
 from votesync_cli.engines.base import LogLine
-from votesync_cli.progress import say
-from votesync_cli.runs.following import NICE, LogThread
+from votesync_cli.progress import print_progress
+from votesync_cli.runs.following import VIEWER_NICENESS, LogReaderThread
 from votesync_cli.streams import stop_if_output_is_closed
-from votesync_cli.votes.rounds import Item, RoundView
+from votesync_cli.votes.rounds import RoundView, StreamItem
 from votesync_cli.votes.sampling import Sampler
 from votesync_cli.votes.stream import Selection, VoteStream
 from votesync_cli.votes.voters import VoterHistory
 
-REDRAW = 0.1  # between two updates of the output
-SETTLED = 0.5  # without a line, after which all old lines are assumed to have been read
-QUIET = 1.5  # without a line, after which `tail` tries to explain why
-MOST_BETWEEN = 1000  # cluster events that the backlog holds besides its rounds
-SAY_AGAIN = 10.0  # between repetitions of the note that rounds are sampled
+REDRAW_SECONDS = 0.1  # between two updates of the output
+BACKLOG_END_SECONDS = 0.5  # without a line, after which all old lines are assumed to have been read
+QUIET_SECONDS = 1.5  # without a line, after which `tail` tries to explain why
+MAX_BACKLOG_EVENTS = 1000  # cluster events that the backlog holds besides its rounds
+SAMPLING_NOTE_SECONDS = 10.0  # between repetitions of the note that rounds are sampled
 
 
-class Output(Protocol):
+class TailOutput(Protocol):
     """Where `tail` prints to."""
 
-    def items(self, items: Sequence[Item]) -> None:
+    def print_items(self, items: Sequence[StreamItem]) -> None:
         """Print rounds and events."""
 
-    def sampled(self, sampler: Sampler) -> None:
+    def print_sampling_note(self, sampler: Sampler) -> None:
         """Print that not every round is shown."""
 
     def finish(self) -> None:
@@ -50,120 +50,120 @@ class Output(Protocol):
 class JsonOutput:
     """Prints all rounds and cluster events as JSON Lines."""
 
-    def items(self, items: Sequence[Item]) -> None:
+    def print_items(self, items: Sequence[StreamItem]) -> None:
         """Print one object per line."""
         sys.stdout.write("".join(json.dumps(item.to_json(), ensure_ascii=False) + "\n" for item in items))
         sys.stdout.flush()
 
-    def sampled(self, sampler: Sampler) -> None:
+    def print_sampling_note(self, sampler: Sampler) -> None:
         """Do nothing: JSON output is never sampled."""
 
     def finish(self) -> None:
         """Do nothing: every line is already complete."""
 
 
-class LastRounds:
+class Backlog:
     """Holds back old items and keeps only the last `keep` rounds of them (None: all). Once released, it passes everything on.
 
     If no rounds are selected, items of the type `counted` are counted instead.
     """
 
-    def __init__(self, keep: int | None, counted: type[Item] = RoundView) -> None:
+    def __init__(self, keep: int | None, counted: type[StreamItem] = RoundView) -> None:
         self._limit = keep or 0
         self._counted = counted
-        self._held: deque[Item] = deque()
+        self._held: deque[StreamItem] = deque()
         self._held_count = 0
-        self.over = keep is None
+        self.is_released = keep is None
 
-    def take(self, items: Iterable[Item], until: float) -> list[Item]:
+    def filter_items(self, items: Iterable[StreamItem], until: float) -> list[StreamItem]:
         """Return the items to show now. The first item whose time is `until` or later releases the backlog."""
-        shown: list[Item] = []
+        shown: list[StreamItem] = []
         for item in items:
-            if not self.over and item.ts >= until:
-                shown += self.end()
-            if self.over:
+            if not self.is_released and item.ts >= until:
+                shown += self.release()
+            if self.is_released:
                 shown.append(item)
             else:
                 self._hold(item)
         return shown
 
-    def end(self) -> list[Item]:
+    def release(self) -> list[StreamItem]:
         """Stop holding items back, and return those that were held."""
-        self.over = True
+        self.is_released = True
         held = list(self._held)
         self._held.clear()
         return held
 
-    def _hold(self, item: Item) -> None:
+    def _hold(self, item: StreamItem) -> None:
         self._held.append(item)
         if isinstance(item, self._counted):
             self._held_count += 1
-        while self._held_count > self._limit or len(self._held) > self._limit + MOST_BETWEEN:
+        while self._held_count > self._limit or len(self._held) > self._limit + MAX_BACKLOG_EVENTS:
             oldest = self._held.popleft()
             if isinstance(oldest, self._counted):
                 self._held_count -= 1
 
 
 @dataclass
-class Show:
+class TailPipeline:
     """The stages between log lines and the output. Items older than `live_from` (Unix seconds) go to the backlog."""
 
     stream: VoteStream
     selection: Selection
-    output: Output
-    past: LastRounds
+    output: TailOutput
+    backlog: Backlog
     voters: VoterHistory = field(default_factory=VoterHistory)
-    began: float = field(default_factory=time.time)
+    live_from: float = field(default_factory=time.time)
     is_empty: bool = True
-    rounds: int = 0
+    printed_rounds: int = 0
 
-    def print(self, items: Iterable[Item]) -> None:
+    def print_selected(self, items: Iterable[StreamItem]) -> None:
         """Print the items that are selected, unless the backlog holds them back."""
         wanted = []
         for item in items:
             self.voters.observe(item)
-            if self.selection.has(item):
+            if self.selection.matches(item):
                 wanted.append(item)
-        self._write(self.past.take(wanted, self.began))
+        self._write(self.backlog.filter_items(wanted, self.live_from))
 
-    def end_past(self) -> None:
+    def release_backlog(self) -> None:
         """Print the items that the backlog still holds."""
-        self._write(self.past.end())
+        self._write(self.backlog.release())
 
-    def _write(self, items: Sequence[Item]) -> None:
+    def _write(self, items: Sequence[StreamItem]) -> None:
         if items:
             self.is_empty = False
-            self.rounds += sum(1 for item in items if isinstance(item, RoundView))
-            self.output.items(items)
+            self.printed_rounds += sum(1 for item in items if isinstance(item, RoundView))
+            self.output.print_items(items)
 
 
-def read_all(lines: Iterator[LogLine], pipeline: Show, written: Callable[[int], int] | None = None) -> int:
+def print_logs_to_end(lines: Iterator[LogLine], pipeline: TailPipeline, written: Callable[[int], int] | None = None) -> int:
     """Print the logs up to their current end, and return the exit code.
 
     While a cluster writes, its logs do not all end with the same round, so the last rounds seem unfinished. `written` is called
     with the last of those, and returns up to which round the cluster has written by now. The rounds up to there are left out.
     """
-    pipeline.began = math.inf  # all items are backlog, even those that are logged meanwhile or dated in the future
+    pipeline.live_from = math.inf  # all items are backlog, even those that are logged meanwhile or dated in the future
     for number, line in enumerate(lines):
         if '"event":"turn"' not in line.line:  # `tail` takes the turns from the grants, so these need no decoding
-            pipeline.stream.read(line.line)
+            pipeline.stream.add_line(line.line)
         if number % 500 == 0:
-            pipeline.print(pipeline.stream.take())
-    pipeline.print(pipeline.stream.take())
+            pipeline.print_selected(pipeline.stream.take_ready())
+    pipeline.print_selected(pipeline.stream.take_ready())
     remaining = pipeline.stream.close()
     last_unwritten = max(map(_unwritten_round, remaining), default=0)
     written_by_now = 0
     if last_unwritten and written is not None:
         written_by_now = written(last_unwritten)
-    pipeline.print(item for item in remaining if not 0 < _unwritten_round(item) <= written_by_now)
-    pipeline.end_past()
+    pipeline.print_selected(item for item in remaining if not 0 < _unwritten_round(item) <= written_by_now)
+    pipeline.release_backlog()
     pipeline.output.finish()
     if pipeline.is_empty:
-        say("No matching rounds or events.")
+        print_progress("No matching rounds or events.")
     return 0
 
 
-def _unwritten_round(item: Item) -> int:
+def _unwritten_round(item: StreamItem) -> int:
     """Return the number of a round that the logs do not show as written yet, and 0 for any other item."""
     if isinstance(item, RoundView) and item.state in ("open", "decided"):
         return item.round
@@ -172,23 +172,28 @@ def _unwritten_round(item: Item) -> int:
 
 def while_output_is_open(lines: Iterator[LogLine]) -> Iterator[LogLine]:
     """Yield the lines until they end. While waiting, end the command if its output has been closed."""
-    reader = LogThread(lines, Sampler())
+    reader = LogReaderThread(lines, Sampler())
     reader.start()
     with contextlib.suppress(EOFError):
         while True:
-            yield from reader.lines(REDRAW)
+            yield from reader.lines(REDRAW_SECONDS)
             stop_if_output_is_closed()
 
 
 def follow_logs(
-    lines: Iterator[LogLine], pipeline: Show, sampler: Sampler, *, sample: bool, why_quiet: Callable[[], str] = lambda: ""
+    lines: Iterator[LogLine],
+    pipeline: TailPipeline,
+    sampler: Sampler,
+    *,
+    sample: bool,
+    why_quiet: Callable[[], str] = lambda: "",
 ) -> int:
     """Print old and new rounds until the logs end or the output is closed, and return the exit code.
 
-    `why_quiet` returns the reason why no lines arrive, or "" if it is not known.
+    `idle_clients_reason` returns the reason why no lines arrive, or "" if it is not known.
     """
-    platform.let_others_go_first(NICE)  # nodes on this machine get the processor first
-    reader = LogThread(lines, sampler)
+    platform.lower_priority(VIEWER_NICENESS)  # nodes on this machine get the processor first
+    reader = LogReaderThread(lines, sampler)
     reader.start()
     last_line_at = time.monotonic()
     last_sampling_note_at = last_line_at
@@ -197,27 +202,27 @@ def follow_logs(
     has_ended = False
     while not has_ended:
         try:
-            for line in reader.lines(REDRAW):
+            for line in reader.lines(REDRAW_SECONDS):
                 last_line_at = time.monotonic()
-                pipeline.stream.read(line.line, last_line_at)
+                pipeline.stream.add_line(line.line, last_line_at)
         except EOFError:
             has_ended = True
         now = time.monotonic()
-        pipeline.print(pipeline.stream.close() if has_ended else pipeline.stream.take(now))
-        if has_ended or now - last_line_at > SETTLED:
-            pipeline.end_past()
-        if sample and pipeline.past.over:
-            has_changed = sampler.look(now)
-            is_note_due = sampler.every > 1 and now - last_sampling_note_at > SAY_AGAIN
+        pipeline.print_selected(pipeline.stream.close() if has_ended else pipeline.stream.take_ready(now))
+        if has_ended or now - last_line_at > BACKLOG_END_SECONDS:
+            pipeline.release_backlog()
+        if sample and pipeline.backlog.is_released:
+            has_changed = sampler.update_rate(now)
+            is_note_due = sampler.interval > 1 and now - last_sampling_note_at > SAMPLING_NOTE_SECONDS
             if has_changed or is_note_due:
                 last_sampling_note_at = now
-                pipeline.output.sampled(sampler)
-        is_quiet = now - max(last_line_at, last_asked_at) > QUIET
-        if is_quiet and pipeline.past.over and pipeline.rounds != rounds_when_explained:
+                pipeline.output.print_sampling_note(sampler)
+        is_quiet = now - max(last_line_at, last_asked_at) > QUIET_SECONDS
+        if is_quiet and pipeline.backlog.is_released and pipeline.printed_rounds != rounds_when_explained:
             last_asked_at = now
             if reason := why_quiet():
-                rounds_when_explained = pipeline.rounds
+                rounds_when_explained = pipeline.printed_rounds
                 pipeline.output.finish()
-                say(reason)
+                print_progress(reason)
         stop_if_output_is_closed()
     return 0

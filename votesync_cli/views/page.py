@@ -14,15 +14,15 @@ from rich.console import Console
 from rich.table import Table as RichTable
 from rich.text import Text
 
-from votesync_cli.common import Common
-from votesync_cli.result import File, Part, Quote, Table
-from votesync_cli.views.terminal import WHOLE, console, print_lines
-from votesync_cli.votes.text import BARS, spelled_out
+from votesync_cli.common import GlobalOptions
+from votesync_cli.result import FileContent, PagePart, Quote, Table
+from votesync_cli.views.terminal import UNLIMITED_WIDTH, create_console, print_lines
+from votesync_cli.votes.text import SPARKLINE_BARS, spell_out_symbols
 
 MAX_BAR_WIDTH = 40  # columns of the longest bar
 MIN_BAR_WIDTH = 6  # the same on a narrow terminal
 MIN_TEXT_WIDTH = 24  # columns that a last column of sentences needs to be readable
-STYLE_OF = {
+CELL_STYLES = {
     **dict.fromkeys(("healthy", "leader", "ok", "PASS", "decided", "written"), "good"),
     **dict.fromkeys(("unhealthy", "dead", "exited", "unreachable", "recovering", "candidate", "stalled", "replaced"), "bad"),
     **dict.fromkeys(("MISSING", "FAIL"), "bad"),
@@ -30,29 +30,29 @@ STYLE_OF = {
 }
 
 
-def show_result(result: Any, options: Common, stream: TextIO | None = None) -> None:
+def show_result(result: Any, options: GlobalOptions, stream: TextIO | None = None) -> None:
     """Print a result in the requested form. A result with a `view` attribute names the module of `views` that draws it.
 
     Raises: BrokenPipeError if the output has been closed.
     """
-    output = console(stream or sys.stdout, color=options.color, plain=options.plain)
+    output = create_console(stream or sys.stdout, color=options.color, plain=options.plain)
     view = import_module(f"votesync_cli.views.{result.view}") if hasattr(result, "view") else None
     if options.plain:
-        sentences = view.spoken(result) if view else words(result.page)
-        print_lines(output, (part for line in sentences for part in folded(line, output.width)))
+        sentences = view.spoken(result) if view else page_in_words(result.page)
+        print_lines(output, (part for line in sentences for part in wrap_line(line, output.width)))
     elif view:
         print_lines(output, view.lines(result, output))
     else:
         print_lines(output, page_lines(result.page, output))
 
 
-def page_lines(page: Iterable[Part], output: Console) -> Iterator[str]:
+def page_lines(page: Iterable[PagePart], output: Console) -> Iterator[str]:
     """Yield the lines of a page, wrapped to the width of the console. Nothing is truncated."""
     for part in page:
         if isinstance(part, str):
             for line in part.split("\n"):
-                yield from folded(line, output.width)
-        elif isinstance(part, File):
+                yield from wrap_line(line, output.width)
+        elif isinstance(part, FileContent):
             yield part.text
         elif isinstance(part, Quote):
             yield from _format_quote(part, output.width)
@@ -60,16 +60,16 @@ def page_lines(page: Iterable[Part], output: Console) -> Iterator[str]:
             yield from _stack_rows(part, output.width)
         else:
             with output.capture() as capture:
-                output.print(grid(part, output.width))
+                output.print(build_rich_table(part, output.width))
             yield from (line.rstrip() for line in capture.get().splitlines())
 
 
-def text(page: Iterable[Part], width: int = WHOLE) -> str:
+def render_page_text(page: Iterable[PagePart], width: int = UNLIMITED_WIDTH) -> str:
     """Return a page as text without colours, as for a pipe or a file. By default, no line is wrapped."""
     return "".join(f"{line}\n" for line in page_lines(page, Console(file=io.StringIO(), width=width, color_system=None)))
 
 
-def folded(line: str, width: int, indent: str = "") -> list[str]:
+def wrap_line(line: str, width: int, indent: str = "") -> list[str]:
     """Wrap a sentence; words, including paths, are never broken."""
     if len(line) <= width:
         return [line]
@@ -87,7 +87,7 @@ def _fits(table: Table, width: int) -> bool:
     return sum(fixed) + gaps + min(last, MIN_TEXT_WIDTH) <= width
 
 
-def grid(table: Table, width: int) -> RichTable:
+def build_rich_table(table: Table, width: int) -> RichTable:
     """Build a rich table with one line per row, in which only the last column wraps. Bars come after the numbers."""
     rich_table = RichTable(box=None, padding=(0, 2, 0, 0), pad_edge=False, show_header=any(table.columns), header_style="bold")
     bar_column = sum(1 for name in table.columns if name in table.right)
@@ -99,7 +99,7 @@ def grid(table: Table, width: int) -> RichTable:
     free_width = width - sum(_column_widths(table)) - 2 * len(table.columns)
     bar_width = max(MIN_BAR_WIDTH, min(MAX_BAR_WIDTH, free_width))
     for row, share in zip_longest(table.rows, table.bars):
-        cells = [Text(cell, STYLE_OF.get(cell.partition(" (")[0], "")) for cell in row]
+        cells = [Text(cell, CELL_STYLES.get(cell.partition(" (")[0], "")) for cell in row]
         if share is not None:
             cells.insert(bar_column, Text("█" * round(share * bar_width), "yes"))
         rich_table.add_row(*cells)
@@ -112,7 +112,7 @@ def _stack_rows(table: Table, width: int) -> Iterator[str]:
     for row in table.rows:
         cells = zip(labels, row, strict=True)
         labelled = "  ".join(f"{name}\xa0{cell}" for name, cell in cells if cell not in {"", "-"})
-        yield from (line.replace("\xa0", " ") for line in folded(labelled, width, "  "))
+        yield from (line.replace("\xa0", " ") for line in wrap_line(labelled, width, "  "))
 
 
 def _format_quote(quote: Quote, width: int) -> Iterator[str]:
@@ -126,17 +126,17 @@ def _format_quote(quote: Quote, width: int) -> Iterator[str]:
             yield from textwrap.wrap(labelled, width, subsequent_indent=f"  {'':{label_width}} | ")
 
 
-def words(page: Iterable[Part]) -> Iterator[str]:
+def page_in_words(page: Iterable[PagePart]) -> Iterator[str]:
     """Yield the page for `--plain`: one fact per line, without symbols. Quotes are unchanged."""
     for part in page:
         if isinstance(part, Table):
             yield from (row_in_words(part.columns, row) for row in part.rows)
-        elif isinstance(part, File):
+        elif isinstance(part, FileContent):
             yield part.text
         elif isinstance(part, Quote):
             yield from (f"{label}: {line}" for label, line in part.lines)
         else:
-            yield from (spelled_out(line.strip(BARS + " ")) for line in part.split("\n") if line.strip())
+            yield from (spell_out_symbols(line.strip(SPARKLINE_BARS + " ")) for line in part.split("\n") if line.strip())
 
 
 def row_in_words(columns: tuple[str, ...], row: tuple[str, ...]) -> str:
@@ -144,4 +144,4 @@ def row_in_words(columns: tuple[str, ...], row: tuple[str, ...]) -> str:
     labelled = [f"{name} {cell}".strip() for name, cell in zip(columns, row, strict=True) if cell not in {"", "-"}]
     subject = "".join(labelled[:1])
     facts = "; ".join(labelled[1:])
-    return spelled_out(": ".join(filter(None, [subject, facts])))
+    return spell_out_symbols(": ".join(filter(None, [subject, facts])))

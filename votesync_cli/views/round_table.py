@@ -12,10 +12,10 @@ from rich.table import Table
 from rich.text import Text
 
 from votesync_cli.result import plural
-from votesync_cli.views.rounds import endings
+from votesync_cli.views.rounds import describe_outcome
 from votesync_cli.votes.blocks import Block
 from votesync_cli.votes.rounds import RoundView
-from votesync_cli.votes.text import nodes_text
+from votesync_cli.votes.text import format_nodes
 from votesync_cli.votes.voters import VoterHistory
 from votesync_cli.votes.wording import REJECTION_REASONS
 
@@ -139,10 +139,10 @@ def describe_votes(view: RoundView, voters: Sequence[int] | None) -> Text:
         lines.append(Text(f"no: {node} ({_escape(REJECTION_REASONS.get(reason, reason))})", "no"))
     if missing:
         lines.append(Text(f"no answer: {', '.join(map(str, missing))}", "late"))
-    lines += [Text(note, "event") for note in endings(view)]
+    lines += [Text(note, "event") for note in describe_outcome(view)]
     for writer in sorted({turn.stand_in for turn in view.turns if turn.stand_in is not None}):
         owners = sorted({turn.owner for turn in view.turns if turn.stand_in == writer})
-        lines.append(Text(f"node {writer} wrote in place of {nodes_text(owners)}", "event"))
+        lines.append(Text(f"node {writer} wrote in place of {format_nodes(owners)}", "event"))
     return Text("\n").join(lines)
 
 

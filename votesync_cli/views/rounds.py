@@ -12,11 +12,11 @@ from datetime import tzinfo
 from typing import Literal, NamedTuple
 
 from votesync_cli.result import plural
-from votesync_cli.views.terminal import WHOLE
-from votesync_cli.votes.events import Happening
-from votesync_cli.votes.rounds import KINDS, RoundView, VoteView
-from votesync_cli.votes.text import clock, count, duration, nodes_text, spelled_out
-from votesync_cli.votes.wording import describe_rejection, fold, mood, sentence
+from votesync_cli.views.terminal import UNLIMITED_WIDTH
+from votesync_cli.votes.events import ClusterEvent
+from votesync_cli.votes.rounds import VOTE_KINDS, RoundView, VoteView
+from votesync_cli.votes.text import format_count, format_duration, format_nodes, format_time_of_day, spell_out_symbols
+from votesync_cli.votes.wording import describe_group, describe_rejection, event_severity, group_similar_events
 
 VOTE_SYMBOLS = {"yes": "✓", "late": "~", "no": "✗", "silent": "·"}
 VOTE_PHRASES = {"yes": "voted yes", "late": "voted yes after the decision", "silent": "did not answer"}
@@ -24,7 +24,7 @@ SILENT = VoteView("silent")
 LEGEND = "✓ yes  ~ late yes  ✗ no  · no answer  2(0) node 0 wrote for node 2"
 DELAY_LEGEND = "  2+9ms two messages, 9ms after the first of the round"
 
-Styled = tuple[str, str]  # a line and its style; without a style, only its symbols are coloured
+StyledLine = tuple[str, str]  # a line and its style; without a style, only its symbols are coloured
 
 
 class Layout(NamedTuple):
@@ -58,10 +58,10 @@ class RoundColumn(NamedTuple):
     subtitle: str = ""
 
 
-class RoundTable:
+class DenseTable:
     """Formats each round as one row, in the most detailed layout that fits on `width` columns."""
 
-    def __init__(self, nodes: Sequence[int], width: int = WHOLE, zone: tzinfo | None = None) -> None:
+    def __init__(self, nodes: Sequence[int], width: int = UNLIMITED_WIDTH, zone: tzinfo | None = None) -> None:
         self.width = width
         self._nodes = nodes
         self._zone = zone
@@ -75,23 +75,23 @@ class RoundTable:
         ids = [str(node) for node in self._nodes]
         columns = []
         if layout.time:
-            columns.append(RoundColumn("time", 12, lambda view: clock(view.ts, self._zone)))
+            columns.append(RoundColumn("time", 12, lambda view: format_time_of_day(view.ts, self._zone)))
         columns.append(RoundColumn(" round", 6, lambda view: f"{view.round:>6}"))
         columns.append(RoundColumn("term", 4, lambda view: f"{'?' if view.term is None else view.term:>4}"))
         columns.append(RoundColumn("lead", 4, lambda view: f"{_format_leader(view):>4}"))
         if layout.messages == "total":
-            columns.append(RoundColumn(" msgs", 5, lambda view: f"{count(view.count):>5}"))
+            columns.append(RoundColumn(" msgs", 5, lambda view: f"{format_count(view.count):>5}"))
         else:
             cell_width = MESSAGE_CELL_WIDTHS[layout.messages]
             width = max(len("messages"), (cell_width + 1) * len(ids) - 1)
             subtitle = " ".join(f"{name:<{cell_width}}" for name in ids)
             columns.append(RoundColumn("messages", width, self._format_messages, subtitle))
         columns.append(self._votes_column(layout.votes, ids))
-        columns.append(RoundColumn("quorum", 6, lambda view: f"{duration(view.quorum_us):>6}"))
+        columns.append(RoundColumn("quorum", 6, lambda view: f"{format_duration(view.quorum_us):>6}"))
         if layout.messages == "exact":
             columns.append(RoundColumn("bytes", 16, lambda view: "-" if view.size is None else f"{view.start}+{view.size}"))
         else:
-            columns.append(RoundColumn("  bytes", 7, lambda view: f"{count(view.size):>7}"))
+            columns.append(RoundColumn("  bytes", 7, lambda view: f"{format_count(view.size):>7}"))
         return columns
 
     def _votes_column(self, form: str, ids: Sequence[str]) -> RoundColumn:
@@ -126,7 +126,7 @@ class RoundTable:
         subtitles = "".join(f"{column.subtitle:<{column.width}}  " for column in self._columns).rstrip()
         return [titles, subtitles] if subtitles else [titles]
 
-    def row(self, view: RoundView) -> list[Styled]:
+    def row(self, view: RoundView) -> list[StyledLine]:
         """Return the line of a round, followed by its notes if they do not fit on that line."""
         cells = "".join(f"{column.cell(view)[: column.width]:<{column.width}}  " for column in self._columns)
         line = cells + _format_writers(view, self.width - self._used_width)
@@ -135,18 +135,18 @@ class RoundTable:
             return [(f"{line}  {notes}".rstrip(), "")]
         return [(line, ""), *((part, "") for part in self._wrap(f"{'':7}└ ", notes))]
 
-    def happenings(self, items: Sequence[Happening]) -> list[Styled]:
+    def event_lines(self, items: Sequence[ClusterEvent]) -> list[StyledLine]:
         """Return the events between two rounds; what several nodes report is printed once."""
         lines = []
-        for group in fold(items):
-            event = group.happening
-            prefix = f"── {clock(event.ts, self._zone)}  " if self.width >= 80 else "── "
-            has_term = event.kind != "leader" and event.before.term >= 0  # the log of the links has no terms
+        for group in group_similar_events(items):
+            event = group.event
+            prefix = f"── {format_time_of_day(event.ts, self._zone)}  " if self.width >= 80 else "── "
+            has_term = event.kind != "leader" and event.position_before.term >= 0  # the log of the links has no terms
             term = f"  [term {event.term}]" if has_term else ""
-            lines += [(part, mood(event)) for part in self._wrap(prefix, sentence(group) + term)]
+            lines += [(part, event_severity(event)) for part in self._wrap(prefix, describe_group(group) + term)]
         return lines
 
-    def sampled(self, rate: float, every: int) -> str:
+    def sampling_note(self, rate: float, every: int) -> str:
         """Return the note that not every round is shown."""
         return f"── {round(rate):,} rounds/s, showing {_describe_sample(every)}"
 
@@ -158,15 +158,15 @@ class RoundTable:
             if share is None:
                 cells.append("·")
             elif form == "exact":
-                cells.append(f"{share.many}@{share.earliest}")
+                cells.append(f"{share.message_count}@{share.earliest}")
             elif form == "since" and share.earliest > round_earliest:
-                cells.append(f"{share.many}+{duration(share.earliest - round_earliest)}")
+                cells.append(f"{share.message_count}+{format_duration(share.earliest - round_earliest)}")
             else:
-                cells.append(str(share.many))
+                cells.append(str(share.message_count))
         return " ".join(cell.ljust(MESSAGE_CELL_WIDTHS[form]) for cell in cells)
 
     def _list_notes(self, view: RoundView) -> list[str]:
-        notes = endings(view)
+        notes = describe_outcome(view)
         if self._layout.votes != "full":  # a full vote already has its reason
             notes += _describe_no_votes(view)
         return notes + _describe_attempts(view)
@@ -180,7 +180,7 @@ class RoundTable:
 def _format_leader(view: RoundView) -> str:
     if view.leader is None:
         return "?"
-    return f"{view.leader}→{view.finisher}" if view.inherited else str(view.leader)
+    return f"{view.leader}→{view.finisher}" if view.is_inherited else str(view.leader)
 
 
 def _format_vote(vote: VoteView) -> str:
@@ -189,7 +189,7 @@ def _format_vote(vote: VoteView) -> str:
         return symbol + vote.reason
     if vote.us is None:
         return symbol
-    return symbol + duration(vote.us)
+    return symbol + format_duration(vote.us)
 
 
 def _count_yes_votes(view: RoundView) -> int:
@@ -222,7 +222,7 @@ def _format_writers(view: RoundView, width: int) -> str:
     return text
 
 
-def endings(view: RoundView) -> list[str]:
+def describe_outcome(view: RoundView) -> list[str]:
     """Return a note if a round did not end in the usual way, or else an empty list."""
     match view.state:
         case "replaced":
@@ -233,12 +233,12 @@ def endings(view: RoundView) -> list[str]:
             return ["proposed; not known to be decided"]
         case _ if view.leader is None:
             return [f"proposal not found in the logs; node {view.finisher} saw it written in term {view.finished_term}"]
-        case _ if view.inherited:
+        case _ if view.is_inherited:
             return [f"completed by node {view.finisher} in term {view.finished_term}"]
     return []
 
 
-class Sentences:
+class SentenceRenderer:
     """Formats each round or event as one sentence, for `--plain`."""
 
     def __init__(self, zone: tzinfo | None = None) -> None:
@@ -248,17 +248,20 @@ class Sentences:
         """Return no lines: sentences need no header."""
         return []
 
-    def row(self, view: RoundView) -> list[Styled]:
+    def row(self, view: RoundView) -> list[StyledLine]:
         """Return the sentence for a round: who proposed what, who voted how, and who wrote it."""
         term = "" if view.term is None else f", term {view.term}"
-        summary = "; ".join([*_describe_vote(view), *_describe_writes(view), *endings(view)])
-        return [(spelled_out(f"{clock(view.ts, self._zone)[:8]} round {view.round}{term}: {summary}"), "")]
+        summary = "; ".join([*_describe_vote(view), *_describe_writes(view), *describe_outcome(view)])
+        return [(spell_out_symbols(f"{format_time_of_day(view.ts, self._zone)[:8]} round {view.round}{term}: {summary}"), "")]
 
-    def happenings(self, items: Sequence[Happening]) -> list[Styled]:
+    def event_lines(self, items: Sequence[ClusterEvent]) -> list[StyledLine]:
         """Return the events between two rounds."""
-        return [(f"{clock(group.happening.ts, self._zone)[:8]} {spelled_out(sentence(group))}", "") for group in fold(items)]
+        return [
+            (f"{format_time_of_day(group.event.ts, self._zone)[:8]} {spell_out_symbols(describe_group(group))}", "")
+            for group in group_similar_events(items)
+        ]
 
-    def sampled(self, rate: float, every: int) -> str:
+    def sampling_note(self, rate: float, every: int) -> str:
         """Return the note that not every round is shown."""
         return f"{round(rate):,} rounds a second, showing {_describe_sample(every)}"
 
@@ -270,17 +273,17 @@ def _describe_vote(view: RoundView) -> list[str]:
     if view.leader is not None:
         proposal = f"node {view.leader} {proposal}"
     if view.messages:
-        shares = ", ".join(f"{share.many} from node {node}" for node, share in sorted(view.messages.items()))
+        shares = ", ".join(f"{share.message_count} from node {node}" for node, share in sorted(view.messages.items()))
         proposal += f" ({shares})"
     phrases = [proposal]
-    for kind in KINDS:
+    for kind in VOTE_KINDS:
         nodes = sorted(node for node, vote in view.votes.items() if vote.kind == kind)
         if kind == "no":
             phrases += _describe_no_votes(view)
         elif nodes:
-            phrases.append(f"{nodes_text(nodes)} {VOTE_PHRASES[kind]}")
+            phrases.append(f"{format_nodes(nodes)} {VOTE_PHRASES[kind]}")
     if view.quorum_us is not None:
-        phrases.append(f"majority after {duration(view.quorum_us)}")
+        phrases.append(f"majority after {format_duration(view.quorum_us)}")
     return phrases
 
 

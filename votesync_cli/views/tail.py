@@ -11,14 +11,14 @@ from typing import Any
 
 from rich.console import Console
 
-from votesync_cli.views.page import folded
+from votesync_cli.views.page import wrap_line
 from votesync_cli.views.round_table import MIN_WIDTH, TITLE, MessageTable
-from votesync_cli.views.rounds import RoundTable, Sentences, Styled
-from votesync_cli.views.terminal import PIPED, WHOLE, painted, print_lines
-from votesync_cli.votes.events import Happening
-from votesync_cli.votes.rounds import Item, RoundView
+from votesync_cli.views.rounds import DenseTable, SentenceRenderer, StyledLine
+from votesync_cli.views.terminal import PIPE_TABLE_WIDTH, UNLIMITED_WIDTH, colorize, print_lines
+from votesync_cli.votes.events import ClusterEvent
+from votesync_cli.votes.rounds import RoundView, StreamItem
 from votesync_cli.votes.sampling import Sampler
-from votesync_cli.votes.wording import likeness
+from votesync_cli.votes.wording import similarity_key
 
 MAX_TABLE_NODES = 9  # above this, a round's votes and messages fill the screen
 MAX_TABLE_ROUNDS = 200  # of logs that are read to their end
@@ -27,7 +27,7 @@ DENSE_ABOVE = 20  # rounds per second above which the table scrolls too fast to 
 TABLE_BELOW = 5  # rounds per second below which it comes back
 
 
-class TailTable:
+class TailPrinter:
     """Prints rounds and events. Routine events are printed only if `requested_kinds` names them.
 
     With a `table`, rounds are its rows while `is_dense` is false. Dense lines are not laid out by `rich.table`, which takes
@@ -38,7 +38,7 @@ class TailTable:
         self,
         console: Console,
         nodes: Sequence[int],
-        asked: frozenset[str],
+        requested_kinds: frozenset[str],
         zone: tzinfo | None = None,
         *,
         plain: bool = False,
@@ -47,35 +47,37 @@ class TailTable:
         self.is_dense = table is None
         self._console = console
         self._nodes = nodes
-        self._requested_kinds = asked
+        self._requested_kinds = requested_kinds
         self._zone = zone
         self._table = table
-        self._renderer: RoundTable | Sentences = Sentences(zone) if plain else RoundTable(nodes, self._width, zone)
+        self._renderer: DenseTable | SentenceRenderer = (
+            SentenceRenderer(zone) if plain else DenseTable(nodes, self._width, zone)
+        )
         self._printed_since_round: set[tuple[Any, ...]] = set()
         self._has_title = False
         self._has_legend = plain
         self._lines_since_header: int | None = None  # None: the next dense line needs a header
 
-    def items(self, items: Iterable[Item]) -> None:
+    def print_items(self, items: Iterable[StreamItem]) -> None:
         """Print rounds and the events between them.
 
         Raises: BrokenPipeError.
         """
-        if isinstance(self._renderer, RoundTable) and self._renderer.width != self._width:
-            self._renderer = RoundTable(self._nodes, self._width, self._zone)
+        if isinstance(self._renderer, DenseTable) and self._renderer.width != self._width:
+            self._renderer = DenseTable(self._nodes, self._width, self._zone)
             self._lines_since_header = None
         lines = []
-        for _, group in groupby(filter(self._is_wanted, items), key=lambda item: isinstance(item, Happening)):
+        for _, group in groupby(filter(self._is_wanted, items), key=lambda item: isinstance(item, ClusterEvent)):
             members = list(group)
-            if events := [item for item in members if isinstance(item, Happening)]:
-                lines += self._render_between_rounds(self._renderer.happenings(events))
+            if events := [item for item in members if isinstance(item, ClusterEvent)]:
+                lines += self._render_between_rounds(self._renderer.event_lines(events))
             for view in (item for item in members if isinstance(item, RoundView)):
                 lines += self._render_round(view)
         print_lines(self._console, lines)
 
-    def sampled(self, sampler: Sampler) -> None:
+    def print_sampling_note(self, sampler: Sampler) -> None:
         """Print that not every round is shown, and how many there are."""
-        self.print_note(self._renderer.sampled(sampler.rate, sampler.every))
+        self.print_note(self._renderer.sampling_note(sampler.rate, sampler.interval))
 
     def print_note(self, text: str) -> None:
         """Print a line about the output itself."""
@@ -87,16 +89,16 @@ class TailTable:
 
     @property
     def _width(self) -> int:
-        return PIPED if self._console.width == WHOLE else self._console.width
+        return PIPE_TABLE_WIDTH if self._console.width == UNLIMITED_WIDTH else self._console.width
 
-    def _is_wanted(self, item: Item) -> bool:
+    def _is_wanted(self, item: StreamItem) -> bool:
         """Return whether to print an item: an event is not repeated before the next round."""
-        if not isinstance(item, Happening):
+        if not isinstance(item, ClusterEvent):
             self._printed_since_round.clear()
             return True
-        if item.kind not in self._requested_kinds and item.is_minor:
+        if item.kind not in self._requested_kinds and item.is_routine:
             return False
-        key = (*likeness(item), item.node)
+        key = (*similarity_key(item), item.node)
         is_repeated = key in self._printed_since_round
         self._printed_since_round.add(key)
         return not is_repeated
@@ -104,7 +106,7 @@ class TailTable:
     def _close_table(self) -> list[str]:
         return [] if self._table is None else self._table.close()
 
-    def _render_between_rounds(self, lines: Sequence[Styled]) -> list[str]:
+    def _render_between_rounds(self, lines: Sequence[StyledLine]) -> list[str]:
         return [*self._close_table(), *self._paint(lines)]
 
     def _render_round(self, view: RoundView) -> list[str]:
@@ -118,32 +120,32 @@ class TailTable:
     def _render_dense_header(self) -> list[str]:
         """Return the legend before the first dense line, and the header once per screen."""
         lines = []
-        if not self._has_legend and isinstance(self._renderer, RoundTable):
+        if not self._has_legend and isinstance(self._renderer, DenseTable):
             lines.append(self._renderer.legend())
             self._has_legend = True
         screen = max(10, self._console.height - 4)
         if self._lines_since_header is None or (self._console.is_terminal and self._lines_since_header >= screen):
-            lines += [painted(self._console, line, "bold") for line in self._renderer.header()]
+            lines += [colorize(self._console, line, "bold") for line in self._renderer.header()]
             self._lines_since_header = 0
         return lines
 
-    def _paint(self, lines: Sequence[Styled]) -> list[str]:
+    def _paint(self, lines: Sequence[StyledLine]) -> list[str]:
         if self._lines_since_header is not None:
             self._lines_since_header += len(lines)
-        return [painted(self._console, part, style) for line, style in lines for part in folded(line, self._console.width)]
+        return [colorize(self._console, part, style) for line, style in lines for part in wrap_line(line, self._console.width)]
 
 
 class DenseWhenFast:
     """Switches a followed log to dense lines while rounds come too fast to read, and back afterwards."""
 
-    def __init__(self, output: TailTable, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, output: TailPrinter, clock: Callable[[], float] = time.monotonic) -> None:
         self._output = output
         self._clock = clock
         self._printed_at: deque[float] = deque(maxlen=int(DENSE_ABOVE * RATE_WINDOW) + 1)
-        self.sampled = output.sampled
+        self.print_sampling_note = output.print_sampling_note
         self.finish = output.finish
 
-    def items(self, items: Sequence[Item]) -> None:
+    def print_items(self, items: Sequence[StreamItem]) -> None:
         """Print items in the form that suits the rate of the last seconds."""
         now = self._clock()
         self._printed_at.extend(now for item in items if isinstance(item, RoundView))
@@ -153,19 +155,19 @@ class DenseWhenFast:
             self._output.is_dense = True
         elif rate < TABLE_BELOW:
             self._output.is_dense = False
-        self._output.items(items)
+        self._output.print_items(items)
 
 
 class DenseWhenLong:
     """Holds back the first rounds of a log that is read to its end, and prints dense lines if there are many."""
 
-    def __init__(self, output: TailTable) -> None:
+    def __init__(self, output: TailPrinter) -> None:
         self._output = output
-        self._held: list[Item] = []
+        self._held: list[StreamItem] = []
         self._round_count = 0
-        self.sampled = output.sampled
+        self.print_sampling_note = output.print_sampling_note
 
-    def items(self, items: Sequence[Item]) -> None:
+    def print_items(self, items: Sequence[StreamItem]) -> None:
         """Print items, or hold them back until it is clear which form they get."""
         self._held += items
         self._round_count += sum(1 for item in items if isinstance(item, RoundView))
@@ -184,4 +186,4 @@ class DenseWhenLong:
     def _print_held(self) -> None:
         held = self._held
         self._held = []
-        self._output.items(held)
+        self._output.print_items(held)

@@ -20,31 +20,31 @@ from rich.theme import Theme
 from node_runtime import platform
 from votesync_cli import streams
 
-WHOLE = 100_000  # for a pipe, so that no line is wrapped
-PIPED = 120  # for tables that would fill any width, in a pipe without COLUMNS
+UNLIMITED_WIDTH = 100_000  # for a pipe, so that no line is wrapped
+PIPE_TABLE_WIDTH = 120  # for tables that would fill any width, in a pipe without COLUMNS
 STYLES = {"yes": "cyan", "good": "bold cyan", "late": "yellow", "event": "yellow", "no": "bold magenta", "bad": "bold magenta"}
-MARKS = re.compile(r"(?P<yes>[✓◆★▪][\w.]*)|(?P<late>[~○][\w.]*)|(?P<no>✗[\w.-]*)|(?P<event>[■█])")
+SYMBOL_PATTERN = re.compile(r"(?P<yes>[✓◆★▪][\w.]*)|(?P<late>[~○][\w.]*)|(?P<no>✗[\w.-]*)|(?P<event>[■█])")
 
 
 verbatim_console = partial(Console, theme=Theme(STYLES), highlight=False, markup=False, emoji=False)
 
 
-def console(stream: TextIO, *, color: bool, plain: bool = False) -> Console:
+def create_console(stream: TextIO, *, color: bool, plain: bool = False) -> Console:
     """Return a rich console without markup. Its width is that of the terminal, or COLUMNS, or unlimited.
 
     Sentences of `--plain` in a pipe are for programs, and never wrapped.
     """
-    if isinstance(stream, io.TextIOWrapper) and stream.errors != streams.JSON:
-        stream.reconfigure(errors=streams.SIGNS)
+    if isinstance(stream, io.TextIOWrapper) and stream.errors != streams.JSON_ERRORS:
+        stream.reconfigure(errors=streams.ASCII_ERRORS)
     is_terminal = stream.isatty()
-    color = color and is_terminal and platform.understands_escapes(stream)
+    color = color and is_terminal and platform.enable_ansi_escapes(stream)
     columns = os.environ.get("COLUMNS", "")
     if is_terminal:
         width = None  # rich measures it
     elif columns.isdecimal() and not plain:
-        width = int(columns) or WHOLE
+        width = int(columns) or UNLIMITED_WIDTH
     else:
-        width = WHOLE
+        width = UNLIMITED_WIDTH
     return verbatim_console(file=stream, width=width, force_terminal=is_terminal, color_system="standard" if color else None)
 
 
@@ -57,10 +57,10 @@ def print_lines(output: Console, lines: Iterable[str]) -> None:
     output.file.flush()
 
 
-def painted(output: Console, line: str, style: str = "") -> str:
+def colorize(output: Console, line: str, style: str = "") -> str:
     """Return the line in a style. Without a style, colour only the symbols in it."""
     if output.color_system is None:
         return line
     if style:
         return output.get_style(style).render(line, color_system=ColorSystem.STANDARD)
-    return MARKS.sub(lambda match: painted(output, match[0], str(match.lastgroup)), line)
+    return SYMBOL_PATTERN.sub(lambda match: colorize(output, match[0], str(match.lastgroup)), line)

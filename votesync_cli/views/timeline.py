@@ -12,12 +12,12 @@ from typing import NamedTuple
 
 from rich.console import Console
 
-from votesync_cli.insight.timeline.diagram import STATES, Arrow, Bar, Mark, Timeline
-from votesync_cli.insight.timing import turns_text
-from votesync_cli.views.page import folded
-from votesync_cli.views.terminal import WHOLE, painted
+from votesync_cli.insight.timeline.diagram import PROCESS_STATES, Arrow, Bar, DiagramPoint, Timeline
+from votesync_cli.insight.timing import describe_turns
+from votesync_cli.views.page import wrap_line
+from votesync_cli.views.terminal import UNLIMITED_WIDTH, colorize
 from votesync_cli.votes.events import Election, Fault, Grant, Heal, Vote
-from votesync_cli.votes.text import duration, nodes_text, spelled_out
+from votesync_cli.votes.text import format_duration, format_nodes, spell_out_symbols
 
 # The underscores keep an entry on one line, and are printed as spaces.
 LEGEND = "■_ballot  ●_vote  ○_late_vote  ◆_decided  █_writing  ▪_written  ★_elected  ✗_problem  ╎_fault"
@@ -36,8 +36,8 @@ class DiagramRow(NamedTuple):
     """A line of the diagram. The flags mark the lines that the keys of the full-screen view jump to."""
 
     line: str
-    begins: bool = False
-    violated: bool = False
+    starts_round: bool = False
+    is_violation: bool = False
 
 
 class DiagramItem(NamedTuple):
@@ -49,44 +49,46 @@ class DiagramItem(NamedTuple):
     t: int
     order: int
     lane: int
-    sign: str
+    symbol: str
     text: str
     round: int | None = None
-    others: Sequence[int] = ()
-    other_sign: str = ""
+    other_lanes: Sequence[int] = ()
+    other_symbol: str = ""
 
 
 def lines(timeline: Timeline, output: Console) -> Iterator[str]:
     """Yield the lines of the diagram, starting with its legend and the names of its lanes."""
     drawing = TextDiagram(timeline, output.width)
-    return (painted(output, line) for line in chain(drawing.head, (row.line for row in drawing.rows())))
+    return (colorize(output, line) for line in chain(drawing.header_lines, (row.line for row in drawing.rows())))
 
 
 def spoken(timeline: Timeline) -> Iterator[str]:
     """Yield the events in words, one per line."""
-    yield from map(spelled_out, timeline.notes)
-    for item in items(timeline):
+    yield from map(spell_out_symbols, timeline.notes)
+    for item in list_diagram_items(timeline):
         lane = timeline.lanes[item.lane] if item.lane >= 0 else "violation of"
         subject = "" if item.text.startswith((f"{lane} ", f"{lane}: ")) else f"{lane}: "
         round_text = f", round {item.round}" if item.round is not None else ""
-        yield spelled_out(f"at {item.t / 1e6:.4f} s{round_text}: {subject}{item.text}")
+        yield spell_out_symbols(f"at {item.t / 1e6:.4f} s{round_text}: {subject}{item.text}")
 
 
 # --- the items of the diagram ---
 
 
-def items(timeline: Timeline) -> list[DiagramItem]:
+def list_diagram_items(timeline: Timeline) -> list[DiagramItem]:
     """Return all items in the order of time."""
     arrows: dict[tuple[str, int | None], list[Arrow]] = defaultdict(list)
     for arrow in timeline.arrows:
         arrows[arrow.kind, arrow.round].append(arrow)
-    entries = [item for mark in timeline.marks if (item := _item_for_mark(mark, arrows, timeline)) is not None]
+    entries = [item for mark in timeline.points if (item := _item_for_mark(mark, arrows, timeline)) is not None]
     grant_arrows = [arrow for arrow in timeline.arrows if arrow.kind in ("grant", "pass")]
     granting_lanes = {(arrow.round, arrow.to, arrow.arrives): arrow.lane for arrow in grant_arrows}
     entries += [_item_for_bar(bar, granting_lanes.get((bar.round, bar.lane, bar.start)), timeline) for bar in timeline.bars]
     for band in timeline.bands:
         if band.kind == "paused" or (band.kind == "down" and not timeline.has_votes):
-            entries.append(DiagramItem(band.start, 4, band.lane, "✗", f"{band.text}, for {duration(band.end - band.start)}"))
+            entries.append(
+                DiagramItem(band.start, 4, band.lane, "✗", f"{band.text}, for {format_duration(band.end - band.start)}")
+            )
     entries += [
         DiagramItem(violation.start, 0, -1, "", f"{violation.rule}: {violation.text}", violation.round)
         for violation in timeline.violations
@@ -94,7 +96,9 @@ def items(timeline: Timeline) -> list[DiagramItem]:
     return sorted(entries, key=lambda item: (item.t, item.order))
 
 
-def _item_for_mark(mark: Mark, arrows: dict[tuple[str, int | None], list[Arrow]], timeline: Timeline) -> DiagramItem | None:
+def _item_for_mark(
+    mark: DiagramPoint, arrows: dict[tuple[str, int | None], list[Arrow]], timeline: Timeline
+) -> DiagramItem | None:
     def make_item(
         order: int, symbol: str, others: Sequence[int] = (), other_symbol: str = "", text: str = mark.text
     ) -> DiagramItem:
@@ -112,7 +116,7 @@ def _item_for_mark(mark: Mark, arrows: dict[tuple[str, int | None], list[Arrow]]
             return make_item(3, "◆", senders("vote"), "●")
         case "written":
             late = senders("late")
-            late_note = f"; {nodes_text(late)} voted after the decision" if late else ""
+            late_note = f"; {format_nodes(late)} voted after the decision" if late else ""
             return make_item(6, "▪", late, "○", mark.text + late_note)
         case "vote" if isinstance(mark.event, Vote) and not mark.event.ok:
             return make_item(2, "✗", [arrow.to for arrow in arrows["refusal", mark.round] if arrow.lane == mark.lane])
@@ -144,7 +148,7 @@ def _item_for_mark(mark: Mark, arrows: dict[tuple[str, int | None], list[Arrow]]
 
 
 def _item_for_bar(bar: Bar, granting_lane: int | None, timeline: Timeline) -> DiagramItem:
-    length = duration(bar.end - bar.start)
+    length = format_duration(bar.end - bar.start)
     if not timeline.has_votes:
         if bar.sure:
             text = f"{timeline.lanes[bar.lane]} is in the critical section for {length}"
@@ -153,7 +157,7 @@ def _item_for_bar(bar: Bar, granting_lane: int | None, timeline: Timeline) -> Di
         return DiagramItem(bar.start, 5, bar.lane, "█", text, bar.round)
     if not bar.sure:
         length = f"about {length}"
-    text = f"may write for {length} ({turns_text(bar.turn, bar.upto)})"
+    text = f"may write for {length} ({describe_turns(bar.turn, bar.upto)})"
     other_lanes = () if granting_lane is None else (granting_lane,)
     return DiagramItem(bar.start, 5, bar.lane, "█", text, bar.round, other_lanes, "•")
 
@@ -164,7 +168,7 @@ def _item_for_bar(bar: Bar, granting_lane: int | None, timeline: Timeline) -> Di
 class TextDiagram:
     """Draws the diagram within `width` terminal columns."""
 
-    def __init__(self, timeline: Timeline, width: int = WHOLE) -> None:
+    def __init__(self, timeline: Timeline, width: int = UNLIMITED_WIDTH) -> None:
         self._timeline = timeline
         self._width = width
         width_per_lane = (width - LEFT_WIDTH - MIN_TEXT_WIDTH) // max(1, len(timeline.lanes))
@@ -172,24 +176,24 @@ class TextDiagram:
         self._text_width = max(12, width - LEFT_WIDTH - self._lane_width * len(timeline.lanes) - 1)
 
     @property
-    def head(self) -> list[str]:
+    def header_lines(self) -> list[str]:
         """The notes, the legend and the names of the lanes."""
         titles = map(self._lane_title, self._timeline.lanes)
         names = "".join(f"{title:^{self._lane_width}}"[: self._lane_width] for title in titles)
         entries = LEGEND if self._timeline.has_votes else CUSTOM_LEGEND
-        legend = [line.replace("_", " ") for line in folded(entries, self._width)]
+        legend = [line.replace("_", " ") for line in wrap_line(entries, self._width)]
         heading = f"{'seconds':>10}  {'round':<6}{names}".rstrip()
         return [*self._timeline.notes, *legend, heading[: self._width]]
 
     def rows(self) -> Iterator[DiagramRow]:
         """Yield one line per event, or more if its text needs them."""
-        state = Lanes(self._timeline)
-        for item in items(self._timeline):
+        state = LaneStates(self._timeline)
+        for item in list_diagram_items(self._timeline):
             round_label = f"r{item.round}" if item.round is not None else ""
-            first, *more = folded(item.text, self._text_width)
+            first, *more = wrap_line(item.text, self._text_width)
             lanes = self._draw_lanes(item, state)
             line = f"{item.t / 1e6:>10.4f}  {round_label:<6}{lanes} {first}"
-            yield DiagramRow(line[: self._width], item.sign == "■", item.lane < 0)
+            yield DiagramRow(line[: self._width], item.symbol == "■", item.lane < 0)
             for text in more:
                 background = "".join(self._draw_background(item.t, state))
                 yield DiagramRow(f"{'':{LEFT_WIDTH}}{background} {text}"[: self._width])
@@ -203,23 +207,23 @@ class TextDiagram:
             return name
         return lane[0] + name if self._lane_width > 2 or len(name) > 1 else name
 
-    def _draw_background(self, t: int, state: Lanes) -> list[str]:
+    def _draw_background(self, t: int, state: LaneStates) -> list[str]:
         """Return the characters of a row that shows only the state of each lane."""
         lane_count = len(self._timeline.lanes)
         row = [" "] * self._lane_width * lane_count
         for lane in range(lane_count):
-            row[self._center(lane)] = LANE_SYMBOLS[state.at(lane, t)]
+            row[self._center(lane)] = LANE_SYMBOLS[state.state_at(lane, t)]
         return row
 
     def _center(self, lane: int) -> int:
         return lane * self._lane_width + self._lane_width // 2
 
-    def _draw_lanes(self, item: DiagramItem, state: Lanes) -> str:
+    def _draw_lanes(self, item: DiagramItem, state: LaneStates) -> str:
         """Draw an item's symbol, and a horizontal line to the other lanes that are involved."""
         if item.lane < 0:  # a violation
             return "✗" * self._lane_width * len(self._timeline.lanes)
         row = self._draw_background(item.t, state)
-        other_lanes = [lane for lane in item.others if lane != item.lane]
+        other_lanes = [lane for lane in item.other_lanes if lane != item.lane]
         if other_lanes:
             left = self._center(min(item.lane, *other_lanes))
             right = self._center(max(item.lane, *other_lanes))
@@ -228,13 +232,13 @@ class TextDiagram:
                     row[column] = "─"
         for lane in other_lanes:
             side = 1 if lane > item.lane else -1
-            if not item.other_sign:
+            if not item.other_symbol:
                 row[self._center(lane)] = "▶" if side > 0 else "◀"
                 continue
-            row[self._center(lane)] = item.other_sign
+            row[self._center(lane)] = item.other_symbol
             if self._lane_width > 2:
                 row[self._center(item.lane) + side] = "◀" if side > 0 else "▶"
-        row[self._center(item.lane)] = item.sign
+        row[self._center(item.lane)] = item.symbol
         return "".join(row)
 
 
@@ -244,7 +248,7 @@ class _Span(NamedTuple):
     state: str
 
 
-class Lanes:
+class LaneStates:
     """Tracks the state of each lane. The times in successive calls of `state_at` must not decrease."""
 
     def __init__(self, timeline: Timeline) -> None:
@@ -252,11 +256,11 @@ class Lanes:
         for bar in timeline.bars:
             spans[bar.lane].append(_Span(bar.start, bar.end, "held"))
         for band in timeline.bands:
-            spans[band.lane].append(_Span(band.start, band.end, "down" if band.kind in STATES else "fault"))
+            spans[band.lane].append(_Span(band.start, band.end, "down" if band.kind in PROCESS_STATES else "fault"))
         self._upcoming = [sorted(lane_spans, reverse=True) for lane_spans in spans]
         self._active: list[list[_Span]] = [[] for _ in timeline.lanes]
 
-    def at(self, lane: int, t: int) -> str:
+    def state_at(self, lane: int, t: int) -> str:
         """Return the state of a lane at a time: "held" (it may write), "down", "fault" or ""."""
         upcoming = self._upcoming[lane]
         active = self._active[lane]

@@ -41,16 +41,16 @@ class FileRound:
     """
 
     start: int
-    first: int
+    first_line: int
     end: int | None
-    last: int | None
+    last_line: int | None
     ordinal: int
     blocks: tuple[Block, ...]
     block: Block | None = None
     is_separator: bool = False
 
 
-def rounds_in(lines: Iterable[bytes]) -> Iterator[FileRound]:
+def parse_file_rounds(lines: Iterable[bytes]) -> Iterator[FileRound]:
     """Yield the rounds of a file. Lines that are neither part of a block nor a separator are counted but otherwise ignored."""
     session_counts: Counter[str] = Counter()
     round_lines: list[bytes] = []
@@ -91,7 +91,7 @@ def _parse_blocks(data: bytes, start: int, first_line: int, session_counts: Coun
     return tuple(blocks)
 
 
-class Wanted(NamedTuple):
+class RoundQuery(NamedTuple):
     """What `find_round` looks for. Set one field: a line, the offset of a round, or the (session, number) of a message."""
 
     line: int | None = None
@@ -99,12 +99,12 @@ class Wanted(NamedTuple):
     message: tuple[str, int] | None = None
 
 
-def find_round(lines: Iterable[bytes], wanted: Wanted) -> FileRound | None:
+def find_round(lines: Iterable[bytes], wanted: RoundQuery) -> FileRound | None:
     """Return the round that contains the wanted line, offset or message, or None."""
-    for round_ in rounds_in(lines):
+    for round_ in parse_file_rounds(lines):
         if wanted.offset == round_.start:
             return round_
-        if wanted.line is not None and wanted.line == round_.last:
+        if wanted.line is not None and wanted.line == round_.last_line:
             return replace(round_, is_separator=True)
         for block in round_.blocks:
             if wanted.line in (block.line, block.line + 1) or wanted.message == (block.session, block.number):

@@ -11,12 +11,12 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
-from node_runtime.net.faults import INNER_KINDS
+from node_runtime.net.faults import LOCAL_KINDS
 from votesync_cli.votes import events
 from votesync_cli.votes.events import Event
 from votesync_cli.votes.faults import FaultRule
 
-Process = Literal["running", "paused", "down", "unknown"]
+ProcessState = Literal["running", "paused", "down", "unknown"]
 Terms = tuple[tuple[int, int], ...]  # (first round, term) for the newest terms of a log
 Link = tuple[int, int]  # from, to
 
@@ -30,7 +30,7 @@ class NodeState:
     `state` events.
     """
 
-    process: Process = "unknown"
+    process: ProcessState = "unknown"
     role: str | None = None
     term: int | None = None
     leader: int | None = None
@@ -38,7 +38,7 @@ class NodeState:
     terms: Terms = ()
     voters: tuple[int, ...] = ()
     learners: tuple[int, ...] = ()
-    is_reported: bool = False
+    logs_state: bool = False
 
     @property
     def is_leader(self) -> bool:
@@ -87,7 +87,7 @@ class ClusterState:
         """
         links: dict[Link, FaultRule] = {}
         for node, rule in sorted(self.faults, key=lambda fault: fault[1].kind == "cut"):
-            if node in rule.sources and rule.kind not in INNER_KINDS:
+            if node in rule.sources and rule.kind not in LOCAL_KINDS:
                 links.update({(node, target): rule for target in rule.targets if target != node})
             if node in rule.targets and rule.kind == "cut":
                 links.update({(source, node): rule for source in rule.sources if source != node})
@@ -104,20 +104,20 @@ class ClusterState:
         """Whether a running voter can reach a majority of running voters; None if that depends on what is unknown."""
         if not self.voters:
             return None
-        if self._has_majority_among(self.voters_that_are("running")):
+        if self._has_majority_among(self.voters_in_state("running")):
             return True
-        if self._has_majority_among(self.voters_that_are("running", "unknown")):
+        if self._has_majority_among(self.voters_in_state("running", "unknown")):
             return None
         return False
 
-    def voters_that_are(self, *processes: Process) -> list[int]:
+    def voters_in_state(self, *processes: ProcessState) -> list[int]:
         """Return the voters whose process is in one of these states."""
         return [number for number in self.voters if self.nodes[number].process in processes]
 
-    def voters_in_reach(self, node: int) -> list[int]:
+    def reachable_voters(self, node: int) -> list[int]:
         """Return the voters that may still answer a node, including that node."""
         cuts = self.cuts
-        return [other for other in self.voters_that_are("running", "unknown") if (node, other) not in cuts]
+        return [other for other in self.voters_in_state("running", "unknown") if (node, other) not in cuts]
 
     def _has_majority_among(self, nodes: list[int]) -> bool:
         cuts = self.cuts
@@ -134,7 +134,7 @@ class _ActiveFault:
     expires: float
 
 
-class ClusterFold:
+class ClusterTracker:
     """Applies events in the order of time; `state()` returns the cluster after the last one.
 
     `nodes` are included even if they log nothing.
@@ -161,13 +161,13 @@ class ClusterFold:
             case events.Heal():
                 self._heal(event)
                 return True
-            case events.AboutRound():
+            case events.RoundEvent():
                 return self._apply_round_event(event)
         self._nodes[event.node] = self._apply_to_node(self._mark_running(event), event)
         self._apply_to_others(event)
         return True
 
-    def set_process(self, number: int, process: Process) -> bool:
+    def set_process(self, number: int, process: ProcessState) -> bool:
         """Set the state of a process as seen from outside. Return True if it changed.
 
         No node can log that it was killed or frozen.
@@ -200,13 +200,13 @@ class ClusterFold:
         if node.process == "down":
             node = replace(node, role=None, leader=None)
         # Without `state`, only a leader logs that it has adopted a higher term.
-        if not node.is_reported and not node.is_leader and (node.term or 0) < newest_term:
+        if not node.logs_state and not node.is_leader and (node.term or 0) < newest_term:
             node = replace(node, role=None, term=None, leader=None)
         return node
 
     def _find_members(self, nodes: dict[int, NodeState]) -> tuple[tuple[int, ...], tuple[int, ...]]:
         """Return the voters and the learners in the most up-to-date log, which is the one that Raft would keep."""
-        reported = [node for node in nodes.values() if node.is_reported]
+        reported = [node for node in nodes.values() if node.logs_state]
         if not reported:
             return self._logged_voters, self._logged_learners
         newest = max(reported, key=lambda node: (node.terms[-1][1] if node.terms else 0, node.last or 0))
@@ -216,7 +216,7 @@ class ClusterFold:
         node = self._nodes.get(event.node, NodeState())
         return replace(node, process="running", term=event.term)
 
-    def _apply_round_event(self, event: events.AboutRound) -> bool:
+    def _apply_round_event(self, event: events.RoundEvent) -> bool:
         node = self._nodes.get(event.node, NodeState())
         has_changed = node.process != "running" or node.term != event.term
         if has_changed:
@@ -224,7 +224,7 @@ class ClusterFold:
         if isinstance(event, events.Decided):
             return self._decide(event.round, node.terms) or has_changed
         is_appended = isinstance(event, events.Ballot) or (isinstance(event, events.Vote) and event.ok)
-        if is_appended and node.is_reported:
+        if is_appended and node.logs_state:
             self._last[event.node] = event.round
         if isinstance(event, events.Ballot) and node.role != "leader":  # the log begins after its election
             self._nodes[event.node] = replace(self._nodes[event.node], role="leader", leader=event.node)
@@ -245,7 +245,7 @@ class ClusterFold:
             case events.State():
                 self._last[event.node] = event.last
                 self._decide(event.decided, event.terms)
-                members = replace(node, voters=event.voters, learners=event.learners, is_reported=True)
+                members = replace(node, voters=event.voters, learners=event.learners, logs_state=True)
                 return replace(members, role=event.role, leader=event.leader, terms=event.terms)
             case events.Start():
                 self._faults.pop(event.node, None)  # it logs the faults that survive a restart again
@@ -271,7 +271,7 @@ class ClusterFold:
                 self._logged_voters = event.voters
                 self._logged_learners = event.learners
 
-    def _process_of(self, number: int) -> Process | None:
+    def _process_of(self, number: int) -> ProcessState | None:
         node = self._nodes.get(number)
         return node.process if node else None
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from votesync_cli.votes.blocks import FileRound
 from votesync_cli.votes.node_output import NodeOutput
-from votesync_cli.votes.sections import Section
+from votesync_cli.votes.sections import CriticalSection
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,7 +19,7 @@ class CustomRun:
     """
 
     rounds: Sequence[FileRound]
-    sections: Sequence[Section]
+    sections: Sequence[CriticalSection]
     outputs: Mapping[int, NodeOutput]
     down: Sequence[tuple[int, int, int]]
     start: int

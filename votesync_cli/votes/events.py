@@ -22,14 +22,14 @@ from votesync_cli.errors import check_format
 from votesync_cli.votes.faults import FaultRule
 
 TurnRow = Annotated[tuple[int, ...], msgspec.Meta(min_length=1)]  # number, start, end
-TYPES: dict[str, type[Event]] = {}  # by name
+EVENT_TYPES: dict[str, type[Event]] = {}  # by name
 
 
 def _kind_of(class_name: str) -> str:
     return re.sub(r"(?<=[a-z])(?=[A-Z])", "_", class_name).lower()
 
 
-class Position(NamedTuple):
+class LogPosition(NamedTuple):
     """How far a node's log has progressed. `cluster` counts how often the cluster was recreated (`up --fresh`)."""
 
     cluster: int = 0
@@ -37,10 +37,10 @@ class Position(NamedTuple):
     round: int = -1
 
 
-class Gathered(NamedTuple):
+class NodeMessages(NamedTuple):
     """The messages of one node in a round: their number and their earliest timestamp."""
 
-    many: int
+    message_count: int
     earliest: int
 
 
@@ -76,25 +76,25 @@ class Event(msgspec.Struct, tag_field="event", tag=_kind_of, kw_only=True, gc=Fa
     t: int = msgspec.field(default=0, name="mono")
     term: int = -1
     seq: int = msgspec.field(default=0, name="_seq")  # these three are not in the log: `LogReader` sets them
-    before: Position = msgspec.field(default=Position(), name="_before")
-    heard: float = msgspec.field(default=0.0, name="_heard")
+    position_before: LogPosition = msgspec.field(default=LogPosition(), name="_before")
+    read_at: float = msgspec.field(default=0.0, name="_heard")
 
     def __init_subclass__(cls) -> None:
         cls.kind = _kind_of(cls.__name__)
         if cls.kind in votelog.EVENTS:
-            TYPES[cls.kind] = cls
+            EVENT_TYPES[cls.kind] = cls
 
     @property
-    def after(self) -> Position:
+    def position_after(self) -> LogPosition:
         """The position of the log after the event; only votes and `written` advance it within a term."""
-        return self.before
+        return self.position_before
 
 
-class Happening(Event):
+class ClusterEvent(Event):
     """An event that is shown between rounds, such as an election, a fault or a restart."""
 
     @property
-    def is_minor(self) -> bool:
+    def is_routine(self) -> bool:
         """Whether it is routine: votes of an election, PreVotes, links that come up, a check that found nothing to repair."""
         match self:
             case Voted() | Follow() | PeerUp() | Election(pre=True) | Repair(changed=0) | Checkpoint() | Compacted() | State():
@@ -102,7 +102,7 @@ class Happening(Event):
         return False
 
     @property
-    def about(self) -> frozenset[int]:
+    def involved_nodes(self) -> frozenset[int]:
         """The node that logged it and any peer, leader, candidate or writer that it names."""
         named = (getattr(self, name, None) for name in ("peer", "leader", "candidate", "writer", "to"))
         return frozenset({self.node, *(node for node in named if isinstance(node, int))})
@@ -116,7 +116,7 @@ class Happening(Event):
         return row
 
 
-class AboutRound(Event):
+class RoundEvent(Event):
     """An event that belongs to a round."""
 
     round: int
@@ -125,13 +125,13 @@ class AboutRound(Event):
 # --- the events of a round ---
 
 
-class Ballot(AboutRound):
+class Ballot(RoundEvent):
     """The leader proposes a round."""
 
     count: int
     offset: int
     size: int
-    messages: Mapping[int, Gathered]
+    messages: Mapping[int, NodeMessages]
     digest: str = ""
 
     @property
@@ -140,7 +140,7 @@ class Ballot(AboutRound):
         return self.offset + self.size
 
 
-class Vote(AboutRound):
+class Vote(RoundEvent):
     """A follower votes on the rounds `first` to `round`; `digest` is that of `round`, or empty if it votes no."""
 
     first: int
@@ -150,11 +150,11 @@ class Vote(AboutRound):
     persist_us: int | None = None
 
     @property
-    def after(self) -> Position:
-        return max(self.before, Position(self.before.cluster, self.term, self.round))
+    def position_after(self) -> LogPosition:
+        return max(self.position_before, LogPosition(self.position_before.cluster, self.term, self.round))
 
 
-class Decided(AboutRound):
+class Decided(RoundEvent):
     """The leader has a majority. `votes` maps nodes to microseconds after the ballot."""
 
     votes: Mapping[int, int]
@@ -162,7 +162,7 @@ class Decided(AboutRound):
     digest: str = ""
 
 
-class Grant(AboutRound):
+class Grant(RoundEvent):
     """The leader grants the turns from `turn` on; it writes those of `absent` nodes itself."""
 
     turn: int
@@ -178,7 +178,7 @@ class Grant(AboutRound):
         return [self.node if turn.owner in self.absent else turn.owner for turn in self.turns]
 
 
-class Turn(AboutRound):
+class Turn(RoundEvent):
     """A writer wrote these turns; the file is correct up to `position`."""
 
     attempt: int
@@ -191,7 +191,7 @@ class Turn(AboutRound):
         return [row[0] for row in self.turns]
 
 
-class Written(AboutRound):
+class Written(RoundEvent):
     """The leader knows that the round is in the file; `late` are votes that came after the decision, as in `Decided`."""
 
     position: int
@@ -199,11 +199,11 @@ class Written(AboutRound):
     took_us: int | None = None
 
     @property
-    def after(self) -> Position:
-        return max(self.before, Position(self.before.cluster, self.term, self.round))
+    def position_after(self) -> LogPosition:
+        return max(self.position_before, LogPosition(self.position_before.cluster, self.term, self.round))
 
 
-class Timeout(AboutRound, Happening):
+class Timeout(RoundEvent, ClusterEvent):
     """A turn timed out."""
 
     turn: int
@@ -214,7 +214,7 @@ class Timeout(AboutRound, Happening):
 # --- cluster events ---
 
 
-class Start(Happening):
+class Start(ClusterEvent):
     """A node starts; its journal holds the rounds up to `last`."""
 
     nodes: int
@@ -234,57 +234,57 @@ class Start(Happening):
         return range(min(self.nodes, MAX_NODES))
 
 
-class Stop(Happening):
+class Stop(ClusterEvent):
     """A node shuts down."""
 
     reason: str = ""
 
 
-class PeerUp(Happening):
+class PeerUp(ClusterEvent):
     """The link to `peer` came up."""
 
     peer: int
 
 
-class PeerDown(Happening):
+class PeerDown(ClusterEvent):
     """The link to `peer` went down."""
 
     peer: int
     reason: str = ""
 
 
-class Election(Happening):
+class Election(ClusterEvent):
     """A node starts an election, or with `pre` a PreVote, which only asks whether it could win."""
 
     pre: bool = False
 
 
-class Voted(Happening):
+class Voted(ClusterEvent):
     """A node votes in an election."""
 
     candidate: int
 
 
-class Leader(Happening):
+class Leader(ClusterEvent):
     """A node was elected with these votes."""
 
     votes: tuple[int, ...]
     took_us: int | None = None
 
 
-class Follow(Happening):
+class Follow(ClusterEvent):
     """A node follows a new leader."""
 
     leader: int
 
 
-class StepDown(Happening):
+class StepDown(ClusterEvent):
     """A leader steps down."""
 
     reason: str = ""
 
 
-class State(Happening):
+class State(ClusterEvent):
     """A node's role, log or members have changed. `terms` are (first round, term) for the newest terms of its log.
 
     If it has just lost its leader, it last heard from it `silent_us` ago, and its election timeout was `timeout_us`.
@@ -301,7 +301,7 @@ class State(Happening):
     timeout_us: int | None = None
 
 
-class Members(Happening):
+class Members(ClusterEvent):
     """A leader proposed a new list of members in `round`: `voters` vote, `learners` are catching up."""
 
     round: int
@@ -309,14 +309,14 @@ class Members(Happening):
     learners: tuple[int, ...]
 
 
-class Handover(Happening):
+class Handover(ClusterEvent):
     """A leader asked node `to` to take over, or gave up waiting for it."""
 
     to: int
     ok: bool = False
 
 
-class Repair(Happening):
+class Repair(ClusterEvent):
     """A new leader compared these bytes of the file with its log and rewrote `changed` of them."""
 
     start: int
@@ -324,24 +324,24 @@ class Repair(Happening):
     changed: int
 
 
-class FileError(Happening):
+class FileError(ClusterEvent):
     """An operation on the shared file failed on this node; a leader retries after `retry_us`."""
 
     retry_us: int
     error: str = ""
 
 
-class FileRecovered(Happening):
+class FileRecovered(ClusterEvent):
     """The shared file works again for this node."""
 
 
-class Restored(Happening):
+class Restored(ClusterEvent):
     """A damaged journal is complete again, up to round `last`."""
 
     last: int
 
 
-class Damage(Happening):
+class Damage(ClusterEvent):
     """A node has found damage: in rounds `start` to `end` of its journal, in a checkpoint, or in bytes of the file."""
 
     start: int
@@ -349,7 +349,7 @@ class Damage(Happening):
     part: str = ""
 
 
-class Repaired(Happening):
+class Repaired(ClusterEvent):
     """A node has repaired what a `Damage` event named."""
 
     start: int
@@ -357,14 +357,14 @@ class Repaired(Happening):
     part: str = ""
 
 
-class RolledBack(Happening):
+class RolledBack(ClusterEvent):
     """A leader has found that node `peer` no longer has round `confirmed`, which it had confirmed."""
 
     peer: int
     confirmed: int
 
 
-class Checkpoint(Happening):
+class Checkpoint(ClusterEvent):
     """A node has made the checkpoint of round `last`, which ends at byte `position` of the file."""
 
     last: int
@@ -372,20 +372,20 @@ class Checkpoint(Happening):
     digest: str
 
 
-class CheckpointDelayed(Happening):
+class CheckpointDelayed(ClusterEvent):
     """A node has no disk space for a checkpoint."""
 
     error: str
 
 
-class Compacted(Happening):
+class Compacted(ClusterEvent):
     """A node no longer keeps the rounds up to `last`."""
 
     last: int
     position: int
 
 
-class Installed(Happening):
+class Installed(ClusterEvent):
     """A node has installed the checkpoint of round `last`, which it fetched from node `source`."""
 
     last: int
@@ -393,19 +393,19 @@ class Installed(Happening):
     source: int
 
 
-class Level(Happening):
+class Level(ClusterEvent):
     """A leader proposed to raise the level of the log."""
 
     level: int
 
 
-class NoQuorum(Happening):
+class NoQuorum(ClusterEvent):
     """A node rejected `waiting` messages because there is no majority."""
 
     waiting: int
 
 
-class Refused(Happening):
+class Refused(ClusterEvent):
     """A node rejected input on its client or peer port, for the `count`-th time."""
 
     count: int
@@ -413,41 +413,41 @@ class Refused(Happening):
     reason: str = ""
 
 
-class Dropped(Happening):
+class Dropped(ClusterEvent):
     """`count` events are missing from the log; the journal held the rounds up to `last` by then."""
 
     count: int
     last: int
 
 
-class Thinned(Happening):
+class Thinned(ClusterEvent):
     """`count` events about rounds up to `last` were removed from the log because it had grown too long."""
 
     count: int
     last: int
 
 
-class Fault(Happening):
+class Fault(ClusterEvent):
     """A fault was injected into a node."""
 
     detail: FaultRule
     fault: str = ""
 
 
-class Heal(Happening):
+class Heal(ClusterEvent):
     """A fault was healed or expired."""
 
     fault: str = ""
 
 
-HAPPENINGS = frozenset(kind for kind, event_type in TYPES.items() if issubclass(event_type, Happening))
+CLUSTER_EVENT_KINDS = frozenset(kind for kind, event_type in EVENT_TYPES.items() if issubclass(event_type, ClusterEvent))
 
 
 # --- reading ---
 
 
 # A fault's rule has a parser of its own, so these rare lines are left to `_decode_leniently`.
-_decode = msgspec.json.Decoder(reduce(or_, {*TYPES.values()} - {Fault})).decode
+_decode = msgspec.json.Decoder(reduce(or_, {*EVENT_TYPES.values()} - {Fault})).decode
 _fields_of = cache(msgspec.structs.fields)
 
 
@@ -459,7 +459,7 @@ def _decode_leniently(line: str | bytes) -> Event | None:
             return None
         if row["event"] == "start":
             _check_version(row["node"], row.get("version"))
-        for field_info in _fields_of(TYPES[row["event"]]):
+        for field_info in _fields_of(EVENT_TYPES[row["event"]]):
             value = row.get(field_info.encode_name)
             if field_info.type is FaultRule:
                 row[field_info.name] = FaultRule.parse(row[field_info.name])
@@ -467,7 +467,7 @@ def _decode_leniently(line: str | bytes) -> Event | None:
                 row[field_info.name] = bool(value)
             elif not field_info.required and field_info.type is not Any and not isinstance(value, field_info.type):
                 row[field_info.encode_name] = field_info.default
-        return msgspec.convert(row, TYPES[row["event"]], str_keys=True)
+        return msgspec.convert(row, EVENT_TYPES[row["event"]], str_keys=True)
     except (msgspec.ValidationError, AttributeError, KeyError, TypeError, ValueError):
         return None
 
@@ -489,7 +489,7 @@ class _Log:
 
     seq: int = 0
     ts: float = 0.0
-    position: Position = Position()  # noqa: RUF009 - a tuple
+    position: LogPosition = LogPosition()  # noqa: RUF009 - a tuple
     skews: list[_Skew] = field(default_factory=list)
 
     def corrected_time(self, event: Event) -> float:
@@ -541,16 +541,16 @@ class LogReader:
         if type(event) is Start:
             _check_version(event.node, event.version)
             if event.last == 0 and term < position.term and not event.joins:
-                position = Position(position.cluster + 1)  # an empty journal after earlier terms: a new cluster
+                position = LogPosition(position.cluster + 1)  # an empty journal after earlier terms: a new cluster
         if term > position.term:
-            position = Position(position.cluster, term)
+            position = LogPosition(position.cluster, term)
         log.seq += 1
         event.term = max(0, term)
         event.seq = log.seq
-        event.before = position
-        event.heard = now
+        event.position_before = position
+        event.read_at = now
         if log.skews or event.ts < log.ts or event.kind in ("start", "fault", "heal"):
             event.ts = log.corrected_time(event)
         log.ts = event.ts
-        log.position = event.after
+        log.position = event.position_after
         return event

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from node_runtime.net.faults import INNER_KINDS
-from votesync_cli.jsonlines import pick
+from node_runtime.net.faults import LOCAL_KINDS
+from votesync_cli.jsonlines import pick_attributes
 
 _UNITS = {"delay": "ms", "rate": "Mbit/s", "skew": "ms", "fsync": "ms", "drop": "%", "dup": "%", "reorder": "%"}
 
@@ -49,7 +49,7 @@ class FaultRule:
     def to_json(self) -> dict[str, Any]:
         """Return the rule as the node reported it."""
         links = {"from": list(self.sources), "to": list(self.targets)}
-        return {"id": self.number, "kind": self.kind} | links | pick(self, "amount", "jitter", "left_ms")
+        return {"id": self.number, "kind": self.kind} | links | pick_attributes(self, "amount", "jitter", "left_ms")
 
     @property
     def amount_text(self) -> str:
@@ -70,14 +70,14 @@ class FaultRule:
     @property
     def targets_text(self) -> str:
         """The targets as `0,1`; `-` for a partition and for a fault of the nodes themselves."""
-        return "-" if self.kind in INNER_KINDS else _join_ids(self.targets)
+        return "-" if self.kind in LOCAL_KINDS else _join_ids(self.targets)
 
     def __str__(self) -> str:
         """Describe the rule: `delay from 0 to 1, 40 ms, ends in 12.0 s`."""
         text = self.kind
         if self.groups:
             text += f" {self.sources_text}"
-        elif self.kind not in INNER_KINDS:
+        elif self.kind not in LOCAL_KINDS:
             if self.sources:
                 text += f" from {_join_ids(self.sources)}"
             if self.targets:
@@ -85,7 +85,7 @@ class FaultRule:
         if self.amount_text != "-":
             text += f", {self.amount_text}"
         if self.left_ms is not None:
-            text += f", ends {end_text([self.left_ms])}"
+            text += f", ends {describe_expiry([self.left_ms])}"
         return text
 
 
@@ -101,7 +101,7 @@ def merge_cuts(rules: Sequence[FaultRule]) -> list[FaultRule]:
     return [partition, *(rule for rule in rules if rule.kind != "cut")]
 
 
-def merged_by_node(rules: Iterable[tuple[int, FaultRule]]) -> Iterator[tuple[int, FaultRule]]:
+def merge_cuts_by_node(rules: Iterable[tuple[int, FaultRule]]) -> Iterator[tuple[int, FaultRule]]:
     """Yield the (node, rule) pairs of a cluster, with the cuts of each node merged."""
     by_node: dict[int, list[FaultRule]] = {}
     for node, rule in rules:
@@ -109,16 +109,16 @@ def merged_by_node(rules: Iterable[tuple[int, FaultRule]]) -> Iterator[tuple[int
     return ((node, rule) for node, node_rules in by_node.items() for rule in merge_cuts(node_rules))
 
 
-def faults_text(rules: Iterable[tuple[int, FaultRule]]) -> list[str]:
+def describe_cluster_faults(rules: Iterable[tuple[int, FaultRule]]) -> list[str]:
     """Describe the faults of a cluster, each one once, though both ends of a link report it."""
     descriptions: dict[str, str] = {}
-    for node, rule in merged_by_node(rules):
-        prefix = f"node {node}: " if rule.kind in INNER_KINDS else ""
+    for node, rule in merge_cuts_by_node(rules):
+        prefix = f"node {node}: " if rule.kind in LOCAL_KINDS else ""
         descriptions.setdefault(f"{prefix}{replace(rule, left_ms=None)}", f"{prefix}{rule}")
     return list(descriptions.values())
 
 
-def end_text(left_ms: Iterable[float | None]) -> str:
+def describe_expiry(left_ms: Iterable[float | None]) -> str:
     """Return when the last of several rules expires: `in 12.0 s`, or `never` if one does not."""
     remaining = list(left_ms)
     ends = [left for left in remaining if left is not None]

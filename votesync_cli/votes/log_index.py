@@ -12,9 +12,9 @@ import zlib
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-from votesync_cli.votes.events import AboutRound
-from votesync_cli.votes.recording import Recording, find_base, from_events, read_events
-from votesync_cli.votes.rounds import MOST_LOST
+from votesync_cli.votes.events import RoundEvent
+from votesync_cli.votes.recording import Recording, build_recording, find_clock_base, read_events
+from votesync_cli.votes.rounds import MAX_LOST_ROUNDS
 
 CHUNK_LINES = 256
 WINDOW_ROUNDS = 2000  # rounds that are decoded at a time when all of them are needed
@@ -62,9 +62,9 @@ class VoteLogIndex:
             self._entries.append(_build_chunk(matches))
         self._chunks = [entry for entry in self._entries if isinstance(entry, _Chunk)]
         events = read_events(self._select_lines(range(0)))
-        self._base = find_base(events) if events else None
-        self._outline = from_events(events, self._base)
-        numbers = [event.round for event in self._outline.events if isinstance(event, AboutRound)]
+        self._base = find_clock_base(events) if events else None
+        self._outline = build_recording(events, self._base)
+        numbers = [event.round for event in self._outline.events if isinstance(event, RoundEvent)]
         numbers += [chunk.rounds[-1] for chunk in self._chunks]
         self.rounds = range(min(numbers), max(numbers) + 1) if numbers else range(0)
 
@@ -75,8 +75,8 @@ class VoteLogIndex:
     def read_rounds(self, rounds: range) -> Recording:
         """Return these rounds, and everything that happened between the rounds of the whole run."""
         recording = self._decode(rounds, CONTEXT)
-        if any(view.state != "written" or view.quorum_us is None for view in recording.rounds[-MOST_LOST:]):
-            return self._decode(rounds, MOST_LOST)  # only later rounds show whether such a round was written or replaced
+        if any(view.state != "written" or view.quorum_us is None for view in recording.rounds[-MAX_LOST_ROUNDS:]):
+            return self._decode(rounds, MAX_LOST_ROUNDS)  # only later rounds show whether such a round was written or replaced
         return recording
 
     def split_rounds(self) -> list[range]:
@@ -104,7 +104,7 @@ class VoteLogIndex:
 
     def _decode(self, rounds: range, later_rounds: int) -> Recording:
         context = range(rounds.start - CONTEXT, rounds.stop + later_rounds) if rounds else rounds
-        return self._limit_recording(from_events(read_events(self._select_lines(context)), self._base), rounds)
+        return self._limit_recording(build_recording(read_events(self._select_lines(context)), self._base), rounds)
 
     def _limit_recording(self, recording: Recording, rounds: range) -> Recording:
         limited = recording.limited_to(rounds)

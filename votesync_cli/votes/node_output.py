@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from node_runtime.protocol import votelog
-from votesync_cli.votes.sections import is_mark
+from votesync_cli.votes.sections import is_section_marker
 
 LAST_LINES = 5  # lines to show of a node that printed no error
 ERROR_LINES = 14  # maximum number of lines to show of an error
@@ -58,7 +58,7 @@ class NodeOutput:
         else:
             unusual = [index for index, message in messages.items() if not message.startswith(_CONNECTION_ERRORS)]
             chosen = min(unusual or messages)
-        return PrintedError(printable(messages[chosen]), self._lines_around(chosen))
+        return PrintedError(escape_for_terminal(messages[chosen]), self._lines_around(chosen))
 
     def _lines_around(self, index: int) -> tuple[str, ...]:
         """Return an error with its stack trace, which Python prints above the error and other languages below it."""
@@ -77,7 +77,7 @@ class NodeOutput:
         """Return the last lines, without those that are meant for votesync."""
         lines: list[str] = []
         for line in reversed(self.lines):
-            if line.strip() and not is_mark(line) and votelog.decode(line) is None:
+            if line.strip() and not is_section_marker(line) and votelog.decode(line) is None:
                 lines.insert(0, line)
             if len(lines) == LAST_LINES:
                 break
@@ -94,7 +94,7 @@ class NodeOutput:
         return ""
 
 
-def printable(text: str) -> str:
+def escape_for_terminal(text: str) -> str:
     """Shorten a line of a node, and escape whatever a terminal would interpret."""
     shown = "".join(char if char.isprintable() else repr(char)[1:-1] for char in text[:LINE_LENGTH].expandtabs(4))
     return shown if len(text) <= LINE_LENGTH else f"{shown}…"
@@ -118,5 +118,5 @@ def quote_output(outputs: Mapping[int, NodeOutput], involved: Iterable[int]) -> 
         key = lines if error is None else error.message
         if key not in seen:
             seen.add(key)
-            quoted += [(f"node {node}", printable(line)) for line in lines]
+            quoted += [(f"node {node}", escape_for_terminal(line)) for line in lines]
     return quoted

@@ -17,16 +17,16 @@ from msgspec.structs import replace
 
 from node_runtime.protocol.config import HISTORY_VERSION
 from votesync_cli.errors import check_format
-from votesync_cli.jsonlines import json_objects
+from votesync_cli.jsonlines import parse_json_lines
 from votesync_cli.votes.custom_run import CustomRun
 from votesync_cli.votes.events import Ballot, Event, LogReader, Members, Start
-from votesync_cli.votes.rounds import RoundTrace, RoundView, fold_rounds
+from votesync_cli.votes.rounds import RoundTrace, RoundView, assemble_rounds
 
-SAME_CLOCK = 2_000_000  # microseconds by which wall and monotonic clocks of one boot may drift apart
+MAX_CLOCK_DRIFT_US = 2_000_000  # microseconds by which wall and monotonic clocks of one boot may drift apart
 
 
 @dataclass(slots=True)
-class Sent:
+class SentMessage:
     """One message in the history of its client; times are on the common axis, or None if they are unknown.
 
     `send_attempts` lists (time, node) for each attempt to send it. `outcome` is ok, fail, unknown, or "" while there is none.
@@ -36,16 +36,16 @@ class Sent:
     seq: int
     time: int
     text: str
-    tries: list[tuple[int, int]] = field(default_factory=list)
+    send_attempts: list[tuple[int, int]] = field(default_factory=list)
     outcome: str = ""
-    answered: int | None = None
+    answered_at: int | None = None
     round: int | None = None
     code: str = ""
 
     @property
-    def invoked(self) -> int:
+    def first_sent_at(self) -> int:
         """When it was first sent."""
-        return self.tries[0][0]
+        return self.send_attempts[0][0]
 
     @property
     def name(self) -> str:
@@ -62,8 +62,8 @@ class Recording:
     """
 
     events: list[Event] = field(default_factory=list)
-    sent: dict[tuple[str, int], Sent] = field(default_factory=dict)
-    by_wall: int = 0
+    sent: dict[tuple[str, int], SentMessage] = field(default_factory=dict)
+    wall_clock_events: int = 0
     base: int | None = None
     paused: list[tuple[int, int, int]] = field(default_factory=list)
     traces: dict[int, RoundTrace] = field(default_factory=dict)
@@ -86,13 +86,13 @@ class Recording:
     @property
     def sessions(self) -> tuple[str, ...]:
         """All sessions, numeric names first."""
-        return tuple(sorted({session for session, _ in self.sent}, key=session_key))
+        return tuple(sorted({session for session, _ in self.sent}, key=session_sort_key))
 
     @property
     def clock_notes(self) -> list[str]:
         """A caveat if not all events were logged by the same clock."""
         note = "Some events are placed by wall-clock time, since another machine logged them."
-        return [note] if self.by_wall else []
+        return [note] if self.wall_clock_events else []
 
     @property
     def rounds_by_offset(self) -> dict[int, int]:
@@ -110,7 +110,7 @@ class Recording:
         return limited
 
 
-def session_key(session: str) -> tuple[int, int, str]:
+def session_sort_key(session: str) -> tuple[int, int, str]:
     """Return a key that sorts numeric names by value, before all others."""
     if session.isdecimal() and len(session) < 18:
         return (0, int(session), "")
@@ -128,30 +128,30 @@ def add_histories(recording: Recording, histories: Iterable[Iterable[bytes]]) ->
         _read_history(history, recording)
 
 
-def from_events(events: Sequence[Event], base: int | None = None, members: Sequence[int] = ()) -> Recording:
+def build_recording(events: Sequence[Event], base: int | None = None, members: Sequence[int] = ()) -> Recording:
     """Build a recording without messages from events, which have to be in order for each node.
 
     Whatever was logged before the cluster was last recreated (`up --fresh`) is ignored.
     """
     recording = Recording(members=members)
     if events:
-        recording.base = find_base(events) if base is None else base
-        newest = max(event.before.cluster for event in events)
+        recording.base = find_clock_base(events) if base is None else base
+        newest = max(event.position_before.cluster for event in events)
         recording.events = _align_events(
-            [event for event in events if event.before.cluster == newest], recording.base, recording
+            [event for event in events if event.position_before.cluster == newest], recording.base, recording
         )
-        recording.rounds, recording.traces = fold_rounds(recording.events)
+        recording.rounds, recording.traces = assemble_rounds(recording.events)
     return recording
 
 
-def onto_axis(clock_start: int, base: int | None) -> int:
+def clock_offset(clock_start: int, base: int | None) -> int:
     """Return the microseconds between the axis and a monotonic clock that started at `clock_start`; 0 for the same clock."""
-    if base is None or abs(clock_start - base) < SAME_CLOCK:
+    if base is None or abs(clock_start - base) < MAX_CLOCK_DRIFT_US:
         return 0
     return clock_start - base
 
 
-def find_base(events: Sequence[Event]) -> int:
+def find_clock_base(events: Sequence[Event]) -> int:
     """Return the start of the clock that most nodes share, in Unix microseconds."""
     starts = [event for event in events if isinstance(event, Start)]
     bases = sorted(int(event.ts * 1e6) - event.t for event in starts or events)
@@ -167,12 +167,12 @@ def _align_events(events: Sequence[Event], base: int, recording: Recording) -> l
         node = event.node
         wall_time = int(event.ts * 1e6) - base
         if isinstance(event, Start) or node not in shares_clock:
-            shares_clock[node] = abs(wall_time - event.t) < SAME_CLOCK
+            shares_clock[node] = abs(wall_time - event.t) < MAX_CLOCK_DRIFT_US
         if shares_clock[node]:
             t = event.t
         else:
             t = wall_time
-            recording.by_wall += 1
+            recording.wall_clock_events += 1
         t = latest[node] = max(t, latest.get(node, t))
         aligned.append(event if t == event.t else replace(event, t=t))
     return sorted(aligned, key=attrgetter("t"))
@@ -181,7 +181,7 @@ def _align_events(events: Sequence[Event], base: int, recording: Recording) -> l
 def _read_history(lines: Iterable[bytes], recording: Recording) -> None:
     """Read the history of a client. A batch that was sent on another clock is shifted according to the wall clocks."""
     shift = 0
-    for event in json_objects(lines):
+    for event in parse_json_lines(lines):
         if event.get("event") == "begin":
             check_format(f"The history of session {event.get('session')}", event.get("version"), HISTORY_VERSION)
         mono = _int_or_none(event.get("mono"))
@@ -189,29 +189,29 @@ def _read_history(lines: Iterable[bytes], recording: Recording) -> None:
             continue
         if event.get("event") == "begin":
             ts = event.get("ts")
-            shift = onto_axis(int(ts * 1e6) - mono, recording.base) if isinstance(ts, int | float) else 0
+            shift = clock_offset(int(ts * 1e6) - mono, recording.base) if isinstance(ts, int | float) else 0
             continue
         is_message_event = _add_history_event(event, mono + shift, recording.sent)
         if is_message_event and shift:
-            recording.by_wall += 1
+            recording.wall_clock_events += 1
 
 
-def _add_history_event(event: dict[str, Any], t: int, sent: dict[tuple[str, int], Sent]) -> bool:
+def _add_history_event(event: dict[str, Any], t: int, sent: dict[tuple[str, int], SentMessage]) -> bool:
     """Update `sent` with one event of a history. Return False if the event is not about a message."""
     session = event["session"]
     match event:
         case {"event": "invoke", "seq": int(seq), "time": int(time), "text": str(text), "node": int(node)}:
-            sent.setdefault((session, seq), Sent(session, seq, time, text)).tries.append((t, node))
+            sent.setdefault((session, seq), SentMessage(session, seq, time, text)).send_attempts.append((t, node))
         case {"event": "resend", "from": int(first), "to": int(last), "node": int(node)}:
             for seq in range(first, min(last, first + 100_000) + 1):
                 message = sent.get((session, seq))
                 if message is not None and message.outcome != "ok":
-                    message.tries.append((t, node))
+                    message.send_attempts.append((t, node))
         case {"event": "ok" | "fail" | "unknown" as outcome, "seq": int(seq)}:
             message = sent.get((session, seq))
             if message is not None and message.outcome != "ok":
                 message.outcome = outcome
-                message.answered = t
+                message.answered_at = t
                 message.code = str(event.get("code") or "")
                 message.round = _int_or_none(event.get("round"))
         case _:
@@ -226,7 +226,7 @@ def _int_or_none(value: object) -> int | None:
 # --- manual actions ---
 
 
-class Deed(NamedTuple):
+class ManualAction(NamedTuple):
     """A command such as `kill` or `pause` that was run on a service.
 
     `t` is in microseconds of the monotonic clock, `ts` in Unix seconds.
@@ -234,43 +234,45 @@ class Deed(NamedTuple):
 
     t: int
     ts: float
-    verb: str
-    what: str
+    command: str
+    target: str
 
     @property
     def node(self) -> int | None:
         """The id of the node, or None if the service is a client."""
-        match = re.fullmatch(r"cluster_sync_(\d{1,9})", self.what)
+        match = re.fullmatch(r"cluster_sync_(\d{1,9})", self.target)
         return int(match[1]) - 1 if match is not None else None
 
-    def at(self, base: int | None) -> int:
+    def time_on_axis(self, base: int | None) -> int:
         """Return its time on the axis that starts at `base`."""
-        return self.t + onto_axis(int(self.ts * 1e6) - self.t, base)
+        return self.t + clock_offset(int(self.ts * 1e6) - self.t, base)
 
 
-def deeds_of(lines: Iterable[bytes]) -> list[Deed]:
+def parse_manual_actions(lines: Iterable[bytes]) -> list[ManualAction]:
     """Parse the manual actions of a run. Faults on links and clocks are skipped because the nodes log them."""
     actions = []
-    for row in json_objects(lines):
+    for row in parse_json_lines(lines):
         match row:
             case {"ts": float(ts) | int(ts), "mono": int(t), "verb": str(command), "what": str(target)} if command != "fault":
-                actions.append(Deed(t, float(ts), command, target))
+                actions.append(ManualAction(t, float(ts), command, target))
     return actions
 
 
-def pauses(deeds: Iterable[Deed], base: int | None, end: int, verbs: Sequence[str] = ("pause",)) -> list[tuple[int, int, int]]:
+def find_downtimes(
+    actions: Iterable[ManualAction], base: int | None, end: int, commands: Sequence[str] = ("pause",)
+) -> list[tuple[int, int, int]]:
     """Return (start, end, node) for each interval in which a node was out of service.
 
     One of `commands` begins an interval, and any other action on that node ends it. If there is none, it lasts until `end`.
     """
     intervals = []
     down_since: dict[int, int] = {}
-    for action in deeds:
-        t = action.at(base)
+    for action in actions:
+        t = action.time_on_axis(base)
         node = action.node
         if node is None:
             continue
-        if action.verb in verbs:
+        if action.command in commands:
             down_since.setdefault(node, t)
         elif node in down_since:
             intervals.append((down_since.pop(node), t, node))

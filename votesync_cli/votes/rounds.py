@@ -15,17 +15,17 @@ from dataclasses import dataclass, field
 from itertools import groupby
 from typing import Any, ClassVar, Literal, NamedTuple
 
-from votesync_cli.jsonlines import pick
+from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.votes.events import (
-    AboutRound,
     Ballot,
+    ClusterEvent,
     Decided,
     Event,
-    Gathered,
     Grant,
-    Happening,
-    Position,
+    LogPosition,
+    NodeMessages,
     Repair,
+    RoundEvent,
     Start,
     Timeout,
     Turn,
@@ -34,14 +34,14 @@ from votesync_cli.votes.events import (
     Written,
 )
 
-LATE = 1.0  # a vote up to this long after the end of a round counts as late; after that, the node was down
-MOST_AT_ONCE = 65_536  # rounds that a single vote can cover
-MOST_LOST = 256  # rounds that a leader may have proposed without any of them being decided
-SPARE = 256  # traces without a proposal that may accumulate before they are removed
+LATE_VOTE_SECONDS = 1.0  # a vote up to this long after the end of a round counts as late; after that, the node was down
+MAX_ROUNDS_PER_VOTE = 65_536  # rounds that a single vote can cover
+MAX_LOST_ROUNDS = 256  # rounds that a leader may have proposed without any of them being decided
+MAX_SPARE_TRACES = 256  # traces without a proposal that may accumulate before they are removed
 
 
 VoteKind = Literal["yes", "late", "no", "silent"]
-KINDS: tuple[VoteKind, ...] = ("yes", "late", "no", "silent")
+VOTE_KINDS: tuple[VoteKind, ...] = ("yes", "late", "no", "silent")
 RoundState = Literal["written", "decided", "open", "replaced"]
 ROUND = "round"  # what `--event` and JSON call a round
 
@@ -72,14 +72,14 @@ class Proposal:
     """One proposed version of a round: the first event that mentions it, and what its leader logged."""
 
     digest: str
-    first: AboutRound
+    first_event: RoundEvent
     ballot: Ballot | None = None
     decided: Decided | None = None
 
     @property
     def term(self) -> int:
         """The lowest term in which it is mentioned."""
-        return self.first.term
+        return self.first_event.term
 
     @property
     def leader(self) -> int | None:
@@ -133,7 +133,7 @@ class RoundView:
     count: int | None
     start: int | None
     end: int | None
-    messages: Mapping[int, Gathered] = field(default_factory=dict)
+    messages: Mapping[int, NodeMessages] = field(default_factory=dict)
     votes: Mapping[int, VoteView] = field(default_factory=dict)
     quorum_us: int | None = None
     written_us: int | None = None
@@ -155,7 +155,7 @@ class RoundView:
         return tuple(writer for writer, _ in groupby(turn.writer for turn in self.turns))
 
     @property
-    def inherited(self) -> bool:
+    def is_inherited(self) -> bool:
         """Whether a later leader completed it because the one that proposed it died or stepped down."""
         return self.finisher is not None and self.leader is not None and self.finisher != self.leader
 
@@ -165,7 +165,7 @@ class RoundView:
         return min((share.earliest for share in self.messages.values()), default=None)
 
     @property
-    def about(self) -> frozenset[int]:
+    def involved_nodes(self) -> frozenset[int]:
         """The nodes that did more than vote yes."""
         other_voters = [node for node, vote in self.votes.items() if vote.kind != "yes"]
         leaders = [node for node in (self.leader, self.finisher) if node is not None]
@@ -176,26 +176,27 @@ class RoundView:
         """Return the row as `tail --json` prints it."""
         return {
             "event": ROUND,
-            **pick(self, "round", "state", "term", "leader", "ts", "digest", "count", "start", "end"),
+            **pick_attributes(self, "round", "state", "term", "leader", "ts", "digest", "count", "start", "end"),
             "bytes": self.size,
             "messages": {
-                str(node): {"count": share.many, "earliest": share.earliest} for node, share in sorted(self.messages.items())
+                str(node): {"count": share.message_count, "earliest": share.earliest}
+                for node, share in sorted(self.messages.items())
             },
             "votes": {str(node): vote.to_json() for node, vote in sorted(self.votes.items())},
-            **pick(self, "quorum_us", "written_us"),
-            "turns": [pick(turn, "writer", "owner", "messages", "start", "end") for turn in self.turns],
-            **pick(self, "unlisted", "attempts", "stalls", "finisher", "finished_term"),
+            **pick_attributes(self, "quorum_us", "written_us"),
+            "turns": [pick_attributes(turn, "writer", "owner", "messages", "start", "end") for turn in self.turns],
+            **pick_attributes(self, "unlisted", "attempts", "stalls", "finisher", "finished_term"),
         }
 
 
-Item = RoundView | Happening
+StreamItem = RoundView | ClusterEvent
 
 
 @dataclass(slots=True)
-class RoundFold:
+class RoundAssembler:
     """Collects the events of each round until the round is emitted."""
 
-    emitted: int = -1
+    last_emitted: int = -1
     _traces: dict[int, RoundTrace] = field(default_factory=dict)
     _order: list[int] = field(default_factory=list)  # a heap of the rounds that somebody proposed
     _written: deque[Written] = field(default_factory=deque)  # by term, then round
@@ -205,17 +206,17 @@ class RoundFold:
         """Return the number of proposed rounds that have not been emitted."""
         return len(self._order)
 
-    def head(self) -> int | None:
+    def lowest_round(self) -> int | None:
         """Return the lowest round that has not been emitted, or None if there is none."""
         return self._order[0] if self._order else None
 
     # --- adding events ---
 
-    def note(self, event: Event) -> None:
+    def add_event(self, event: Event) -> None:
         """Add an event."""
         if isinstance(event, Repair):
             self._repairs.append(event)
-        if not isinstance(event, AboutRound) or event.round <= self.emitted:
+        if not isinstance(event, RoundEvent) or event.round <= self.last_emitted:
             return
         trace = self.trace(event.round)
         match event:
@@ -243,7 +244,7 @@ class RoundFold:
         trace.votes.append(vote)
         if vote.ok and vote.digest:  # a killed leader may not have logged its last ballots
             self._add_proposal(trace, vote.digest, vote)
-        first_round = max(vote.first, vote.round - MOST_AT_ONCE, self.emitted + 1)
+        first_round = max(vote.first, vote.round - MAX_ROUNDS_PER_VOTE, self.last_emitted + 1)
         for index in range(first_round, vote.round):
             self.trace(index).votes.append(vote)
 
@@ -254,16 +255,18 @@ class RoundFold:
             trace = self._traces[index] = RoundTrace(index)
         return trace
 
-    def _add_proposal(self, trace: RoundTrace, digest: str, event: AboutRound) -> Proposal:
+    def _add_proposal(self, trace: RoundTrace, digest: str, event: RoundEvent) -> Proposal:
         if not trace.proposals:
             heapq.heappush(self._order, trace.round)
         proposal = trace.proposals.setdefault(digest, Proposal(digest, event))
-        proposal.first = min(proposal.first, event, key=lambda mention: (mention.term, mention.ts, mention.node, mention.seq))
+        proposal.first_event = min(
+            proposal.first_event, event, key=lambda mention: (mention.term, mention.ts, mention.node, mention.seq)
+        )
         return proposal
 
     # --- how a round ended ---
 
-    def ending(self, index: int) -> Event | None:
+    def find_end_event(self, index: int) -> Event | None:
         """Return the first event, by term and position, that shows that the round is in the file, or None."""
         written = next((event for event in self._written if event.round >= index), None)
         winner = self._find_winner(index, written.term if written else None)
@@ -277,10 +280,10 @@ class RoundFold:
             candidates.append(written)
         return min(candidates, key=lambda event: (event.term, event.seq), default=None)
 
-    def last_word(self, index: int) -> Event:
+    def last_known_event(self, index: int) -> Event:
         """Return the last known event of a round that was never reported as written."""
         winner = self._find_winner(index, None)
-        return winner.decided or winner.ballot or winner.first
+        return winner.decided or winner.ballot or winner.first_event
 
     def _find_winner(self, index: int, term: int | None) -> Proposal:
         """Return the proposal that a leader reports as decided, or else the one with the most votes, or else the newest."""
@@ -295,13 +298,13 @@ class RoundFold:
 
     # --- emitting rounds ---
 
-    def vote_place(self, index: int, node: int) -> int:
+    def last_vote_seq(self, index: int, node: int) -> int:
         """Return the `seq` of a node's last ballot or vote on a round, or -1 if it logged none."""
         trace = self._traces[index]
         ballots = (proposal.ballot for proposal in trace.proposals.values() if proposal.ballot is not None)
         return max((event.seq for event in (*trace.votes, *ballots) if event.node == node), default=-1)
 
-    def in_time(self, index: int, end: Event) -> Collection[int]:
+    def timely_voters(self, index: int, end: Event) -> Collection[int]:
         """Return the nodes whose votes had reached the leader when the round ended."""
         decided = self._find_winner(index, end.term).decided
         voters: set[int] = set()
@@ -311,13 +314,13 @@ class RoundFold:
             voters.update(end.late)
         return voters
 
-    def tell(self, index: int, ending: Event | None, nodes: Iterable[int]) -> Iterator[RoundView]:
+    def emit_round(self, index: int, ending: Event | None, nodes: Iterable[int]) -> Iterator[RoundView]:
         """Emit and remove a round, preceded by the proposals that it replaced. `ending` is the event that shows it is written.
 
         Votes are taken from the leader's log, or from the voter's own if the leader did not count them. Rounds that were
         decided before the logs begin are skipped.
         """
-        end = ending or self.last_word(index)
+        end = ending or self.last_known_event(index)
         trace = self._traces[index]
         winner = self._find_winner(index, end.term)
         trace.winner = None if self._is_lost(index, winner) else winner
@@ -330,7 +333,7 @@ class RoundFold:
         proposals = list(trace.proposals.values())
         proposals.sort(key=lambda proposal: (proposal is trace.winner, proposal.term, proposal.digest))
         for proposal in proposals:
-            is_known = self.emitted >= 0 or proposal.ballot is not None or proposal.decided is not None
+            is_known = self.last_emitted >= 0 or proposal.ballot is not None or proposal.decided is not None
             if not is_known:
                 continue
             if proposal is trace.winner:
@@ -348,7 +351,7 @@ class RoundFold:
         ballot = proposal.ballot
         if proposal.decided is not None or ballot is None:
             return False
-        for later_index in range(index + 1, index + MOST_LOST):
+        for later_index in range(index + 1, index + MAX_LOST_ROUNDS):
             trace = self._traces.get(later_index)
             if trace is None or not trace.proposals:
                 continue
@@ -362,12 +365,12 @@ class RoundFold:
     def _remove_round(self, index: int, ballot: Ballot | None) -> None:
         del self._traces[index]
         heapq.heappop(self._order)
-        self.emitted = index
+        self.last_emitted = index
         while self._written and self._written[0].round <= index:
             self._written.popleft()
         if ballot is not None and self._repairs:
             self._repairs = [event for event in self._repairs if event.end > ballot.end]
-        if len(self._traces) > 2 * len(self._order) + SPARE:
+        if len(self._traces) > 2 * len(self._order) + MAX_SPARE_TRACES:
             self._traces = {number: trace for number, trace in self._traces.items() if number > index}
 
 
@@ -439,7 +442,10 @@ def _vote_applies(vote: Vote, index: int, proposal: Proposal, end: Event, *, nee
 
     A vote on several rounds has the digest of the last one only. With `needs_digest`, it does not count for the others.
     """
-    if vote.before >= Position(vote.before.cluster, end.term, index) or vote.ts > end.ts + LATE:
+    if (
+        vote.position_before >= LogPosition(vote.position_before.cluster, end.term, index)
+        or vote.ts > end.ts + LATE_VOTE_SECONDS
+    ):
         return False
     if vote.round == index and vote.digest:
         return vote.digest == proposal.digest
@@ -458,18 +464,18 @@ def _turns_with_stand_ins(first: Grant, grants: Collection[Grant]) -> tuple[Turn
     return tuple(turns)
 
 
-def fold_rounds(events: Iterable[Event]) -> tuple[list[RoundView], dict[int, RoundTrace]]:
+def assemble_rounds(events: Iterable[Event]) -> tuple[list[RoundView], dict[int, RoundTrace]]:
     """Assemble the rounds of finished logs. Return the rounds in order, and the trace of each round by its number."""
-    assembler = RoundFold()
+    assembler = RoundAssembler()
     nodes: set[int] = set()
     for event in events:
         nodes.add(event.node)
         if isinstance(event, Start):
             nodes.update(event.members)
-        assembler.note(event)
+        assembler.add_event(event)
     views: list[RoundView] = []
     traces: dict[int, RoundTrace] = {}
-    while (index := assembler.head()) is not None:
+    while (index := assembler.lowest_round()) is not None:
         traces[index] = assembler.trace(index)
-        views += assembler.tell(index, assembler.ending(index), nodes)
+        views += assembler.emit_round(index, assembler.find_end_event(index), nodes)
     return views, traces

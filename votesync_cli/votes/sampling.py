@@ -13,12 +13,12 @@ from functools import cache
 from typing import NamedTuple
 
 from node_runtime.protocol import votelog
-from votesync_cli.votes.text import round_numbers
+from votesync_cli.votes.text import one_two_five_series
 
-ABOVE = 200.0  # rounds per second above which they are sampled
-SHOWN = 40.0  # rounds per second that are shown then
-PERIOD = 1.0  # seconds between measurements of the rate
-LINES = 4  # lines per round in a leader's log, usually; if that is too few, more are requested
+MAX_RATE = 200.0  # rounds per second above which they are sampled
+TARGET_RATE = 40.0  # rounds per second that are shown then
+MEASUREMENT_SECONDS = 1.0  # seconds between measurements of the rate
+LINES_PER_ROUND = 4  # lines per round in a leader's log, usually; if that is too few, more are requested
 
 _ROUND_EVENT = re.compile(r'"event": ?"(?:ballot|vote|decided|grant|turn|written)"')
 _ROUND = re.compile(r'"round": ?(\d{1,18})\b')
@@ -33,18 +33,18 @@ class Sampler:
     Above `max_rate` rounds per second, only the multiples of `interval` are kept, which are about `target_rate` per second.
     """
 
-    floor: int = 0
-    above: float = ABOVE
-    shown: float = SHOWN
-    every: int = 1
+    skip_up_to: int = 0
+    max_rate: float = MAX_RATE
+    target_rate: float = TARGET_RATE
+    interval: int = 1
     rate: float = 0.0
-    highest: int = 0
+    highest_round: int = 0
     _changed_at_round: int = 0  # the current interval applies to the rounds after this one
     _previous_interval: int = 1
     _measured_at: float | None = None
     _measured_round: int = 0
 
-    def wants(self, line: str) -> bool:
+    def wants_line(self, line: str) -> bool:
         """Return whether to decode a line: every line except those about skipped rounds."""
         if _ROUND_EVENT.search(line) is None:
             return True
@@ -52,57 +52,57 @@ class Sampler:
         if match is None:
             return True
         last = int(match[1])
-        self.highest = max(self.highest, last)
-        if last <= self.floor:
+        self.highest_round = max(self.highest_round, last)
+        if last <= self.skip_up_to:
             return False
-        if self.every == 1 and last > self._changed_at_round:
+        if self.interval == 1 and last > self._changed_at_round:
             return True
         first_match = _FIRST.search(line)
         first = int(first_match[1]) if first_match else last
         return any(self._is_shown(index) for index in self._last_multiples(first, last))
 
-    def sieve(self, text: bytes) -> bytes:
+    def prefilter(self, text: bytes) -> bytes:
         """Remove most of the lines that `wants_line` would refuse from a text of whole lines. This is ten times as fast."""
-        if self.every == 1 or self._previous_interval != self.every:
+        if self.interval == 1 or self._previous_interval != self.interval:
             return text
         if last := _LAST_ROUND.match(text):
-            self.highest = max(self.highest, int(last[1]))
-        return _skipped_lines_pattern(self.every).sub(b"", text)
+            self.highest_round = max(self.highest_round, int(last[1]))
+        return _skipped_lines_pattern(self.interval).sub(b"", text)
 
-    def look(self, now: float) -> bool:
+    def update_rate(self, now: float) -> bool:
         """Measure the rate, at most once per period. Return True if the sampling interval has changed."""
-        if self._measured_at is None or self.highest < self._measured_round:
+        if self._measured_at is None or self.highest_round < self._measured_round:
             self._start_measurement(now)
             return False
         elapsed = now - self._measured_at
-        if elapsed < PERIOD:
+        if elapsed < MEASUREMENT_SECONDS:
             return False
-        self.rate = (self.highest - self._measured_round) / elapsed
+        self.rate = (self.highest_round - self._measured_round) / elapsed
         self._start_measurement(now)
         # So that the interval does not flip back and forth, sampling ends only at half the rate at which it begins, and a
         # decrease by a single step is ignored.
-        threshold = self.above if self.every == 1 else self.above / 2
-        wanted = sampling_interval(self.rate, self.shown) if self.rate > threshold else 1
-        is_one_step_down = 1 < wanted < self.every <= 2.5 * wanted
-        self._previous_interval = self.every  # by now, all logs have passed the rounds before the last change
-        if wanted == self.every or is_one_step_down:
+        threshold = self.max_rate if self.interval == 1 else self.max_rate / 2
+        wanted = sampling_interval(self.rate, self.target_rate) if self.rate > threshold else 1
+        is_one_step_down = 1 < wanted < self.interval <= 2.5 * wanted
+        self._previous_interval = self.interval  # by now, all logs have passed the rounds before the last change
+        if wanted == self.interval or is_one_step_down:
             return False
-        self.every = wanted
-        self._changed_at_round = self.highest
+        self.interval = wanted
+        self._changed_at_round = self.highest_round
         return True
 
     def _start_measurement(self, now: float) -> None:
         self._measured_at = now
-        self._measured_round = self.highest
+        self._measured_round = self.highest_round
 
     def _is_shown(self, index: int) -> bool:
-        interval = self.every if index > self._changed_at_round else self._previous_interval
+        interval = self.interval if index > self._changed_at_round else self._previous_interval
         return index % interval == 0
 
     def _last_multiples(self, first: int, last: int) -> tuple[int, ...]:
         """Return the rounds in a range that may be shown: the last multiple of the current and of the previous interval."""
         last_before_change = min(last, self._changed_at_round)
-        candidates = (last - last % self.every, last_before_change - last_before_change % self._previous_interval)
+        candidates = (last - last % self.interval, last_before_change - last_before_change % self._previous_interval)
         return tuple(index for index in candidates if first <= index <= last)
 
 
@@ -130,18 +130,18 @@ def mentions_round(line: str, number: int) -> bool:
     return int(first[1]) <= number <= int(last[1])
 
 
-def sampling_interval(rate: float, shown: float = SHOWN) -> int:
+def sampling_interval(rate: float, shown: float = TARGET_RATE) -> int:
     """Return the sampling interval for a rate in rounds per second: 1, 2, 5, 10, 20, 50 …"""
-    return next(step for step in round_numbers() if rate / step <= shown)
+    return next(step for step in one_two_five_series() if rate / step <= shown)
 
 
-def begin_of_last(rounds: int, read: Callable[[int], Sequence[Sequence[str]]]) -> float | None:
+def find_start_of_last_rounds(rounds: int, read: Callable[[int], Sequence[Sequence[str]]]) -> float | None:
     """Return when the last `rounds` rounds began, in Unix seconds, or None if there are no earlier ones.
 
     `read` returns the last n lines of each log. It may return a few less, because Docker counts each chunk of a long line.
     Less than half means that the log has no more.
     """
-    line_count = LINES * rounds
+    line_count = LINES_PER_ROUND * rounds
     while True:
         logs = [_LogTail(2 * len(lines) < line_count, list(_rounds_in(lines))) for lines in read(line_count)]
         mentions = [mention for log in logs for mention in log.mentions]

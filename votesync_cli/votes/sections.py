@@ -17,7 +17,7 @@ _BARE_MARKER = re.compile(r"\s*(ENTER|LEAVE)\b")
 _MICROSECONDS_PER_UNIT = {10: Decimal(1_000_000), 13: Decimal(1000), 16: Decimal(1), 19: Decimal("0.001")}
 
 
-class Section(NamedTuple):
+class CriticalSection(NamedTuple):
     """An interval in which a node was in its critical section, in microseconds.
 
     If the node printed no LEAVE, because it died or still waits, only the moment of entering is known: `end` is `start`.
@@ -32,8 +32,8 @@ class Section(NamedTuple):
 class Overlap(NamedTuple):
     """Two nodes in their critical sections: `intruder` entered before `holder` left."""
 
-    holder: Section
-    intruder: Section
+    holder: CriticalSection
+    intruder: CriticalSection
 
     @property
     def text(self) -> str:
@@ -41,16 +41,16 @@ class Overlap(NamedTuple):
         return f"node {self.intruder.node} entered the critical section while node {self.holder.node} was in it"
 
 
-def read_sections(node: int, lines: Iterable[str], shift: int = 0) -> list[Section]:
+def read_sections(node: int, lines: Iterable[str], shift: int = 0) -> list[CriticalSection]:
     """Return the sections in the output of one node. `shift` is added to its Unix times in microseconds."""
-    sections: list[Section] = []
+    sections: list[CriticalSection] = []
     for line in lines:
         for word, time in _find_markers(line):
             moment = time + shift
             if word == "ENTER":
-                sections.append(Section(moment, moment, node, has_left=False))
+                sections.append(CriticalSection(moment, moment, node, has_left=False))
             elif sections and not sections[-1].has_left and moment >= sections[-1].start:
-                sections[-1] = Section(sections[-1].start, moment, node)
+                sections[-1] = CriticalSection(sections[-1].start, moment, node)
     return sections
 
 
@@ -61,23 +61,23 @@ def _find_markers(line: str) -> Iterator[tuple[str, int]]:
             yield word, int(Decimal(number) * unit)
 
 
-def is_mark(line: str) -> bool:
+def is_section_marker(line: str) -> bool:
     """Return whether a line has an ENTER or a LEAVE with its time."""
     return any(_find_markers(line))
 
 
-def is_mark_without_time(line: str) -> bool:
+def is_marker_without_time(line: str) -> bool:
     """Return whether a line begins with ENTER or LEAVE, but has no Unix time."""
-    return _BARE_MARKER.match(line) is not None and not is_mark(line)
+    return _BARE_MARKER.match(line) is not None and not is_section_marker(line)
 
 
-def find_overlaps(sections: Iterable[Section]) -> list[Overlap]:
+def find_overlaps(sections: Iterable[CriticalSection]) -> list[Overlap]:
     """Return an overlap for each section that began while another node was in its own, in the order of time.
 
     Equal times never count, because a coarse clock shows the same time before and after the lock has changed hands.
     """
     overlaps = []
-    current: list[Section] = []
+    current: list[CriticalSection] = []
     for section in sorted(sections):
         current = [other for other in current if other.end > section.start]
         holders = [other for other in current if other.node != section.node and other.start < section.end]

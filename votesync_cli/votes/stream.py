@@ -15,11 +15,11 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from votesync_cli.votes.events import Event, Follow, Happening, Leader, LogReader, Position, Start
-from votesync_cli.votes.rounds import Item, RoundFold
+from votesync_cli.votes.events import ClusterEvent, Event, Follow, Leader, LogPosition, LogReader, Start
+from votesync_cli.votes.rounds import RoundAssembler, StreamItem
 
-HOLD_BACK = 0.3
-MOST_WAITING = 4096
+HOLD_BACK_SECONDS = 0.3
+MAX_BUFFERED = 4096
 
 # The phases of a term, in their order.
 _ELECTION = 0
@@ -35,11 +35,11 @@ class Selection:
     events: frozenset[str] = frozenset()
     since: float | None = None
 
-    def has(self, item: Item) -> bool:
+    def matches(self, item: StreamItem) -> bool:
         """Return whether `item` is selected."""
         if self.events and item.kind not in self.events:
             return False
-        if self.nodes and self.nodes.isdisjoint(item.about):
+        if self.nodes and self.nodes.isdisjoint(item.involved_nodes):
             return False
         return self.since is None or item.ts >= self.since
 
@@ -48,7 +48,7 @@ class Selection:
 class _NodeProgress:
     """How far a node's log has been read: its position, and the phase within that term."""
 
-    position: Position = Position()  # noqa: RUF009 - a tuple
+    position: LogPosition = LogPosition()  # noqa: RUF009 - a tuple
     phase: int = _ELECTION
     is_silent: bool = False
 
@@ -57,7 +57,7 @@ class _PendingEvent(NamedTuple):
     """A cluster event that has not been emitted, and the phase of the term in which it was logged."""
 
     phase: int
-    event: Happening
+    event: ClusterEvent
 
 
 class VoteStream:
@@ -67,38 +67,40 @@ class VoteStream:
     `max_buffered` rounds are buffered at most.
     """
 
-    def __init__(self, nodes: Iterable[int] = (), *, hold_back: float = HOLD_BACK, most: int = MOST_WAITING) -> None:
+    def __init__(
+        self, nodes: Iterable[int] = (), *, hold_back: float = HOLD_BACK_SECONDS, max_buffered: int = MAX_BUFFERED
+    ) -> None:
         self._nodes: dict[int, _NodeProgress] = {node: _NodeProgress() for node in nodes}
         self._hold_back = hold_back
-        self._max_buffered = most
+        self._max_buffered = max_buffered
         self._reader = LogReader()
         self._cluster = 0
-        self._rounds = RoundFold()
+        self._rounds = RoundAssembler()
         self._pending: list[_PendingEvent] = []
-        self._ready: list[Item] = []
+        self._ready: list[StreamItem] = []
 
     @property
-    def waiting(self) -> int:
+    def buffered_rounds(self) -> int:
         """How many rounds are buffered."""
         return len(self._rounds)
 
-    def read(self, line: str | bytes, now: float = 0.0) -> None:
+    def add_line(self, line: str | bytes, now: float = 0.0) -> None:
         """Add a line that was read at `now`. Lines that are not events are ignored."""
         event = self._reader.read(line, now)
         if event is not None:
             self._add_event(event)
 
-    def hush(self, node: int) -> None:
+    def mark_silent(self, node: int) -> None:
         """Do not wait for a node until it logs something again."""
         self._nodes.setdefault(node, _NodeProgress()).is_silent = True
 
-    def take(self, now: float = 0.0) -> list[Item]:
+    def take_ready(self, now: float = 0.0) -> list[StreamItem]:
         """Remove and return the items that are ready, in order."""
         items = self._ready
         self._ready = []
         rounds = self._rounds
-        while (index := rounds.head()) is not None:
-            end = rounds.ending(index)
+        while (index := rounds.lowest_round()) is not None:
+            end = rounds.find_end_event(index)
             is_full = len(rounds) > self._max_buffered
             if not is_full and (end is None or not self._is_settled(index, end, now)):
                 break
@@ -110,7 +112,7 @@ class VoteStream:
         self._emit_events(overdue, items)
         return items
 
-    def close(self) -> list[Item]:
+    def close(self) -> list[StreamItem]:
         """Remove and return all remaining items. Call this when the logs have ended."""
         items = self._ready
         self._ready = []
@@ -121,36 +123,36 @@ class VoteStream:
         if isinstance(event, Start):
             for member in event.members:
                 self._nodes.setdefault(member, _NodeProgress())
-        if event.before.cluster > self._cluster:
-            self._cluster = event.before.cluster
+        if event.position_before.cluster > self._cluster:
+            self._cluster = event.position_before.cluster
             self._flush(self._ready)
-            self._rounds = RoundFold()
+            self._rounds = RoundAssembler()
         node = self._nodes.setdefault(event.node, _NodeProgress())
-        if (event.before.cluster, event.before.term) > (node.position.cluster, node.position.term):
+        if (event.position_before.cluster, event.position_before.term) > (node.position.cluster, node.position.term):
             node.phase = _ELECTION
-        if isinstance(event, Happening):
+        if isinstance(event, ClusterEvent):
             if isinstance(event, Leader | Follow):
                 node.phase = _LEADER_KNOWN
             phase = _ELECTED if isinstance(event, Leader) else node.phase
             self._pending.append(_PendingEvent(phase, event))
-        self._rounds.note(event)
-        node.position = event.after
+        self._rounds.add_event(event)
+        node.position = event.position_after
         node.is_silent = False
 
-    def _flush(self, items: list[Item]) -> None:
-        while (index := self._rounds.head()) is not None:
-            self._emit_round(index, self._rounds.ending(index), items)
+    def _flush(self, items: list[StreamItem]) -> None:
+        while (index := self._rounds.lowest_round()) is not None:
+            self._emit_round(index, self._rounds.find_end_event(index), items)
         self._emit_events(list(self._pending), items)
 
     def _is_overdue(self, event: Event, now: float) -> bool:
-        return self._hold_back > 0 and now - event.heard >= self._hold_back
+        return self._hold_back > 0 and now - event.read_at >= self._hold_back
 
     def _is_settled(self, index: int, end: Event, now: float) -> bool:
         """Return whether no log can add anything before the end of this round.
 
         If the wait for lagging logs is over, their nodes are marked as silent and the round counts as settled.
         """
-        round_position = Position(self._cluster, end.term, index)
+        round_position = LogPosition(self._cluster, end.term, index)
         lagging = [
             node
             for number, node in self._nodes.items()
@@ -162,28 +164,28 @@ class VoteStream:
             return True
         return not lagging
 
-    def _emit_round(self, index: int, end: Event | None, items: list[Item]) -> None:
+    def _emit_round(self, index: int, end: Event | None, items: list[StreamItem]) -> None:
         """Append a round to `items`, after the cluster events that precede it."""
-        last_event = end or self._rounds.last_word(index)
+        last_event = end or self._rounds.last_known_event(index)
         if self._pending:
-            timely = self._rounds.in_time(index, last_event)
+            timely = self._rounds.timely_voters(index, last_event)
             earlier = [
                 pending
                 for pending in self._pending
                 if self._precedes(pending.event, index, last_event, pending.event.node in timely)
             ]
             self._emit_events(earlier, items)
-        items.extend(self._rounds.tell(index, end, self._nodes))
+        items.extend(self._rounds.emit_round(index, end, self._nodes))
 
     def _precedes(self, event: Event, index: int, end: Event, voted_in_time: bool) -> bool:
         """Return whether a cluster event was logged before a round ended and before the node's log reached it."""
         if event.node == end.node:
             return event.seq < end.seq
-        if event.before >= Position(self._cluster, end.term, index):
+        if event.position_before >= LogPosition(self._cluster, end.term, index):
             return False
-        return event.ts <= end.ts or (voted_in_time and event.seq < self._rounds.vote_place(index, event.node))
+        return event.ts <= end.ts or (voted_in_time and event.seq < self._rounds.last_vote_seq(index, event.node))
 
-    def _emit_events(self, due: list[_PendingEvent], items: list[Item]) -> None:
+    def _emit_events(self, due: list[_PendingEvent], items: list[StreamItem]) -> None:
         if due:
             due_ids = {id(pending) for pending in due}
             self._pending = [pending for pending in self._pending if id(pending) not in due_ids]

@@ -8,10 +8,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime, tzinfo
 
 MAX_LISTED_NODES = 6  # longer lists are abbreviated to ranges
-BARS = "▁▂▃▄▅▆▇█"
+SPARKLINE_BARS = "▁▂▃▄▅▆▇█"
 
 
-def duration(us: int | None) -> str:
+def format_duration(us: int | None) -> str:
     """Format microseconds with three digits: `310µs`, `1.25ms`, `12.3ms`, `250ms`, `1.25s`."""
     if us is None:
         return "-"
@@ -30,22 +30,22 @@ def _three_digits(value: float) -> str:
     return f"{value:.0f}"
 
 
-def round_duration(us: int) -> str:
+def format_round_duration(us: int) -> str:
     """Format a value of `one_two_five_series` as a duration without decimals: `200ms`, `2s`."""
-    return duration(us).replace(".00", "").replace(".0", "")
+    return format_duration(us).replace(".00", "").replace(".0", "")
 
 
-def clock(ts: float, zone: tzinfo | None = None) -> str:
+def format_time_of_day(ts: float, zone: tzinfo | None = None) -> str:
     """Format Unix seconds as a time of day with milliseconds, in local time if no zone is given."""
     return datetime.fromtimestamp(ts, zone).strftime("%H:%M:%S.%f")[:-3]
 
 
-def count(number: int | None) -> str:
+def format_count(number: int | None) -> str:
     """Format a number with thousands separators, and None as `-`."""
     return "-" if number is None else f"{number:,}"
 
 
-def list_text(nodes: Iterable[int]) -> str:
+def format_list(nodes: Iterable[int]) -> str:
     """Format node ids as `0, 1 and 2`. A long list is abbreviated to ranges such as `3 to 8`."""
     ids = list(nodes)
     if not ids:
@@ -73,12 +73,12 @@ def _abbreviate_ranges(ids: Sequence[int]) -> list[str]:
     return names
 
 
-def nodes_text(nodes: Sequence[int]) -> str:
+def format_nodes(nodes: Sequence[int]) -> str:
     """Format node ids as `node 1` or `nodes 0, 1 and 3`."""
-    return f"node{'s' if len(nodes) > 1 else ''} {list_text(nodes)}"
+    return f"node{'s' if len(nodes) > 1 else ''} {format_list(nodes)}"
 
 
-def damaged_part(part: str, start: int, end: int) -> str:
+def describe_damaged_part(part: str, start: int, end: int) -> str:
     """Describe the part of a node's data that a `damage` event or its status names."""
     if part == "checkpoint":
         return f"the checkpoint of round {start}"
@@ -89,7 +89,7 @@ def damaged_part(part: str, start: int, end: int) -> str:
     return f"rounds {start} to {end} of the journal"
 
 
-def round_numbers() -> Iterator[int]:
+def one_two_five_series() -> Iterator[int]:
     """Yield 1, 2, 5, 10, 20, 50 and so on."""
     return (step * 10**power for power in itertools.count() for step in (1, 2, 5))
 
@@ -98,8 +98,8 @@ def sparkline(values: Sequence[float]) -> str:
     """Return one bar per value, scaled to the maximum."""
     maximum = max(values, default=0.0)
     if maximum <= 0:
-        return BARS[0] * len(values)
-    return "".join(BARS[round(value / maximum * (len(BARS) - 1))] for value in values)
+        return SPARKLINE_BARS[0] * len(values)
+    return "".join(SPARKLINE_BARS[round(value / maximum * (len(SPARKLINE_BARS) - 1))] for value in values)
 
 
 # --- for screen readers (`--plain`) ---
@@ -126,7 +126,7 @@ _SYMBOL_WORDS = (
 )
 
 
-def spelled_out(text: str) -> str:
+def spell_out_symbols(text: str) -> str:
     """Spell out units and symbols. Do not use it on quotations."""
     text = _AMOUNT.sub(_spell_out_amount, text)
     for pattern, words in _SYMBOL_WORDS:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from votesync_cli.votes.events import Leader, Members, Start
-from votesync_cli.votes.rounds import Item, RoundView
+from votesync_cli.votes.rounds import RoundView, StreamItem
 
 
 class VoterHistory:
@@ -20,7 +20,7 @@ class VoterHistory:
         """Record what a running node says: `voters` vote from `first_round` on."""
         self._stated[first_round] = tuple(sorted(voters))
 
-    def observe(self, item: Item) -> None:
+    def observe(self, item: StreamItem) -> None:
         """Learn from the next item of the vote stream."""
         change = self._undecided
         if isinstance(item, Start) and item.last == 0 and not item.joins and not item.recovering:

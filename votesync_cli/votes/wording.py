@@ -15,9 +15,9 @@ import msgspec
 
 from votesync_cli.result import plural
 from votesync_cli.votes import events
-from votesync_cli.votes.events import Event, Happening
+from votesync_cli.votes.events import ClusterEvent, Event
 from votesync_cli.votes.faults import merge_cuts
-from votesync_cli.votes.text import damaged_part, duration, list_text, nodes_text
+from votesync_cli.votes.text import describe_damaged_part, format_duration, format_list, format_nodes
 
 MAX_NAMED_WRITERS = 8  # in the description of a grant
 
@@ -86,7 +86,7 @@ _PHRASES: dict[type[Event], str] = {
 }
 
 
-def phrase(event: Event, *, several_nodes: bool = False) -> str:
+def describe_event(event: Event, *, several_nodes: bool = False) -> str:
     """Describe what happened, without node, time and round. `several_nodes` selects the plural."""
     s = "" if several_nodes else "s"
     if isinstance(event, events.Start) and event.last == 0:
@@ -99,12 +99,12 @@ def phrase(event: Event, *, several_nodes: bool = False) -> str:
         case events.Election():
             return f"start{s} an election"
         case events.Leader():
-            voters = f" by {nodes_text(event.votes)}" if event.votes else ""
+            voters = f" by {format_nodes(event.votes)}" if event.votes else ""
             return f"is elected leader{voters}"
         case events.Damage():
-            return f"found damage in {damaged_part(event.part, event.start, event.end)}"
+            return f"found damage in {describe_damaged_part(event.part, event.start, event.end)}"
         case events.Repaired():
-            return f"repaired {damaged_part(event.part, event.start, event.end)}"
+            return f"repaired {describe_damaged_part(event.part, event.start, event.end)}"
         case events.NoQuorum():
             return f"has no majority and rejected {plural(event.waiting, 'waiting message')}"
         case events.Dropped():
@@ -112,9 +112,9 @@ def phrase(event: Event, *, several_nodes: bool = False) -> str:
         case events.Thinned():
             return f"had {plural(event.count, 'older event')} removed from its vote log, which had grown too long"
         case events.Members():
-            text = f"proposes a new list of members: {list_text(event.voters)}"
+            text = f"proposes a new list of members: {format_list(event.voters)}"
             if event.learners:
-                text += f"; {nodes_text(event.learners)} will vote after catching up"
+                text += f"; {format_nodes(event.learners)} will vote after catching up"
             return text
         case events.Handover(ok=True):
             return f"hands leadership over to node {event.to}"
@@ -133,7 +133,7 @@ def _describe_round_event(event: Event) -> str:
     match event:
         case events.Ballot():
             text = f"proposes {plural(event.count, 'message')}"
-            shares = ", ".join(f"{share.many} from node {node}" for node, share in event.messages.items())
+            shares = ", ".join(f"{share.message_count} from node {node}" for node, share in event.messages.items())
             return f"{text} ({shares})" if shares else text
         case events.Vote(ok=False):
             return f"votes no: {describe_rejection(event.reason)}"
@@ -142,10 +142,10 @@ def _describe_round_event(event: Event) -> str:
             if event.first != event.round:
                 text += f" on rounds {event.first} to {event.round}"
             if event.persist_us is not None:
-                text += f" (journal write took {duration(event.persist_us)})"
+                text += f" (journal write took {format_duration(event.persist_us)})"
             return text
         case events.Decided():
-            return f"decided by {nodes_text(sorted(event.votes))} after {duration(event.quorum_us)}"
+            return f"decided by {format_nodes(sorted(event.votes))} after {format_duration(event.quorum_us)}"
         case events.Grant():
             return _describe_grant(event)
         case events.Turn():
@@ -154,9 +154,9 @@ def _describe_round_event(event: Event) -> str:
             numbers = ", ".join(map(str, event.numbers))
             return f"wrote {noun} {numbers} up to byte {event.position:,}{attempt}"
         case events.Written():
-            return f"fully written, up to byte {event.position:,}, after {duration(event.took_us)}"
+            return f"fully written, up to byte {event.position:,}, after {format_duration(event.took_us)}"
         case events.Timeout():
-            return f"turn {event.turn} stalled: no answer from node {event.writer} for {duration(event.waited_us)}"
+            return f"turn {event.turn} stalled: no answer from node {event.writer} for {format_duration(event.waited_us)}"
     raise TypeError(f"{event.kind} has no wording")
 
 
@@ -173,7 +173,7 @@ def _describe_grant(grant: events.Grant) -> str:
     if grant.turn:
         text += f", starting with turn {grant.turn}"
     if absent_owners := _absent_owners(grant):
-        text += f"; writes in place of {nodes_text(absent_owners)}"
+        text += f"; writes in place of {format_nodes(absent_owners)}"
     return text
 
 
@@ -187,13 +187,13 @@ def _absent_owners(grant: events.Grant) -> list[int]:
     return sorted({turn.owner for turn in grant.turns if turn.owner in grant.absent and turn.owner != grant.node})
 
 
-def faults_phrase(faults: Sequence[events.Fault]) -> tuple[str, str]:
+def describe_faults(faults: Sequence[events.Fault]) -> tuple[str, str]:
     """Return the name and the description of simultaneous faults of one kind at a node. Cuts may amount to a partition."""
     rules = merge_cuts([fault.detail for fault in faults])
     return rules[0].kind, "; ".join(dict.fromkeys(map(str, rules)))
 
 
-def past(event: Event) -> str | None:
+def describe_in_past_tense(event: Event) -> str | None:
     """Describe an event in the past tense. Return None for an event that cannot explain a delay."""
     subject = f"node {event.node}"
     match event:
@@ -235,7 +235,7 @@ def _describe_past_grant(grant: events.Grant) -> str:
     if len(writers) > MAX_NAMED_WRITERS:
         text += " …"
     if absent_owners := _absent_owners(grant):
-        text += f", in place of {nodes_text(absent_owners)}"
+        text += f", in place of {format_nodes(absent_owners)}"
     return text
 
 
@@ -246,37 +246,37 @@ def _reason_suffix(reason: str) -> str:
 # --- groups of similar events ---
 
 
-class Folded(NamedTuple):
+class EventGroup(NamedTuple):
     """Similar cluster events that several nodes logged, or one node several times. One of them represents the group."""
 
-    happening: Happening
+    event: ClusterEvent
     nodes: tuple[int, ...]
-    times: int
+    repetitions: int
 
 
-def likeness(item: Happening) -> tuple[Any, ...]:
+def similarity_key(item: ClusterEvent) -> tuple[Any, ...]:
     """Return a key that is equal for events that differ in their node only."""
     rule = replace(item.detail, left_ms=None, number=None) if isinstance(item, events.Fault) else None
     return (item.kind, item.term, rule, *(getattr(item, name, None) for name in _KEY_FIELDS))
 
 
-def fold(items: Iterable[Happening]) -> list[Folded]:
+def group_similar_events(items: Iterable[ClusterEvent]) -> list[EventGroup]:
     """Group similar events, in the order of their first occurrence."""
-    similar_by_key: dict[tuple[Any, ...], list[Happening]] = {}
+    similar_by_key: dict[tuple[Any, ...], list[ClusterEvent]] = {}
     for item in _merge_cut_events(list(items)):
         node_key = -1 if isinstance(item, _COMBINED_TYPES) else item.node
-        similar_by_key.setdefault((*likeness(item), node_key), []).append(item)
+        similar_by_key.setdefault((*similarity_key(item), node_key), []).append(item)
     groups = []
     for similar in similar_by_key.values():
         nodes = [item.node for item in similar]
         most_per_node = max(nodes.count(node) for node in set(nodes))
         # A `refused` event has a running total, so the last one is shown.
         shown = similar[-1] if isinstance(similar[0], events.Refused) else similar[0]
-        groups.append(Folded(shown, tuple(sorted(set(nodes))), most_per_node))
+        groups.append(EventGroup(shown, tuple(sorted(set(nodes))), most_per_node))
     return groups
 
 
-def _merge_cut_events(items: Sequence[Happening]) -> Iterator[Happening]:
+def _merge_cut_events(items: Sequence[ClusterEvent]) -> Iterator[ClusterEvent]:
     """Replace cuts by the partition that they amount to."""
     cuts: dict[int, list[events.Fault]] = {}
     for item in items:
@@ -290,16 +290,16 @@ def _merge_cut_events(items: Sequence[Happening]) -> Iterator[Happening]:
             yield msgspec.structs.replace(item, fault="partition", detail=rules[item.node])
 
 
-def sentence(group: Folded) -> str:
+def describe_group(group: EventGroup) -> str:
     """Return a sentence about a group of similar events."""
-    text = _build_sentence(group.happening, group.nodes)
-    if group.times > 1 and not isinstance(group.happening, events.Heal):
-        return f"{text} ({group.times} times)"
+    text = _build_sentence(group.event, group.nodes)
+    if group.repetitions > 1 and not isinstance(group.event, events.Heal):
+        return f"{text} ({group.repetitions} times)"
     return text
 
 
-def _build_sentence(event: Happening, nodes: Sequence[int]) -> str:
-    subject = nodes_text(nodes)
+def _build_sentence(event: ClusterEvent, nodes: Sequence[int]) -> str:
+    subject = format_nodes(nodes)
     is_plural = len(nodes) > 1
     match event:
         case events.Start(recovering=True):
@@ -311,29 +311,29 @@ def _build_sentence(event: Happening, nodes: Sequence[int]) -> str:
         case events.Start():
             return f"{subject} started with rounds up to {event.last:,} in its journal"
         case events.PeerUp():
-            return f"{subject} {'are' if is_plural else 'is'} {phrase(event)}"
+            return f"{subject} {'are' if is_plural else 'is'} {describe_event(event)}"
         case events.Leader():
-            voters = f" with the votes of {list_text(event.votes)}" if event.votes else ""
-            after = f" after {duration(event.took_us)}" if event.took_us is not None else ""
+            voters = f" with the votes of {format_list(event.votes)}" if event.votes else ""
+            after = f" after {format_duration(event.took_us)}" if event.took_us is not None else ""
             return f"{subject} leads term {event.term}{voters}{after}"
         case events.Timeout():
-            waited = duration(event.waited_us)
+            waited = format_duration(event.waited_us)
             return f"turn {event.turn} of round {event.round} stalled: no answer from node {event.writer} for {waited}"
         case events.Repair(changed=0):
             return f"{subject} found the file correct up to byte {event.end:,}"
         case events.Repair():
             return f"{subject} repaired {event.changed:,} bytes of the file, now correct up to byte {event.end:,}"
         case events.Refused():
-            return f"{subject} {phrase(event)} ({event.count} so far)"
+            return f"{subject} {describe_event(event)} ({event.count} so far)"
         case events.Fault():
             return f"{subject}: fault injected: {event.detail}"
         case events.Heal():
             return f"{subject}: fault healed: {event.fault}"
-    return f"{subject} {phrase(event, several_nodes=is_plural)}"
+    return f"{subject} {describe_event(event, several_nodes=is_plural)}"
 
 
-def mood(item: Happening) -> str:
+def event_severity(item: ClusterEvent) -> str:
     """Classify an event as "good", "bad" or neutral ("event"). Displays use this as the name of a style."""
     if isinstance(item, events.Leader | events.PeerUp | events.Restored | events.Repaired | events.Heal):
         return "good"
-    return "event" if item.is_minor or isinstance(item, _NEUTRAL_TYPES) else "bad"
+    return "event" if item.is_routine or isinstance(item, _NEUTRAL_TYPES) else "bad"

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import ConsoleMessage, Page, sync_playwright
 
-from tests.unit.run_maker import RunMaker, story, verdict_rows
+from tests.unit.run_maker import FakeCluster, sample_run, verdict_rows
 from votesync_cli.app import app
 
 Open = Callable[..., Page]
@@ -53,9 +53,9 @@ def open_page(browser):
     assert errors == []
 
 
-def make_page(directory: Path, maker: RunMaker, *options: str, verdict_line: int | None = None) -> Path:
+def make_page(directory: Path, maker: FakeCluster, *options: str, verdict_line: int | None = None) -> Path:
     """What `votesync timeline --html` writes for a made-up run."""
-    run, page = maker.keep(directory / "run"), directory / "timeline.html"
+    run, page = maker.write_run(directory / "run"), directory / "timeline.html"
     arguments = ["timeline", "--run", str(run), "--html", str(page), *options]
     if verdict_line is not None:
         verdict = directory / "verdict.jsonl"
@@ -68,4 +68,4 @@ def make_page(directory: Path, maker: RunMaker, *options: str, verdict_line: int
 @pytest.fixture(scope="module")
 def made(tmp_path_factory):
     """A short run in which line 13 of the file, in round 4, violates a rule."""
-    return make_page(tmp_path_factory.mktemp("story"), story(), verdict_line=13)
+    return make_page(tmp_path_factory.mktemp("story"), sample_run(), verdict_line=13)

@@ -5,7 +5,7 @@ import re
 import pytest
 from playwright.sync_api import Page
 
-from tests.unit.run_maker import disordered_story
+from tests.unit.run_maker import disordered_sample_run
 from votesync_cli.app import app
 
 LIGHT, DARK = ("rgb(255, 255, 255)", "rgb(27, 31, 36)"), ("rgb(20, 23, 27)", "rgb(232, 236, 240)")
@@ -14,7 +14,7 @@ LIGHT, DARK = ("rgb(255, 255, 255)", "rgb(27, 31, 36)"), ("rgb(20, 23, 27)", "rg
 @pytest.fixture(scope="module")
 def report(tmp_path_factory):
     """The report of a story in whose file two blocks of round 3 have changed places."""
-    run = disordered_story().keep(tmp_path_factory.mktemp("report") / "run")
+    run = disordered_sample_run().write_run(tmp_path_factory.mktemp("report") / "run")
     assert app(["report", "--run", str(run)], standalone_mode=False) == 0
     return run / "report.html"
 

@@ -5,7 +5,7 @@ from playwright.sync_api import Page, expect
 
 from tests.e2e.browser.conftest import make_page
 from tests.long import mostly_long
-from tests.unit.run_maker import RunMaker, story
+from tests.unit.run_maker import FakeCluster, sample_run
 
 READY = "body[data-ready]"
 
@@ -61,7 +61,7 @@ def test_the_file_grows_as_each_writer_has_written(open_page, made):
 
 
 def test_it_plays_by_itself_and_skips_no_election_and_no_fault(open_page, tmp_path):
-    page = open_page(make_page(tmp_path, story()).as_uri())
+    page = open_page(make_page(tmp_path, sample_run()).as_uri())
     page.evaluate(
         "globalThis.seen = new Set(); (function look() {"
         " seen.add(`${votesync.player.scene?.kind} ${votesync.player.scene?.start}`); requestAnimationFrame(look); })()"
@@ -108,12 +108,12 @@ def test_a_broken_rule_is_red_and_leads_to_its_round(open_page, made):
 
 
 def test_without_a_verdict_it_does_not_claim_success(open_page, tmp_path):
-    page = open_page(make_page(tmp_path, story()).as_uri())
+    page = open_page(make_page(tmp_path, sample_run()).as_uri())
     expect(page.locator("#proof")).to_have_text("… Not checked yet: votesync verify")
 
 
 def test_lanes_show_messages_from_near_and_a_summary_from_far(open_page, tmp_path):
-    maker = RunMaker()
+    maker = FakeCluster()
     for number in range(100):
         maker.round(number % 5, (number + 2) % 5)
         maker.now += 1_000_000
@@ -136,15 +136,15 @@ def test_lanes_show_messages_from_near_and_a_summary_from_far(open_page, tmp_pat
 
 
 def test_clients_have_lanes_and_their_messages_come_from_outside_the_ring(open_page, tmp_path):
-    page = open_page(make_page(tmp_path, story(), "--clients").as_uri())
+    page = open_page(make_page(tmp_path, sample_run(), "--clients").as_uri())
     assert page.evaluate("votesync.run.lanes.length") == 10
     go_to(page, 2)
     assert page.evaluate("votesync.player.snapshot.inFlight.some((arrow) => arrow.kind === 'send')")
 
 
 def test_text_of_others_stays_text(open_page, tmp_path):
-    maker = story()
-    maker.say(1, "file_error", error="</script><img src=x onerror=\"document.title='owned'\">", retry_us=1)
+    maker = sample_run()
+    maker.log_event(1, "file_error", error="</script><img src=x onerror=\"document.title='owned'\">", retry_us=1)
     page = open_page(make_page(tmp_path, maker).as_uri())
     page.keyboard.press("End")
     page.evaluate("votesync.player.goTo(votesync.run.moments.at(-1))")
@@ -184,7 +184,7 @@ COLLISIONS = """() => {
 
 @pytest.mark.parametrize("nodes", mostly_long([9, 3, 4, 5, 6, 7, 8], keep=1))
 def test_no_label_collides_on_a_projector_or_a_phone(open_page, tmp_path, nodes):
-    maker = RunMaker(nodes)
+    maker = FakeCluster(nodes)
     maker.round(0)
     page = open_page(make_page(tmp_path, maker).as_uri())
     for width, height in ((1280, 720), (1024, 768), (390, 844), (360, 640), (844, 390)):

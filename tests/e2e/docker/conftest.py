@@ -13,7 +13,7 @@ def make_cluster(base_image, tmp_path, request, monkeypatch):
     """Projects of one test, by a short name; leftovers are found by label and removed."""
     made = []
     if "compose" not in request.node.name:  # as on a machine without it: asking compose v1 for its hashes takes a second
-        monkeypatch.setattr("votesync_cli.engines.docker.config_hash.COMPOSES", ())
+        monkeypatch.setattr("votesync_cli.engines.docker.config_hash.COMPOSE_COMMANDS", ())
 
     def make(name):
         made.append(Cluster(tmp_path / name, f"vst{os.getpid()}-{name.replace(' ', '')}", base_image))

@@ -56,7 +56,7 @@ class Cluster(Workspace):
     def status(self, engine, node):
         """The status of a node; empty if it does not respond."""
         try:
-            return dict(engine.admin(self.project, f"cluster_sync_{node + 1}", {"op": "status"}))
+            return dict(engine.admin_request(self.project, f"cluster_sync_{node + 1}", {"op": "status"}))
         except (CommandFailed, TimedOut):
             return {}
 

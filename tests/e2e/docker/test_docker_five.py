@@ -14,7 +14,7 @@ import pytest
 from node_runtime.net import control
 from tests.e2e.docker.docker_cluster import docker
 from tests.waiting import LIMIT, until
-from votesync_cli.engines.docker.execute import ask_directly, ask_inside
+from votesync_cli.engines.docker.execute import ask_directly, ask_through_exec
 from votesync_cli.errors import CommandFailed, TimedOut
 
 
@@ -39,13 +39,13 @@ def test_a_container_is_hardened_as_configured(five):
 
 def test_only_the_mounted_directories_are_writable_inside(five, engine):
     script = "id -u; grep -E '^(CapEff|NoNewPrivs)' /proc/self/status; touch /opt/votesync/x; touch /shared/x && rm /shared/x"
-    done = engine.run(five.project, "cluster_sync_1", ["sh", "-c", script])
+    done = engine.run_command(five.project, "cluster_sync_1", ["sh", "-c", script])
     words = done.stdout.decode().split()
     assert words[0] == five.project.services[0].user.partition(":")[0]
     assert words[2] == "0000000000000000"
     assert words[4] == "1"
     assert b"Read-only file system" in done.stderr
-    assert done.code == 0
+    assert done.exit_code == 0
 
 
 def test_a_container_has_the_labels_of_compose_and_votesync(five):
@@ -117,24 +117,26 @@ def test_ctrl_c_stops_tail_but_not_the_cluster(five):
 
 
 def test_the_engine_runs_commands_with_stdin_and_separate_outputs(five, engine):
-    done = engine.run(five.project, "cluster_sync_1", ["sh", "-c", "cat; echo said >&2; exit 3"], stdin=b"x" * 300_000)
-    assert (done.code, done.stdout, done.stderr) == (3, b"x" * 300_000, b"said\n")
+    done = engine.run_command(five.project, "cluster_sync_1", ["sh", "-c", "cat; echo said >&2; exit 3"], stdin=b"x" * 300_000)
+    assert (done.exit_code, done.stdout, done.stderr) == (3, b"x" * 300_000, b"said\n")
 
 
 def test_the_admin_socket_works_from_outside_and_inside(five, engine):
     name = "cluster_sync_4"
-    inside = ask_inside(lambda command: engine.run(five.project, name, command), name, {"op": "status"})
+    inside = ask_through_exec(lambda command: engine.run_command(five.project, name, command), name, {"op": "status"})
     direct = ask_directly(five.inspect(name)["State"]["Pid"], "/data", name, {"op": "status"}, 5.0)
     assert direct is not None, "on this machine's own kernel the socket can be reached"
     assert direct["node"] == inside["node"] == 3
     assert direct.keys() == inside.keys()
     data_dir = five.project.service(name).data_dir
-    assert control.ask(str(data_dir), {"op": "status"})["node"] == 3, "the socket in the data directory works on the host"
+    assert control.send_request(str(data_dir), {"op": "status"})["node"] == 3, (
+        "the socket in the data directory works on the host"
+    )
 
 
 def test_a_hanging_command_times_out(five, engine):
     with pytest.raises(TimedOut, match=r"did not finish within 0\.5 seconds"):
-        engine.run(five.project, "cluster_sync_1", ["sleep", "600"], timeout=0.5)
+        engine.run_command(five.project, "cluster_sync_1", ["sleep", "600"], timeout=0.5)
 
 
 def test_a_nodes_client_port_is_reachable_at_the_shown_address(five, engine):
@@ -149,8 +151,8 @@ def test_a_nodes_client_port_is_reachable_at_the_shown_address(five, engine):
 
 def test_a_split_log_line_is_joined(five, engine):
     script = "head -c 100000 /dev/zero | tr '\\0' x >/proc/1/fd/1; echo >/proc/1/fd/1"
-    done = engine.run(five.project, "cluster_sync_1", ["sh", "-c", script])
-    assert done.code == 0, done.stderr
+    done = engine.run_command(five.project, "cluster_sync_1", ["sh", "-c", script])
+    assert done.exit_code == 0, done.stderr
 
     def there():
         lines = engine.logs(five.project, ["cluster_sync_1"], follow=False, since=None)
@@ -177,9 +179,9 @@ def test_a_paused_node_is_reported_as_paused_and_continues_afterwards(five, engi
     five.cli("pause", str(node))
     assert five.inspect(name)["State"]["Status"] == "paused"
     with pytest.raises(CommandFailed, match="it is paused"):
-        engine.admin(five.project, name, {"op": "status"})
+        engine.admin_request(five.project, name, {"op": "status"})
     with pytest.raises(CommandFailed, match="it is paused"):
-        engine.run(five.project, name, ["true"])
+        engine.run_command(five.project, name, ["true"])
     five.cli("send", "--node", str((node + 1) % 5), "while one is paused")
     five.cli("unpause", str(node))
     assert "message: while one is paused\n" in five.output.read_text()

@@ -21,7 +21,7 @@ def _can_trace() -> bool:
     return tried.returncode == 0
 
 
-class Tally:
+class CrashPointCounter:
     """Counts which crash points were reached, by kind of fault."""
 
     def __init__(self) -> None:
@@ -39,7 +39,7 @@ class Tally:
 @pytest.fixture(scope="module")
 def tally():
     """A tally shared by all tests of a module."""
-    return Tally()
+    return CrashPointCounter()
 
 
 @pytest.fixture(scope="session")

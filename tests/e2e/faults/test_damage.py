@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from node_runtime.disk.frames import SEGMENT_HEADER, FrameReader, Owner, owner_of
+from node_runtime.disk.frames import SEGMENT_HEADER_BYTES, FrameReader, JournalOwner, read_segment_owner
 from node_runtime.disk.storage import OsStorage
 from tests.e2e.faults.trio import MESSAGES, VICTIM, Trio
 from tests.long import mostly_long
@@ -37,10 +37,10 @@ def records(path: str) -> list[tuple[int, int]]:
     storage = OsStorage()
     handle = storage.open(path)
     try:
-        owner = owner_of(storage.pread(handle, SEGMENT_HEADER, 0), str(path))
-        assert isinstance(owner, Owner)
-        reader = FrameReader(storage, handle, os.path.getsize(path), owner.seed)
-        return [(frame.start, frame.end) for frame in reader.frames(SEGMENT_HEADER)]
+        owner = read_segment_owner(storage.pread(handle, SEGMENT_HEADER_BYTES, 0), str(path))
+        assert isinstance(owner, JournalOwner)
+        reader = FrameReader(storage, handle, os.path.getsize(path), owner.checksum_seed)
+        return [(frame.start, frame.end) for frame in reader.frames(SEGMENT_HEADER_BYTES)]
     finally:
         storage.close(handle)
 
@@ -52,7 +52,7 @@ def flip(data: bytearray, places: list[tuple[int, int]], number: int) -> None:
 
 def zero_sector(data: bytearray, places: list[tuple[int, int]], number: int) -> None:
     start = places[number][0] // 512 * 512
-    data[max(start, SEGMENT_HEADER) : start + 512] = bytes(start + 512 - max(start, SEGMENT_HEADER))
+    data[max(start, SEGMENT_HEADER_BYTES) : start + 512] = bytes(start + 512 - max(start, SEGMENT_HEADER_BYTES))
 
 
 def truncate(data: bytearray, places: list[tuple[int, int]], number: int) -> None:

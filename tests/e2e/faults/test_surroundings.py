@@ -13,7 +13,7 @@ import pytest
 
 from node_runtime.net import control
 from node_runtime.net.control import connect
-from node_runtime.protocol.budget import share
+from node_runtime.protocol.budget import pending_bytes_per_node
 from node_runtime.protocol.codec import encode_hello
 from node_runtime.protocol.config import NodeConfig
 from tests.e2e.load.nodes import ROOT, Nodes
@@ -100,9 +100,11 @@ def test_rule_25_a_node_whose_disk_is_full_says_so_and_goes_on_when_there_is_roo
             until(
                 lambda: all("no room for the journal" in nodes.status(each).get("why", "") for each in range(3)), "all say so"
             )
-            assert control.ask(str(tmp_path / f"data{node}"), {"op": "health"})["healthy"] is False
+            assert control.send_request(str(tmp_path / f"data{node}"), {"op": "health"})["healthy"] is False
             assert "no room" in str(append(link, seq)["error"])
-            for _ in range(share(3) // 16_000 + 2):  # what is turned away must not use up the room of the queue
+            for _ in range(
+                pending_bytes_per_node(3) // 16_000 + 2
+            ):  # what is turned away must not use up the room of the queue
                 request = {"op": "append", "session": "impatient", "seq": 1, "time": 1, "message": "y" * 16_000}
                 link.sendall(json.dumps(request).encode() + b"\n")
                 assert b"no room" in link.recv(4096)

@@ -17,7 +17,7 @@ from tests.waiting import LIMIT, until
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.verdict import Status
-from votesync_cli.views.page import text as text_of
+from votesync_cli.views.page import render_page_text as text_of
 
 ROOT = Path(__file__).resolve().parents[3]
 VICTIM = 0
@@ -118,7 +118,7 @@ class Trio:
     def status(self, node: int) -> dict[str, Any]:
         """The status of a node; empty if it does not respond."""
         try:
-            return dict(control.ask(str(self.data(node)), {"op": "status"}, 1.0))
+            return dict(control.send_request(str(self.data(node)), {"op": "status"}, 1.0))
         except (OSError, ValueError):
             return {}
 

@@ -75,7 +75,7 @@ class Nodes:
     def status(self, node: int) -> dict[str, Any]:
         """The status of a node; empty if it does not respond."""
         try:
-            return dict(control.ask(str(self.directory / f"data{node}"), {"op": "status"}, 2.0))
+            return dict(control.send_request(str(self.directory / f"data{node}"), {"op": "status"}, 2.0))
         except (OSError, ValueError):
             return {}
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from node_runtime.disk.shared_file import MARK_DIR, REPLACED
+from node_runtime.disk.shared_file import MARKER_DIR, REPLACED_MARKER
 from node_runtime.net import control
 from node_runtime.protocol.config import Address
 from tests.e2e.load.nodes import Nodes
@@ -29,10 +29,10 @@ class Growing(Nodes):
             for node in list(self.running):
                 if self.status(node).get("role") == "leader":
                     path = str(self.directory / f"data{node}")
-                    members = control.ask(path, {"op": "members"}, 2.0)
+                    members = control.send_request(path, {"op": "members"}, 2.0)
                     if members["decided"] and done(members):
                         return True
-                    control.ask(path, request, 2.0)
+                    control.send_request(path, request, 2.0)
             return False
 
         until(is_done, what)
@@ -52,7 +52,7 @@ class Growing(Nodes):
 
         def is_out(now: dict[str, Any]) -> bool:
             if now["leader"] == node:
-                control.ask(str(self.directory / f"data{node}"), {"op": "lead", "node": other}, 2.0)
+                control.send_request(str(self.directory / f"data{node}"), {"op": "lead", "node": other}, 2.0)
             return node not in [member["node"] for member in now["members"]]
 
         self.ask_leader({"op": "members", "remove": node}, is_out, f"node {node} is out")
@@ -97,7 +97,7 @@ def test_rule_76_a_lost_journal_is_replaced_and_never_taken_for_the_old_voter(no
     nodes.end(lost, signal.SIGKILL)
     shutil.rmtree(nodes.directory / f"data{lost}")
     assert nodes.start(lost).wait(60) != 0, "an empty journal is not the same voter"
-    (nodes.directory / "shared" / MARK_DIR / "load" / f"node_{lost}").write_bytes(REPLACED)
+    (nodes.directory / "shared" / MARKER_DIR / "load" / f"node_{lost}").write_bytes(REPLACED_MARKER)
     nodes.start(lost)
     until(lambda: "waiting to be added" in nodes.status(lost).get("why", ""), "it waits")
     nodes.remove(lost)
@@ -111,7 +111,7 @@ def test_leadership_is_handed_over(nodes):
         leader = nodes.leader()
         term = nodes.status(leader)["term"]
         heir = (leader + 1) % 3
-        assert control.ask(str(nodes.directory / f"data{leader}"), {"op": "lead", "node": heir}, 2.0)["ok"]
+        assert control.send_request(str(nodes.directory / f"data{leader}"), {"op": "lead", "node": heir}, 2.0)["ok"]
         until(lambda heir=heir: nodes.status(heir).get("role") == "leader", f"node {heir} leads")
         assert nodes.status(heir)["term"] == term + 1, "nobody else had to stand"
         assert nodes.append(leader, f"s{term}", 2)[-1]["ok"]

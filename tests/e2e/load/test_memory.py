@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from node_runtime.protocol.budget import MIB, needed
+from node_runtime.protocol.budget import MIB, max_memory
 from tests.e2e.load.nodes import Nodes
 from tests.waiting import LIMIT, until
 
@@ -78,6 +78,6 @@ def test_rule_65_large_messages_poured_into_every_node_end_none(tmp_path, count)
         for client in clients:
             client.end()
         assert [process.poll() for process in nodes.running.values()] == [None] * count
-        most = needed(count, count)
+        most = max_memory(count, count)
         print(f"{count} nodes: {min(peaks) / MIB:.0f} to {max(peaks) / MIB:.0f} MiB; needed at most: {most / MIB:.0f}")
         assert max(peaks) < most < LIMIT_OF_COMPOSE

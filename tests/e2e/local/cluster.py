@@ -18,7 +18,7 @@ from votesync_cli.engines.local.engine import LocalEngine
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.verdict import Status
-from votesync_cli.views.page import text as text_of
+from votesync_cli.views.page import render_page_text as text_of
 
 _BLOCK = re.compile(rb"Container (\d+) \nMensagem: client (\S+) time: (\d+) - message: (\d+)\n")
 
@@ -62,7 +62,7 @@ class Cluster(Workspace):
         """The status of a node; empty if it does not respond."""
         directory = self.directory / ".votesync" / "data" / f"cluster_sync_{node + 1}"
         try:
-            return dict(control.ask(str(directory), {"op": "status"}, 1.0))
+            return dict(control.send_request(str(directory), {"op": "status"}, 1.0))
         except (OSError, ValueError):
             return {}
 
@@ -189,7 +189,7 @@ def use_own_ports(file):
     file.write_text(re.sub(r'(?<=[:"])[56]0\d\d\b', lambda match: str(ports[match[0]]), file.read_text()))
 
 
-class Watcher:
+class FileWatcher:
     """Reads the shared file all the time; each reading must begin with the one before it (promise 7)."""
 
     def __init__(self, path):

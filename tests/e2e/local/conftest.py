@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.e2e.local.cluster import Cluster, Watcher, use_own_ports
+from tests.e2e.local.cluster import Cluster, FileWatcher, use_own_ports
 
 
 def _clusters(directory):
@@ -43,7 +43,7 @@ def five(share_cluster):
 def busy(five):
     """The same under load and with the shared file watched for as long as the test lasts, and then judged."""
     five.start_clients()
-    watcher = Watcher(five.output)
+    watcher = FileWatcher(five.output)
     yield five
     five.stop_clients()
     watcher.close()

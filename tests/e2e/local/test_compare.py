@@ -5,19 +5,19 @@ import json
 import pytest
 
 from tests.cli import ROOT, votesync
-from votesync_cli.lab.compare.contenders import contenders
-from votesync_cli.lab.compare.measure import measure
+from votesync_cli.lab.compare.contenders import list_contenders
+from votesync_cli.lab.compare.measure import measure_cost
 
 EXAMPLES = ROOT / "examples" / "nodes"
 
 
 def test_the_cost_of_an_entry_is_what_theory_says():
-    _, node = contenders([str(EXAMPLES / "ricart_agrawala.py")])
-    cost = measure(node, 3, 20)
+    _, node = list_contenders([str(EXAMPLES / "ricart_agrawala.py")])
+    cost = measure_cost(node, 3, 20)
     assert cost.entries == 60
-    assert cost.each == 2 * (3 - 1)
+    assert cost.messages_per_entry == 2 * (3 - 1)
     assert cost.wait is not None
-    assert 0 < cost.wait.p50 <= cost.wait.most
+    assert 0 < cost.wait.p50 <= cost.wait.maximum
 
 
 @pytest.mark.long

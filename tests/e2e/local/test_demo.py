@@ -14,7 +14,7 @@ import pytest
 from tests.cli import ROOT, python
 from tests.e2e.local.cluster import Cluster, processes_of
 from tests.waiting import LIMIT, until
-from votesync_cli.lab.demo.process import Command
+from votesync_cli.lab.demo.process import RunningCommand
 from votesync_cli.lab.demo.scenarios import DEMOS
 
 COMMAND = [sys.executable, "-m", "votesync_cli", "demo"]
@@ -47,8 +47,8 @@ def test_a_scenario_ends_with_the_proof_and_leaves_nothing(name):
 
 def test_commands_do_not_import_modules_of_the_directory(tmp_path):
     (tmp_path / "random.py").write_text("raise SystemExit('this is not the standard library')")
-    command = Command("votesync generate --engine local", tmp_path).finish()
-    assert command.code == 0, command.output
+    command = RunningCommand("votesync generate --engine local", tmp_path).finish()
+    assert command.exit_code == 0, command.output
 
 
 def on_terminal(words):

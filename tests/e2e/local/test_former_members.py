@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from node_runtime.protocol.codec import encode_hello, read_answer
+from node_runtime.protocol.codec import encode_hello, read_hello_answer
 from node_runtime.protocol.config import NodeConfig, TlsFiles
 from node_runtime.tls import client_context
 from tests.waiting import until
@@ -28,7 +28,7 @@ def answer(cluster, node, keys):
     ):
         door.sendall(encode_hello(config.cluster_tag, 2))
         received = b""
-        while (reply := read_answer(received, config.cluster_tag)) is None:
+        while (reply := read_hello_answer(received, config.cluster_tag)) is None:
             received += door.recv(1000)
     return reply.problem
 

@@ -12,7 +12,7 @@ import pytest
 
 from tests.cli import ROOT, votesync
 from tests.ports import free_port
-from votesync_cli.engines.local.ports import Reservations
+from votesync_cli.engines.local.ports import PortReservations
 
 NODES = ROOT / "tests" / "e2e" / "local" / "graded_nodes"
 NAIVE = shlex.join(["python", f"{ROOT}/examples/nodes/naive.py"])
@@ -171,10 +171,10 @@ def test_a_port_in_time_wait_is_not_given_to_a_node_that_may_not_reuse_it():
     with socket.create_server(("127.0.0.1", port)) as server, socket.create_connection(("127.0.0.1", port)) as client:
         server.accept()[0].close()  # the side that closes first keeps the port
         assert client.recv(1) == b""
-    reservations = Reservations()
+    reservations = PortReservations()
     try:
-        assert not reservations.take("project", port, avoid_time_wait=True)
-        assert reservations.take("project", port)
+        assert not reservations.reserve("project", port, avoid_time_wait=True)
+        assert reservations.reserve("project", port)
     finally:
         reservations.release()
 

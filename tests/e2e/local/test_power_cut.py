@@ -43,7 +43,7 @@ def test_a_session_that_went_on_does_not_look_finished_after_a_power_cut(disk, f
     with closing(History(disk.root / file, "a")) as history:
         history.begin(first, 5)
     disk.cut_power()
-    assert read_histories(disk.root.glob("*.jsonl")).sessions[b"a"].is_open
+    assert read_histories(disk.root.glob("*.jsonl")).sessions[b"a"].may_continue
 
 
 @pytest.mark.parametrize("options", mostly_long(["--no-tls", "--tls", "--copies --keep recent"], keep=1))

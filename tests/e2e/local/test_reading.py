@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import votesync
-from node_runtime.client.entries import Parser
+from node_runtime.client.entries import EntryParser
 from tests.e2e.local.cluster import use_own_ports
 from tests.e2e.local.test_older_versions import NODES, ROOT, mixed  # noqa: F401 - mixed is a fixture
 from tests.released.versions import code_of
@@ -258,7 +258,7 @@ def test_rule_113_reads_are_linearizable_while_nodes_fail(make_cluster, words):
         for work in workers:
             work.result()
         followed = follower.result()
-    in_file = list(Parser().feed(cluster.cli("file").stdout.encode()))
+    in_file = list(EntryParser().feed(cluster.cli("file").stdout.encode()))
     assert followed == in_file[: len(followed)]
     assert in_file[len(followed)].text == "the end"
     final = texts(in_file)

@@ -2,7 +2,7 @@
 
 from tests.waiting import eventually, run
 from votesync_cli.actions.watch import ClusterControls
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.views.live.cluster import Nodes, TopApp
 
 
@@ -14,10 +14,10 @@ def test_a_key_kills_the_leader_and_another_node_takes_over(make_cluster):
 
 async def _replace_the_leader(cluster):
     file = cluster.directory / "compose.yml"
-    app = TopApp(ClusterControls(Common(file=file), cluster.engine, cluster.project, 0.2))
+    app = TopApp(ClusterControls(GlobalOptions(file=file), cluster.engine, cluster.project, 0.2))
 
     def leader():
-        return app.board.leader if app.board is not None else None
+        return app.snapshot.leader if app.snapshot is not None else None
 
     async with app.run_test() as pilot:
         await eventually(lambda: leader() is not None)
@@ -28,4 +28,4 @@ async def _replace_the_leader(cluster):
         await eventually(lambda: leader() not in {None, old})
         assert cluster.seen(f"cluster_sync_{old + 1}").state == "exited"
         await pilot.press("S")
-        await eventually(lambda: app.board is not None and app.board.healthy == 3)
+        await eventually(lambda: app.snapshot is not None and app.snapshot.healthy == 3)

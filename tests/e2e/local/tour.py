@@ -17,7 +17,7 @@ import textwrap
 import time
 from typing import NamedTuple
 
-from tests.cli import ROOT, with_program
+from tests.cli import ROOT, install_script
 from tests.waiting import LIMIT
 from votesync_cli.lab.demo.scenarios import DEMOS
 
@@ -85,7 +85,7 @@ def retold(page):
 
 def _told(step, shown, *, takes_seats):
     """A step as a paragraph, its commands, what they print, and another paragraph."""
-    words, look = (re.sub(r"\$\w+", r"`\g<0>`", text) for text in (step.words, step.look))
+    words, look = (re.sub(r"\$\w+", r"`\g<0>`", text) for text in (step.narration, step.expectation))
     command = step.command + (f" | grep {step.only}" if step.only else "")
     commands = "".join(f"{line}\n" for line in ("seats" if takes_seats else "", command, step.afterwards) if line)
     seen = shown.get(commands, "")
@@ -116,7 +116,7 @@ class Shell:
         self._main, terminal = pty.openpty()
         fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("HHHH", 50, COLUMNS, 0, 0))
         kept = {name: value for name, value in os.environ.items() if not name.startswith(("VOTESYNC", "COMPOSE", "COLUMNS"))}
-        environment = {**kept, "PATH": with_program(directory), "TERM": "xterm-256color", "NO_COLOR": "1"}
+        environment = {**kept, "PATH": install_script(directory), "TERM": "xterm-256color", "NO_COLOR": "1"}
         self._program, self._place = directory / "bin" / "votesync", directory / name
         self._place.mkdir()
         self._bash = subprocess.Popen(

@@ -9,8 +9,15 @@ from dataclasses import replace
 from pathlib import Path
 from random import Random
 
-from node_runtime.disk.frames import FRAME_HEAD, FRAME_MAGIC, SEGMENT_HEADER, FrameReader, decode_promised, owner_of
-from node_runtime.disk.storage import OsStorage, opened
+from node_runtime.disk.frames import (
+    FRAME_HEADER_BYTES,
+    FRAME_MAGIC,
+    SEGMENT_HEADER_BYTES,
+    FrameReader,
+    decode_watermark,
+    read_segment_owner,
+)
+from node_runtime.disk.storage import OsStorage, open_file
 from tests.simulation.truth import SEPARATOR, block_of
 from tests.simulation.verdicts.recording import Recording, Run
 
@@ -202,10 +209,10 @@ def _is_promised(segment: Path, start: int) -> bool:
     """Whether the watermark of a journal covers the frame at this offset of a segment."""
     storage = OsStorage()
     watermark = segment.parents[1] / "promised"
-    with opened(storage, str(segment)) as handle:
-        owner = owner_of(storage.pread(handle, SEGMENT_HEADER, 0), str(segment))
-        frame = FrameReader(storage, handle, segment.stat().st_size, owner.seed).frame_at(start)
-    promised = decode_promised(owner.seed, watermark.read_bytes()) if watermark.exists() else None
+    with open_file(storage, str(segment)) as handle:
+        owner = read_segment_owner(storage.pread(handle, SEGMENT_HEADER_BYTES, 0), str(segment))
+        frame = FrameReader(storage, handle, segment.stat().st_size, owner.checksum_seed).frame_at(start)
+    promised = decode_watermark(owner.checksum_seed, watermark.read_bytes()) if watermark.exists() else None
     return frame is not None and (promised or 0) > frame.number
 
 
@@ -224,7 +231,7 @@ def corrupt_journal(run: Run, rng: Random) -> Run:
     start = rng.choice(starts)
     if start == starts[-1] and not _is_promised(segment, start):
         return run
-    frame_size = FRAME_HEAD + int.from_bytes(data[start + 8 : start + 12], "little")
+    frame_size = FRAME_HEADER_BYTES + int.from_bytes(data[start + 8 : start + 12], "little")
     offset = start + rng.randrange(frame_size)
     data[offset] ^= 1 << rng.randrange(8)
     copy = _copy_directory(segment.parents[1])

@@ -109,7 +109,7 @@ class Trial:
             return self._recording.has_all_journals
         if self._recording.has_all_histories or not truth.startswith(run.file):
             return True
-        return not run.has_copies and load_votes(chain.from_iterable(run.votes)).position > len(run.file)
+        return not run.has_copies and load_votes(chain.from_iterable(run.votes)).written_size > len(run.file)
 
     def _check_corrupted_journal(self) -> None:
         if self._seed % 3 != 0:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from node_runtime.client.history import History
 from node_runtime.protocol.votelog import encode
-from tests.simulation.checkers import Checker, Tell
+from tests.simulation.checkers import Checker, Notifier
 from tests.simulation.clients import SimClient
 from tests.simulation.plan import MILLI, SECOND, Plan
 from tests.simulation.promise_checkers import NothingLost
@@ -142,7 +142,7 @@ class VoteLogs(Checker):
 
     def on_trace(self, world, node, event) -> None:
         if event["event"] == "start":
-            event = event | {"nodes": len(node.state.nodes), "joins": node.state.seat.is_new, "pid": node.starts}
+            event = event | {"nodes": len(node.state.nodes), "joins": node.state.identity.is_new, "pid": node.starts}
             self._lines[node.id] = 0
         self._lines[node.id] += 1
         head = {"ts": world.now / SECOND, "mono": world.now, "node": node.id}
@@ -182,7 +182,7 @@ def record(plan: Plan, directory: Path) -> Recording:
     votes = VoteLogs()
     world = World(plan, [votes], client=RecordingClient)
     # That checker takes equal blocks for duplicates. `Truth` tells them apart by their numbers.
-    world.notify = Tell(world, [checker for checker in world.checkers if not isinstance(checker, NothingLost)])
+    world.notify = Notifier(world, [checker for checker in world.checkers if not isinstance(checker, NothingLost)])
     faithful = plan.seed % 2 == 0
     for client in world.clients:
         client.set_up(directory / "history", faithful=faithful)

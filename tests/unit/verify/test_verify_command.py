@@ -10,7 +10,7 @@ import pytest
 from verify_maker import closed, file_of, good_rounds, write_histories, write_output
 from votes_maker import NODES, logs_of
 
-from node_runtime.disk.shared_file import MARK_DIR
+from node_runtime.disk.shared_file import MARKER_DIR
 from node_runtime.protocol.votelog import encode
 from tests.cli import votesync
 from votesync_cli.runs import store
@@ -108,7 +108,7 @@ def test_a_copy_is_judged_by_what_it_says(tmp_path, change, difference):
     out = run(tmp_path, file, "--history", str(tmp_path)).stdout
     assert f"This copy has {difference}, and is judged" in out
     assert "passes 8 of 11 rules" in out
-    (tmp_path / MARK_DIR).mkdir()  # that is where nodes write
+    (tmp_path / MARKER_DIR).mkdir()  # that is where nodes write
     assert "This copy" not in run(tmp_path, file, code=None).stdout
 
 

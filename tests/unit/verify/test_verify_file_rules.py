@@ -5,7 +5,7 @@ from verify_maker import blocks, closed, failed, file_of, good_rounds, report, v
 
 from node_runtime.protocol.blocks import SEPARATOR, render_block
 from votesync_cli.verify.verdict import Status
-from votesync_cli.views.page import text as text_of
+from votesync_cli.views.page import render_page_text as text_of
 
 SEED = b"""Container 2 
 Mensagem: client 2 time: 368186 - message: 3

@@ -13,9 +13,9 @@ from node_runtime.disk.journal import Journal
 from node_runtime.disk.storage import OsStorage
 from node_runtime.protocol.messages import GENESIS, Member, Message, Policy, Round
 from node_runtime.protocol.round_codec import encode_member_round, encode_round
-from votesync_cli.result import Answer
+from votesync_cli.result import CommandResult
 from votesync_cli.verify.check import Evidence, check
-from votesync_cli.verify.rules_journal import journal_dirs
+from votesync_cli.verify.rules_journal import find_journal_dirs
 from votesync_cli.verify.self_test import self_test
 from votesync_cli.verify.verdict import Report, Status, Verdict
 
@@ -55,7 +55,7 @@ def write(
 
 
 def judged(directory: Path, data: bytes) -> Verdict:
-    return verdicts(directory, data, journals=journal_dirs(directory))["agreement"]
+    return verdicts(directory, data, journals=find_journal_dirs(directory))["agreement"]
 
 
 def five(directory: Path, decided: int = 10, synced: int = 0) -> list[Round]:
@@ -78,14 +78,14 @@ def test_a_file_that_lacks_decided_rounds_passes_only_while_the_nodes_run(tmp_pa
     verdict = judged(tmp_path, file_of(ROUNDS)[:size])
     assert (verdict.status, verdict.coverage.checked, verdict.coverage.total) == (Status.NOT_CHECKED, size, rounds[-1].end)
     assert (
-        verdicts(tmp_path, file_of(ROUNDS)[:size], journals=journal_dirs(tmp_path), is_running=True)["agreement"].status
+        verdicts(tmp_path, file_of(ROUNDS)[:size], journals=find_journal_dirs(tmp_path), is_running=True)["agreement"].status
         == "PASS"
     )
 
 
 def test_a_last_round_that_was_decided_and_written_must_be_in_the_file(tmp_path):
     five(tmp_path, decided=9)
-    evidence = {"journals": journal_dirs(tmp_path), "votes": book_of(logs_of(ROUNDS)), "is_original": True}
+    evidence = {"journals": find_journal_dirs(tmp_path), "votes": book_of(logs_of(ROUNDS)), "is_original": True}
     assert "were decided and written" in verdicts(tmp_path, file_of(ROUNDS[:-1]), **evidence)["agreement"].counterexample.what
 
 
@@ -102,7 +102,7 @@ def test_a_copy_must_contain_what_its_own_node_has_fsynced(tmp_path):
     copies = {node: tmp_path / f"{node}.txt" for node in range(3)}
     for node, path in copies.items():
         path.write_bytes(file_of(ROUNDS[:5] if node == 2 else ROUNDS))
-    evidence = Evidence(journals=journal_dirs(tmp_path), copies=copies, is_running=True)
+    evidence = Evidence(journals=find_journal_dirs(tmp_path), copies=copies, is_running=True)
 
     def status():
         return next(verdict.status for verdict in check(copies[2], evidence).verdicts if verdict.rule == "agreement")
@@ -115,8 +115,8 @@ def test_a_copy_must_contain_what_its_own_node_has_fsynced(tmp_path):
 def test_the_self_test_of_a_growing_file_does_without_the_journals_that_are_ahead(tmp_path):
     rounds = five(tmp_path, synced=10)
     path = write_output(tmp_path, file_of(ROUNDS))
-    evidence = Evidence(journals=journal_dirs(tmp_path))
-    assert isinstance(self_test(path, evidence, rounds[5].end), Answer)
+    evidence = Evidence(journals=find_journal_dirs(tmp_path))
+    assert isinstance(self_test(path, evidence, rounds[5].end), CommandResult)
     path.write_bytes(file_of(ROUNDS)[:-1])
     assert isinstance(self_test(path, evidence), Report)
 
@@ -213,10 +213,10 @@ def test_damaged_journals_are_named_and_the_file_is_not_blamed(tmp_path, nodes, 
     five(tmp_path)
     for node in nodes:
         _flip(tmp_path, node, 500)
-    result = report(tmp_path, file_of(ROUNDS), journals=journal_dirs(tmp_path))
+    result = report(tmp_path, file_of(ROUNDS), journals=find_journal_dirs(tmp_path))
     assert result.summary.text.startswith(f"Damage in the {named} violates agreement; nothing is wrong with the file itself")
     shown = result.failed[0].counterexample
-    assert shown.what.endswith("00000001.log is unreadable from byte 64 on")
+    assert shown.description.endswith("00000001.log is unreadable from byte 64 on")
     assert "`votesync replace 1`" in shown.hint
 
 

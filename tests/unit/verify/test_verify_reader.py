@@ -111,7 +111,7 @@ def test_errors_have_their_line_number(data, line, what):
     _, faults, _ = pieces(data)
     assert faults
     assert faults[0].line == line
-    assert what in faults[0].what
+    assert what in faults[0].reason
 
 
 @pytest.mark.parametrize(
@@ -135,7 +135,7 @@ def test_a_truncated_file_is_well_formed_but_incomplete(cut):
     data = closed((1, "a", 5, "1"))
     _, faults, end = pieces(data[:-cut])
     assert not faults
-    assert end.torn is not None or end.open_line == 1
+    assert end.torn is not None or end.open_round_line == 1
 
 
 def test_a_line_of_64_mib_is_skipped_without_buffering_it():
@@ -156,7 +156,7 @@ def test_a_line_of_64_mib_is_skipped_without_buffering_it():
     faults = [piece for piece in parts if isinstance(piece, Malformed)]
     assert [fault.line for fault in faults] == [4]
     assert [(run.line_of(0), run.texts[0]) for run in parts if isinstance(run, BlockBatch)] == [(1, b"1"), (5, b"2")]
-    assert peak < 4 * reader.MAX_LINE + 4 * reader.CHUNK
+    assert peak < 4 * reader.MAX_LINE + 4 * reader.CHUNK_SIZE
 
 
 def test_a_large_garbage_file_has_one_error_per_chunk():

@@ -5,20 +5,20 @@ from pathlib import Path
 from verify_maker import closed, file_of, good_rounds, write_histories, write_output
 from votes_maker import NODES, book_of, logs_of
 
-from votesync_cli.result import Answer
+from votesync_cli.result import CommandResult
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.self_test import DAMAGES, HISTORY_DAMAGES, DamageTrial, self_test, trial_table
 from votesync_cli.verify.verdict import Report
-from votesync_cli.views.page import text as text_of
+from votesync_cli.views.page import render_page_text as text_of
 
 ROUNDS = good_rounds(20, sessions=NODES)
 
 
-def tried(directory: Path, data: bytes, evidence: Evidence) -> Answer:
+def tried(directory: Path, data: bytes, evidence: Evidence) -> CommandResult:
     path = write_output(directory, data)
     result = self_test(path, evidence)
-    assert isinstance(result, Answer)
+    assert isinstance(result, CommandResult)
     assert path.read_bytes() == data
     return result
 

@@ -13,7 +13,7 @@ from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.votelog import Event, encode
 from votesync_cli.verify.verdict import Status, Verdict
 from votesync_cli.verify.vote_evidence import load_votes
-from votesync_cli.verify.writers import judge_writers
+from votesync_cli.verify.writers import check_writers
 
 ROUNDS: list[list[Row]] = good_rounds(12, sessions=NODES)
 MIDDLE = 6
@@ -32,7 +32,7 @@ def test_a_run_without_faults_passes(tmp_path):
 
 def test_logs_with_a_compose_prefix_are_read():
     lines = [b"cluster_sync_1  | " + encode(event) for event in logs_of(ROUNDS)[0]]
-    assert load_votes([*lines, b"not an event\n", b"{torn"]).events == len(lines)
+    assert load_votes([*lines, b"not an event\n", b"{torn"]).event_count == len(lines)
 
 
 # --- majority ---
@@ -415,7 +415,7 @@ def test_rounds_of_one_leader_whose_log_begins_later_are_not_proven(tmp_path):
 def test_hostile_fields_do_no_harm(field, value):
     logs = logs_of(ROUNDS[:2])
     book = load_votes(encode(event | ({field: value} if field in event else {})) for log in logs.values() for event in log)
-    assert judge_writers(book, [0, 10**9]).rule == "one-writer"
+    assert check_writers(book, [0, 10**9]).rule == "one-writer"
 
 
 def test_concatenated_logs_are_valid(tmp_path):

@@ -20,7 +20,7 @@ def blocks(*rows: Row) -> bytes:
     return b"".join(render_block(node, native_body(session, time, text)) for node, session, time, text in rows)
 
 
-def closed(*rows: Row) -> bytes:
+def closed_round(*rows: Row) -> bytes:
     """Return one round: the rows' blocks and a separator."""
     return blocks(*rows) + SEPARATOR
 
@@ -32,7 +32,7 @@ def good_rounds(rounds: int, sessions: int = 3) -> list[list[Row]]:
 
 def file_of(rounds: list[list[Row]]) -> bytes:
     """Return the file that has these rounds."""
-    return b"".join(closed(*rows) for rows in rounds)
+    return b"".join(closed_round(*rows) for rows in rounds)
 
 
 def history_lines(rounds: list[list[Row]], session: str) -> list[dict[str, Any]]:
@@ -87,11 +87,11 @@ def report(directory: Path, data: bytes, histories: list[Path] | None = None, **
     return check(write_output(directory, data), Evidence(read_histories(histories) if histories else None, **evidence))
 
 
-def failed(rules: dict[str, Verdict]) -> set[str]:
+def failed_rules(rules: dict[str, Verdict]) -> set[str]:
     """Return the rules that failed."""
     return {rule for rule, verdict in rules.items() if verdict.status is Status.FAIL}
 
 
-def passed(rules: dict[str, Verdict]) -> bool:
+def history_rules_passed(rules: dict[str, Verdict]) -> bool:
     """Return True if all rules that need histories passed."""
     return {rules[rule].status for rule in HISTORY_RULES} == {Status.PASS}

@@ -7,8 +7,8 @@ from itertools import chain
 from verify_maker import Row
 
 from node_runtime.protocol.votelog import Event, encode
-from tests.unit.run_maker import RunMaker
-from votesync_cli.verify.vote_evidence import VoteBook, load_votes
+from tests.unit.run_maker import FakeCluster
+from votesync_cli.verify.vote_evidence import VoteIndex, load_votes
 
 NODES = 5
 Logs = dict[int, list[Event]]
@@ -21,18 +21,18 @@ def start(node: int, last: int = 0) -> Event:
 
 def logs_of(rounds: list[list[Row]], term: int = 1, leader: int = 0, voters: tuple[int, ...] = (1, 2, 3, 4)) -> Logs:
     """Return the logs of a run without faults: `leader` proposes and grants, `voters` vote, each node writes."""
-    maker = RunMaker(NODES, leader)
+    maker = FakeCluster(NODES, leader)
     maker.logs = {node: [start(node)] for node in range(NODES)}
     maker.terms = dict.fromkeys(range(NODES), term)
     maker.index = 0
     for rows in rounds:
-        maker.burst(1, rows, silent=maker.alive - {*voters})
+        maker.run_overlapping_rounds(1, rows, silent=maker.alive - {*voters})
     for node in range(NODES):
-        maker.say(node, "stop", reason="SIGTERM")
+        maker.log_event(node, "stop", reason="SIGTERM")
     return maker.logs
 
 
-def book_of(logs: Logs) -> VoteBook:
+def load_logs(logs: Logs) -> VoteIndex:
     """Load the logs as `verify` does, highest node first. Lines without a number are numbered consecutively."""
     numbered = ({"line": line} | event for node in sorted(logs, reverse=True) for line, event in enumerate(logs[node], 1))
     return load_votes(map(encode, numbered))
@@ -49,7 +49,7 @@ def events(logs: Logs, kind: str, index: int) -> list[Event]:
     return [event for event in all_events if event["event"] == kind and event.get("round") == index]
 
 
-def drop(logs: Logs, *unwanted: Event) -> None:
+def drop_events(logs: Logs, *unwanted: Event) -> None:
     """Remove these events from the logs."""
     for log in logs.values():
         log[:] = [event for event in log if all(event is not other for other in unwanted)]

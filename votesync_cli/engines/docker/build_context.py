@@ -12,11 +12,11 @@ from collections.abc import Mapping
 from pathlib import Path
 
 import node_runtime
-from votesync_cli.project.project_files import give, make_directory, using
+from votesync_cli.project.project_files import chown_to_invoking_user, make_directory, translate_os_errors
 
 REPOSITORY = "votesync-node"
 CONTENT_LABEL = "io.votesync.content"
-NO_PYTHON = 78  # exit code of the build step that looks for a suitable Python
+NO_PYTHON_EXIT_CODE = 78  # exit code of the build step that looks for a suitable Python
 
 _HASH_PLACEHOLDER = "@content@"
 
@@ -34,7 +34,7 @@ RUN for python in python3 python; do \\
         exit 0; \\
       fi; \\
     done; \\
-    echo "votesync: the base image has no Python 3.11 or newer" >&2; exit {NO_PYTHON}
+    echo "votesync: the base image has no Python 3.11 or newer" >&2; exit {NO_PYTHON_EXIT_CODE}
 COPY node_runtime /opt/votesync/node_runtime
 RUN chmod -R a+rX /opt/votesync && \\
     /opt/votesync/bin/python -m compileall -q --invalidation-mode unchecked-hash /opt/votesync/node_runtime
@@ -64,7 +64,7 @@ def content_hash(files: Mapping[str, bytes]) -> str:
     return digest.hexdigest()[:12]
 
 
-def labelled_content(files: Mapping[str, bytes]) -> str:
+def labelled_content_hash(files: Mapping[str, bytes]) -> str:
     """Return the content hash in the Dockerfile's LABEL line, or "" if there is none."""
     for line in files.get("Dockerfile", b"").decode(errors="replace").splitlines():
         if line.startswith(f"LABEL {CONTENT_LABEL}="):
@@ -85,14 +85,14 @@ def write_context(directory: Path) -> None:
     Raises: EnvironmentFault if it cannot be written.
     """
     files = context_files()
-    with using(directory):
+    with translate_os_errors(directory):
         for parent in {(directory / path).parent for path in files}:
             make_directory(parent)
         for path, data in files.items():
             file = directory / path
             if not file.is_file() or file.read_bytes() != data:
                 file.write_bytes(data)
-                give(file)
+                chown_to_invoking_user(file)
         for file in directory.rglob("*"):
             if file.is_file() and file.relative_to(directory).as_posix() not in files:
                 file.unlink()

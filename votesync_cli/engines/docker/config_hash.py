@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from votesync_cli.programs import output_of
+from votesync_cli.programs import command_output
 from votesync_cli.project.services import ComposeProject
 
-COMPOSES = (("docker", "compose"), ("docker-compose",))
+COMPOSE_COMMANDS = (("docker", "compose"), ("docker-compose",))
 _TIMEOUT = 30.0  # seconds; compose v1 takes about one
 
 
@@ -21,11 +21,11 @@ def compose_hashes(project: ComposeProject) -> Sequence[Mapping[str, str]]:
     """
     files = [word for file in project.files for word in ("-f", str(file))]
     project_options = ("-p", project.name, *files, "--project-directory", str(project.directory))
-    answers = [_query_hashes((*compose, *project_options)) for compose in COMPOSES]
+    answers = [_query_hashes((*compose, *project_options)) for compose in COMPOSE_COMMANDS]
     return [hashes for hashes in answers if hashes]
 
 
 def _query_hashes(compose: tuple[str, ...]) -> dict[str, str]:
     """Run `compose config --hash`. Return nothing if it is not installed or hangs; then votesync's own hash is used."""
-    pairs = map(str.split, output_of([*compose, "config", "--hash=*"], _TIMEOUT).splitlines())
+    pairs = map(str.split, command_output([*compose, "config", "--hash=*"], _TIMEOUT).splitlines())
     return {pair[0]: pair[1] for pair in pairs if len(pair) == 2}

@@ -17,7 +17,7 @@ from docker.utils.config import find_config_file
 
 from node_runtime import platform
 from votesync_cli.engines.docker.logins import tolerate_failing_helpers
-from votesync_cli.engines.docker.sdk_errors import LOCAL, translated
+from votesync_cli.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT, translate_sdk_errors
 from votesync_cli.engines.docker.ssh import connect_over_ssh
 from votesync_cli.errors import EnvironmentFault
 
@@ -41,7 +41,7 @@ def open_api(timeout: float) -> tuple[APIClient, Mapping[str, Any]]:
     _check_config_file()
     address = engine_address()
     try:
-        with translated("answer", address=address or _DEFAULT_ADDRESS):
+        with translate_sdk_errors("answer", address=address or _DEFAULT_ADDRESS):
             api = _connect(address, timeout)
             info = api.info()
     except EnvironmentFault as error:
@@ -61,14 +61,14 @@ def _connect(address: str, timeout: float) -> APIClient:
     return docker.from_env(timeout=math.ceil(max(timeout, _INFO_TIMEOUT))).api
 
 
-def says(info: Mapping[str, Any], feature: str) -> bool:
+def has_feature(info: Mapping[str, Any], feature: str) -> bool:
     """Return whether an engine's `docker info` reports this feature: `rootless`, `selinux`, `userns`."""
     if feature == "rootless" and info.get("Rootless"):  # Podman 4.3 reports it only here
         return True
     return any(feature in str(option) for option in info.get("SecurityOptions") or ())
 
 
-def other_machine() -> str:
+def remote_engine_address() -> str:
     """Return the address of the engine if it is on another machine, or ""."""
     address = engine_address()
     parts = urlsplit(address)
@@ -85,14 +85,14 @@ def engine_address() -> str:
     if address := os.environ.get("DOCKER_HOST", "").strip():
         return address
     name = os.environ.get("DOCKER_CONTEXT", "")
-    with translated("read its context"):
+    with translate_sdk_errors("read its context"):
         context = ContextAPI.get_context(name)
         if context is not None:
             return "" if context.name == "default" else str(context.Host or "")
     hint = "Run `docker context use default`"
     if name:
         hint = "Set DOCKER_CONTEXT to one of `docker context ls`, or unset it"
-    raise EnvironmentFault(f"The Docker context {name or 'in use'} does not exist.", f"{hint}, {LOCAL}.")
+    raise EnvironmentFault(f"The Docker context {name or 'in use'} does not exist.", f"{hint}, {WITHOUT_DOCKER_HINT}.")
 
 
 def _check_config_file() -> None:
@@ -105,5 +105,5 @@ def _check_config_file() -> None:
     except (DockerException, ValueError, AttributeError, TypeError) as error:
         raise EnvironmentFault(
             f"Docker's configuration {find_config_file()!s} is invalid: {str(error).rstrip('.')}.",
-            f"Fix or remove that file, {LOCAL}.",
+            f"Fix or remove that file, {WITHOUT_DOCKER_HINT}.",
         ) from None

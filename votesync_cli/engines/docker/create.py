@@ -11,12 +11,21 @@ from dataclasses import dataclass
 from pathlib import PurePath
 from typing import Any
 
-from votesync_cli.engines.base import ENDED, Observed
+from votesync_cli.engines.base import EXITED_STATES, ServiceState
 from votesync_cli.engines.docker import labels
-from votesync_cli.project.services import LOG_DRIVER, LOG_OPTIONS, ComposeProject, Healthcheck, Logging, Port, Service, own_role
+from votesync_cli.project.services import (
+    LOG_DRIVER,
+    LOG_OPTIONS,
+    ComposeProject,
+    Healthcheck,
+    Logging,
+    Port,
+    Service,
+    role_of_command,
+)
 
-UNLABELLED = "label=disable"
-HOST_USERS = "host"  # the `userns_mode` in which a container has the user ids of this machine
+SELINUX_DISABLED = "label=disable"
+HOST_USER_NAMESPACE = "host"  # the `userns_mode` in which a container has the user ids of this machine
 SECOND = 1_000_000_000  # nanoseconds
 _SIGKILL_EXIT_CODE = 137  # the exit code of SIGKILL
 
@@ -92,7 +101,7 @@ def _host_config(project: ComposeProject, service: Service, isolation: Isolation
         "Init": service.init,
         "CapDrop": list(service.cap_drop),
         "SecurityOpt": _security_options(service, selinux=isolation.selinux),
-        "UsernsMode": service.userns_mode or (HOST_USERS if isolation.remaps_users else ""),
+        "UsernsMode": service.userns_mode or (HOST_USER_NAMESPACE if isolation.remaps_users else ""),
         "LogConfig": _log_config(service.logging),
     }
     if service.pids_limit is not None:
@@ -116,15 +125,15 @@ def _log_config(logging: Logging | None) -> dict[str, Any]:
     return {"Type": logging.driver, "Config": dict(logging.options)}
 
 
-def is_labelled(service: Service) -> bool:
+def has_selinux_option(service: Service) -> bool:
     """Return whether the service has an SELinux `label` option."""
     return any(option.startswith("label") for option in service.security_opt)
 
 
 def _security_options(service: Service, *, selinux: bool) -> list[str]:
     options = list(service.security_opt)
-    if selinux and not is_labelled(service):
-        options.append(UNLABELLED)
+    if selinux and not has_selinux_option(service):
+        options.append(SELINUX_DISABLED)
     return options
 
 
@@ -138,9 +147,9 @@ def _healthcheck_config(check: Healthcheck) -> dict[str, Any]:
     }
 
 
-def observed(
+def parse_container_state(
     project: ComposeProject, inspected: Mapping[str, Any], *, reachable: bool, compose_hashes: Sequence[str] = ()
-) -> Observed | None:
+) -> ServiceState | None:
     """Convert the result of `inspect` to a `ServiceState`. Return None for a container that is not one of votesync's.
 
     `reachable` is True if the containers' own addresses can be reached from here. `compose_hashes` are the hashes that docker
@@ -151,7 +160,7 @@ def observed(
     container_labels = config.get("Labels") or {}
     service = next((service for service in project.services if service.name == container_labels.get(labels.SERVICE)), None)
     environment = container_environment(inspected)
-    role = container_labels.get(labels.ROLE) or own_role(config.get("Cmd") or ())
+    role = container_labels.get(labels.ROLE) or role_of_command(config.get("Cmd") or ())
     if not role and service is not None:
         role = service.role
     service_id = container_labels.get(labels.ID) or environment.get("ID", "0" if role == "links" else "")
@@ -165,7 +174,7 @@ def observed(
     client_address = None
     if role == "node":
         client_address = _client_address(project, inspected, environment, reachable)
-    return Observed(
+    return ServiceState(
         service=str(container_labels.get(labels.SERVICE, "")),
         role=role,
         id=int(service_id),
@@ -174,9 +183,9 @@ def observed(
         config_hash=config_hash,
         pid=state.get("Pid") or None,
         container=str(inspected["Id"])[:12],  # as the docker command shows it
-        exit_code=state.get("ExitCode") if status in ENDED else None,
+        exit_code=state.get("ExitCode") if status in EXITED_STATES else None,
         client_address=client_address,
-        starved=bool(state.get("OOMKilled")) and state.get("ExitCode") == _SIGKILL_EXIT_CODE,
+        oom_killed=bool(state.get("OOMKilled")) and state.get("ExitCode") == _SIGKILL_EXIT_CODE,
     )
 
 

@@ -11,19 +11,27 @@ from typing import Any
 
 from docker.api.client import APIClient
 
-from votesync_cli.engines.base import Engine, Finished, LogLine, Observed, Sieve, already_exists, no_such_service
+from votesync_cli.engines.base import (
+    CommandResult,
+    Engine,
+    LineFilter,
+    LogLine,
+    ServiceState,
+    already_exists_error,
+    no_such_service_error,
+)
 from votesync_cli.engines.docker import labels
 from votesync_cli.engines.docker.config_hash import compose_hashes
-from votesync_cli.engines.docker.connection import open_api, says
-from votesync_cli.engines.docker.create import Isolation, container_environment, create_request, observed
-from votesync_cli.engines.docker.execute import ask_directly, ask_inside, run_in
-from votesync_cli.engines.docker.fitness import check_mounts, unfit
+from votesync_cli.engines.docker.connection import has_feature, open_api
+from votesync_cli.engines.docker.create import Isolation, container_environment, create_request, parse_container_state
+from votesync_cli.engines.docker.execute import ask_directly, ask_through_exec, exec_in_container
+from votesync_cli.engines.docker.fitness import check_mounts, plain_compose_warnings
 from votesync_cli.engines.docker.image import ensure_images, find_image
 from votesync_cli.engines.docker.labels import labelled_service
-from votesync_cli.engines.docker.logs import ContainerLogs, Source, raw_log, read_log
-from votesync_cli.engines.docker.sdk_errors import GONE, NotFrozen, fault_from_text, translated
+from votesync_cli.engines.docker.logs import ContainerLogs, LogSource, raw_log, read_log
+from votesync_cli.engines.docker.sdk_errors import GONE_STATUSES, FreezeFailed, error_from_text, translate_sdk_errors
 from votesync_cli.errors import CommandFailed, EnvironmentFault
-from votesync_cli.progress import say
+from votesync_cli.progress import print_progress
 from votesync_cli.project.services import ComposeProject, Service
 
 _PAUSE_ATTEMPTS = 10  # freezing a container fails while processes are being started in it
@@ -41,13 +49,13 @@ class DockerEngine(Engine):
     name = "docker"
 
     def __init__(
-        self, api: APIClient, *, rootless: bool, own_kernel: bool, selinux: bool = False, remaps_users: bool = False
+        self, api: APIClient, *, rootless: bool, shares_kernel: bool, selinux: bool = False, remaps_users: bool = False
     ) -> None:
         """`shares_kernel`: containers run directly on this machine, not in a virtual machine or elsewhere."""
         self._isolation = Isolation(rootless, selinux, remaps_users)
         self._api: Any = api  # the stubs have no types for much of it
         self.rootless = rootless
-        self._shares_kernel = own_kernel
+        self._shares_kernel = shares_kernel
         self._has_direct_access = False  # whether a node's admin socket was reached without `docker exec`
         self._compose_hashes: dict[object, Sequence[Mapping[str, str]]] = {}
 
@@ -62,10 +70,10 @@ class DockerEngine(Engine):
         shares_kernel = sys.platform == "linux" and str(api.base_url).startswith("http+docker://localhost") and not desktop
         return cls(
             api,
-            rootless=says(info, "rootless"),
-            own_kernel=shares_kernel,
-            selinux=says(info, "selinux"),
-            remaps_users=says(info, "name=userns"),
+            rootless=has_feature(info, "rootless"),
+            shares_kernel=shares_kernel,
+            selinux=has_feature(info, "selinux"),
+            remaps_users=has_feature(info, "name=userns"),
         )
 
     def close(self) -> None:
@@ -83,12 +91,12 @@ class DockerEngine(Engine):
         self._check_name_conflict(project)
         check_mounts(self._api, project)
         if not self._list_containers(project):
-            for line in unfit(project, self._isolation):
-                say(line)
+            for line in plain_compose_warnings(project, self._isolation):
+                print_progress(line)
         ensure_images(self._api, project)
         if not self._list_networks(project):
             network = {"name": labels.network_name(project), "driver": "bridge", "labels": labels.network_labels(project)}
-            with translated("create the network"):
+            with translate_sdk_errors("create the network"):
                 _run_uninterrupted(lambda: self._api.create_network(**network, check_duplicate=True))
 
     def create(self, project: ComposeProject, service: Service) -> None:
@@ -106,7 +114,7 @@ class DockerEngine(Engine):
         request = create_request(project, service, self._isolation, image_id=image["Id"], compose_hash=compose_hash)
         name = labels.container_name(project, service)
         if self._list_containers(project, [service.name]):
-            raise already_exists(service.name)
+            raise already_exists_error(service.name)
         _run_uninterrupted(lambda: self._create_and_start(request, name, service.name))
 
     def start(self, project: ComposeProject, name: str) -> None:
@@ -121,7 +129,7 @@ class DockerEngine(Engine):
     def pause(self, project: ComposeProject, name: str) -> None:
         """Freeze the service's processes. Retry if the kernel fails to, as happens with cgroup v1 under load."""
         for _ in range(_PAUSE_ATTEMPTS - 1):
-            with contextlib.suppress(NotFrozen):
+            with contextlib.suppress(FreezeFailed):
                 return self._call_sdk("pause", project, name)
             time.sleep(0.2)
         return self._call_sdk("pause", project, name)
@@ -143,12 +151,12 @@ class DockerEngine(Engine):
         if ours != containers:
             return removed
         for network in self._list_networks(project):
-            with translated(f"remove the network {network['Name']}", ignore=[404]):
+            with translate_sdk_errors(f"remove the network {network['Name']}", ignore=[404]):
                 self._api.remove_network(network["Id"])
                 removed.append(str(network["Name"]))
         return removed
 
-    def observe(self, project: ComposeProject) -> Sequence[Observed]:
+    def observe(self, project: ComposeProject) -> Sequence[ServiceState]:
         """Return all services of the project that exist, nodes first."""
         services = []
         reachable = self._shares_kernel and not self.rootless
@@ -157,17 +165,23 @@ class DockerEngine(Engine):
             hashes: Sequence[str] = ()
             if labels.HASH not in (summary.get("Labels") or {}):  # docker compose started it
                 hashes = self._get_compose_hashes(project, name)
-            with translated(f"inspect {name}", ignore=[404]):  # removed meanwhile
+            with translate_sdk_errors(f"inspect {name}", ignore=[404]):  # removed meanwhile
                 inspected = self._api.inspect_container(summary["Id"])
-                services.append(observed(project, inspected, reachable=reachable, compose_hashes=hashes))
+                services.append(parse_container_state(project, inspected, reachable=reachable, compose_hashes=hashes))
         return sorted(filter(None, services), key=lambda service: (service.role == "client", service.id, service.service))
 
     def logs(
-        self, project: ComposeProject, names: Sequence[str], *, follow: bool, since: float | None, sieve: Sieve | None = None
+        self,
+        project: ComposeProject,
+        names: Sequence[str],
+        *,
+        follow: bool,
+        since: float | None,
+        line_filter: LineFilter | None = None,
     ) -> Iterator[LogLine]:
-        def list_containers() -> Mapping[Source, bool]:
+        def list_containers() -> Mapping[LogSource, bool]:
             return {
-                Source(labelled_service(summary), str(summary["Id"])): summary.get("State")
+                LogSource(labelled_service(summary), str(summary["Id"])): summary.get("State")
                 in {"running", "paused", "restarting"}
                 for summary in self._list_containers(project, names)
             }
@@ -176,27 +190,29 @@ class DockerEngine(Engine):
         yield from logs.follow(since) if follow else logs.history(since)
 
     def last_lines(self, project: ComposeProject, name: str, count: int) -> Sequence[str]:
-        return [line.line for line in read_log(self._api, Source(name, self._container_id(project, name)), tail=count)]
+        return [line.line for line in read_log(self._api, LogSource(name, self._container_id(project, name)), tail=count)]
 
     def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
-        return raw_log(self._api, Source(name, self._container_id(project, name)))
+        return raw_log(self._api, LogSource(name, self._container_id(project, name)))
 
-    def run(
+    def run_command(
         self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
-    ) -> Finished:
-        return run_in(self._api, self._container_id(project, name), name, command, stdin, timeout)
+    ) -> CommandResult:
+        return exec_in_container(self._api, self._container_id(project, name), name, command, stdin, timeout)
 
-    def admin(self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0) -> dict[str, object]:
+    def admin_request(
+        self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0
+    ) -> dict[str, object]:
         """Ask a node's admin socket, directly or from inside its container.
 
         Raises: CommandFailed if the node does not run or does not answer, TimedOut, EnvironmentFault.
         """
         summary = self._find_container(project, name)
         if summary.get("State") == "paused":
-            raise fault_from_text("is paused", f"query {name}")
+            raise error_from_text("is paused", f"query {name}")
         container = str(summary["Id"])
         if self._shares_kernel and summary.get("State") == "running":
-            with translated(f"inspect {name}"):
+            with translate_sdk_errors(f"inspect {name}"):
                 inspected = self._api.inspect_container(container)
             environment = container_environment(inspected)
             answer = ask_directly(inspected["State"]["Pid"], environment.get("DATA_DIR", "/data"), name, request, timeout)
@@ -205,11 +221,13 @@ class DockerEngine(Engine):
                 return answer
             if self._has_direct_access:  # direct access works, so `docker exec` would fail too, only more slowly
                 raise CommandFailed(f"{name} does not respond: it is starting or stopping.", "See `votesync ps`.")
-        return ask_inside(lambda command: run_in(self._api, container, name, command, b"", timeout), name, request)
+        return ask_through_exec(
+            lambda command: exec_in_container(self._api, container, name, command, b"", timeout), name, request
+        )
 
     def _call_sdk(self, method: str, project: ComposeProject, name: str, **options: object) -> None:
         """Call the SDK's method of this name for a service's container."""
-        with translated(f"{method} {name}"):
+        with translate_sdk_errors(f"{method} {name}"):
             getattr(self._api, method)(self._container_id(project, name), **options)
 
     def _get_compose_hashes(self, project: ComposeProject, name: str) -> Sequence[str]:
@@ -222,7 +240,7 @@ class DockerEngine(Engine):
 
     def _list_all_containers(self, project: ComposeProject) -> Sequence[Mapping[str, Any]]:
         """Return every container with the project's label, including those that are not ours."""
-        with translated("list the containers"):
+        with translate_sdk_errors("list the containers"):
             return list(self._api.containers(all=True, filters=labels.compose_filter(project)))
 
     def _list_containers(self, project: ComposeProject, names: Sequence[str] | None = None) -> Sequence[Mapping[str, Any]]:
@@ -236,7 +254,7 @@ class DockerEngine(Engine):
         """Return a service's container, as listed by the engine; a running one if there are several."""
         containers = self._list_containers(project, [name])
         if not containers:
-            raise no_such_service(project, name)
+            raise no_such_service_error(project, name)
         return max(containers, key=lambda summary: (summary.get("State") in {"running", "paused"}, summary.get("Created", 0)))
 
     def _container_id(self, project: ComposeProject, name: str) -> str:
@@ -245,7 +263,7 @@ class DockerEngine(Engine):
     def _check_name_conflict(self, project: ComposeProject) -> None:
         """Raise EnvironmentFault if a project with the same name runs from another directory."""
         for summary in self._list_all_containers(project):
-            other = labels.elsewhere(project, summary.get("Labels") or {})
+            other = labels.other_directory(project, summary.get("Labels") or {})
             if other is not None:
                 raise EnvironmentFault(
                     f"Another project named {project.name} is running from {other}.",
@@ -253,19 +271,19 @@ class DockerEngine(Engine):
                 )
 
     def _create_and_start(self, request: dict[str, Any], name: str, service: str) -> None:
-        with translated(f"create {service}"):
+        with translate_sdk_errors(f"create {service}"):
             container = self._api.create_container_from_config(request, name)["Id"]
         try:
-            with translated(f"start {service}"):
+            with translate_sdk_errors(f"start {service}"):
                 self._api.start(container)
         except EnvironmentFault:
             self._remove(container, service)
             raise
 
     def _remove(self, container: str, service: str) -> None:
-        with translated(f"remove {service}", ignore=GONE):
+        with translate_sdk_errors(f"remove {service}", ignore=GONE_STATUSES):
             self._api.remove_container(container, force=True, v=True)
 
     def _list_networks(self, project: ComposeProject) -> Sequence[Mapping[str, Any]]:
-        with translated("list the networks"):
+        with translate_sdk_errors("list the networks"):
             return list(self._api.networks(filters=labels.compose_filter(project, f"{labels.NETWORK}=default")))

@@ -18,12 +18,12 @@ from docker.api.client import APIClient
 from docker.utils.socket import frames_iter
 
 from node_runtime.net import control
-from votesync_cli.engines.base import Finished, no_response
+from votesync_cli.engines.base import CommandResult, no_response_error
 from votesync_cli.engines.docker.connection import NAMED_PIPE
-from votesync_cli.engines.docker.sdk_errors import translated
-from votesync_cli.engines.polling import ticks
+from votesync_cli.engines.docker.sdk_errors import translate_sdk_errors
+from votesync_cli.engines.polling import poll_for
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
-from votesync_cli.jsonlines import json_object
+from votesync_cli.jsonlines import parse_json_object
 
 
 def ask_directly(pid: int, data_dir: str, name: str, request: dict[str, object], timeout: float) -> dict[str, object] | None:
@@ -34,27 +34,29 @@ def ask_directly(pid: int, data_dir: str, name: str, request: dict[str, object],
     Raises: TimedOut if the node does not answer in time.
     """
     try:
-        return control.ask(data_dir, request, timeout, f"/proc/{pid}/root")
+        return control.send_request(data_dir, request, timeout, f"/proc/{pid}/root")
     except TimeoutError:
-        raise no_response(name, timeout) from None
+        raise no_response_error(name, timeout) from None
     except (OSError, ValueError):
         return None
 
 
-def ask_inside(run: Callable[[Sequence[str]], Finished], name: str, request: dict[str, object]) -> dict[str, object]:
+def ask_through_exec(run: Callable[[Sequence[str]], CommandResult], name: str, request: dict[str, object]) -> dict[str, object]:
     """Send a request to a node through a command in its container, and return the answer.
 
     Raises: CommandFailed if the node does not answer, and whatever `run` raises.
     """
     result = run(["python", "-m", "node_runtime", "ctl", json.dumps(request)])
-    if answer := json_object(b"".join(result.stdout.splitlines()[-1:])):
+    if answer := parse_json_object(b"".join(result.stdout.splitlines()[-1:])):
         return answer
     output = (result.stderr or result.stdout).decode("utf-8", "replace")
     reason = " ".join(output.split()[-40:]) or f"exit code {result.code}"
     raise CommandFailed(f"{name} does not respond: {reason}.", "See `votesync ps`.")
 
 
-def run_in(api: APIClient, container: str, service: str, command: Sequence[str], stdin: bytes, timeout: float) -> Finished:
+def exec_in_container(
+    api: APIClient, container: str, service: str, command: Sequence[str], stdin: bytes, timeout: float
+) -> CommandResult:
     """Run a command as `docker exec -i` does. The engine cannot kill it, so after the timeout only its input is closed.
 
     The named pipe of Docker Desktop on Windows cannot be closed in one direction, so `head` ends the input there.
@@ -62,7 +64,7 @@ def run_in(api: APIClient, container: str, service: str, command: Sequence[str],
     Raises: TimedOut, CommandFailed if the container does not run, EnvironmentFault.
     """
     outputs = {1: bytearray(), 2: bytearray()}
-    with translated(f"run a command in {service}"):
+    with translate_sdk_errors(f"run a command in {service}"):
         is_pipe = api.base_url == NAMED_PIPE
         argv = list(command)
         if is_pipe and stdin:
@@ -93,7 +95,7 @@ def run_in(api: APIClient, container: str, service: str, command: Sequence[str],
                 f"{description} did not finish within {timeout:g} seconds.",
                 "See `votesync status`, or allow more time with --timeout.",
             )
-        return Finished(_wait_for_exit_code(api, str(created["Id"]), deadline), bytes(outputs[1]), bytes(outputs[2]))
+        return CommandResult(_wait_for_exit_code(api, str(created["Id"]), deadline), bytes(outputs[1]), bytes(outputs[2]))
 
 
 def _write_stdin(sock: socket.socket, data: bytes, is_pipe: bool) -> None:
@@ -111,7 +113,7 @@ def _shut_down(sock: socket.socket) -> None:
 
 def _wait_for_exit_code(api: APIClient, exec_id: str, deadline: float) -> int:
     """Return the exit code of a command. The engine may know it only a moment after the end of the output."""
-    for _ in ticks(deadline - time.monotonic(), 0.01):
+    for _ in poll_for(deadline - time.monotonic(), 0.01):
         state: dict[str, Any] = api.exec_inspect(exec_id)
         if not state.get("Running") and state.get("ExitCode") is not None:
             return int(state["ExitCode"])

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from docker.api.client import APIClient
 from docker.errors import APIError, ImageNotFound
 
-from votesync_cli.engines.docker.connection import other_machine
-from votesync_cli.engines.docker.create import HOST_USERS, UNLABELLED, Isolation, engine_path, is_labelled
-from votesync_cli.engines.docker.sdk_errors import LOCAL, recognized_fault, translated
+from votesync_cli.engines.docker.connection import remote_engine_address
+from votesync_cli.engines.docker.create import HOST_USER_NAMESPACE, SELINUX_DISABLED, Isolation, engine_path, has_selinux_option
+from votesync_cli.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT, known_error, translate_sdk_errors
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.project.services import ComposeProject
 
@@ -27,31 +27,31 @@ def check_mounts(api: APIClient, project: ComposeProject) -> None:
     """
     sources = sorted({engine_path(project, mount.source) for service in project.services for mount in service.volumes})
     mounts = [{"Type": "bind", "Source": source, "Target": f"/{index}"} for index, source in enumerate(sources)]
-    with translated("look at the project's directories"):
+    with translate_sdk_errors("look at the project's directories"):
         try:
             api.create_container_from_config({"Image": _NO_IMAGE, "HostConfig": {"Mounts": mounts}})  # type: ignore[no-untyped-call]  # the stubs have no types for it
         except ImageNotFound:
             return
         except APIError as error:
-            reason = recognized_fault(str(error.explanation), "look at the project's directories")
+            reason = known_error(str(error.explanation), "look at the project's directories")
             if reason is None:
                 return  # the error is not about the directories
-            if address := other_machine():
+            if address := remote_engine_address():
                 raise EnvironmentFault(
                     f"The Docker Engine at {address} is on another machine, which does not see {project.directory}.",
-                    f"Use the one here (unset DOCKER_HOST, or `docker context use default`), {LOCAL}.",
+                    f"Use the one here (unset DOCKER_HOST, or `docker context use default`), {WITHOUT_DOCKER_HINT}.",
                 ) from None
             raise reason from None
 
 
-def unfit(project: ComposeProject, isolation: Isolation) -> Iterator[str]:
+def plain_compose_warnings(project: ComposeProject, isolation: Isolation) -> Iterator[str]:
     """Yield a warning for each thing in the file that would break plain `docker compose up`. votesync works around them."""
     prefix = f"Plain `docker compose up` could not write here: in {project.file.name}, "
     user = next((service.user for service in project.services if service.user not in _ROOT_USERS), None)
     if isolation.rootless and user is not None:
         yield f'{prefix}change `user` from {user} to "0:0", which is you in a rootless engine.'
-    if isolation.selinux and not all(map(is_labelled, project.services)):
-        yield f"{prefix}add {UNLABELLED} to `security_opt`, because of SELinux."
+    if isolation.selinux and not all(map(has_selinux_option, project.services)):
+        yield f"{prefix}add {SELINUX_DISABLED} to `security_opt`, because of SELinux."
     if isolation.remaps_users and not all(service.userns_mode for service in project.services):
         yield "This Docker Engine remaps user ids (userns-remap). The services opt out, so that they can write to your files."
-        yield f"{prefix}add `userns_mode: {HOST_USERS}` next to each `user`."
+        yield f"{prefix}add `userns_mode: {HOST_USER_NAMESPACE}` next to each `user`."

@@ -17,15 +17,21 @@ from docker.utils import parse_repository_tag
 
 from votesync_cli.engines.docker.build_context import (
     CONTENT_LABEL,
-    NO_PYTHON,
+    NO_PYTHON_EXIT_CODE,
     content_hash,
-    labelled_content,
+    labelled_content_hash,
     read_context,
 )
 from votesync_cli.engines.docker.logins import without_logins
-from votesync_cli.engines.docker.sdk_errors import LOCAL, fault_from_text, is_sdk_failure, recognized_fault, translated
+from votesync_cli.engines.docker.sdk_errors import (
+    WITHOUT_DOCKER_HINT,
+    error_from_text,
+    is_sdk_failure,
+    known_error,
+    translate_sdk_errors,
+)
 from votesync_cli.errors import EnvironmentFault, VotesyncError
-from votesync_cli.progress import say
+from votesync_cli.progress import print_progress
 from votesync_cli.project.services import Build, ComposeProject
 
 _BASE_HINT = "Name an image on this machine with Python 3.11 or newer: --base-image NAME (`docker images` lists them)"
@@ -55,9 +61,9 @@ def _ensure_built(api: APIClient, image: str, build: Build) -> None:
         is_default = not build.dockerfile and not build.stage  # the hash of the content says nothing about these two
         if is_default and existing is not None and _is_current(existing, find_image(api, base), content):
             return
-        hint = f"{_BASE_HINT}, run `docker pull {base}` with network access, {LOCAL}."
+        hint = f"{_BASE_HINT}, run `docker pull {base}` with network access, {WITHOUT_DOCKER_HINT}."
         _ensure_present(api, base, hint)
-    say(f"Building the image {image}" + (f" from {base}" if base else ""))
+    print_progress(f"Building the image {image}" + (f" from {base}" if base else ""))
     _build(api, image, build, labels)
     if find_image(api, image) is None:
         raise EnvironmentFault(
@@ -68,7 +74,7 @@ def _ensure_built(api: APIClient, image: str, build: Build) -> None:
 def find_image(api: APIClient, name: str) -> Mapping[str, Any] | None:
     """Return the result of `docker image inspect`, or None if there is no such image."""
     image = None
-    with translated(f"inspect the image {name}", ignore=[404]):
+    with translate_sdk_errors(f"inspect the image {name}", ignore=[404]):
         image = api.inspect_image(name)  # type: ignore[no-untyped-call]  # the stubs give it none
     return cast("Mapping[str, Any] | None", image)
 
@@ -85,7 +91,7 @@ def _hash_and_labels(build: Build) -> tuple[str, dict[str, str]]:
         ) from None
     if not (context / dockerfile).is_file():
         raise EnvironmentFault(f"The build context {context} has no {dockerfile}.", "Fix `build` in the compose file.")
-    labelled = "" if build.dockerfile else labelled_content(files)
+    labelled = "" if build.dockerfile else labelled_content_hash(files)
     if labelled:
         return labelled, {}
     content = content_hash(files)
@@ -103,7 +109,7 @@ def _is_current(image: Mapping[str, Any], base: Mapping[str, Any] | None, conten
 
 def _ensure_present(api: APIClient, name: str, hint: str) -> None:
     if find_image(api, name) is None:
-        say(f"Pulling the image {name}")
+        print_progress(f"Pulling the image {name}")
         _pull(api, name, hint)
         if find_image(api, name) is None:
             raise EnvironmentFault(f"The image {name} was pulled but cannot be found.", hint)
@@ -118,7 +124,7 @@ def _pull(api: APIClient, name: str, hint: str) -> None:
                 raise _pull_error(name, str(event["error"]), hint)
             if event.get("status") == "Pull complete":
                 complete_layers.add(str(event.get("id")))
-                say(f"Pulling {name}: {len(complete_layers)} layers")
+                print_progress(f"Pulling {name}: {len(complete_layers)} layers")
     except Exception as error:
         if not is_sdk_failure(error):
             raise
@@ -128,7 +134,7 @@ def _pull(api: APIClient, name: str, hint: str) -> None:
 def _pull_error(name: str, reason: str, hint: str) -> VotesyncError:
     short_reason = re.sub(r'^(?:Get|Head) "\S+": ', "", " ".join(reason.split())).rstrip(".")
     missing = EnvironmentFault(f"The image {name} is not on this machine and cannot be pulled: {short_reason}.", hint)
-    return recognized_fault(reason, f"pull {name}") or missing
+    return known_error(reason, f"pull {name}") or missing
 
 
 def _build(api: APIClient, name: str, build: Build, labels: Mapping[str, str]) -> None:
@@ -145,12 +151,12 @@ def _build(api: APIClient, name: str, build: Build, labels: Mapping[str, str]) -
     needs_no_login = is_ours and build.args.get("BASE_IMAGE")
     logins = without_logins(api) if needs_no_login else contextlib.nullcontext()
     output = ""
-    with translated("build the image"), logins:
+    with translate_sdk_errors("build the image"), logins:
         for event in api.build(**options, rm=True, forcerm=True, decode=True):
             text = str(event.get("stream", ""))
             output += text
             if step := _STEP.match(text):
-                say(f"Step {step[1]}: {shorten(step[2], 66, placeholder=' …')}")
+                print_progress(f"Step {step[1]}: {shorten(step[2], 66, placeholder=' …')}")
             if "error" in event:
                 _remove_partial_layers(api, output)
                 raise _build_error(str(event["error"]), output, build)
@@ -173,11 +179,11 @@ def _remove_partial_layers(api: APIClient, output: str) -> None:
 
 def _build_error(error: str, output: str, build: Build) -> VotesyncError:
     base = build.args.get("BASE_IMAGE") or "its base"
-    if f"non-zero code: {NO_PYTHON}" in error:
+    if f"non-zero code: {NO_PYTHON_EXIT_CODE}" in error:
         return EnvironmentFault(f"The image {base} has no Python 3.11 or newer.", f"{_BASE_HINT}.")
     if re.search(r'exec: "/bin/sh"|/bin/sh: (?:stat|no such)|unable to find user root', error):
         return EnvironmentFault(f"The image {base} has no shell, which the build needs.", f"{_BASE_HINT} and a shell.")
     last = (output.strip().splitlines() or ["nothing"])[-1]
-    return recognized_fault(error, "build the image") or fault_from_text(
+    return known_error(error, "build the image") or error_from_text(
         f"{error} (last line of its output: {last[:200]})", "build the image"
     )

@@ -57,11 +57,11 @@ def container_labels(project: ComposeProject, service: Service, *, compose_hash:
         DEPENDS_ON: ",".join(f"{name}:{condition}:false" for name, condition in service.depends_on.items()),
         IMAGE: image_id,
         VERSION: _COMPOSE,
-        **own_labels(service),
+        **votesync_labels(service),
     }
 
 
-def own_labels(service: Service) -> dict[str, str]:
+def votesync_labels(service: Service) -> dict[str, str]:
     """Return votesync's own labels for a service, which are the same on one host and in a swarm."""
     return {ROLE: service.role, ID: str(service.id), HASH: service.config_hash}
 
@@ -76,7 +76,7 @@ def compose_filter(project: ComposeProject, *more: str) -> dict[str, list[str]]:
     return {"label": [f"{PROJECT}={project.name}", *more]}
 
 
-def elsewhere(project: ComposeProject, labels: Mapping[str, str]) -> Path | None:
+def other_directory(project: ComposeProject, labels: Mapping[str, str]) -> Path | None:
     """Return the directory that a container was started from, or None if that is the project's own.
 
     A directory that no longer exists was moved, so its containers belong to the project that now has the name.
@@ -91,7 +91,7 @@ def elsewhere(project: ComposeProject, labels: Mapping[str, str]) -> Path | None
 def is_ours(project: ComposeProject, summary: Mapping[str, Any]) -> bool:
     """Return whether a container, as the engine's list shows it, belongs to this project and to votesync."""
     labels = summary.get("Labels") or {}
-    if elsewhere(project, labels) is not None:
+    if other_directory(project, labels) is not None:
         return False
     is_in_file = labels.get(SERVICE) in {service.name for service in project.services}
     return ROLE in labels or is_in_file or "node_runtime" in str(summary.get("Command", "")).split()

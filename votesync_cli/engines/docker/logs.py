@@ -24,25 +24,25 @@ from docker.errors import create_api_error_from_http_exception
 from requests import HTTPError, Response
 
 from votesync_cli.engines.base import LogLine
-from votesync_cli.engines.docker.sdk_errors import GONE, translated
+from votesync_cli.engines.docker.sdk_errors import GONE_STATUSES, translate_sdk_errors
 from votesync_cli.errors import VotesyncError
 
 QUEUE_LINES = 10_000  # lines read but not consumed yet; with more, the readers wait
 _CHECK_INTERVAL = 0.5  # seconds between two checks which containers run
-GRACE = 3.0  # seconds to wait for a container that ended to be started again, as `restart` does
+RESTART_GRACE = 3.0  # seconds to wait for a container that ended to be started again, as `restart` does
 _REOPEN_DELAY = 0.2  # seconds before a stream that ended too early is reopened
 _CHUNK_BYTES = 256 * 1024
 _RECENT_LINES = 20_000  # how many lines of a stream are remembered to detect duplicates
 
 
-class Source(NamedTuple):
+class LogSource(NamedTuple):
     """A container to read from."""
 
     service: str
     container: str
 
 
-class Bookmark:
+class LogPosition:
     """How far a log was read: the time of the last line, and the hashes of all lines with that time."""
 
     def __init__(self, since: float | None = None) -> None:
@@ -75,7 +75,7 @@ class Bookmark:
             yield line
 
 
-def without_repeats(lines: Iterable[LogLine]) -> Iterator[LogLine]:
+def skip_duplicates(lines: Iterable[LogLine]) -> Iterator[LogLine]:
     """Skip the lines that Docker 20.10 sends again after a rotation. They have their old time and their old text."""
     recent: deque[int] = deque(maxlen=_RECENT_LINES)
     previous_time = 0.0
@@ -90,7 +90,7 @@ def without_repeats(lines: Iterable[LogLine]) -> Iterator[LogLine]:
         yield line
 
 
-def whole_lines(service: str, frames: Iterable[bytes]) -> Iterator[LogLine]:
+def lines_from_frames(service: str, frames: Iterable[bytes]) -> Iterator[LogLine]:
     """Join the engine's frames to lines.
 
     A frame is `<timestamp> <text>`, and ends with a newline if it is a line's last chunk. All chunks of a line have the same
@@ -112,25 +112,27 @@ def whole_lines(service: str, frames: Iterable[bytes]) -> Iterator[LogLine]:
         yield LogLine(service, line.decode(errors="replace"), ts)
 
 
-def read_log(api: APIClient, source: Source, streams: dict[Source, Any] | None = None, **options: Any) -> Iterator[LogLine]:
+def read_log(
+    api: APIClient, source: LogSource, streams: dict[LogSource, Any] | None = None, **options: Any
+) -> Iterator[LogLine]:
     """Yield the lines of a container, or none if it is gone. `options` are the SDK's `since` or `tail`.
 
     With `streams`, the log is followed, and its stream is stored there so that another thread can close it.
 
     Raises: EnvironmentFault.
     """
-    with translated(f"read the log of {source.service}", ignore=GONE):
+    with translate_sdk_errors(f"read the log of {source.service}", ignore=GONE_STATUSES):
         stream = api.logs(source.container, stream=True, follow=streams is not None, timestamps=True, **options)
         if streams is not None:
             streams[source] = stream
         try:
-            lines = whole_lines(source.service, stream)
-            yield from lines if streams is None else without_repeats(lines)
+            lines = lines_from_frames(source.service, stream)
+            yield from lines if streams is None else skip_duplicates(lines)
         finally:
             _close(stream)
 
 
-def raw_log(api: APIClient, source: Source) -> Iterator[bytes]:
+def raw_log(api: APIClient, source: LogSource) -> Iterator[bytes]:
     """Yield a container's whole log without timestamps. The SDK's own reader returns single lines and is ten times slower.
 
     Raises: EnvironmentFault.
@@ -138,9 +140,9 @@ def raw_log(api: APIClient, source: Source) -> Iterator[bytes]:
     url = f"{api.base_url}/v{api.api_version}/containers/{source.container}/logs"
     params = {"stdout": 1, "stderr": 1}
     action = f"read the log of {source.service}"
-    with translated(action), api.get(url, params=params, stream=True, timeout=api.timeout) as response:
+    with translate_sdk_errors(action), api.get(url, params=params, stream=True, timeout=api.timeout) as response:
         _check_status(response)
-        yield from unframed(response.iter_content(_CHUNK_BYTES))
+        yield from strip_frame_headers(response.iter_content(_CHUNK_BYTES))
 
 
 def _check_status(response: Response) -> None:
@@ -151,7 +153,7 @@ def _check_status(response: Response) -> None:
         create_api_error_from_http_exception(error)
 
 
-def unframed(chunks: Iterable[bytes]) -> Iterator[bytes]:
+def strip_frame_headers(chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Remove the frame headers from a stream: a byte for stdout or stderr, three zeros, four bytes for the size.
 
     A container with a terminal (`tty: true`) has no frames; its output is passed on as it is.
@@ -184,19 +186,19 @@ class ContainerLogs:
     `list_containers` returns the existing containers, and whether each of them runs.
     """
 
-    def __init__(self, api: APIClient, list_containers: Callable[[], Mapping[Source, bool]]) -> None:
+    def __init__(self, api: APIClient, list_containers: Callable[[], Mapping[LogSource, bool]]) -> None:
         self._api = api
         self._list_containers = list_containers
         self._queue: queue.Queue[LogLine | VotesyncError] = queue.Queue(QUEUE_LINES)
         self._stop = threading.Event()
-        self._sources: Mapping[Source, bool] = {}
-        self._bookmarks: dict[Source, Bookmark] = {}
-        self._readers: dict[Source, threading.Thread] = {}
-        self._streams: dict[Source, Any] = {}  # the streams that are being followed
+        self._sources: Mapping[LogSource, bool] = {}
+        self._bookmarks: dict[LogSource, LogPosition] = {}
+        self._readers: dict[LogSource, threading.Thread] = {}
+        self._streams: dict[LogSource, Any] = {}  # the streams that are being followed
 
     def history(self, since: float | None) -> Iterator[LogLine]:
         """Return the lines written so far, merged by time, in constant memory."""
-        self._bookmarks = {source: Bookmark(since) for source in sorted(self._list_containers())}
+        self._bookmarks = {source: LogPosition(since) for source in sorted(self._list_containers())}
         return heapq.merge(*map(self._unread, self._bookmarks), key=lambda line: line.ts)
 
     def follow(self, since: float | None) -> Iterator[LogLine]:
@@ -209,7 +211,7 @@ class ContainerLogs:
             yield from self.history(since)
             while self._update_readers() or not self._queue.empty() or time.monotonic() < give_up:
                 if any(self._sources.values()):
-                    give_up = time.monotonic() + GRACE
+                    give_up = time.monotonic() + RESTART_GRACE
                 yield from self._receive_lines()
         finally:
             self._stop.set()
@@ -225,7 +227,7 @@ class ContainerLogs:
         for source, is_running in self._sources.items():
             reader = self._readers.get(source)
             if reader is None or (is_running and not reader.is_alive()):
-                self._bookmarks.setdefault(source, Bookmark())
+                self._bookmarks.setdefault(source, LogPosition())
                 self._readers[source] = threading.Thread(
                     target=self._read, args=[source], name=f"docker-logs-{source.service}", daemon=True
                 )
@@ -245,7 +247,7 @@ class ContainerLogs:
                     raise item
                 yield item
 
-    def _read(self, source: Source) -> None:
+    def _read(self, source: LogSource) -> None:
         """Follow a container's log from the last known line until it exits, then read the rest without following."""
         try:
             while not self._stop.is_set():
@@ -260,7 +262,7 @@ class ContainerLogs:
         except VotesyncError as error:
             self._put(error)
 
-    def _unread(self, source: Source, *, follow: bool = False) -> Iterator[LogLine]:
+    def _unread(self, source: LogSource, *, follow: bool = False) -> Iterator[LogLine]:
         bookmark = self._bookmarks[source]
         return bookmark.unread(read_log(self._api, source, self._streams if follow else None, since=bookmark.since))
 

@@ -18,11 +18,11 @@ from node_runtime import platform
 from votesync_cli.errors import CommandFailed, EnvironmentFault, VotesyncError
 
 # The end of many hints.
-LOCAL = "or run without Docker: --engine local"
+WITHOUT_DOCKER_HINT = "or run without Docker: --engine local"
 if not platform.IS_POSIX:
-    LOCAL = "or use votesync in WSL, where it needs no Docker"
+    WITHOUT_DOCKER_HINT = "or use votesync in WSL, where it needs no Docker"
 
-GONE = (404, 409)  # HTTP statuses for a container that does not exist or is being removed
+GONE_STATUSES = (404, 409)  # HTTP statuses for a container that does not exist or is being removed
 _LIBRARIES = frozenset({"docker", "requests", "urllib3"})
 _ERROR_FILE_NOT_FOUND = 2  # error codes of Windows
 _ERROR_ACCESS_DENIED = 5
@@ -51,7 +51,7 @@ _WINDOWS_HINTS = _PlatformHints(
 )
 
 
-class NotFrozen(EnvironmentFault):
+class FreezeFailed(EnvironmentFault):
     """The kernel could not freeze a container, as happens on cgroup v1 under load; the next try may work."""
 
 
@@ -124,7 +124,7 @@ _TRANSLATIONS = (
     _Translation(
         r"bind source path does not exist: (?P<path>.*\S)",
         "The Docker Engine cannot find the directory {path}.",
-        f"A remote engine has no access to this machine's files: use a local one, {LOCAL}.",
+        f"A remote engine has no access to this machine's files: use a local one, {WITHOUT_DOCKER_HINT}.",
     ),
     _Translation(
         r"(?:cannot allocate memory|out of memory)",
@@ -134,7 +134,7 @@ _TRANSLATIONS = (
     _Translation(
         r"invalid bind address (?:protocol|format)",
         "DOCKER_HOST is not the address of a Docker Engine.",
-        f"Set it to something like unix:///var/run/docker.sock, or unset it, {LOCAL}.",
+        f"Set it to something like unix:///var/run/docker.sock, or unset it, {WITHOUT_DOCKER_HINT}.",
     ),
     _Translation(
         r"minimum memory limit allowed is (?P<minimum>\w+)",
@@ -145,7 +145,7 @@ _TRANSLATIONS = (
         r"unable to freeze",
         "The kernel was unable to freeze the container.",
         "Try again when the machine is less busy.",
-        NotFrozen,
+        FreezeFailed,
     ),
     _Translation(r"is already paused", "It is already paused.", "Resume it with `votesync unpause`.", CommandFailed),
     _Translation(r"is not paused", "It is not paused.", "Nothing needs to be done.", CommandFailed),
@@ -155,7 +155,7 @@ _TRANSLATIONS = (
 )
 
 
-def recognized_fault(text: str, action: str) -> VotesyncError | None:
+def known_error(text: str, action: str) -> VotesyncError | None:
     """Return the error for a known error text of the engine, or None for any other text."""
     for translation in _TRANSLATIONS:
         match = re.search(translation.pattern, text, re.IGNORECASE | re.DOTALL)
@@ -168,27 +168,29 @@ def recognized_fault(text: str, action: str) -> VotesyncError | None:
     return None
 
 
-def fault_from_text(text: str, action: str) -> VotesyncError:
+def error_from_text(text: str, action: str) -> VotesyncError:
     """Return the error for any error text of the engine. `action` says what failed, such as "start client_1"."""
     reason = " ".join(text.split()).rstrip(".") or "no reason given"
-    unknown = EnvironmentFault(f"Docker could not {action}: {reason}.", f"Check the engine (docker info) and its log, {LOCAL}.")
-    return recognized_fault(text, action) or unknown
+    unknown = EnvironmentFault(
+        f"Docker could not {action}: {reason}.", f"Check the engine (docker info) and its log, {WITHOUT_DOCKER_HINT}."
+    )
+    return known_error(text, action) or unknown
 
 
-def fault_from_error(error: BaseException, action: str, address: str = "") -> VotesyncError:
+def error_from_exception(error: BaseException, action: str, address: str = "") -> VotesyncError:
     """Return the error for an exception of the SDK or of the libraries below it."""
     for cause in _exception_chain(error):
         if explanation := getattr(cause, "explanation", None):
-            return fault_from_text(str(explanation), action)
+            return error_from_text(str(explanation), action)
         if unreachable := _connection_error(cause, address):
             return unreachable
     if isinstance(error, DockerException | OSError):
-        return fault_from_text(str(error), action)
-    return fault_from_text(f"{type(error).__name__}: {error}", action)
+        return error_from_text(str(error), action)
+    return error_from_text(f"{type(error).__name__}: {error}", action)
 
 
 @contextlib.contextmanager
-def translated(action: str, ignore: Collection[int] = (), address: str = "") -> Iterator[None]:
+def translate_sdk_errors(action: str, ignore: Collection[int] = (), address: str = "") -> Iterator[None]:
     """Turn the SDK's exceptions into errors of `votesync_cli.errors`. An HTTP status in `ignore` only ends the block.
 
     Raises: EnvironmentFault, CommandFailed.
@@ -199,7 +201,7 @@ def translated(action: str, ignore: Collection[int] = (), address: str = "") -> 
         if not is_sdk_failure(error):
             raise
         if getattr(error, "status_code", None) not in ignore:
-            raise fault_from_error(error, action, address) from None
+            raise error_from_exception(error, action, address) from None
 
 
 def is_sdk_failure(error: Exception) -> bool:
@@ -221,14 +223,18 @@ def _connection_error(cause: BaseException, address: str) -> EnvironmentFault | 
     code = getattr(cause, "winerror", None)  # the error of a named pipe is not an OSError
     prefix = f"Cannot connect to the Docker Engine{where}"
     if isinstance(cause, FileNotFoundError) or code == _ERROR_FILE_NOT_FOUND:
-        return EnvironmentFault(f"{prefix}: the {hints.endpoint} does not exist.", f"Start it ({hints.start}), {LOCAL}.")
+        return EnvironmentFault(
+            f"{prefix}: the {hints.endpoint} does not exist.", f"Start it ({hints.start}), {WITHOUT_DOCKER_HINT}."
+        )
     if isinstance(cause, PermissionError) or code == _ERROR_ACCESS_DENIED:
-        hint = f"Join its group ({hints.join_group}, then log in again), {LOCAL}."
+        hint = f"Join its group ({hints.join_group}, then log in again), {WITHOUT_DOCKER_HINT}."
         return EnvironmentFault(f"{prefix}: permission denied.", hint)
     if isinstance(cause, ConnectionError | EOFError):
-        return EnvironmentFault(f"{prefix}: the connection failed.", f"Start it ({hints.start}), {LOCAL}.")
+        return EnvironmentFault(f"{prefix}: the connection failed.", f"Start it ({hints.start}), {WITHOUT_DOCKER_HINT}.")
     if isinstance(cause, TimeoutError) or "Timeout" in type(cause).__name__:
-        return EnvironmentFault(f"The Docker Engine{where} did not respond in time.", f"Restart it ({hints.restart}), {LOCAL}.")
+        return EnvironmentFault(
+            f"The Docker Engine{where} did not respond in time.", f"Restart it ({hints.restart}), {WITHOUT_DOCKER_HINT}."
+        )
     return None
 
 

@@ -23,15 +23,23 @@ from functools import partial
 from pathlib import Path
 
 from node_runtime.net import control
-from node_runtime.net.kept_faults import FAULTS
-from votesync_cli.engines.base import Engine, Finished, LogLine, Observed, Sieve, already_exists, no_response
+from node_runtime.net.kept_faults import FAULTS_FILE
+from votesync_cli.engines.base import (
+    CommandResult,
+    Engine,
+    LineFilter,
+    LogLine,
+    ServiceState,
+    already_exists_error,
+    no_response_error,
+)
 from votesync_cli.engines.local import logs, services
 from votesync_cli.engines.local.lifecycle import Lifecycle, as_user
-from votesync_cli.engines.local.ports import Reservations, rewriter
-from votesync_cli.engines.local.state import Damaged, LocalState, Ports, Record, load_state, save_state
+from votesync_cli.engines.local.ports import PortReservations, address_rewriter
+from votesync_cli.engines.local.state import DamagedStateFile, LocalState, PortMap, ServiceRecord, load_state, save_state
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
-from votesync_cli.progress import say
-from votesync_cli.project.project_files import locked, make_directory, user_of
+from votesync_cli.progress import print_progress
+from votesync_cli.project.project_files import hold_lock, make_directory, service_user
 from votesync_cli.project.services import ComposeProject, Service
 from votesync_cli.project.spec import LOOPBACK
 
@@ -45,7 +53,7 @@ class LocalEngine(Engine):
     name = "local"
 
     def __init__(self) -> None:
-        self._reservations = Reservations()
+        self._reservations = PortReservations()
 
     def close(self) -> None:
         """Release the reserved ports; running services keep theirs."""
@@ -60,39 +68,43 @@ class LocalEngine(Engine):
             raise EnvironmentFault(
                 "An image runs only on Docker.", 'Use --engine docker, or --node "COMMAND" to run a program.'
             )
-        if project.exposed is not None:
-            say(f"The local engine listens on {LOOPBACK} only, so other machines cannot connect. Use --engine docker for that.")
+        if project.exposed_service is not None:
+            print_progress(
+                f"The local engine listens on {LOOPBACK} only, so other machines cannot connect. Use --engine docker for that."
+            )
         with self._locked_lifecycle(project) as lifecycle:
             previous = lifecycle.state.ports if lifecycle.state.records else {}
             lifecycle.state.ports = self._assign_ports(project, previous)
             save_state(_engine_dir(project), lifecycle.state)
-            if moved := services.moved_ports(project, previous, lifecycle.state.ports):
-                say(moved)
+            if moved := services.describe_moved_ports(project, previous, lifecycle.state.ports):
+                print_progress(moved)
 
     def create(self, project: ComposeProject, service: Service) -> None:
         with self._locked_lifecycle(project) as lifecycle:
             if service.name in lifecycle.state.records:
-                raise already_exists(service.name)
+                raise already_exists_error(service.name)
             if any(node.name not in lifecycle.state.ports for node in project.nodes):
                 lifecycle.state.ports = self._assign_ports(project, lifecycle.state.ports)
             directory = service.host_path(service.working_dir) if service.working_dir else None
-            record = Record(
+            record = ServiceRecord(
                 service=service.name,
                 role=service.role,
                 id=service.id,
                 config_hash=service.config_hash,
-                environment=services.environment(service, lifecycle.state.ports),
-                command=services.command(service.command, rewriter(lifecycle.state.ports), is_foreign=service.is_foreign),
+                environment=services.local_environment(service, lifecycle.state.ports),
+                command=services.local_command(
+                    service.command, address_rewriter(lifecycle.state.ports), is_custom_node=service.is_custom_node
+                ),
                 directory=str(directory or ""),
                 spawn=os.urandom(8).hex(),
                 started_at=time.time(),
                 start_period=service.healthcheck.start_period if service.healthcheck else None,
-                user=user_of(service),
+                user=service_user(service),
             )
             if service.data_dir is not None:
-                for fault_file in service.data_dir.glob(f"{FAULTS}*"):  # left by a service that was removed
+                for fault_file in service.data_dir.glob(f"{FAULTS_FILE}*"):  # left by a service that was removed
                     fault_file.unlink(missing_ok=True)
-            lifecycle.begin(record, self._reserve_ports(project, lifecycle.state, service.name))
+            lifecycle.start(record, self._reserve_ports(project, lifecycle.state, service.name))
 
     def start(self, project: ComposeProject, name: str) -> None:
         """Start a service again with the environment and ports it had; nothing happens if it is running.
@@ -100,53 +112,53 @@ class LocalEngine(Engine):
         Raises: CommandFailed if it is paused or unknown, EnvironmentFault if one of its ports was taken meanwhile.
         """
         with self._locked_lifecycle(project) as lifecycle:
-            record = lifecycle.record(name)
-            if lifecycle.look(name).own is not None:
-                lifecycle.need(name, "running")
+            record = lifecycle.get_record(name)
+            if lifecycle.inspect(name).main is not None:
+                lifecycle.require_state(name, "running")
             else:
                 record = dataclasses.replace(record, user=_user_for(project, record))
-                lifecycle.begin_again(record, self._reserve_ports(project, lifecycle.state, name))
+                lifecycle.restart(record, self._reserve_ports(project, lifecycle.state, name))
 
     def stop(self, project: ComposeProject, name: str, timeout: float = 10.0) -> None:
         """Send SIGTERM, then SIGKILL after `timeout` seconds. A paused service is resumed for that."""
         lifecycle = self._load_lifecycle(project)
         if lifecycle.state.records:  # without a usable record, a service that has already exited is unknown
-            lifecycle.record(name)
-        lifecycle.end(name, timeout)
+            lifecycle.get_record(name)
+        lifecycle.stop(name, timeout)
 
     def kill(self, project: ComposeProject, name: str) -> None:
         lifecycle = self._load_lifecycle(project)
-        if lifecycle.look(name).own is None:
-            lifecycle.need(name, "running")
-        lifecycle.end(name, 0.0)
+        if lifecycle.inspect(name).main is None:
+            lifecycle.require_state(name, "running")
+        lifecycle.stop(name, 0.0)
 
     def pause(self, project: ComposeProject, name: str) -> None:
-        self._load_lifecycle(project).leave(name, "running", signal.SIGSTOP)
+        self._load_lifecycle(project).change_state(name, "running", signal.SIGSTOP)
 
     def unpause(self, project: ComposeProject, name: str) -> None:
-        self._load_lifecycle(project).leave(name, "paused", signal.SIGCONT)
+        self._load_lifecycle(project).change_state(name, "paused", signal.SIGCONT)
 
     def remove(self, project: ComposeProject, name: str) -> None:
         """Stop a service and delete its record, log and exit code. Its data is kept."""
         directory = _engine_dir(project)
         with self._hold_state_lock(project):
             lifecycle = self._load_lifecycle(project)
-            lifecycle.end(name)
+            lifecycle.stop(name)
             if (record := lifecycle.state.records.pop(name, None)) is not None:
                 save_state(directory, lifecycle.state)
                 if data_dir := record.environment.get("DATA_DIR"):  # a node that was killed has left its socket
-                    shutil.rmtree(control.own_place(data_dir), ignore_errors=True)
+                    shutil.rmtree(control.socket_directory(data_dir), ignore_errors=True)
             for path in (directory / f"{name}.log", *directory.glob(f"{name}.*.exit")):
                 path.unlink(missing_ok=True)
 
     def teardown(self, project: ComposeProject) -> Sequence[str]:
         """Stop all remaining services and remove the engine's files."""
         directory = _engine_dir(project)
-        removed = self._load_lifecycle(project).names()
+        removed = self._load_lifecycle(project).service_names()
         if removed or directory.is_dir():
             with self._hold_state_lock(project):
                 for name in removed:
-                    self._load_lifecycle(project).end(name)
+                    self._load_lifecycle(project).stop(name)
                 shutil.rmtree(directory)
             removed.append(str(directory))
             with contextlib.suppress(OSError):  # it may still contain other projects
@@ -154,38 +166,44 @@ class LocalEngine(Engine):
         self.close()
         return removed
 
-    def observe(self, project: ComposeProject) -> Sequence[Observed]:
+    def observe(self, project: ComposeProject) -> Sequence[ServiceState]:
         """Return all services that were started and not removed; without a usable state file, those that still run."""
         lifecycle = self._load_lifecycle(project)
-        names = lifecycle.names()
+        names = lifecycle.service_names()
         with ThreadPoolExecutor(len(names) or 1) as pool:  # each node may take a while to say whether it is healthy
             return list(pool.map(lambda name: _observe_service(project, lifecycle, name), names))
 
     def logs(
-        self, project: ComposeProject, names: Sequence[str], *, follow: bool, since: float | None, sieve: Sieve | None = None
+        self,
+        project: ComposeProject,
+        names: Sequence[str],
+        *,
+        follow: bool,
+        since: float | None,
+        line_filter: LineFilter | None = None,
     ) -> Iterator[LogLine]:
         def any_running() -> bool:
             lifecycle = self._load_lifecycle(project)
-            return any(lifecycle.look(name).own is not None for name in names)
+            return any(lifecycle.inspect(name).main is not None for name in names)
 
         paths = {name: _engine_dir(project) / f"{name}.log" for name in names}
-        return logs.read(paths, since, any_running if follow else None, sieve)
+        return logs.read_logs(paths, since, any_running if follow else None, line_filter)
 
     def last_lines(self, project: ComposeProject, name: str, count: int) -> Sequence[str]:
-        return logs.end_of(_engine_dir(project) / f"{name}.log", count)
+        return logs.read_last_lines(_engine_dir(project) / f"{name}.log", count)
 
     def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
         with contextlib.suppress(FileNotFoundError), (_engine_dir(project) / f"{name}.log").open("rb") as stream:
-            yield from logs.pieces(stream, 1 << 20)
+            yield from logs.read_chunks(stream, 1 << 20)
 
-    def run(
+    def run_command(
         self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
-    ) -> Finished:
+    ) -> CommandResult:
         """Run a command with the service's environment. `<service>:<port>` in it is replaced by that service's address."""
         lifecycle = self._load_lifecycle(project, strict=True)
-        record = lifecycle.record(name)
-        lifecycle.need(name, "running")
-        argv = services.command(command, rewriter(lifecycle.state.ports))
+        record = lifecycle.get_record(name)
+        lifecycle.require_state(name, "running")
+        argv = services.local_command(command, address_rewriter(lifecycle.state.ports))
         user_options = as_user(_user_for(project, record))
         try:
             result = subprocess.run(
@@ -205,24 +223,26 @@ class LocalEngine(Engine):
             raise EnvironmentFault(message, "Run the command as the user who ran `votesync up`.") from None
         except OSError as error:
             raise CommandFailed(f"Cannot run {argv[0]}: {error.strerror}.", "Check the spelling of the command.") from None
-        return Finished(result.returncode, result.stdout, result.stderr)
+        return CommandResult(result.returncode, result.stdout, result.stderr)
 
-    def admin(self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0) -> dict[str, object]:
+    def admin_request(
+        self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0
+    ) -> dict[str, object]:
         lifecycle = self._load_lifecycle(project, strict=True)
-        record = lifecycle.record(name)
-        lifecycle.need(name, "running")
+        record = lifecycle.get_record(name)
+        lifecycle.require_state(name, "running")
         if "add" in request:  # it names a node's address
-            request = json.loads(rewriter(lifecycle.state.ports)(json.dumps(request)))
+            request = json.loads(address_rewriter(lifecycle.state.ports)(json.dumps(request)))
         try:
-            return control.ask(record.environment["DATA_DIR"], request, timeout)
+            return control.send_request(record.environment["DATA_DIR"], request, timeout)
         except TimeoutError:
-            raise no_response(name, timeout, "See `votesync ps` and the log of the node.") from None
+            raise no_response_error(name, timeout, "See `votesync ps` and the log of the node.") from None
         except (KeyError, OSError, ValueError) as error:
             message = f"{name} does not respond: {getattr(error, 'strerror', None) or error}."
             raise CommandFailed(message, "It may still be starting. See `votesync ps` and the log of the node.") from None
 
-    def _assign_ports(self, project: ComposeProject, previous: Ports) -> Ports:
-        take = partial(self._reservations.take, str(_engine_dir(project)), avoid_time_wait=project.links is not None)
+    def _assign_ports(self, project: ComposeProject, previous: PortMap) -> PortMap:
+        take = partial(self._reservations.reserve, str(_engine_dir(project)), avoid_time_wait=project.links is not None)
         return services.assign_ports(project.services, previous, take)
 
     def _reserve_ports(self, project: ComposeProject, recorded: LocalState, name: str) -> list[int]:
@@ -231,7 +251,7 @@ class LocalEngine(Engine):
         Raises: EnvironmentFault if another program has taken one of the service's ports.
         """
         for port in recorded.ports.get(name, {}).values():
-            if not self._reservations.take(str(_engine_dir(project)), port):
+            if not self._reservations.reserve(str(_engine_dir(project)), port):
                 raise EnvironmentFault(
                     f"Port {port} of {name} is now in use by another program.",
                     "Stop that program, or run `votesync down` and `votesync up` to get new ports.",
@@ -247,7 +267,7 @@ class LocalEngine(Engine):
         directory = _engine_dir(project)
         try:
             return Lifecycle(directory, load_state(directory))
-        except Damaged:
+        except DamagedStateFile:
             if strict:
                 raise
             return Lifecycle(directory, LocalState(str(directory)))
@@ -261,63 +281,63 @@ class LocalEngine(Engine):
         with self._hold_state_lock(project):
             lifecycle = self._load_lifecycle(project, strict=True)
             was_moved = lifecycle.state.directory != str(_engine_dir(project))
-            if was_moved and not any(lifecycle.look(name).own for name in lifecycle.names()):
+            if was_moved and not any(lifecycle.inspect(name).main for name in lifecycle.service_names()):
                 lifecycle.state.directory = str(_engine_dir(project))  # running processes have the old path in their markers
             yield lifecycle
 
     def _hold_state_lock(self, project: ComposeProject) -> contextlib.AbstractContextManager[None]:
         directory = _engine_dir(project)
         # Supervisors write there, so it belongs to the services' user. With a broken compose file, there are no services.
-        make_directory(directory, user_of(project.services[0]) if project.services else None)
-        return locked(directory / "state.lock", _LOCK_WAIT, f"Another votesync is changing project {project.name}")
+        make_directory(directory, service_user(project.services[0]) if project.services else None)
+        return hold_lock(directory / "state.lock", _LOCK_WAIT, f"Another votesync is changing project {project.name}")
 
 
-def _user_for(project: ComposeProject, record: Record) -> tuple[int, int] | None:
+def _user_for(project: ComposeProject, record: ServiceRecord) -> tuple[int, int] | None:
     """Return the user that a service runs as. Under `sudo`, a service that was started without it keeps its user."""
-    return record.user or next((user_of(service) for service in project.services if service.name == record.service), None)
+    return record.user or next((service_user(service) for service in project.services if service.name == record.service), None)
 
 
 def _engine_dir(project: ComposeProject) -> Path:
     return (project.state_dir / "local" / project.name).resolve()
 
 
-def _observe_service(project: ComposeProject, lifecycle: Lifecycle, name: str) -> Observed:
+def _observe_service(project: ComposeProject, lifecycle: Lifecycle, name: str) -> ServiceState:
     record = lifecycle.state.records.get(name)
     if record is None:
         return _observe_unrecorded(project, lifecycle, name)
-    current = lifecycle.settled(name)
+    current = lifecycle.inspect_settled(name)
     health = ""
     if current.state == "running" and record.start_period is not None:
         health = _query_health(record)
     client_address = None
     if record.role == "node":
         client_address = f"{LOOPBACK}:{record.environment['PORT']}"
-    return Observed(
+    return ServiceState(
         service=name,
         role=record.role,
         id=record.id,
         state=current.state,
         health=health,
         config_hash=record.config_hash,
-        pid=current.own.pid if current.own else None,
+        pid=current.main.pid if current.main else None,
         exit_code=current.exit_code,
         client_address=client_address,
     )
 
 
-def _observe_unrecorded(project: ComposeProject, lifecycle: Lifecycle, name: str) -> Observed:
+def _observe_unrecorded(project: ComposeProject, lifecycle: Lifecycle, name: str) -> ServiceState:
     """Return the state of a service whose record is damaged or missing. Its role and id come from the compose file."""
-    current = lifecycle.look(name)
-    pid = current.own.pid if current.own else None
+    current = lifecycle.inspect(name)
+    pid = current.main.pid if current.main else None
     for service in project.services:
         if service.name == name:
-            return Observed(name, service.role, service.id, current.state, pid=pid, is_recorded=False)
-    return Observed(name, "node", -1, current.state, pid=pid, is_recorded=False)
+            return ServiceState(name, service.role, service.id, current.state, pid=pid, is_recorded=False)
+    return ServiceState(name, "node", -1, current.state, pid=pid, is_recorded=False)
 
 
-def _query_health(record: Record) -> str:
+def _query_health(record: ServiceRecord) -> str:
     with contextlib.suppress(OSError, ValueError):
-        if control.ask(record.environment["DATA_DIR"], {"op": "health"}, _HEALTH_TIMEOUT).get("healthy") is True:
+        if control.send_request(record.environment["DATA_DIR"], {"op": "health"}, _HEALTH_TIMEOUT).get("healthy") is True:
             return "healthy"
     is_starting = time.time() - record.started_at < (record.start_period or 0.0)
     return "starting" if is_starting else "unhealthy"

@@ -19,9 +19,18 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from votesync_cli.engines.local.processes import MARK, PART, MarkedProcess, look, make_mark, marked, send_signal, service_of
-from votesync_cli.engines.local.state import LocalState, Record, save_state
-from votesync_cli.engines.polling import ticks, wait_until
+from votesync_cli.engines.local.processes import (
+    MAIN_PROCESS_VARIABLE,
+    MARKER_VARIABLE,
+    MarkedProcess,
+    find_marked_processes,
+    inspect_process,
+    make_marker,
+    send_signal,
+    service_of,
+)
+from votesync_cli.engines.local.state import LocalState, ServiceRecord, save_state
+from votesync_cli.engines.polling import poll_for, wait_until
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 
 _GRACE = 5.0  # seconds between SIGTERM and SIGKILL, by default
@@ -34,7 +43,7 @@ _SUPERVISOR = f"""
 exit_file=$2
 shift 2
 {{
-  {PART}=1 "$@" >&2 &
+  {MAIN_PROCESS_VARIABLE}=1 "$@" >&2 &
   child=$!
   trap '' PIPE
   trap : HUP TERM
@@ -56,7 +65,7 @@ class ProcessState(NamedTuple):
     """A snapshot of a service: its `state` in Docker's terms, its main process, its supervisor, and its exit code."""
 
     state: str
-    own: MarkedProcess | None = None
+    main: MarkedProcess | None = None
     supervisor: MarkedProcess | None = None
     exit_code: int | None = None
 
@@ -68,11 +77,13 @@ class Lifecycle:
         self.state = state
         self._directory = directory
 
-    def names(self) -> list[str]:
+    def service_names(self) -> list[str]:
         """Return the recorded services. Without a usable record, return those that still have a process."""
-        return list(self.state.records) or sorted({service_of(process) for process in marked(f"{self.state.directory}|")})
+        return list(self.state.records) or sorted(
+            {service_of(process) for process in find_marked_processes(f"{self.state.directory}|")}
+        )
 
-    def record(self, name: str) -> Record:
+    def get_record(self, name: str) -> ServiceRecord:
         """Return the record of a service.
 
         Raises: CommandFailed if it does not exist.
@@ -81,39 +92,39 @@ class Lifecycle:
             raise CommandFailed(f"{name} does not exist.", "Create it with `votesync up`.")
         return self.state.records[name]
 
-    def look(self, name: str) -> ProcessState:
+    def inspect(self, name: str) -> ProcessState:
         """Return the current state of a service. The exit code is None if its supervisor died before writing it."""
         record = self.state.records.get(name)
-        marker = make_mark(self.state.directory, name, record.spawn if record is not None else "")
+        marker = make_marker(self.state.directory, name, record.spawn if record is not None else "")
         if record is not None and record.own is not None:
             main = _process_with_marker(record.own, marker)
             supervisor = _process_with_marker(record.supervisor, marker)
         else:
-            processes = marked(marker)
-            main = next((process for process in processes if process.is_service), None)
-            supervisor = next((process for process in processes if not process.is_service), None)
+            processes = find_marked_processes(marker)
+            main = next((process for process in processes if process.is_main), None)
+            supervisor = next((process for process in processes if not process.is_main), None)
         if main is not None:
             return ProcessState("paused" if main.is_stopped else "running", main, supervisor)
         code = _read_exit_code(self._exit_file(record)) if record is not None else None
         never_ran = record is not None and record.own is None and supervisor is None and code is None
         return ProcessState("created" if never_ran else "exited", None, supervisor, code)
 
-    def settled(self, name: str) -> ProcessState:
+    def inspect_settled(self, name: str) -> ProcessState:
         """Return the state of a service. If it has just exited, first wait until its supervisor has written the exit code."""
 
         def is_settled() -> bool:
-            current = self.look(name)
-            return current.own is not None or current.supervisor is None
+            current = self.inspect(name)
+            return current.main is not None or current.supervisor is None
 
         _wait_until(is_settled, _KILL_TIMEOUT)
-        return self.look(name)
+        return self.inspect(name)
 
-    def need(self, name: str, state: str) -> None:
+    def require_state(self, name: str, state: str) -> None:
         """Check that a service is in this state: running or paused.
 
         Raises: CommandFailed.
         """
-        actual = self.look(name).state
+        actual = self.inspect(name).state
         if actual == state:
             return
         if actual == "paused":
@@ -122,52 +133,52 @@ class Lifecycle:
             raise CommandFailed(f"{name} is not {state}.", "See `votesync ps`.")
         raise CommandFailed(f"{name} is not {state}.", f"Run `votesync start {name}` first.")
 
-    def begin(self, record: Record, keep: Sequence[int]) -> None:
+    def start(self, record: ServiceRecord, pass_fds: Sequence[int]) -> None:
         """Record the service, start its process, then record its pids. The process inherits the descriptors `pass_fds`.
 
         Raises: EnvironmentFault if it cannot be started. Its record is then removed.
         """
         self._save_record(record)
         try:
-            supervisor, own = self._spawn(record, keep)
+            supervisor, own = self._spawn(record, pass_fds)
         except EnvironmentFault:
             del self.state.records[record.service]
             save_state(self._directory, self.state)
             raise
         self._save_record(dataclasses.replace(record, own=own, supervisor=supervisor))
 
-    def begin_again(self, record: Record, keep: Sequence[int]) -> None:
+    def restart(self, record: ServiceRecord, pass_fds: Sequence[int]) -> None:
         """Start an exited service again with the same command, environment and log, and a new marker."""
-        _wait_until(lambda: self.look(record.service).supervisor is None, _KILL_TIMEOUT)
+        _wait_until(lambda: self.inspect(record.service).supervisor is None, _KILL_TIMEOUT)
         self._exit_file(record).unlink(missing_ok=True)
-        self.begin(
-            dataclasses.replace(record, spawn=os.urandom(8).hex(), started_at=time.time(), own=None, supervisor=None), keep
+        self.start(
+            dataclasses.replace(record, spawn=os.urandom(8).hex(), started_at=time.time(), own=None, supervisor=None), pass_fds
         )
 
     def _signal(self, name: str, number: signal.Signals) -> bool:
         """Send a signal to the service's main process. Return False if it has none."""
-        own = self.look(name).own
+        own = self.inspect(name).main
         return own is not None and send_signal(own, number)
 
-    def leave(self, name: str, state: str, number: signal.Signals) -> None:
+    def change_state(self, name: str, state: str, number: signal.Signals) -> None:
         """Pause or resume a service with a signal, and wait until it is no longer in `state`.
 
         Raises: CommandFailed if it is not in `state` to begin with.
         """
-        self.need(name, state)
+        self.require_state(name, state)
         self._signal(name, number)
-        _wait_until(lambda: self.look(name).state != state, _KILL_TIMEOUT)
+        _wait_until(lambda: self.inspect(name).state != state, _KILL_TIMEOUT)
 
-    def end(self, name: str, grace: float = _GRACE) -> None:
+    def stop(self, name: str, grace: float = _GRACE) -> None:
         """Send SIGTERM, then SIGKILL after `grace` seconds. Return when none of the service's processes is left."""
         if grace and self._signal(name, signal.SIGTERM):
             self._signal(name, signal.SIGCONT)  # a paused process does not act on SIGTERM
-            _wait_until(lambda: self.look(name).own is None, grace)
+            _wait_until(lambda: self.inspect(name).main is None, grace)
         self._signal(name, signal.SIGKILL)
         if _wait_until(lambda: not self._processes(name), 1.0):
             return
         # The supervisor did not exit by itself. Kill it too, and any process that it was just starting.
-        for _ in ticks(_KILL_TIMEOUT, 0.01):
+        for _ in poll_for(_KILL_TIMEOUT, 0.01):
             if not (processes := self._processes(name)):
                 return
             for process in processes:
@@ -175,37 +186,44 @@ class Lifecycle:
         raise EnvironmentFault(f"{name} did not exit after SIGKILL.", "Its disk may be hanging: check `dmesg`, then try again.")
 
     def _processes(self, name: str) -> list[MarkedProcess]:
-        current = self.look(name)
-        return [process for process in (current.supervisor, current.own) if process is not None]
+        current = self.inspect(name)
+        return [process for process in (current.supervisor, current.main) if process is not None]
 
-    def _save_record(self, record: Record) -> None:
+    def _save_record(self, record: ServiceRecord) -> None:
         self.state.records[record.service] = record
         save_state(self._directory, self.state)
 
-    def _exit_file(self, record: Record) -> Path:
+    def _exit_file(self, record: ServiceRecord) -> Path:
         return self._directory / f"{record.service}.{record.spawn}.exit"
 
-    def _log_variables(self, record: Record) -> dict[str, str]:
+    def _log_variables(self, record: ServiceRecord) -> dict[str, str]:
         """Return the variables that say which logs a service limits in size: its own, or for `links` also the custom nodes'."""
         if record.role == "client" or "node_runtime" not in record.command:
             return {}
         pattern = "*.log" if record.role == "links" else f"{record.service}.log"
         return {"LOG_DIR": str(self._directory), "LOG_PATTERN": pattern}
 
-    def _spawn(self, record: Record, pass_fds: Sequence[int]) -> tuple[int, int]:
+    def _spawn(self, record: ServiceRecord, pass_fds: Sequence[int]) -> tuple[int, int]:
         """Start a service under its supervisor. Return the pids of the supervisor and of the service's main process.
 
         Raises: EnvironmentFault.
         """
-        marker = make_mark(self.state.directory, record.service, record.spawn)
-        supervisor = ["/bin/sh", "-c", _SUPERVISOR, "votesync-local", f"{MARK}={marker}", str(self._exit_file(record))]
+        marker = make_marker(self.state.directory, record.service, record.spawn)
+        supervisor = [
+            "/bin/sh",
+            "-c",
+            _SUPERVISOR,
+            "votesync-local",
+            f"{MARKER_VARIABLE}={marker}",
+            str(self._exit_file(record)),
+        ]
         try:
             with (self._directory / f"{record.service}.log").open("ab", buffering=0) as log:
                 if record.user is not None:
                     os.fchown(log.fileno(), *record.user)
                 result = subprocess.run(
                     [*supervisor, *record.command],
-                    env={**record.environment, **self._log_variables(record), MARK: marker},
+                    env={**record.environment, **self._log_variables(record), MARKER_VARIABLE: marker},
                     cwd=record.directory or self._directory,
                     stdin=subprocess.DEVNULL,
                     stdout=subprocess.PIPE,
@@ -234,8 +252,8 @@ def as_user(user: tuple[int, int] | None) -> dict[str, Any]:
 
 def _process_with_marker(pid: int | None, marker: str) -> MarkedProcess | None:
     """Return the process with this pid if it has this marker, else None."""
-    process = look(pid) if pid is not None else None
-    return process if process is not None and process.mark == marker else None
+    process = inspect_process(pid) if pid is not None else None
+    return process if process is not None and process.marker == marker else None
 
 
 def _read_exit_code(file: Path) -> int | None:

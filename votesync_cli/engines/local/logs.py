@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
 from node_runtime.protocol import votelog
-from votesync_cli.engines.base import LogLine, Sieve
-from votesync_cli.engines.polling import ticks
+from votesync_cli.engines.base import LineFilter, LogLine
+from votesync_cli.engines.polling import poll_for
 
 _POLL = 0.1  # seconds between two checks for new lines
 _LIVENESS_INTERVAL = 0.5  # seconds between two checks whether any service still runs
@@ -37,14 +37,14 @@ class _TimedLine(NamedTuple):
 class LogTail:
     """Reads a growing file from shortly before `since` (Unix seconds). If it is replaced or truncated, starts over."""
 
-    def __init__(self, service: str, path: Path, since: float = 0.0, sieve: Sieve | None = None) -> None:
+    def __init__(self, service: str, path: Path, since: float = 0.0, line_filter: LineFilter | None = None) -> None:
         self._service = service
         self._path = path
         self._file: BinaryIO | None = None
         self._partial_line = b""
         self._last_time = 0.0
         self._since = since
-        self._line_filter = sieve
+        self._line_filter = line_filter
 
     def read(self) -> Iterator[_TimedLine]:
         """Yield the complete lines that were not returned before."""
@@ -55,10 +55,10 @@ class LogTail:
             if not self._was_replaced():
                 return
             yield from self._read_to_end()  # written between the last read and the replacement
-            yield from self.last()
+            yield from self.read_partial_line()
             self.close()
 
-    def last(self) -> Iterator[_TimedLine]:
+    def read_partial_line(self) -> Iterator[_TimedLine]:
         """Yield the incomplete last line, if there is one. Call this when the writer has exited."""
         line = self._partial_line
         self._partial_line = b""
@@ -83,14 +83,14 @@ class LogTail:
 
     def _read_to_end(self) -> Iterator[_TimedLine]:
         assert self._file is not None
-        for chunk in pieces(self._file, _CHUNK_BYTES):
+        for chunk in read_chunks(self._file, _CHUNK_BYTES):
             complete, newline, self._partial_line = (self._partial_line + chunk).rpartition(b"\n")
             text = complete + newline
             if text and self._line_filter is not None:
                 text = self._line_filter(text)
             yield from map(self._parse_line, text.split(b"\n")[:-1])
             if len(self._partial_line) >= _MAX_LINE_BYTES:
-                yield from self.last()
+                yield from self.read_partial_line()
 
     def _was_replaced(self) -> bool:
         assert self._file is not None
@@ -107,7 +107,7 @@ class LogTail:
         return _TimedLine(self._last_time, LogLine(self._service, raw.decode(errors="replace").rstrip("\r\n"), ts))
 
 
-def pieces(file: BinaryIO, size: int) -> Iterator[bytes]:
+def read_chunks(file: BinaryIO, size: int) -> Iterator[bytes]:
     """Yield the rest of a log in chunks of `size` bytes, without the holes where a supervisor deleted old lines."""
     while chunk := file.read(size):
         if text := chunk.replace(b"\0", b""):
@@ -158,7 +158,7 @@ def _next_time(file: BinaryIO) -> float:
     return math.inf
 
 
-def end_of(path: Path, count: int) -> list[str]:
+def read_last_lines(path: Path, count: int) -> list[str]:
     """Return the last lines of a file, read from its end, or none if there is no file."""
     chunks: list[bytes] = []
     try:
@@ -176,20 +176,20 @@ def end_of(path: Path, count: int) -> list[str]:
     return lines[-count:] if chunks and count > 0 else []
 
 
-def read(
-    paths: Mapping[str, Path], since: float | None, running: Callable[[], bool] | None, sieve: Sieve | None = None
+def read_logs(
+    paths: Mapping[str, Path], since: float | None, running: Callable[[], bool] | None, line_filter: LineFilter | None = None
 ) -> Iterator[LogLine]:
     """Yield the lines of these files (service -> path) from `since` (Unix seconds) on.
 
     With `running`, new lines follow until that returns False and everything has been read.
     """
     start = since or 0.0
-    tails = [LogTail(service, path, start, sieve) for service, path in paths.items()]
+    tails = [LogTail(service, path, start, line_filter) for service, path in paths.items()]
     try:
         yield from _lines_since(start, heapq.merge(*(tail.read() for tail in tails), key=_BY_TIME))
         if running is not None:
             yield from _follow(tails, start, running)
-        yield from _lines_since(start, heapq.merge(*(tail.last() for tail in tails), key=_BY_TIME))
+        yield from _lines_since(start, heapq.merge(*(tail.read_partial_line() for tail in tails), key=_BY_TIME))
     finally:
         for tail in tails:
             tail.close()
@@ -199,7 +199,7 @@ def _follow(tails: list[LogTail], start: float, running: Callable[[], bool]) -> 
     is_running = True
     while is_running:
         is_running = running()  # before the files are read, which then contain all that an ended service wrote
-        for _ in ticks(_LIVENESS_INTERVAL if is_running else 0, _POLL):
+        for _ in poll_for(_LIVENESS_INTERVAL if is_running else 0, _POLL):
             new_lines = sorted((timed for tail in tails for timed in tail.read()), key=_BY_TIME)
             yield from (timed.line for timed in new_lines if timed.line.ts >= start or not timed.line.ts)
 

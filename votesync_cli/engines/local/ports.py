@@ -28,13 +28,13 @@ _GUARD_TIMEOUT = 2.0  # seconds; a program that takes longer to reserve a port i
 _MAX_OWNER_BYTES = 8192  # the owner of a reservation is the path of a project
 
 
-class Reservations:
+class PortReservations:
     """The ports that this program has reserved. All votesync programs on this machine respect them."""
 
     def __init__(self) -> None:
         self.held: dict[int, int] = {}  # port -> descriptor
 
-    def take(self, owner: str, port: int, is_published: bool = False, *, avoid_time_wait: bool = False) -> bool:
+    def reserve(self, owner: str, port: int, is_published: bool = False, *, avoid_time_wait: bool = False) -> bool:
         """Reserve a port for a project. Return False if another program listens on it or another project has reserved it.
 
         A published port has no alternative, so it is also taken from another project, unless that is running. `avoid_time_wait`
@@ -45,19 +45,19 @@ class Reservations:
         # The guard lock is needed because the port's file names the previous owner until the new one has written to it.
         guard = _open_lock_file(f"{port}.guard")
         try:
-            wait_until(lambda: platform.lock(guard), _GUARD_TIMEOUT, 0.002)
+            wait_until(lambda: platform.try_lock(guard), _GUARD_TIMEOUT, 0.002)
             return self._take(owner, port, is_published, reuse=is_published or not avoid_time_wait)
         finally:
             os.close(guard)
 
     def _take(self, owner: str, port: int, is_published: bool, *, reuse: bool) -> bool:
         fd = _open_lock_file(str(port))
-        if not platform.lock(fd):
+        if not platform.try_lock(fd):
             reserved = platform.read_at(fd, _MAX_OWNER_BYTES, 0) == os.fsencode(owner)  # by running services of this project
             os.close(fd)
-            return reserved and is_free(port)
+            return reserved and is_port_free(port)
         previous_owner = os.fsdecode(platform.read_at(fd, _MAX_OWNER_BYTES, 0))
-        is_usable = is_free(port, reuse=reuse)
+        is_usable = is_port_free(port, reuse=reuse)
         if is_usable and not is_published and previous_owner not in ("", owner):
             is_usable = not _is_port_of(Path(previous_owner), port)
         if not is_usable:
@@ -83,7 +83,7 @@ def _is_port_of(project: Path, port: int) -> bool:
         return False
 
 
-def is_free(port: int, *, reuse: bool = True) -> bool:
+def is_port_free(port: int, *, reuse: bool = True) -> bool:
     """Return whether a server could listen on this port now; with `reuse` (SO_REUSEADDR), TIME_WAIT does not matter."""
     with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
         if reuse and platform.IS_POSIX:  # on Windows, it would let two servers have the same port
@@ -96,7 +96,7 @@ def is_free(port: int, *, reuse: bool = True) -> bool:
     return True
 
 
-def rewriter(ports: Mapping[str, Mapping[int, int]]) -> Callable[[str], str]:
+def address_rewriter(ports: Mapping[str, Mapping[int, int]]) -> Callable[[str], str]:
     """Return a function that replaces `<service>:<port>` of the compose file with `127.0.0.1:<port>` in a text."""
     if not ports:
         return str

@@ -14,20 +14,20 @@ import psutil
 
 from votesync_cli.errors import EnvironmentFault
 
-MARK = "VOTESYNC_LOCAL"  # directory|service|nonce
-PART = "VOTESYNC_LOCAL_PART"  # set for the service's main process, not for its supervisor
+MARKER_VARIABLE = "VOTESYNC_LOCAL"  # directory|service|nonce
+MAIN_PROCESS_VARIABLE = "VOTESYNC_LOCAL_PART"  # set for the service's main process, not for its supervisor
 
 
 class MarkedProcess(NamedTuple):
     """A live process of a service: its main process or its supervisor. `is_stopped` is True after SIGSTOP."""
 
     pid: int
-    mark: str
-    is_service: bool
+    marker: str
+    is_main: bool
     is_stopped: bool
 
 
-def look(pid: int) -> MarkedProcess | None:
+def inspect_process(pid: int) -> MarkedProcess | None:
     """Return the process with this pid, or None if it has exited or does not belong to a service."""
     try:
         process = psutil.Process(pid)
@@ -40,10 +40,10 @@ def look(pid: int) -> MarkedProcess | None:
     return MarkedProcess(pid, marker, is_service, status == psutil.STATUS_STOPPED)
 
 
-def marked(prefix: str) -> list[MarkedProcess]:
+def find_marked_processes(prefix: str) -> list[MarkedProcess]:
     """Return the live processes whose marker starts with `prefix`."""
-    processes = (look(pid) for pid in psutil.pids())
-    return [process for process in processes if process is not None and process.mark.startswith(prefix)]
+    processes = (inspect_process(pid) for pid in psutil.pids())
+    return [process for process in processes if process is not None and process.marker.startswith(prefix)]
 
 
 def send_signal(target: MarkedProcess, number: signal.Signals) -> bool:
@@ -53,7 +53,7 @@ def send_signal(target: MarkedProcess, number: signal.Signals) -> bool:
     """
     try:
         process = psutil.Process(target.pid)
-        if _read_marker(process)[0] != target.mark:
+        if _read_marker(process)[0] != target.marker:
             return False
         process.send_signal(number)
     except psutil.NoSuchProcess:
@@ -66,24 +66,24 @@ def send_signal(target: MarkedProcess, number: signal.Signals) -> bool:
     return True
 
 
-def make_mark(directory: str, service: str, nonce: str) -> str:
+def make_marker(directory: str, service: str, nonce: str) -> str:
     """Return the marker of one start of a service. With an empty nonce, the prefix of all its markers."""
     return f"{directory}|{service}|{nonce}"
 
 
 def service_of(process: MarkedProcess) -> str:
     """Return the service that a process belongs to."""
-    return process.mark.rsplit("|", 2)[1]
+    return process.marker.rsplit("|", 2)[1]
 
 
 def _read_marker(process: psutil.Process) -> tuple[str, bool]:
     """Return a process's marker ("" if it is not one of ours), and whether it is the service's main process."""
     with contextlib.suppress(psutil.AccessDenied):
         if environment := process.environ():
-            return environment.get(MARK, ""), PART in environment
+            return environment.get(MARKER_VARIABLE, ""), MAIN_PROCESS_VARIABLE in environment
     with contextlib.suppress(psutil.AccessDenied):
         for candidate, is_service in ((process, False), (process.parent(), True)):
             for word in candidate.cmdline() if candidate is not None else ():
-                if word.startswith(f"{MARK}="):
-                    return word.removeprefix(f"{MARK}="), is_service
+                if word.startswith(f"{MARKER_VARIABLE}="):
+                    return word.removeprefix(f"{MARKER_VARIABLE}="), is_service
     return "", False

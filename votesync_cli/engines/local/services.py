@@ -14,8 +14,8 @@ from pathlib import Path
 
 import node_runtime
 from node_runtime.protocol.config import TLS_VARIABLES, parse_links
-from votesync_cli.engines.local.ports import LAST_PORT, rewriter
-from votesync_cli.engines.local.state import Ports
+from votesync_cli.engines.local.ports import LAST_PORT, address_rewriter
+from votesync_cli.engines.local.state import PortMap
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.project.services import ComposeProject, Service
 from votesync_cli.project.spec import LOOPBACK
@@ -32,17 +32,17 @@ def _listening_ports(service: Service) -> list[int]:
     """Return the ports that a service listens on, as the compose file names them."""
     if service.role == "links":
         return [address.port for address in parse_links(service.environment["LINKS"]).values()]
-    return list(own_ports(service).values())
+    return list(node_ports(service).values())
 
 
-def own_ports(service: Service) -> dict[str, int]:
+def node_ports(service: Service) -> dict[str, int]:
     """Return the ports that a node listens on, by variable. Empty for other services."""
     if service.role != "node":
         return {}
     return {name: int(service.environment.get(name) or first + service.id) for name, first in _DEFAULT_PORTS.items()}
 
 
-def assign_ports(services: Sequence[Service], previous: Ports, take: Callable[[int, bool], bool]) -> Ports:
+def assign_ports(services: Sequence[Service], previous: PortMap, reserve: Callable[[int, bool], bool]) -> PortMap:
     """Assign a loopback port to each port that a service listens on: the same number, or the next free one.
 
     `previous` assignments are kept. Published ports are assigned first, and exactly as in the compose file. `reserve` is called
@@ -61,7 +61,7 @@ def assign_ports(services: Sequence[Service], previous: Ports, take: Callable[[i
             continue
         taken = {mapped for ports in (*previous.values(), *assigned.values()) for mapped in ports.values()}
         candidates = range(port, LAST_PORT + 1) if published is None else (published,)
-        free = next((number for number in candidates if number not in taken and take(number, published is not None)), None)
+        free = next((number for number in candidates if number not in taken and reserve(number, published is not None)), None)
         if free is None and published is not None:
             raise EnvironmentFault(
                 f"Port {published} on {LOOPBACK}, which the compose file publishes, is already in use.",
@@ -78,11 +78,11 @@ def _published_port(service: Service, target: int) -> int | None:
     return next((port.published for port in service.ports if port.target == target and port.published), None)
 
 
-def moved_ports(project: ComposeProject, before: Ports, now: Ports) -> str:
+def describe_moved_ports(project: ComposeProject, before: PortMap, now: PortMap) -> str:
     """Return a message about the ports that this `up` had to change, or "". A published number is not a change."""
     moved = []
     for node in project.nodes:
-        for port in own_ports(node).values():
+        for port in node_ports(node).values():
             if port in before.get(node.name, {}):
                 continue
             actual = now[node.name][port]
@@ -96,12 +96,12 @@ def moved_ports(project: ComposeProject, before: Ports, now: Ports) -> str:
     return f"Some ports are in use: {moved[0]} and {len(moved) - 1} more; `votesync ps` shows the addresses."
 
 
-def environment(service: Service, ports: Mapping[str, Mapping[int, int]]) -> dict[str, str]:
+def local_environment(service: Service, ports: Mapping[str, Mapping[int, int]]) -> dict[str, str]:
     """Return a service's environment: that of the compose file on loopback, and a few variables of the caller."""
-    rewrite = rewriter(ports)
+    rewrite = address_rewriter(ports)
     variables = {name: os.environ[name] for name in (*_INHERITED_VARIABLES, *_LIBRARY_VARIABLES) if name in os.environ}
     variables |= {name: rewrite(value) for name, value in service.environment.items()}
-    variables |= {variable: str(ports[service.name][port]) for variable, port in own_ports(service).items()}
+    variables |= {variable: str(ports[service.name][port]) for variable, port in node_ports(service).items()}
     if service.role == "node":
         variables["BIND"] = LOOPBACK
     mounted = {"SHARED_DIR": service.shared_dir, "DATA_DIR": service.data_dir}
@@ -112,17 +112,17 @@ def environment(service: Service, ports: Mapping[str, Mapping[int, int]]) -> dic
             mounted[name] = service.host_path(service.environment[name])
     variables |= {variable: str(path) for variable, path in mounted.items() if path is not None}
     variables["PYTHONUNBUFFERED"] = "1"
-    if not service.is_foreign:
+    if not service.is_custom_node:
         variables["PYTHONPATH"] = str(Path(node_runtime.__path__[0]).resolve().parent)
     return variables
 
 
-def command(words: Sequence[str], rewrite: Callable[[str], str], *, is_foreign: bool = False) -> tuple[str, ...]:
+def local_command(words: Sequence[str], rewrite: Callable[[str], str], *, is_custom_node: bool = False) -> tuple[str, ...]:
     """Return the command with this interpreter instead of the image's, and with addresses on loopback.
 
     A custom node gets the user's own interpreter, which has the packages that it needs.
     """
     program, *arguments = words
-    if program in {"python", "python3"} and not (is_foreign and shutil.which(program)):
+    if program in {"python", "python3"} and not (is_custom_node and shutil.which(program)):
         program = sys.executable
     return (program, *map(rewrite, arguments))

@@ -15,15 +15,15 @@ from pathlib import Path
 from typing import Any
 
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.project.project_files import give, unusable, using
+from votesync_cli.project.project_files import chown_to_invoking_user, file_error, translate_os_errors
 
 _FORMAT = 1
 
-Ports = dict[str, dict[int, int]]  # service -> port in the compose file -> port on 127.0.0.1
+PortMap = dict[str, dict[int, int]]  # service -> port in the compose file -> port on 127.0.0.1
 
 
 @dataclass(frozen=True)
-class Record:
+class ServiceRecord:
     """One service as it was started. The field names are keys in `state.json`.
 
     `spawn` is the nonce in its marker. `own` and `supervisor` are the pids of its main process and its supervisor; both are
@@ -51,11 +51,11 @@ class LocalState:
     """The content of the state file. `directory` is where it was written: a copied project does not own the processes."""
 
     directory: str
-    ports: Ports = field(default_factory=dict)
-    records: dict[str, Record] = field(default_factory=dict)
+    ports: PortMap = field(default_factory=dict)
+    records: dict[str, ServiceRecord] = field(default_factory=dict)
 
 
-class Damaged(EnvironmentFault):
+class DamagedStateFile(EnvironmentFault):
     """The state file cannot be read. Running processes can still be found by their markers."""
 
 
@@ -70,12 +70,12 @@ def load_state(directory: Path) -> LocalState:
     except FileNotFoundError:
         return LocalState(str(directory))
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError) as error:
-        raise Damaged(
+        raise DamagedStateFile(
             f"The process record {file} is damaged ({error}).",
             "Run `votesync down`, which finds the processes without it, then `votesync up`.",
         ) from None
     except OSError as error:
-        raise unusable(directory, error) from None
+        raise file_error(directory, error) from None
     if state.directory != str(directory) and (Path(state.directory) / "state.json").exists():
         return LocalState(str(directory))
     return state
@@ -93,10 +93,10 @@ def save_state(directory: Path, state: LocalState) -> None:
     temporary = directory / "state.json.new"
     # This runs often, and `indent` and `asdict` are slow.
     data = json.dumps({"format": _FORMAT, **vars(state)}, default=vars).encode()
-    with using(directory):
+    with translate_os_errors(directory):
         try:
             temporary.write_bytes(data)
-            give(temporary)
+            chown_to_invoking_user(temporary)
             temporary.replace(file)
         except OSError as error:
             with contextlib.suppress(OSError):
@@ -117,8 +117,8 @@ def _from_json(data: Any) -> LocalState:
     return LocalState(str(data["directory"]), ports, {name: _record_from_json(row) for name, row in data["records"].items()})
 
 
-def _record_from_json(row: dict[str, Any]) -> Record:
+def _record_from_json(row: dict[str, Any]) -> ServiceRecord:
     # Older versions wrote more about a process than its pid.
     pids = {part: row[part]["pid"] if isinstance(row[part], dict) else row[part] for part in ("own", "supervisor")}
     user = tuple(row["user"]) if row["user"] else None
-    return Record(**{**row, **pids, "command": tuple(row["command"]), "user": user})
+    return ServiceRecord(**{**row, **pids, "command": tuple(row["command"]), "user": user})

@@ -16,12 +16,12 @@ from docker.types import ConfigReference, SecretReference
 
 from votesync_cli.engines.docker.build_context import node_sources
 from votesync_cli.engines.docker.create import SECOND
-from votesync_cli.engines.docker.labels import own_labels
+from votesync_cli.engines.docker.labels import votesync_labels
 from votesync_cli.engines.swarm import labels
 from votesync_cli.project.services import ComposeProject, Service
 
 STATE_DIR = "/var/lib/votesync"
-CODE = "/opt/votesync/node_runtime.zip"
+CODE_PATH = "/opt/votesync/node_runtime.zip"
 SECRETS_DIR = "/run/secrets/votesync"
 
 MountedFile = ConfigReference | SecretReference
@@ -58,7 +58,7 @@ def _environment(project: ComposeProject, service: Service, placement: Placement
         "SHARED_DIR": f"{STATE_DIR}/shared",
         "SUPERVISOR_PORT": str(placement.port),
         "RUN": run,
-        "PYTHONPATH": CODE,
+        "PYTHONPATH": CODE_PATH,
         "PYTHONUNBUFFERED": "1",
         "PYTHONDONTWRITEBYTECODE": "1",
         "TLS_CA": f"{SECRETS_DIR}/ca.pem",
@@ -77,7 +77,7 @@ def service_request(
         "ContainerSpec": _container_spec(project, service, placement, files, run) | {"Image": image},
         "Resources": {"Limits": {name: value for name, value in limits.items() if value > 0}},
         "RestartPolicy": {"Condition": "any", "Delay": SECOND},
-        "Placement": {"Constraints": [f"node.labels.{labels.place_label(project, service.name)}=={placement.label}"]},
+        "Placement": {"Constraints": [f"node.labels.{labels.placement_label(project, service.name)}=={placement.label}"]},
         "Networks": [{"Target": placement.network, "Aliases": [service.name]}],
     }
     return {
@@ -129,10 +129,10 @@ def _labels(project: ComposeProject, service: Service, placement: Placement) -> 
     return {
         labels.PROJECT: project.name,
         labels.SERVICE: service.name,
-        **own_labels(service),
+        **votesync_labels(service),
         labels.PORT: str(placement.port),
         labels.AUTHORITY: placement.authority,
-        labels.CLIENTS: next((str(port.published) for port in service.ports), ""),
+        labels.CLIENT_PORT: next((str(port.published) for port in service.ports), ""),
     }
 
 

@@ -12,7 +12,7 @@ from votesync_cli.engines.swarm.labels import Host
 
 
 @dataclass(frozen=True, slots=True)
-class Deployed:
+class SwarmService:
     """One service of the swarm. `state` is running, restarting or dead, and `problem` says why it does not run.
 
     The supervisor listens on `port` of `address`, and trusts `authority`; clients find a node on `client_port`, if
@@ -33,7 +33,7 @@ class Deployed:
     container: str | None = None
 
     @classmethod
-    def read(cls, item: Mapping[str, Any], tasks: Sequence[Mapping[str, Any]], host: Host | None) -> Deployed:
+    def from_api(cls, item: Mapping[str, Any], tasks: Sequence[Mapping[str, Any]], host: Host | None) -> SwarmService:
         """Build it from an item of `GET /services` and its tasks, newest first. `host` is the host with its volume."""
         spec = item["Spec"]
         service_labels = spec["Labels"]
@@ -50,14 +50,14 @@ class Deployed:
             address=host.address if host is not None else "",
             port=int(service_labels[labels.PORT]),
             state=state,
-            client_port=str(service_labels.get(labels.CLIENTS, "")),
+            client_port=str(service_labels.get(labels.CLIENT_PORT, "")),
             authority=str(service_labels.get(labels.AUTHORITY, "")),
             problem=problem,
             container=container_id[:12] or None,
         )
 
     @property
-    def title(self) -> str:
+    def display_name(self) -> str:
         """The name in messages, with the host."""
         return f"{self.service} on {self.host}" if self.host else self.service
 

@@ -15,10 +15,12 @@ from votesync_cli.project.services import ComposeProject
 PROJECT = "io.votesync.project"
 SERVICE = "io.votesync.service"
 PORT = "io.votesync.port"
-CLIENTS = "io.votesync.client-port"  # the client port that the service's host publishes
+CLIENT_PORT = "io.votesync.client-port"  # the client port that the service's host publishes
 AUTHORITY = "io.votesync.authority"  # the CA whose certificates the service's supervisor accepts
-MARK = "io.votesync.mark"  # on a config that records that a node has a journal, wherever that is now
-LEFT = "io.votesync.left"  # on a config that records that a member was removed: the next node with its id is a new one
+HAS_JOURNAL = "io.votesync.mark"  # on a config that records that a node has a journal, wherever that is now
+MEMBER_REMOVED = (
+    "io.votesync.left"  # on a config that records that a member was removed: the next node with its id is a new one
+)
 HEARTBEAT = "io.votesync.heartbeat"  # on the swarm: the original and the current period; plus one label per project
 ADDRESS = "votesync.address"  # on a host: its address for the operator, if that differs from the one for other hosts
 
@@ -30,14 +32,14 @@ class Host:
     id: str
     name: str
     address: str
-    joined: str
+    swarm_address: str
     is_ready: bool
     is_manager: bool
     labels: Mapping[str, str]
     is_unknown: bool = False
 
     @classmethod
-    def read(cls, node: Mapping[str, Any]) -> Host:
+    def from_api(cls, node: Mapping[str, Any]) -> Host:
         """Build it from an item of `GET /nodes`."""
         spec = node["Spec"]
         status = node["Status"]
@@ -52,7 +54,7 @@ class Host:
             id=str(node["ID"]),
             name=str((node.get("Description") or {}).get("Hostname") or node["ID"]),  # it has no name while it joins
             address=str(labels.get(ADDRESS) or reported),
-            joined=reported,
+            swarm_address=reported,
             is_ready=is_active and is_reachable,
             is_manager=spec.get("Role") == "manager",
             labels=labels,
@@ -65,7 +67,7 @@ def swarm_filter(project: ComposeProject) -> dict[str, list[str]]:
     return {"label": [f"{PROJECT}={project.name}"]}
 
 
-def place_label(project: ComposeProject, service: str) -> str:
+def placement_label(project: ComposeProject, service: str) -> str:
     """Return the label of the host that has the service's volume."""
     return f"votesync.{project.name}.{service}"
 
@@ -77,4 +79,4 @@ def volume_name(project: ComposeProject, service: str, volume_id: str) -> str:
 
 def host_of(project: ComposeProject, service: str, hosts: Iterable[Host]) -> Host | None:
     """Return the host that has the service's volume."""
-    return next((host for host in hosts if place_label(project, service) in host.labels), None)
+    return next((host for host in hosts if placement_label(project, service) in host.labels), None)

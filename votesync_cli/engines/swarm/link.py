@@ -9,11 +9,11 @@ import ssl
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from node_runtime.tls import identity
-from votesync_cli.engines.base import no_response
+from node_runtime.tls import peer_identity
+from votesync_cli.engines.base import no_response_error
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
 
-CONNECT_SECONDS = 2.0
+CONNECT_TIMEOUT = 2.0
 _REPLY_MARGIN = 5.0  # seconds that a reply may take beyond the timeout of the request
 _DOCTOR_HINT = "`votesync doctor --engine swarm` shows which hosts and ports cannot be reached."
 
@@ -25,7 +25,7 @@ class SupervisorReply(NamedTuple):
     body: bytes
 
 
-class SupervisorLink:
+class SupervisorConnection:
     """A connection to a supervisor, for one request at a time. `title` names the service and its host in errors."""
 
     def __init__(self, connection: socket.socket, title: str) -> None:
@@ -47,7 +47,7 @@ class SupervisorLink:
             if len(data) < header["body"]:
                 raise ValueError("the reply is incomplete")
         except TimeoutError:
-            raise no_response(self._title, timeout, _DOCTOR_HINT) from None
+            raise no_response_error(self._title, timeout, _DOCTOR_HINT) from None
         except (OSError, ValueError) as error:
             raise EnvironmentFault(f"The connection to {self._title} was lost ({error}).", _DOCTOR_HINT) from None
         if header.get("ok") is not True:
@@ -56,22 +56,22 @@ class SupervisorLink:
 
     def _refusal_error(self, header: dict[str, Any], timeout: float) -> CommandFailed | TimedOut:
         if header.get("kind") == "TimeoutError":
-            return no_response(self._title, timeout)
+            return no_response_error(self._title, timeout)
         if header.get("kind") == "ConnectionRefusedError":
             return CommandFailed(f"{self._title} does not respond: it is starting or stopping.", "See `votesync ps`.")
         return CommandFailed(f"{self._title} refused: {header.get('error')}.", "See `votesync ps`.")
 
 
 @contextlib.contextmanager
-def connected(
-    address: str, port: int, title: str, context: ssl.SSLContext | None, who: tuple[str, int] | None = None
-) -> Iterator[SupervisorLink]:
+def connect_supervisor(
+    address: str, port: int, title: str, context: ssl.SSLContext | None, expected: tuple[str, int] | None = None
+) -> Iterator[SupervisorConnection]:
     """Connect to a supervisor, with TLS if there is a `context`. `expected` is the role and id of its service.
 
     Raises: EnvironmentFault if it cannot be reached, or has the certificate of another service.
     """
     try:
-        connection = socket.create_connection((address, port), CONNECT_SECONDS)
+        connection = socket.create_connection((address, port), CONNECT_TIMEOUT)
     except OSError as error:
         raise EnvironmentFault(
             f"{title} cannot be reached at {address}:{port} ({error.strerror or error}).", f"Is the host up? {_DOCTOR_HINT}"
@@ -85,6 +85,6 @@ def connected(
                 "Use the directory that it was started from. If its keys are lost: `votesync down`, then `votesync up`.",
             ) from None
         with sock:
-            if isinstance(sock, ssl.SSLSocket) and who not in {None, identity(sock)[1:3]}:
+            if isinstance(sock, ssl.SSLSocket) and expected not in {None, peer_identity(sock)[1:3]}:
                 raise EnvironmentFault(f"At {address}:{port}, a service other than {title} answers.", _DOCTOR_HINT)
-            yield SupervisorLink(sock, title)
+            yield SupervisorConnection(sock, title)

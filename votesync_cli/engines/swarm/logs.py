@@ -16,11 +16,11 @@ from pathlib import Path
 
 from node_runtime import platform
 from node_runtime.bounded_log import LOG_BYTES, punch_hole
-from votesync_cli.engines.polling import each
-from votesync_cli.engines.swarm.link import SupervisorLink
+from votesync_cli.engines.polling import query_in_parallel
+from votesync_cli.engines.swarm.link import SupervisorConnection
 from votesync_cli.engines.swarm.supervisors import Supervisors, local_directory
 from votesync_cli.errors import VotesyncError
-from votesync_cli.project.project_files import make_directory, using
+from votesync_cli.project.project_files import make_directory, translate_os_errors
 from votesync_cli.project.services import ComposeProject
 
 COPY_BYTES = 3 * LOG_BYTES
@@ -35,21 +35,21 @@ def sync_logs(supervisors: Supervisors, project: ComposeProject, names: Sequence
     """Fetch the new lines of these logs. Return the errors by service."""
 
     def sync(name: str) -> None:
-        with supervisors.link(project, name) as link:
+        with supervisors.connect(project, name) as link:
             sync_log(link, local_directory(project), name)
 
-    _, errors = each(names, sync)
+    _, errors = query_in_parallel(names, sync)
     return errors
 
 
 @contextlib.contextmanager
-def kept_in_sync(supervisors: Supervisors, project: ComposeProject, names: Sequence[str]) -> Iterator[None]:
+def keep_logs_in_sync(supervisors: Supervisors, project: ComposeProject, names: Sequence[str]) -> Iterator[None]:
     """Keep the copies of these logs up to date while the block runs, whatever happens to their hosts."""
     stopped = threading.Event()
 
     def follow(name: str) -> None:
         while not stopped.is_set():
-            with contextlib.suppress(VotesyncError), supervisors.link(project, name) as link:
+            with contextlib.suppress(VotesyncError), supervisors.connect(project, name) as link:
                 while not stopped.is_set():
                     sync_log(link, local_directory(project), name, _FOLLOW_TIMEOUT)
             stopped.wait(_RETRY_DELAY)
@@ -62,12 +62,12 @@ def kept_in_sync(supervisors: Supervisors, project: ComposeProject, names: Seque
         stopped.set()
 
 
-def mirrored_log(directory: Path, service: str) -> Path:
+def log_copy_path(directory: Path, service: str) -> Path:
     """Return the path of a service's copied log. It is a symlink, which changes when the service is recreated."""
     return directory / f"{service}.log"
 
 
-def sync_log(link: SupervisorLink, directory: Path, service: str, wait: float = 0.0, limit: int = COPY_BYTES) -> int:
+def sync_log(link: SupervisorConnection, directory: Path, service: str, wait: float = 0.0, limit: int = COPY_BYTES) -> int:
     """Fetch the bytes that the copy lacks, and return how many. If there are none, wait up to `wait` seconds for some.
 
     The copy keeps up to `limit` bytes of the lines that its host has deleted.
@@ -76,10 +76,10 @@ def sync_log(link: SupervisorLink, directory: Path, service: str, wait: float = 
     """
     info = link.ask("look").header
     name = str(info["log"])
-    symlink = mirrored_log(directory, service)
+    symlink = log_copy_path(directory, service)
     copy = directory / f"{service}.{name}"
     make_directory(directory)
-    with using(directory), os.fdopen(os.open(copy, os.O_RDWR | os.O_CREAT, 0o644), "rb+") as out:
+    with translate_os_errors(directory), os.fdopen(os.open(copy, os.O_RDWR | os.O_CREAT, 0o644), "rb+") as out:
         if not symlink.is_symlink() or symlink.readlink() != Path(copy.name):
             _switch_symlink(symlink, copy)
         start = offset = out.seek(0, os.SEEK_END)
@@ -89,7 +89,7 @@ def sync_log(link: SupervisorLink, directory: Path, service: str, wait: float = 
             out.truncate(0)  # its host lost power, and with it the end of the log
             start = offset = 0
         still_on_host = int(info["log_size"]) - int(info["thinned"])
-        if sys.platform == "linux" and platform.disk_space(os.fstat(out.fileno())) > still_on_host + limit:
+        if sys.platform == "linux" and platform.disk_usage(os.fstat(out.fileno())) > still_on_host + limit:
             _drop_thinned_lines(link, name, out.fileno(), int(info["thinned"]))
         while True:
             header, chunk = link.ask("read", file=name, wait=wait, start=offset)
@@ -99,7 +99,7 @@ def sync_log(link: SupervisorLink, directory: Path, service: str, wait: float = 
             offset = int(header["start"]) + _CHUNK_BYTES
 
 
-def _drop_thinned_lines(link: SupervisorLink, name: str, fd: int, end: int) -> None:
+def _drop_thinned_lines(link: SupervisorConnection, name: str, fd: int, end: int) -> None:
     """Make the first `end` bytes of a copy equal to the log on the host, where they are mostly holes.
 
     Raises: VotesyncError, OSError.

@@ -19,14 +19,14 @@ from docker.types import ConfigReference, SecretReference
 from votesync_cli.engines.docker.connection import open_api
 from votesync_cli.engines.docker.create import SECOND
 from votesync_cli.engines.docker.labels import network_name
-from votesync_cli.engines.docker.sdk_errors import translated
-from votesync_cli.engines.polling import ticks
+from votesync_cli.engines.docker.sdk_errors import translate_sdk_errors
+from votesync_cli.engines.polling import poll_for
 from votesync_cli.engines.swarm import labels
 from votesync_cli.engines.swarm.create import MountedFile, service_name
-from votesync_cli.engines.swarm.deployed import Deployed
+from votesync_cli.engines.swarm.deployed import SwarmService
 from votesync_cli.engines.swarm.labels import Host
 from votesync_cli.errors import EnvironmentFault, UsageError
-from votesync_cli.progress import say
+from votesync_cli.progress import print_progress
 from votesync_cli.project.authority import authority_of
 from votesync_cli.project.services import ComposeProject
 
@@ -35,7 +35,7 @@ _RECOMMENDED_HEARTBEAT = (
 )
 HEARTBEAT_VARIABLE = "VOTESYNC_SWARM_HEARTBEAT"
 _POLL = 0.5  # seconds between two attempts
-ELECTION = 30.0  # seconds in which the managers elect a leader
+ELECTION_TIMEOUT = 30.0  # seconds in which the managers elect a leader
 _NO_LEADER_ERRORS = (
     "does not have a leader",
     "lost quorum",
@@ -51,19 +51,19 @@ _LAST_PORT = 30_000
 _PORTS_PER_PROJECT = 200  # 100 nodes and 100 clients
 
 
-class Manager:
+class SwarmManager:
     """The Docker Engine of a manager. Methods raise EnvironmentFault if the swarm cannot do what is requested."""
 
     def __init__(self, api: APIClient) -> None:
         self._api: Any = api  # the stubs have no types for what a swarm needs
 
     @classmethod
-    def connect(cls) -> Manager:
+    def connect(cls) -> SwarmManager:
         """Connect to the engine that the docker command would use.
 
         Raises: EnvironmentFault if it does not answer, or manages no swarm.
         """
-        api, info = open_api(ELECTION)  # no manager answers during an election
+        api, info = open_api(ELECTION_TIMEOUT)  # no manager answers during an election
         swarm = info.get("Swarm") or {}
         if swarm.get("ControlAvailable"):
             return cls(api)
@@ -82,38 +82,38 @@ class Manager:
         """Close the connections."""
         self._api.close()
 
-    def hosts(self, patience: float = ELECTION) -> Sequence[Host]:
+    def hosts(self, timeout: float = ELECTION_TIMEOUT) -> Sequence[Host]:
         """Return all hosts of the swarm."""
-        return [Host.read(node) for node in self._call_with_retries("list the hosts", self._api.nodes, timeout=patience)]
+        return [Host.from_api(node) for node in self._call_with_retries("list the hosts", self._api.nodes, timeout=timeout)]
 
-    def be_patient(self, project: ComposeProject, asked: str) -> None:
+    def set_heartbeat(self, project: ComposeProject, seconds: str) -> None:
         """Set the swarm's heartbeat period to `seconds` while this project exists, so that silent hosts get more time.
 
         If `seconds` is empty, only warn about a short period. The setting applies to the whole swarm, so labels on the swarm
         record its original value and the projects that changed it.
         """
-        if not asked:
+        if not seconds:
             period = _heartbeat_period(self._call_with_retries("inspect the swarm", self._api.inspect_swarm)["Spec"])
-            if 0 < period < _RECOMMENDED_HEARTBEAT * SECOND and not self.deployed(project):
-                say(
+            if 0 < period < _RECOMMENDED_HEARTBEAT * SECOND and not self.list_services(project):
+                print_progress(
                     f"The swarm replaces the containers of a host that is silent for {3 * period // SECOND} s."
                     f" {HEARTBEAT_VARIABLE}={_RECOMMENDED_HEARTBEAT} gives it more time (docs/guides/hosts.md)."
                 )
             return
-        if not asked.isdecimal() or not 1 <= int(asked) <= 3600:
-            raise UsageError(f"{HEARTBEAT_VARIABLE} cannot be {asked!r}.", "It must be a number of seconds from 1 to 3600.")
+        if not seconds.isdecimal() or not 1 <= int(seconds) <= 3600:
+            raise UsageError(f"{HEARTBEAT_VARIABLE} cannot be {seconds!r}.", "It must be a number of seconds from 1 to 3600.")
 
         def change(spec: dict[str, Any]) -> None:
             swarm_labels = spec["Labels"]
             original = swarm_labels.get(labels.HEARTBEAT, str(_heartbeat_period(spec))).split()[0]
-            requested = int(asked) * SECOND
+            requested = int(seconds) * SECOND
             swarm_labels |= {labels.HEARTBEAT: f"{original} {requested}", f"{labels.HEARTBEAT}.{project.name}": ""}
             spec["Dispatcher"] = {"HeartbeatPeriod": requested}
 
-        say(f"Hosts of the swarm report every {asked} s, until `votesync down` restores what was set before")
+        print_progress(f"Hosts of the swarm report every {seconds} s, until `votesync down` restores what was set before")
         self._change_swarm(change)
 
-    def be_as_before(self, project: ComposeProject) -> None:
+    def restore_heartbeat(self, project: ComposeProject) -> None:
         """Undo `set_heartbeat`, unless another project still needs it or somebody has changed the setting since."""
 
         def change(spec: dict[str, Any]) -> None:
@@ -141,7 +141,7 @@ class Manager:
 
         self._call_with_retries("change the swarm's heartbeat", attempt)
 
-    def label(self, host: str, changes: Mapping[str, str | None]) -> None:
+    def label_host(self, host: str, changes: Mapping[str, str | None]) -> None:
         """Set labels of a host; None removes one."""
 
         def change() -> None:
@@ -152,16 +152,16 @@ class Manager:
 
         self._call_with_retries("label a host", change)
 
-    def deployed(self, project: ComposeProject, patience: float = ELECTION) -> list[Deployed]:
+    def list_services(self, project: ComposeProject, timeout: float = ELECTION_TIMEOUT) -> list[SwarmService]:
         """Return the project's services. `timeout` is how many seconds to wait if the managers are electing a leader."""
-        services = self._list("services", labels.swarm_filter(project), patience)
+        services = self._list("services", labels.swarm_filter(project), timeout)
         if not services:
             return []
-        tasks = self._list("tasks", {"service": [item["ID"] for item in services]}, patience)
+        tasks = self._list("tasks", {"service": [item["ID"] for item in services]}, timeout)
         newest = sorted(tasks, key=lambda task: str(task["CreatedAt"]), reverse=True)
-        hosts = self.hosts(patience)
+        hosts = self.hosts(timeout)
         return [
-            Deployed.read(
+            SwarmService.from_api(
                 item,
                 [task for task in newest if task["ServiceID"] == item["ID"]],
                 labels.host_of(project, item["Spec"]["Labels"][labels.SERVICE], hosts),
@@ -183,7 +183,7 @@ class Manager:
                 return first
         raise EnvironmentFault("No range of ports is free in this swarm.", "Remove services that publish ports.")
 
-    def network(self, project: ComposeProject) -> str:
+    def ensure_network(self, project: ComposeProject) -> str:
         """Return the id of the project's overlay network, which is created if there is none."""
         if networks := self._list("networks", labels.swarm_filter(project)):
             return str(networks[0]["Id"])
@@ -194,7 +194,7 @@ class Manager:
             ]
         )
 
-    def file(self, project: ComposeProject, name: str, data: bytes, target: str, *, is_secret: bool) -> MountedFile:
+    def ensure_file(self, project: ComposeProject, name: str, data: bytes, target: str, *, is_secret: bool) -> MountedFile:
         """Return a config or a secret with this content, and create it if needed. Both are immutable in a swarm."""
         full_name = f"votesync_{name}_{hashlib.sha256(project.name.encode() + data).hexdigest()[:16]}"
         kind = "secret" if is_secret else "config"
@@ -213,7 +213,7 @@ class Manager:
             return SecretReference(file_id, full_name, target, mode=0o400)
         return ConfigReference(file_id, full_name, target)
 
-    def marks(self, project: ComposeProject, kind: str = labels.MARK) -> dict[str, str]:
+    def list_markers(self, project: ComposeProject, kind: str = labels.HAS_JOURNAL) -> dict[str, str]:
         """Return the nodes that were once started with an empty journal, each with the id of the config that records this.
 
         With `labels.MEMBER_REMOVED`, return the nodes that were removed from the members instead.
@@ -221,12 +221,12 @@ class Manager:
         configs = self._list("configs", {"label": [f"{kind}={project.name}"]})
         return {item["Spec"]["Labels"][labels.SERVICE]: item["ID"] for item in configs}
 
-    def owners(self, project: ComposeProject) -> set[str]:
+    def journal_owners(self, project: ComposeProject) -> set[str]:
         """Return the fingerprints of the CAs whose nodes have left journals under this project name."""
-        configs = self._list("configs", {"label": [f"{labels.MARK}={project.name}"]})
+        configs = self._list("configs", {"label": [f"{labels.HAS_JOURNAL}={project.name}"]})
         return {str(item["Spec"]["Labels"].get(labels.AUTHORITY) or "") for item in configs} - {""}
 
-    def mark(self, project: ComposeProject, name: str, kind: str = labels.MARK) -> None:
+    def add_marker(self, project: ComposeProject, name: str, kind: str = labels.HAS_JOURNAL) -> None:
         """Record that a node has a journal, or with `labels.MEMBER_REMOVED` that it was removed from the members.
 
         The managers keep the record, whatever happens to the node's host.
@@ -235,11 +235,11 @@ class Manager:
         config_name = f"votesync_{kind.rpartition('.')[2]}_{hashlib.sha256(f'{project.name} {name}'.encode()).hexdigest()[:16]}"
         self._create_once(f"mark {name}", lambda: self._api.create_config(config_name, name.encode(), labels=marker_labels))
 
-    def unmark(self, project: ComposeProject, names: Collection[str] | None = None) -> None:
+    def remove_markers(self, project: ComposeProject, names: Collection[str] | None = None) -> None:
         """Allow these nodes to start with an empty journal again. Without `names`, allow all of them, as a new cluster."""
-        kinds = [labels.LEFT, labels.MARK] if names is None else [labels.MARK]
+        kinds = [labels.MEMBER_REMOVED, labels.HAS_JOURNAL] if names is None else [labels.HAS_JOURNAL]
         for kind in kinds:
-            for name, config_id in self.marks(project, kind).items():
+            for name, config_id in self.list_markers(project, kind).items():
                 if names is None or name in names:
                     self._remove(f"unmark {name}", self._api.remove_config, config_id)
 
@@ -253,10 +253,10 @@ class Manager:
 
     def teardown(self, project: ComposeProject) -> Sequence[str]:
         """Remove services that are left, the network, the configs and the secrets."""
-        removed = [service.service for service in self.deployed(project)]
+        removed = [service.service for service in self.list_services(project)]
         for name in removed:
             self.remove(project, name)
-        self.be_as_before(project)
+        self.restore_heartbeat(project)
         removed += self._remove_networks(project)
         for kind, remove in ("config", self._api.remove_config), ("secret", self._api.remove_secret):
             for item in self._list(f"{kind}s", labels.swarm_filter(project)):
@@ -269,7 +269,7 @@ class Manager:
         Repeat until they are gone: while containers are exiting, the swarm may drop the request.
         """
         removed = set[str]()
-        for _ in ticks(ELECTION, _POLL):
+        for _ in poll_for(ELECTION_TIMEOUT, _POLL):
             if not (networks := self._list("networks", labels.swarm_filter(project))):
                 return sorted(removed)
             for network in networks:
@@ -277,7 +277,7 @@ class Manager:
                 removed.add(str(network["Name"]))
         raise EnvironmentFault(f"The network {networks[0]['Name']} cannot be removed.", "Try `votesync down` again.")
 
-    def _list(self, kind: str, filters: Mapping[str, Any], timeout: float = ELECTION) -> Any:
+    def _list(self, kind: str, filters: Mapping[str, Any], timeout: float = ELECTION_TIMEOUT) -> Any:
         return self._call_with_retries(f"list the {kind}", lambda: getattr(self._api, kind)(filters=filters), timeout=timeout)
 
     def _create_once(self, action: str, create: Callable[[], object]) -> None:
@@ -295,7 +295,7 @@ class Manager:
         call: Callable[[], Any],
         retry_on: Sequence[str] = (),
         success_on: Sequence[str] = (),
-        timeout: float = ELECTION,
+        timeout: float = ELECTION_TIMEOUT,
     ) -> Any:
         """Make a call, and retry while the managers elect a leader or the error contains a text from `retry_on`.
 
@@ -303,7 +303,7 @@ class Manager:
         """
         deadline = time.monotonic() + timeout
         while True:
-            with translated(action):
+            with translate_sdk_errors(action):
                 try:
                     return call()
                 except APIError as error:

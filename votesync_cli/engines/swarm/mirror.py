@@ -10,11 +10,11 @@ from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
 from node_runtime.protocol.blocks import SEPARATOR
-from votesync_cli.engines.polling import each
-from votesync_cli.engines.swarm.link import SupervisorLink
+from votesync_cli.engines.polling import query_in_parallel
+from votesync_cli.engines.swarm.link import SupervisorConnection
 from votesync_cli.engines.swarm.supervisors import Supervisors
 from votesync_cli.errors import VotesyncError
-from votesync_cli.project.project_files import HISTORY, replacing, using
+from votesync_cli.project.project_files import HISTORY_DIR, replace_atomically, translate_os_errors
 from votesync_cli.project.services import ComposeProject, Service
 
 _JOURNAL = "data/journal/"
@@ -27,10 +27,10 @@ class RemoteFile(NamedTuple):
 
     name: str
     size: int
-    changed: int
+    mtime_ns: int
 
 
-def remote_files(link: SupervisorLink) -> list[RemoteFile]:
+def remote_files(link: SupervisorConnection) -> list[RemoteFile]:
     """Return all files of a service.
 
     Raises: VotesyncError.
@@ -40,7 +40,7 @@ def remote_files(link: SupervisorLink) -> list[RemoteFile]:
 
 def fetch_all(supervisors: Supervisors, project: ComposeProject) -> Mapping[str, VotesyncError]:
     """Copy histories, then journals, then output files. Return the errors by service."""
-    existing = supervisors.deployed(project)
+    existing = supervisors.list_services(project)
     names = [service.name for service in project.services if service.name in existing]
     errors = _fetch_matching(supervisors, project, names, is_history)
     # A node may have deleted or renamed a file since it listed it, so there is a second try.
@@ -55,22 +55,22 @@ def _fetch_matching(
     longest: dict[Path, tuple[str, RemoteFile]] = {}  # several nodes' files may map to one local path; the longest is copied
 
     def listing(name: str) -> list[RemoteFile]:
-        with supervisors.link(project, name) as link:
+        with supervisors.connect(project, name) as link:
             return [file for file in remote_files(link) if is_wanted(file.name)]
 
     def copy(target: Path) -> None:
         name, file = longest[target]
-        with supervisors.link(project, name) as link:
-            fetch(link, file, target)
+        with supervisors.connect(project, name) as link:
+            fetch_file(link, file, target)
 
-    listings, errors = each(names, listing)
+    listings, errors = query_in_parallel(names, listing)
     for name, files in listings.items():
         _drop_deleted(project.service(name), files)
         for file in files:
             target = _local_path(project, project.service(name), file.name)
             if target is not None and (target not in longest or file.size > longest[target][1].size):
                 longest[target] = name, file
-    _, failed = each(longest, copy)
+    _, failed = query_in_parallel(longest, copy)
     return errors | {longest[target][0]: error for target, error in failed.items()}
 
 
@@ -95,14 +95,14 @@ def _drop_deleted(service: Service, files: list[RemoteFile]) -> None:
 
 def is_history(name: str) -> bool:
     """Return whether this is the history of a client."""
-    return name.startswith(f"shared/{HISTORY}/") and name.endswith(".jsonl")
+    return name.startswith(f"shared/{HISTORY_DIR}/") and name.endswith(".jsonl")
 
 
 def _is_journal(name: str) -> bool:
     return name.startswith(_JOURNAL) and not name.endswith(".tmp")
 
 
-def _complete_last_round(link: SupervisorLink, out: BinaryIO, size: int) -> int:
+def _complete_last_round(link: SupervisorConnection, out: BinaryIO, size: int) -> int:
     """Extend the copy of a shared file to the end of the round that is being written. Return its new size."""
     round_end = b"\n" + SEPARATOR
     deadline = time.monotonic() + _ROUND_TIMEOUT
@@ -118,16 +118,16 @@ def _complete_last_round(link: SupervisorLink, out: BinaryIO, size: int) -> int:
             return size
 
 
-def fetch(link: SupervisorLink, remote: RemoteFile, target: Path) -> None:
+def fetch_file(link: SupervisorConnection, remote: RemoteFile, target: Path) -> None:
     """Copy a file atomically, with holes for zeros. Skip it if the local file has the same size and modification time.
 
     Raises: VotesyncError.
     """
-    with using(target), contextlib.suppress(FileNotFoundError):
+    with translate_os_errors(target), contextlib.suppress(FileNotFoundError):
         local = target.stat()
-        if (local.st_size, local.st_mtime_ns) == (remote.size, remote.changed):
+        if (local.st_size, local.st_mtime_ns) == (remote.size, remote.mtime_ns):
             return
-    with replacing(target) as temporary:
+    with replace_atomically(target) as temporary:
         with temporary.open("wb") as out:
             offset = 0
             while offset < remote.size:
@@ -140,4 +140,4 @@ def fetch(link: SupervisorLink, remote: RemoteFile, target: Path) -> None:
             if remote.name == REMOTE_OUTPUT:
                 offset = _complete_last_round(link, out, offset)
             out.truncate(offset)
-        os.utime(temporary, ns=(remote.changed, remote.changed))
+        os.utime(temporary, ns=(remote.mtime_ns, remote.mtime_ns))

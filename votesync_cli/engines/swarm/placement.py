@@ -6,16 +6,16 @@ import secrets
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 
-from votesync_cli.engines.polling import ticks
-from votesync_cli.engines.swarm.labels import Host, host_of, place_label
-from votesync_cli.engines.swarm.manager import ELECTION, Manager
+from votesync_cli.engines.polling import poll_for
+from votesync_cli.engines.swarm.labels import Host, host_of, placement_label
+from votesync_cli.engines.swarm.manager import ELECTION_TIMEOUT, SwarmManager
 from votesync_cli.engines.swarm.supervisors import Supervisors
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.progress import say
+from votesync_cli.progress import print_progress
 from votesync_cli.project.services import ComposeProject, Service
 
 
-def assign(project: ComposeProject, hosts: Sequence[Host], silent: Collection[str] = ()) -> dict[str, Host]:
+def choose_hosts(project: ComposeProject, hosts: Sequence[Host], silent: Collection[str] = ()) -> dict[str, Host]:
     """Choose a host for each service that has none: the one with the fewest services of its role.
 
     The hosts named in `silent` do not answer, and are used only if there are no others.
@@ -38,34 +38,34 @@ def assign(project: ComposeProject, hosts: Sequence[Host], silent: Collection[st
     return assigned
 
 
-def place(manager: Manager, supervisors: Supervisors, project: ComposeProject, reason: str = "") -> None:
+def place_services(manager: SwarmManager, supervisors: Supervisors, project: ComposeProject, reason: str = "") -> None:
     """Label the hosts so that each service has one. Placed services stay. `reason` is appended to each progress line."""
-    for _ in ticks(ELECTION):  # a manager that has just been elected needs a few seconds to learn which hosts are up
+    for _ in poll_for(ELECTION_TIMEOUT):  # a manager that has just been elected needs a few seconds to learn which hosts are up
         hosts = manager.hosts()
         if not _unplaced_services(project, hosts):
             return
         if not any(host.is_unknown for host in hosts):
             break
-    assigned = assign(project, hosts, supervisors.silent_hosts(project))
+    assigned = choose_hosts(project, hosts, supervisors.unreachable_hosts(project))
     for host in sorted(hosts, key=lambda host: host.name):
         if names := [name for name in assigned if assigned[name] is host]:
-            say(f"Placing {', '.join(names)} on {host.name}{reason}")
-            manager.label(host.id, {place_label(project, name): secrets.token_hex(4) for name in names})
+            print_progress(f"Placing {', '.join(names)} on {host.name}{reason}")
+            manager.label_host(host.id, {placement_label(project, name): secrets.token_hex(4) for name in names})
 
 
-def unplace(manager: Manager, project: ComposeProject, names: Collection[str] | None) -> set[str]:
+def remove_placement(manager: SwarmManager, project: ComposeProject, names: Collection[str] | None) -> set[str]:
     """Remove the placement labels of these services (default: all). Return the services that had one."""
-    prefix = place_label(project, "")
+    prefix = placement_label(project, "")
     removed = set[str]()
     for host in manager.hosts():
         placed = [label.removeprefix(prefix) for label in host.labels if label.startswith(prefix)]
         if leaving := [name for name in placed if names is None or name in names]:
-            manager.label(host.id, {prefix + name: None for name in leaving})
+            manager.label_host(host.id, {prefix + name: None for name in leaving})
             removed.update(leaving)
     return removed
 
 
-def homes(manager: Manager, supervisors: Supervisors, project: ComposeProject) -> Mapping[str, str]:
+def describe_placement(manager: SwarmManager, supervisors: Supervisors, project: ComposeProject) -> Mapping[str, str]:
     """Return where services are or would be placed, with the reason."""
     hosts = manager.hosts()
     reasons = {}
@@ -73,7 +73,7 @@ def homes(manager: Manager, supervisors: Supervisors, project: ComposeProject) -
         if host := host_of(project, service.name, hosts):
             reasons[service.name] = f"{host.name} has its volume"
     if len(reasons) < len(project.services):
-        for name, host in assign(project, hosts, supervisors.silent_hosts(project)).items():
+        for name, host in choose_hosts(project, hosts, supervisors.unreachable_hosts(project)).items():
             reasons[name] = f"{host.name} has the fewest {project.service(name).role}s"
     return reasons
 

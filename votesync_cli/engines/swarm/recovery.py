@@ -5,11 +5,11 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
-from votesync_cli.engines.polling import each
+from votesync_cli.engines.polling import query_in_parallel
 from votesync_cli.engines.swarm import mirror
-from votesync_cli.engines.swarm.link import SupervisorLink
+from votesync_cli.engines.swarm.link import SupervisorConnection
 from votesync_cli.engines.swarm.supervisors import Supervisors
-from votesync_cli.project.project_files import using
+from votesync_cli.project.project_files import translate_os_errors
 from votesync_cli.project.recovery import RecoveryDir
 from votesync_cli.project.services import JOURNAL_DIR, ComposeProject
 
@@ -22,15 +22,15 @@ def fetch_states(supervisors: Supervisors, project: ComposeProject, target: Path
     """Copy the term and the watermark of each node that answers to `target/<service>`; the others get no directory."""
 
     def fetch(name: str) -> None:
-        with supervisors.link(project, name) as link:
+        with supervisors.connect(project, name) as link:
             for file in mirror.remote_files(link):
                 if file.name in {f"data/{_STATE}", f"data/{_PROMISED}"}:
-                    mirror.fetch(link, file, target / name / file.name.removeprefix("data/"))
+                    mirror.fetch_file(link, file, target / name / file.name.removeprefix("data/"))
 
-    each([name for name, service in supervisors.deployed(project).items() if service.role == "node"], fetch)
+    query_in_parallel([name for name, service in supervisors.list_services(project).items() if service.role == "node"], fetch)
 
 
-def upload_recovered(project: ComposeProject, name: str, link: SupervisorLink) -> None:
+def upload_recovered(project: ComposeProject, name: str, link: SupervisorConnection) -> None:
     """Send a new node the journal and the file that `recover` prepared for it, if it did.
 
     Raises: VotesyncError.
@@ -45,7 +45,7 @@ def upload_recovered(project: ComposeProject, name: str, link: SupervisorLink) -
         _upload(link, path, f"data/{path.relative_to(data_dir).as_posix()}")
 
 
-def forget_upload(project: ComposeProject, name: str) -> None:
+def delete_upload(project: ComposeProject, name: str) -> None:
     """Delete what was prepared for a node that has started: it must never start from that again."""
     staging = RecoveryDir(project)
     shutil.rmtree(staging.uploads / name, ignore_errors=True)
@@ -53,8 +53,8 @@ def forget_upload(project: ComposeProject, name: str) -> None:
         shutil.rmtree(staging.path, ignore_errors=True)
 
 
-def _upload(link: SupervisorLink, path: Path, name: str) -> None:
-    with using(path), path.open("rb") as stream:
+def _upload(link: SupervisorConnection, path: Path, name: str) -> None:
+    with translate_os_errors(path), path.open("rb") as stream:
         size = path.stat().st_size
         for start in range(0, max(size, 1), _CHUNK):
             chunk = stream.read(_CHUNK)

@@ -12,10 +12,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from votesync_cli.insight.numbers import Spread, inversions, spread
+from votesync_cli.insight.numbers import Distribution, compute_distribution, count_inversions
 from votesync_cli.verify.history import NEVER, Histories, SessionHistory
 from votesync_cli.verify.reader import BlockBatch
-from votesync_cli.votes.recording import onto_axis, session_key
+from votesync_cli.votes.recording import clock_offset, session_sort_key
 
 
 class ClientStats(NamedTuple):
@@ -30,12 +30,12 @@ class ClientStats(NamedTuple):
     failed: int
     open: int
     resent: int
-    wait: Spread | None
+    wait: Distribution | None
     mean: float | None
 
 
 @dataclass(slots=True)
-class Clients:
+class ClientSummary:
     """The statistics of all sessions.
 
     `acks` and `waits` are parallel. `sends` has the time of every message on the common axis. `wall_clock_messages` counts the
@@ -46,22 +46,24 @@ class Clients:
     acks: array[int] = field(default_factory=lambda: array("q"))
     waits: array[int] = field(default_factory=lambda: array("q"))
     sends: dict[bytes, array[int]] = field(default_factory=dict)
-    by_wall: int = 0
+    wall_clock_messages: int = 0
 
     @property
-    def first(self) -> int | None:
+    def first_send_time(self) -> int | None:
         """When the first message was sent."""
         starts = (min(sends) for sends in self.sends.values() if len(sends))
         return min(starts, default=None)
 
 
-def clients(histories: Histories, base: int | None) -> Clients:
+def summarize_clients(histories: Histories, base: int | None) -> ClientSummary:
     """Summarize the histories. `base` is the start of the time axis, by default that of the first clock."""
-    result = Clients()
+    result = ClientSummary()
     if base is None:
-        base = next((history.zeros[0][1] for history in histories.sessions.values() if history.zeros), 0)
-    for name, history in sorted(histories.sessions.items(), key=lambda item: session_key(item[0].decode(errors="replace"))):
-        shifts = [(index, onto_axis(zero, base)) for index, zero in history.zeros]
+        base = next((history.clock_zeros[0][1] for history in histories.sessions.values() if history.clock_zeros), 0)
+    for name, history in sorted(
+        histories.sessions.items(), key=lambda item: session_sort_key(item[0].decode(errors="replace"))
+    ):
+        shifts = [(index, clock_offset(zero, base)) for index, zero in history.clock_zeros]
         sends = _shift_times(history.invoked, shifts)
         result.sends[name] = sends
         waits = array("q")
@@ -70,7 +72,7 @@ def clients(histories: Histories, base: int | None) -> Clients:
                 result.acks.append(ack)
                 waits.append(max(0, ack - sent))
         if any(shift for _, shift in shifts):
-            result.by_wall += len(history)
+            result.wall_clock_messages += len(history)
         result.waits.extend(waits)
         result.rows.append(_summarize_session(name.decode(errors="replace"), history, waits))
     return result
@@ -93,7 +95,7 @@ def _summarize_session(name: str, history: SessionHistory, waits: array[int]) ->
     mean = sum(waits) / len(waits) if waits else None
     failed = len(history.failed)
     unanswered = max(0, sent - acked - failed)
-    return ClientStats(name, sent, acked, failed, unanswered, len(history.resends), spread(waits), mean)
+    return ClientStats(name, sent, acked, failed, unanswered, len(history.resends), compute_distribution(waits), mean)
 
 
 # --- fairness ---
@@ -104,7 +106,7 @@ class Overtaken(NamedTuple):
 
     messages: int
     overtaken: int
-    by: Spread | None
+    by: Distribution | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,12 +116,12 @@ class Overtaking:
     messages: int
     overtaken: int
     pairs: int
-    by: Spread | None
+    by: Distribution | None
     clients: Mapping[str, Overtaken]
     unplaced: int = 0
 
 
-def overtaking(order: Sequence[int], sent: Sequence[int], names: Sequence[str], unplaced: int = 0) -> Overtaking:
+def measure_overtaking(order: Sequence[int], sent: Sequence[int], names: Sequence[str], unplaced: int = 0) -> Overtaking:
     """Measure overtaking. `order` has the client of each message in the file, as an index into `names`; `sent` has its time."""
     amounts: dict[int, list[int]] = {}  # by client: by how much each of its overtaken messages was overtaken
     latest = -NEVER  # the latest sending time so far
@@ -140,9 +142,11 @@ def overtaking(order: Sequence[int], sent: Sequence[int], names: Sequence[str], 
     by_client = {}
     for client, count in sorted(Counter(order).items()):
         client_amounts = amounts.get(client, [])
-        by_client[names[client]] = Overtaken(count, len(client_amounts), spread(client_amounts))
+        by_client[names[client]] = Overtaken(count, len(client_amounts), compute_distribution(client_amounts))
     all_amounts = [amount for client_amounts in amounts.values() for amount in client_amounts]
-    return Overtaking(len(order), len(all_amounts), _count_pairs(order, sent), spread(all_amounts), by_client, unplaced)
+    return Overtaking(
+        len(order), len(all_amounts), _count_pairs(order, sent), compute_distribution(all_amounts), by_client, unplaced
+    )
 
 
 def _count_pairs(order: Sequence[int], sent: Sequence[int]) -> int:
@@ -150,7 +154,7 @@ def _count_pairs(order: Sequence[int], sent: Sequence[int]) -> int:
     by_client: dict[int, array[int]] = {}
     for client, t in zip(order, sent, strict=True):
         by_client.setdefault(client, array("q")).append(t)
-    return inversions(sent) - sum(map(inversions, by_client.values()))
+    return count_inversions(sent) - sum(map(count_inversions, by_client.values()))
 
 
 @dataclass(slots=True)
@@ -182,7 +186,9 @@ class OrderReader:
 
     def result(self) -> Overtaking:
         """Measure the overtaking among the blocks that were added."""
-        return overtaking(self.order, self.sent, [name.decode(errors="replace") for name in self._clients], self.unplaced)
+        return measure_overtaking(
+            self.order, self.sent, [name.decode(errors="replace") for name in self._clients], self.unplaced
+        )
 
     def _find_send_time(self, session: bytes, number: int, time: bytes, text: bytes) -> int | None:
         if self.histories is None:

@@ -6,15 +6,15 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from votesync_cli.insight.fault_intervals import FaultInterval
-from votesync_cli.insight.timeline.diagram import STATES
-from votesync_cli.insight.timing import bursts
-from votesync_cli.votes.events import Event, Fault, Happening, Heal, Vote
-from votesync_cli.votes.recording import Deed
-from votesync_cli.votes.text import nodes_text
-from votesync_cli.votes.wording import faults_phrase, fold, mood, sentence
+from votesync_cli.insight.timeline.diagram import PROCESS_STATES
+from votesync_cli.insight.timing import group_bursts
+from votesync_cli.votes.events import ClusterEvent, Event, Fault, Heal, Vote
+from votesync_cli.votes.recording import ManualAction
+from votesync_cli.votes.text import format_nodes
+from votesync_cli.votes.wording import describe_faults, describe_group, event_severity, group_similar_events
 
-BREAKING = frozenset({"kill", "stop", "pause", "restart"})
-TOGETHER = 500_000  # the time within which several nodes log the same event
+DISRUPTIVE_COMMANDS = frozenset({"kill", "stop", "pause", "restart"})
+SAME_EVENT_US = 500_000  # the time within which several nodes log the same event
 
 
 class EventRow(NamedTuple):
@@ -22,7 +22,7 @@ class EventRow(NamedTuple):
 
     t: int
     kind: str
-    mood: str
+    severity: str
     text: str
 
 
@@ -34,41 +34,46 @@ class FaultSpan(NamedTuple):
     kind: str
     nodes: tuple[int, ...]
 
-    def text(self, node_count: int) -> str:
+    def describe(self, node_count: int) -> str:
         """Return a label such as `node 3 down`, `cut at nodes 0 and 2` or `cut at all nodes`."""
-        who = "all nodes" if len(self.nodes) == node_count > 2 else nodes_text(self.nodes)
-        if self.kind in STATES:
+        who = "all nodes" if len(self.nodes) == node_count > 2 else format_nodes(self.nodes)
+        if self.kind in PROCESS_STATES:
             return f"{who} {self.kind}"
         return f"{self.kind} at {who}"
 
 
-def by_hand(actions: Iterable[Deed], base: int | None) -> Iterator[EventRow]:
+def manual_action_rows(actions: Iterable[ManualAction], base: int | None) -> Iterator[EventRow]:
     """Yield a row for each manual action, such as `votesync kill`."""
     for action in actions:
-        what = action.what if action.node is None else f"node {action.node}"
-        yield EventRow(action.at(base), action.verb, "bad" if action.verb in BREAKING else "good", f"{what}, manually")
+        what = action.target if action.node is None else f"node {action.node}"
+        yield EventRow(
+            action.time_on_axis(base),
+            action.command,
+            "bad" if action.command in DISRUPTIVE_COMMANDS else "good",
+            f"{what}, manually",
+        )
 
 
 def event_rows(logged: Iterable[Event]) -> list[EventRow]:
     """Return a row for each notable event. What several nodes log at about the same time is combined."""
     rows: list[EventRow] = []
-    for burst in bursts(filter(_is_notable, logged), TOGETHER):
+    for burst in group_bursts(filter(_is_notable, logged), SAME_EVENT_US):
         rows += _fault_rows([event for event in burst if isinstance(event, Fault | Heal)])
         for vote in burst:
             if isinstance(vote, Vote):
                 text = f"node {vote.node} voted no on round {vote.round}: {vote.reason}"
                 rows.append(EventRow(vote.t, "refusal", "bad", text))
-        others = [event for event in burst if isinstance(event, Happening) and not isinstance(event, Fault | Heal)]
-        for folded in fold(others):
-            first = folded.happening
-            rows.append(EventRow(first.t, first.kind, mood(first), sentence(folded)))
+        others = [event for event in burst if isinstance(event, ClusterEvent) and not isinstance(event, Fault | Heal)]
+        for folded in group_similar_events(others):
+            first = folded.event
+            rows.append(EventRow(first.t, first.kind, event_severity(first), describe_group(folded)))
     return sorted(rows, key=lambda row: row.t)
 
 
 def _is_notable(event: Event) -> bool:
     if isinstance(event, Vote):
         return not event.ok
-    return isinstance(event, Happening) and not event.is_minor
+    return isinstance(event, ClusterEvent) and not event.is_routine
 
 
 def _fault_rows(changes: Sequence[Fault | Heal]) -> Iterator[EventRow]:
@@ -80,8 +85,8 @@ def _fault_rows(changes: Sequence[Fault | Heal]) -> Iterator[EventRow]:
         first = group[0]
         nodes = sorted({event.node for event in group})
         injected = [event for event in group if isinstance(event, Fault) and event.node == first.node]
-        what = faults_phrase(injected)[1] if injected else f"{fault} healed"
-        yield EventRow(first.t, kind, mood(first), f"{nodes_text(nodes)}: {what}")
+        what = describe_faults(injected)[1] if injected else f"{fault} healed"
+        yield EventRow(first.t, kind, event_severity(first), f"{format_nodes(nodes)}: {what}")
 
 
 def merge_fault_intervals(intervals: Iterable[FaultInterval]) -> list[FaultSpan]:
@@ -98,5 +103,5 @@ def merge_fault_intervals(intervals: Iterable[FaultInterval]) -> list[FaultSpan]
 
 
 def _is_same_fault(span: FaultSpan, interval: FaultInterval) -> bool:
-    is_simultaneous = abs(span.start - interval.start) <= TOGETHER and abs(span.end - interval.end) <= TOGETHER
+    is_simultaneous = abs(span.start - interval.start) <= SAME_EVENT_US and abs(span.end - interval.end) <= SAME_EVENT_US
     return span.kind == interval.kind and is_simultaneous

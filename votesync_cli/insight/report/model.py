@@ -11,36 +11,45 @@ from dataclasses import dataclass, field, fields, is_dataclass, replace
 from typing import Any, NamedTuple
 
 from votesync_cli.insight.fault_intervals import find_noticed_intervals
-from votesync_cli.insight.numbers import PARTS, Bucket, Grid, Spread, evenness, histogram, spread, time_grid
-from votesync_cli.insight.report.clients import Clients, ClientStats, Overtaking
-from votesync_cli.insight.report.happenings import EventRow, FaultSpan, by_hand, event_rows, merge_fault_intervals
+from votesync_cli.insight.numbers import (
+    MAX_INTERVALS,
+    Bucket,
+    Distribution,
+    TimeGrid,
+    compute_distribution,
+    jain_index,
+    log_histogram,
+    make_time_grid,
+)
+from votesync_cli.insight.report.clients import ClientStats, ClientSummary, Overtaking
+from votesync_cli.insight.report.happenings import EventRow, FaultSpan, event_rows, manual_action_rows, merge_fault_intervals
 from votesync_cli.insight.report.moments import Highlight, draw_highlights, find_highlights
 from votesync_cli.insight.report.nodes import VoteStats
 from votesync_cli.insight.report.scan import RoundScan
-from votesync_cli.insight.report.story import run_story
+from votesync_cli.insight.report.story import summarize_run
 from votesync_cli.insight.timeline.diagram import Violation
 from votesync_cli.verify.verdict import Report
 from votesync_cli.votes.events import Leader, Start
 from votesync_cli.votes.log_index import VoteLogIndex
-from votesync_cli.votes.recording import Deed, Recording, pauses
+from votesync_cli.votes.recording import ManualAction, Recording, find_downtimes
 
-NOTABLE = frozenset({"leader", "election", "fault", "heal", "step_down", "timeout", "start"})
-LONGEST = 8  # the report covers at most this multiple of the busy time
+NOTABLE_KINDS = frozenset({"leader", "election", "fault", "heal", "step_down", "timeout", "start"})
+MAX_BUSY_MULTIPLE = 8  # the report covers at most this multiple of the busy time
 MARGIN = 0.1  # share of the busy time that is shown before and after it
-MISSING = {  # notes for the sections that lack evidence
+MISSING_NOTES = {  # notes for the sections that lack evidence
     "file": "There is no output.txt: nothing could be verified, and the order of messages is unknown.",
     "histories": "There are no client histories (history/*.jsonl, or --history DIR): how long clients waited is unknown.",
     "votes": "There are no vote logs (votes/*.log, or --votes FILE).",
 }
 
 
-class Material(NamedTuple):
+class ReportEvidence(NamedTuple):
     """The evidence, and what the checker found."""
 
     votes: VoteLogIndex
     scan: RoundScan
-    deeds: Sequence[Deed]
-    clients: Clients | None
+    manual_actions: Sequence[ManualAction]
+    clients: ClientSummary | None
     verdict: Report | None
     violations: Sequence[Violation]
     order: Overtaking | None
@@ -50,11 +59,11 @@ class Material(NamedTuple):
 class Curves:
     """Time series, with a value for each interval of `grid`. `rate` is in messages per second, taken from `rate_source`."""
 
-    cut: Grid
+    grid: TimeGrid
     rate: list[float] = field(default_factory=list)
-    rate_of: str = ""
-    waits: list[Spread | None] = field(default_factory=list)
-    took: list[Spread | None] = field(default_factory=list)
+    rate_source: str = ""
+    waits: list[Distribution | None] = field(default_factory=list)
+    round_durations: list[Distribution | None] = field(default_factory=list)
 
 
 @dataclass(slots=True)
@@ -73,18 +82,18 @@ class RunReport:
     busy: tuple[int, int]
     curves: Curves
     votes: VoteStats
-    wait: Spread | None
-    classes: list[Bucket]
-    quorum: Spread | None
-    took: Spread | None
-    per_round: Spread | None
+    wait: Distribution | None
+    wait_histogram: list[Bucket]
+    quorum: Distribution | None
+    round_duration: Distribution | None
+    per_round: Distribution | None
     clients: list[ClientStats] | None
-    evenness: float | None
+    fairness_index: float | None
     order: Overtaking | None
-    order_by: str
+    order_source: str
     events: list[EventRow]
-    stretches: list[FaultSpan]
-    moments: list[Highlight]
+    fault_spans: list[FaultSpan]
+    highlights: list[Highlight]
     missing: Mapping[str, str]
     notes: tuple[str, ...]
 
@@ -107,7 +116,7 @@ class RunReport:
         values = _to_json_value(replace(self, verdict=None))
         del values["moments"], values["verdict"]
         values["moments"] = [
-            _to_json_value(highlight) | {"svg": "", "drawn": bool(highlight.svg)} for highlight in self.moments
+            _to_json_value(highlight) | {"svg": "", "drawn": bool(highlight.svg)} for highlight in self.highlights
         ]
         values["verdict"] = list(self.verdict.to_json()) if self.verdict is not None else None
         yield {"messages": self.messages, "rate": self.rate, **values}
@@ -132,7 +141,7 @@ _JSON_KEYS: Mapping[type, Mapping[str, str]] = {
 
 def _to_json_value(value: object) -> Any:
     """Convert named tuples, dataclasses and containers to what `json` can encode."""
-    if isinstance(value, Spread):
+    if isinstance(value, Distribution):
         return value.to_json()
     keys = _JSON_KEYS.get(type(value), {})
     if isinstance(value, tuple) and hasattr(value, "_asdict"):
@@ -146,53 +155,53 @@ def _to_json_value(value: object) -> Any:
     return value
 
 
-def build_report(title: str, evidence: Material, notes: tuple[str, ...]) -> RunReport:
+def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -> RunReport:
     """Compute the report from the evidence of a run."""
     recording = evidence.votes.read_outline()
     stats = evidence.scan.stats
-    client_stats = evidence.clients or Clients()
+    client_stats = evidence.clients or ClientSummary()
     verdict = evidence.verdict
-    actions = evidence.deeds
+    actions = evidence.manual_actions
     base = recording.base
     busy = _find_busy_time(recording, stats, client_stats)
     origin, end = _find_shown_time(recording, busy)
-    recording.paused = evidence.votes.paused = pauses(actions, base, end)
+    recording.paused = evidence.votes.paused = find_downtimes(actions, base, end)
 
     highlights = find_highlights(stats.rounds, recording.events, evidence.scan.failures, evidence.violations)
     highlights = draw_highlights(highlights, evidence.votes, evidence.violations)
-    rows = sorted([*event_rows(recording.events), *by_hand(actions, base)], key=lambda row: row.t)
+    rows = sorted([*event_rows(recording.events), *manual_action_rows(actions, base)], key=lambda row: row.t)
     fault_spans = _find_fault_spans(recording, busy[1])
-    timed_actions = [(action.at(base), action) for action in actions]
+    timed_actions = [(action.time_on_axis(base), action) for action in actions]
     waits = sorted(client_stats.waits)
     sources = {"file": verdict, "histories": evidence.clients, "votes": recording.events}
     return RunReport(
         title=title,
         source=verdict.file if verdict else title,
         verdict=verdict,
-        story=tuple(run_story(origin, busy, stats, evidence.clients, fault_spans, timed_actions, verdict)),
+        story=tuple(summarize_run(origin, busy, stats, evidence.clients, fault_spans, timed_actions, verdict)),
         began=(base + origin) / 1e6 if base is not None else None,
         policy=_find_writer_policy(recording),
         busy=(busy[0] - origin, busy[1] - origin),
         curves=_compute_curves(stats, client_stats, origin, end),
-        wait=spread(waits),
-        classes=histogram(waits),
-        quorum=spread(round_.quorum_us for round_ in stats.rounds if round_.quorum_us is not None),
-        took=spread(round_.took for round_ in stats.rounds if round_.state == "written"),
-        per_round=spread(round_.messages for round_ in stats.rounds),
+        wait=compute_distribution(waits),
+        wait_histogram=log_histogram(waits),
+        quorum=compute_distribution(round_.quorum_us for round_ in stats.rounds if round_.quorum_us is not None),
+        round_duration=compute_distribution(round_.duration_us for round_ in stats.rounds if round_.state == "written"),
+        per_round=compute_distribution(round_.messages for round_ in stats.rounds),
         clients=client_stats.rows if evidence.clients is not None else None,
-        evenness=evenness([row.mean for row in client_stats.rows if row.mean is not None]),
+        fairness_index=jain_index([row.mean for row in client_stats.rows if row.mean is not None]),
         order=evidence.order,
-        order_by=_name_order_source(evidence),
+        order_source=_name_order_source(evidence),
         events=[row._replace(t=row.t - origin) for row in rows],
-        stretches=[span._replace(start=span.start - origin, end=span.end - origin) for span in fault_spans],
-        moments=[replace(highlight, start=highlight.start - origin) for highlight in highlights],
-        missing={name: note for name, note in MISSING.items() if not sources[name]},
+        fault_spans=[span._replace(start=span.start - origin, end=span.end - origin) for span in fault_spans],
+        highlights=[replace(highlight, start=highlight.start - origin) for highlight in highlights],
+        missing={name: note for name, note in MISSING_NOTES.items() if not sources[name]},
         notes=notes,
         votes=_shift_to_origin(stats, origin),
     )
 
 
-def _name_order_source(evidence: Material) -> str:
+def _name_order_source(evidence: ReportEvidence) -> str:
     if evidence.order is None:
         return ""
     return "the histories" if evidence.clients else "the file"
@@ -210,15 +219,15 @@ def _find_writer_policy(recording: Recording) -> str:
     return next((event.writer for event in recording.events if isinstance(event, Start)), "")
 
 
-def _find_busy_time(recording: Recording, stats: VoteStats, client_stats: Clients) -> tuple[int, int]:
+def _find_busy_time(recording: Recording, stats: VoteStats, client_stats: ClientSummary) -> tuple[int, int]:
     """Return the time from the first message that was sent or proposed to the last one that was written or acknowledged."""
     starts = []
     ends = []
     if stats.rounds:
         starts.append(stats.rounds[0].start)
         ends.append(max(round_.end for round_ in stats.rounds))
-    if client_stats.first is not None:
-        starts.append(client_stats.first)
+    if client_stats.first_send_time is not None:
+        starts.append(client_stats.first_send_time)
     if client_stats.acks:
         ends.append(max(client_stats.acks))
     if not starts:
@@ -233,31 +242,31 @@ def _find_shown_time(recording: Recording, busy: tuple[int, int]) -> tuple[int, 
         return busy
     busy_start, busy_end = busy
     busy_duration = busy_end - busy_start
-    notable = [event.t for event in recording.events if event.kind in NOTABLE]
+    notable = [event.t for event in recording.events if event.kind in NOTABLE_KINDS]
     start = min(recording.events[0].t, busy_start)
     end = max(busy_end, max(notable, default=recording.events[-1].t))
-    if end - start <= LONGEST * busy_duration or busy_duration == 0:
+    if end - start <= MAX_BUSY_MULTIPLE * busy_duration or busy_duration == 0:
         return start, end
     margin = int(busy_duration * MARGIN)
     return max(start, busy_start - margin), min(end, busy_end + margin)
 
 
-def _compute_curves(stats: VoteStats, client_stats: Clients, origin: int, end: int) -> Curves:
+def _compute_curves(stats: VoteStats, client_stats: ClientSummary, origin: int, end: int) -> Curves:
     # With fewer than about three rounds per interval, the curves would jump between zero and a peak.
     sample_count = len(stats.rounds) or len(client_stats.acks)
-    grid = time_grid(origin, end, max(10, min(PARTS, sample_count // 3)))
+    grid = make_time_grid(origin, end, max(10, min(MAX_INTERVALS, sample_count // 3)))
     curves = Curves(grid._replace(start=0))
     if client_stats.acks:
-        waits = grid.split(zip(client_stats.acks, client_stats.waits, strict=True))
-        curves.rate_of = "acknowledged, according to the clients' histories"
+        waits = grid.group_values(zip(client_stats.acks, client_stats.waits, strict=True))
+        curves.rate_source = "acknowledged, according to the clients' histories"
         curves.rate = [len(interval) / grid.width * 1e6 for interval in waits]
-        curves.waits = list(map(spread, waits))
+        curves.waits = list(map(compute_distribution, waits))
     if finished := [round_ for round_ in stats.rounds if round_.state in ("written", "decided")]:
-        message_counts = grid.split((round_.end, round_.messages) for round_ in finished)
-        round_times = grid.split((round_.end, round_.took) for round_ in finished)
-        curves.rate_of = "written, according to the vote logs"
+        message_counts = grid.group_values((round_.end, round_.messages) for round_ in finished)
+        round_times = grid.group_values((round_.end, round_.duration_us) for round_ in finished)
+        curves.rate_source = "written, according to the vote logs"
         curves.rate = [sum(interval) / grid.width * 1e6 for interval in message_counts]
-        curves.took = list(map(spread, round_times))
+        curves.round_durations = list(map(compute_distribution, round_times))
     return curves
 
 
@@ -265,5 +274,7 @@ def _shift_to_origin(stats: VoteStats, origin: int) -> VoteStats:
     """Return a copy whose times count from the start of the report."""
     shifted = replace(stats)
     shifted.rounds = [round_._replace(start=round_.start - origin, end=round_.end - origin) for round_ in stats.rounds]
-    shifted.reigns = [period._replace(start=period.start - origin, end=period.end - origin) for period in stats.reigns]
+    shifted.leaderships = [
+        period._replace(start=period.start - origin, end=period.end - origin) for period in stats.leaderships
+    ]
     return shifted

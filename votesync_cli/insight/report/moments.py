@@ -14,20 +14,20 @@ from typing import NamedTuple
 from votesync_cli.insight.elections import find_elections
 from votesync_cli.insight.report.nodes import RoundStats
 from votesync_cli.insight.timeline.diagram import DiagramScope, Timeline, Violation, draw_timeline
-from votesync_cli.insight.timeline.svg import svg
-from votesync_cli.insight.timing import replaced
+from votesync_cli.insight.timeline.svg import render_svg
+from votesync_cli.insight.timing import list_replaced_proposals
 from votesync_cli.votes.events import Event
 from votesync_cli.votes.log_index import VoteLogIndex
 from votesync_cli.votes.rounds import RoundTrace
-from votesync_cli.votes.text import duration
-from votesync_cli.votes.wording import phrase
+from votesync_cli.votes.text import format_duration
+from votesync_cli.votes.wording import describe_event
 
-DRAWN = 10
-SLOWEST = 3  # the number of slowest rounds that are highlights
-WIDEST = 4  # rounds in one diagram after merging
-MOST_EVENTS = 1200  # a diagram with more is not legible
-PICTURES = 1_000_000  # of all diagrams together
-KINDS = ("violation", "election", "replaced", "stall", "refusal", "slow")  # by priority
+MAX_DRAWN = 10
+SLOWEST_ROUNDS = 3  # the number of slowest rounds that are highlights
+MAX_MERGED_ROUNDS = 4  # rounds in one diagram after merging
+MAX_DIAGRAM_EVENTS = 1200  # a diagram with more is not legible
+MAX_DIAGRAM_BYTES = 1_000_000  # of all diagrams together
+REASON_KINDS = ("violation", "election", "replaced", "stall", "refusal", "slow")  # by priority
 
 
 class Reason(NamedTuple):
@@ -54,7 +54,7 @@ class Highlight:
     @property
     def rank(self) -> int:
         """Its priority; 0 is the highest."""
-        return min(KINDS.index(reason.kind) for reason in self.reasons)
+        return min(REASON_KINDS.index(reason.kind) for reason in self.reasons)
 
     @property
     def name(self) -> str:
@@ -78,7 +78,7 @@ class _RoundRange:
         """Return whether a later range overlaps this one, and would not make it too wide."""
         if other.first > self.last:
             return False
-        return other.last <= self.last or other.last - self.first < WIDEST
+        return other.last <= self.last or other.last - self.first < MAX_MERGED_ROUNDS
 
 
 def find_highlights(
@@ -105,7 +105,7 @@ def find_highlights(
 
 
 def _make_highlight(rounds: Sequence[RoundStats], round_range: _RoundRange) -> Highlight:
-    reasons = sorted(dict.fromkeys(round_range.reasons), key=lambda reason: KINDS.index(reason.kind))
+    reasons = sorted(dict.fromkeys(round_range.reasons), key=lambda reason: REASON_KINDS.index(reason.kind))
     numbers = [round_.round for round_ in rounds[round_range.first : round_range.last + 1]]
     last = max(numbers) if round_range.last < len(rounds) else None
     return Highlight(min(numbers), last, tuple(reasons), rounds[round_range.first].start)
@@ -120,23 +120,23 @@ def _list_reasons(
             yield violation.round, Reason("violation", f"verify: violation of {violation.rule}: {violation.text}")
     yield from failures
     finished = [round_ for round_ in rounds if round_.state in ("written", "decided")]
-    finished.sort(key=lambda round_: -round_.took)
-    for rank, round_ in enumerate(finished[:SLOWEST]):
+    finished.sort(key=lambda round_: -round_.duration_us)
+    for rank, round_ in enumerate(finished[:SLOWEST_ROUNDS]):
         which = ("the slowest round", "the second slowest round", "the third slowest round")[rank]
-        yield round_.round, Reason("slow", f"{which}: {duration(round_.took)} from proposal to end")
+        yield round_.round, Reason("slow", f"{which}: {format_duration(round_.duration_us)} from proposal to end")
 
 
 def find_failures(trace: RoundTrace) -> Iterator[Reason]:
     """Yield what went wrong in a round: stalled turns, votes against it, and proposals that were replaced."""
     for stall in trace.timeouts:
-        yield Reason("stall", phrase(stall))
+        yield Reason("stall", describe_event(stall))
     regrant = next((grant for grant in trace.grants if grant.attempt), None)
     if regrant is not None and not trace.timeouts:
         yield Reason("stall", f"node {regrant.node} granted the permission again: {regrant.reason or 'no reason given'}")
     for vote in trace.votes:
         if not vote.ok:
             yield Reason("refusal", f"node {vote.node} voted no: {vote.reason}")
-    for proposal in replaced(trace):
+    for proposal in list_replaced_proposals(trace):
         yield Reason("replaced", f"what node {proposal.leader} proposed in term {proposal.term} was not decided")
 
 
@@ -150,7 +150,7 @@ def _find_election_ranges(rounds: Sequence[RoundStats], events: Iterable[Event])
     for win in wins[1:]:
         before = max(0, bisect_right(starts, elections[win.term].start) - 1)
         after = max(before, bisect_left(starts, win.t))
-        while after < len(rounds) and rounds[after].took == 0:  # its end is not logged: include the next one
+        while after < len(rounds) and rounds[after].duration_us == 0:  # its end is not logged: include the next one
             after += 1
         yield _RoundRange(before, after, [Reason("election", f"node {win.node} was elected for term {win.term}")])
 
@@ -161,20 +161,20 @@ def _find_election_ranges(rounds: Sequence[RoundStats], events: Iterable[Event])
 def draw_highlights(highlights: Sequence[Highlight], votes: VoteLogIndex, violations: Iterable[Violation]) -> list[Highlight]:
     """Return the highlights, the most interesting ones with a diagram and the others with the reason why they have none."""
     results = {highlight: highlight for highlight in highlights}
-    bytes_left = PICTURES
+    bytes_left = MAX_DIAGRAM_BYTES
     for position, highlight in enumerate(sorted(highlights, key=lambda highlight: (highlight.rank, highlight.start))):
-        if position >= DRAWN:
-            results[highlight] = replace(highlight, undrawn=f"only the {DRAWN} most interesting moments are drawn")
+        if position >= MAX_DRAWN:
+            results[highlight] = replace(highlight, undrawn=f"only the {MAX_DRAWN} most interesting moments are drawn")
             continue
         diagram = _draw_highlight(highlight, votes, violations)
         text = ""
-        if len(diagram.marks) <= MOST_EVENTS:
-            text = "".join(svg(diagram, f"Space-time diagram of {highlight.name}", styled=False))
+        if len(diagram.points) <= MAX_DIAGRAM_EVENTS:
+            text = "".join(render_svg(diagram, f"Space-time diagram of {highlight.name}", styled=False))
         if text and len(text) <= bytes_left:
             bytes_left -= len(text)
             results[highlight] = replace(highlight, svg=text)
         else:
-            results[highlight] = replace(highlight, undrawn=f"{len(diagram.marks):,} events are too many for a diagram here")
+            results[highlight] = replace(highlight, undrawn=f"{len(diagram.points):,} events are too many for a diagram here")
     return list(results.values())
 
 

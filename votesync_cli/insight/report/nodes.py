@@ -8,12 +8,12 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from votesync_cli.insight.elections import find_elections
-from votesync_cli.insight.timing import holds, spell_of
+from votesync_cli.insight.timing import find_round_span, list_holds
 from votesync_cli.votes.events import Event, Leader, PeerDown, Start, StepDown, Stop
 from votesync_cli.votes.recording import Recording
 from votesync_cli.votes.rounds import RoundState, RoundTrace, RoundView
 
-DIED = "the connection was lost"
+CONNECTION_LOST = "the connection was lost"
 
 
 class RoundStats(NamedTuple):
@@ -33,12 +33,12 @@ class RoundStats(NamedTuple):
     refusals: int
 
     @property
-    def took(self) -> int:
+    def duration_us(self) -> int:
         """Microseconds from the proposal to the end."""
         return self.end - self.start
 
 
-class Reign(NamedTuple):
+class LeadershipPeriod(NamedTuple):
     """The time in which a node led a term, and `why` it ended."""
 
     node: int
@@ -72,7 +72,7 @@ class VoteStats:
 
     rounds: list[RoundStats] = field(default_factory=list)
     nodes: list[NodeStats] = field(default_factory=list)
-    reigns: list[Reign] = field(default_factory=list)
+    leaderships: list[LeadershipPeriod] = field(default_factory=list)
     states: Counter[str] = field(default_factory=Counter)
     elections: int = 0
     terms: int = 0
@@ -88,7 +88,7 @@ def compute_vote_stats(outline: Recording, windows: Iterable[Recording]) -> Vote
     for window in windows:
         _add_rounds(stats, by_node, window)
     stats.rounds.sort(key=lambda round_: (round_.start, round_.round))
-    stats.reigns = list(find_reigns(outline.events))
+    stats.leaderships = list(find_leadership_periods(outline.events))
     _add_leadership(stats, by_node, outline.events)
     return stats
 
@@ -100,7 +100,7 @@ def _add_rounds(stats: VoteStats, by_node: Mapping[int, NodeStats], recording: R
         if view.state != "replaced" and (row := _summarize_round(view, recording.traces[view.round])) is not None:
             stats.rounds.append(row)
     for trace in recording.traces.values():
-        for hold in holds(trace):
+        for hold in list_holds(trace):
             if hold.writer in by_node:
                 by_node[hold.writer].held += hold.end - hold.start
         stats.stalls += len(trace.timeouts)
@@ -108,7 +108,7 @@ def _add_rounds(stats: VoteStats, by_node: Mapping[int, NodeStats], recording: R
 
 def _summarize_round(view: RoundView, trace: RoundTrace) -> RoundStats | None:
     """Return the statistics of a round, or None if its time is unknown."""
-    span = spell_of(trace)
+    span = find_round_span(trace)
     if span is None:
         return None
     return RoundStats(
@@ -157,7 +157,7 @@ def _add_leadership(stats: VoteStats, by_node: Mapping[int, NodeStats], events: 
     for election in find_elections(events).values():
         for candidacy in election.candidacies:
             by_node[candidacy.node].stood += 1
-    periods = stats.reigns
+    periods = stats.leaderships
     stats.elections = len(periods)
     if not periods:
         return
@@ -171,17 +171,17 @@ def _add_leadership(stats: VoteStats, by_node: Mapping[int, NodeStats], events: 
     stats.leaderless += max(0, events[-1].t - led_until)
 
 
-def find_reigns(events: Sequence[Event]) -> Iterator[Reign]:
+def find_leadership_periods(events: Sequence[Event]) -> Iterator[LeadershipPeriod]:
     """Yield who led when. A period ends when the leader steps down, stops, is lost by another node, or is succeeded."""
     leader: Leader | None = None
     last_seen = 0  # the time of the leader's last event
     lost_at = 0  # when another node first reported it as lost since then, or 0
     for event in events:
         if leader is not None and (why := _find_end_reason(leader, event)):
-            if why == DIED or (lost_at > 0 and isinstance(event, Leader)):
-                yield Reign(leader.node, leader.term, leader.t, lost_at or last_seen, DIED)
+            if why == CONNECTION_LOST or (lost_at > 0 and isinstance(event, Leader)):
+                yield LeadershipPeriod(leader.node, leader.term, leader.t, lost_at or last_seen, CONNECTION_LOST)
             else:
-                yield Reign(leader.node, leader.term, leader.t, event.t, why)
+                yield LeadershipPeriod(leader.node, leader.term, leader.t, event.t, why)
             leader = None
         if isinstance(event, Leader) and (leader is None or event.term > leader.term):
             leader = event
@@ -193,7 +193,9 @@ def find_reigns(events: Sequence[Event]) -> Iterator[Reign]:
         elif isinstance(event, PeerDown) and event.peer == leader.node:
             lost_at = lost_at or event.t
     if leader is not None:
-        yield Reign(leader.node, leader.term, leader.t, lost_at or events[-1].t, DIED if lost_at else "the run ended")
+        yield LeadershipPeriod(
+            leader.node, leader.term, leader.t, lost_at or events[-1].t, CONNECTION_LOST if lost_at else "the run ended"
+        )
 
 
 def _find_end_reason(leader: Leader, event: Event) -> str:
@@ -206,5 +208,5 @@ def _find_end_reason(leader: Leader, event: Event) -> str:
         case Stop(node=leader.node):
             return "it stopped"
         case Start(node=leader.node):
-            return DIED
+            return CONNECTION_LOST
     return ""

@@ -8,37 +8,37 @@ from typing import Any
 
 from votesync_cli.insight.report import tables
 from votesync_cli.insight.report.model import RunReport
-from votesync_cli.insight.report.moments import DRAWN
+from votesync_cli.insight.report.moments import MAX_DRAWN
 from votesync_cli.insight.report.plots import Plot
 from votesync_cli.insight.timeline.page import policy_digest
 from votesync_cli.insight.timeline.svg import STYLE
-from votesync_cli.votes.text import round_duration
+from votesync_cli.votes.text import format_round_duration
 
 
-def report_html(model: RunReport, template: str, style: str, plots: Mapping[str, Plot]) -> str:
+def render_html(model: RunReport, template: str, style: str, plots: Mapping[str, Plot]) -> str:
     """Render the page. `template` is a Jinja template, `style` a style sheet."""
     import jinja2  # slow to import
     from markupsafe import Markup
 
     full_style = f"{style}\n.diagram{{{STYLE}}}"
     environment = jinja2.Environment(autoescape=True, undefined=jinja2.StrictUndefined, trim_blocks=True)
-    word, sentence = tables.headline(model)
+    word, sentence = tables.build_headline(model)
     return environment.from_string(template).render(
         model=model,
         word=word,
         sentence=sentence,
         subtitle=_build_subtitle(model),
-        facts=tables.facts(model),
+        facts=tables.list_facts(model),
         tables=_build_tables(model),
         plots=plots,
-        rate_source=model.curves.rate_of,
-        interval=round_duration(model.curves.cut.width),
+        rate_source=model.curves.rate_source,
+        interval=format_round_duration(model.curves.grid.width),
         order_sentences=tables.order_sentences(model),
-        overtaking_definition=tables.definition(model),
-        highlights=model.moments,
-        max_drawn=DRAWN,
-        format_counterexample=tables.counterexample,
-        format_time=tables.at,
+        overtaking_definition=tables.define_overtaking(model),
+        highlights=model.highlights,
+        max_drawn=MAX_DRAWN,
+        format_counterexample=tables.format_counterexample,
+        format_time=tables.format_time,
         svg=Markup,
         style=Markup(full_style),
         digest=policy_digest(full_style),
@@ -47,21 +47,21 @@ def report_html(model: RunReport, template: str, style: str, plots: Mapping[str,
 
 def _build_tables(model: RunReport) -> dict[str, Any]:
     undrawn = copy(model)
-    undrawn.moments = [highlight for highlight in model.moments if not highlight.svg]
+    undrawn.highlights = [highlight for highlight in model.highlights if not highlight.svg]
     return {
-        "rules": tables.rules(model),
-        "over_time": tables.over_time(model),
-        "histogram": tables.classes(model),
+        "rules": tables.rules_table(model),
+        "over_time": tables.over_time_table(model),
+        "histogram": tables.histogram_table(model),
         "nodes": tables.node_table(model),
-        "leaders": tables.reigns(model),
-        "events": tables.events(model),
-        "fairness": tables.fairness(model),
-        "undrawn": tables.moments(undrawn),
+        "leaders": tables.leaders_table(model),
+        "events": tables.events_table(model),
+        "fairness": tables.fairness_table(model),
+        "undrawn": tables.highlights_table(undrawn),
     }
 
 
 def _build_subtitle(model: RunReport) -> str:
-    values = {fact.name: fact.value for fact in tables.facts(model)}
+    values = {fact.name: fact.value for fact in tables.list_facts(model)}
     parts = []
     if "started" in values:
         parts.append(values["started"])

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from votesync_cli.insight.report.moments import Reason, find_failures
 from votesync_cli.insight.report.nodes import VoteStats, compute_vote_stats
-from votesync_cli.insight.timing import Spell
+from votesync_cli.insight.timing import RoundSpan
 from votesync_cli.votes.recording import Recording
 
 
@@ -20,9 +20,9 @@ class RoundScan:
     rounds_by_offset: dict[int, int] = field(default_factory=dict)
 
     @property
-    def spells(self) -> list[Spell]:
+    def round_spans(self) -> list[RoundSpan]:
         """When each round began and ended."""
-        return [Spell(row.round, row.start, row.end, row.state, row.leader, row.messages) for row in self.stats.rounds]
+        return [RoundSpan(row.round, row.start, row.end, row.state, row.leader, row.messages) for row in self.stats.rounds]
 
 
 def scan_rounds(outline: Recording, windows: Iterable[Recording]) -> RoundScan:

@@ -6,19 +6,19 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
-from votesync_cli.insight.report.clients import Clients
+from votesync_cli.insight.report.clients import ClientSummary
 from votesync_cli.insight.report.happenings import FaultSpan
 from votesync_cli.insight.report.nodes import VoteStats
-from votesync_cli.insight.timeline.diagram import STATES
+from votesync_cli.insight.timeline.diagram import PROCESS_STATES
 from votesync_cli.result import plural
 from votesync_cli.verify.verdict import Report, Status
-from votesync_cli.votes.recording import Deed
-from votesync_cli.votes.text import nodes_text
+from votesync_cli.votes.recording import ManualAction
+from votesync_cli.votes.text import format_nodes
 
-MOST = 5  # further incidents are only counted
-SAME = 2_000_000  # the time after a manual action within which other nodes notice it
-DONE = {"kill": "killed", "stop": "stopped", "restart": "restarted", "pause": "paused"}
-BENT = {
+MAX_INCIDENTS = 5  # further incidents are only counted
+NOTICE_DELAY_US = 2_000_000  # the time after a manual action within which other nodes notice it
+PAST_TENSE = {"kill": "killed", "stop": "stopped", "restart": "restarted", "pause": "paused"}
+FAULT_TEXTS = {
     "cut": "the links of {} were cut",
     "delay": "the links of {} were slow",
     "rate": "the links of {} had limited bandwidth",
@@ -32,7 +32,7 @@ BENT = {
 }
 
 
-class Trouble(NamedTuple):
+class Incident(NamedTuple):
     """Something that went wrong with these nodes."""
 
     start: int
@@ -40,19 +40,19 @@ class Trouble(NamedTuple):
     nodes: tuple[int, ...]
 
 
-def run_story(
+def summarize_run(
     origin: int,
     busy: tuple[int, int],
     stats: VoteStats,
-    client_stats: Clients | None,
+    client_stats: ClientSummary | None,
     fault_spans: Iterable[FaultSpan],
-    actions: Sequence[tuple[int, Deed]],
+    actions: Sequence[tuple[int, ManualAction]],
     verdict: Report | None,
 ) -> Iterator[str]:
     """Yield the sentences. The times of `actions` and `origin`, the start of the report, are on the axis of the logs."""
     yield from _describe_load(busy, stats, client_stats)
     incidents = sorted(_list_incidents(fault_spans, actions))
-    handovers = {after.start: (before, after) for before, after in pairwise(stats.reigns)}
+    handovers = {after.start: (before, after) for before, after in pairwise(stats.leaderships)}
     sentences = []
     for incident in reversed(incidents):  # an election is attributed to the last incident of the previous leader
         text = f"{incident.text} at {_format_seconds(incident.start - origin)} s"
@@ -64,16 +64,16 @@ def run_story(
         sentences.append((incident.start, text))
     for start, (_, leader) in handovers.items():
         sentences.append((start, f"node {leader.node} took the lead at {_format_seconds(start - origin)} s"))
-    for _, text in sorted(sentences)[:MOST]:
+    for _, text in sorted(sentences)[:MAX_INCIDENTS]:
         yield f"{text[0].upper()}{text[1:]}."
-    if len(sentences) > MOST:
-        yield f"{len(sentences) - MOST:,} more such events followed."
-    elif not sentences and stats.reigns:
-        yield f"Node {stats.reigns[0].node} led all the time."
+    if len(sentences) > MAX_INCIDENTS:
+        yield f"{len(sentences) - MAX_INCIDENTS:,} more such events followed."
+    elif not sentences and stats.leaderships:
+        yield f"Node {stats.leaderships[0].node} led all the time."
     yield from _describe_verdict(verdict)
 
 
-def _describe_load(busy: tuple[int, int], stats: VoteStats, client_stats: Clients | None) -> Iterator[str]:
+def _describe_load(busy: tuple[int, int], stats: VoteStats, client_stats: ClientSummary | None) -> Iterator[str]:
     """Yield a sentence on who sent how much, and for how long."""
     if client_stats is not None and client_stats.rows:
         sent = plural(sum(row.sent for row in client_stats.rows), "message")
@@ -81,23 +81,23 @@ def _describe_load(busy: tuple[int, int], stats: VoteStats, client_stats: Client
         yield f"{plural(len(client_stats.rows), 'client')} sent {sent}{recipients} in {_format_seconds(busy[1] - busy[0])} s."
 
 
-def _list_incidents(fault_spans: Iterable[FaultSpan], actions: Sequence[tuple[int, Deed]]) -> Iterator[Trouble]:
+def _list_incidents(fault_spans: Iterable[FaultSpan], actions: Sequence[tuple[int, ManualAction]]) -> Iterator[Incident]:
     """Yield the manual actions, and the faults and outages in the logs that those do not explain."""
     manual = []
     for t, action in actions:
-        if action.verb in DONE and action.node is not None:
+        if action.command in PAST_TENSE and action.node is not None:
             manual.append((t, action.node))
-            yield Trouble(t, f"node {action.node} was {DONE[action.verb]}", (action.node,))
+            yield Incident(t, f"node {action.node} was {PAST_TENSE[action.command]}", (action.node,))
     for span in fault_spans:
-        if span.kind not in STATES:
-            template = BENT.get(span.kind, "{} had a fault: " + span.kind)
-            yield Trouble(span.start, template.format(nodes_text(span.nodes)), span.nodes)
+        if span.kind not in PROCESS_STATES:
+            template = FAULT_TEXTS.get(span.kind, "{} had a fault: " + span.kind)
+            yield Incident(span.start, template.format(format_nodes(span.nodes)), span.nodes)
             continue
-        explained = {node for t, node in manual if abs(span.start - t) < SAME}
+        explained = {node for t, node in manual if abs(span.start - t) < NOTICE_DELAY_US}
         nodes = tuple(node for node in span.nodes if node not in explained)
         if nodes:
             was = "was" if len(nodes) == 1 else "were"
-            yield Trouble(span.start, f"{nodes_text(nodes)} {was} {span.kind}", nodes)
+            yield Incident(span.start, f"{format_nodes(nodes)} {was} {span.kind}", nodes)
 
 
 def _describe_verdict(verdict: Report | None) -> Iterator[str]:

@@ -12,20 +12,20 @@ from datetime import UTC, datetime
 from itertools import accumulate
 from typing import NamedTuple
 
-from votesync_cli.insight.numbers import Spread
+from votesync_cli.insight.numbers import Distribution
 from votesync_cli.insight.report.clients import ClientStats, Overtaken
 from votesync_cli.insight.report.model import RunReport
 from votesync_cli.result import Table, plural
 from votesync_cli.verify.promises import promise_of
 from votesync_cli.verify.verdict import Status, Verdict
-from votesync_cli.votes.recording import session_key
-from votesync_cli.votes.text import duration, round_duration
+from votesync_cli.votes.recording import session_sort_key
+from votesync_cli.votes.text import format_duration, format_round_duration
 
 # The maximum number of rows of these tables:
-EVENTS = 200
-CLIENTS = 40
-REIGNS = 60
-MOMENTS = 60
+MAX_EVENT_ROWS = 200
+MAX_CLIENT_ROWS = 40
+MAX_LEADER_ROWS = 60
+MAX_HIGHLIGHT_ROWS = 60
 
 
 class Fact(NamedTuple):
@@ -36,7 +36,7 @@ class Fact(NamedTuple):
     note: str = ""
 
 
-class Cut(NamedTuple):
+class ShortenedTable(NamedTuple):
     """A table, with a note if rows are left out."""
 
     table: Table
@@ -46,7 +46,7 @@ class Cut(NamedTuple):
 # --- the verdict ---
 
 
-def headline(model: RunReport) -> tuple[str, str]:
+def build_headline(model: RunReport) -> tuple[str, str]:
     """Return PASS, FAIL or NOT CHECKED, and an explanation. A PASS says how many rules were not checked."""
     if model.verdict is None:
         return "NOT CHECKED", model.missing.get("file", "Nothing was checked.")
@@ -58,7 +58,7 @@ def headline(model: RunReport) -> tuple[str, str]:
     return word, model.verdict.sentence
 
 
-def rules(model: RunReport) -> Table:
+def rules_table(model: RunReport) -> Table:
     """Return a table with one row per rule."""
     signs = {Status.PASS: "✓", Status.FAIL: "✗", Status.NOT_CHECKED: "–"}
     verdicts = model.verdict.verdicts if model.verdict is not None else ()
@@ -69,7 +69,7 @@ def rules(model: RunReport) -> Table:
     return Table(("rule", "verdict", "promise", "why"), rows)
 
 
-def counterexample(verdict: Verdict) -> str:
+def format_counterexample(verdict: Verdict) -> str:
     """Return the lines that show the violation, quoted from their files."""
     if verdict.counterexample is None:
         return ""
@@ -79,7 +79,7 @@ def counterexample(verdict: Verdict) -> str:
 # --- the run in numbers ---
 
 
-def facts(model: RunReport) -> list[Fact]:
+def list_facts(model: RunReport) -> list[Fact]:
     """Return the known figures of the run."""
     return [fact for fact in (*_size_facts(model), *_speed_facts(model), *_failure_facts(model)) if fact.value]
 
@@ -90,7 +90,7 @@ def _size_facts(model: RunReport) -> Iterator[Fact]:
     if model.began is not None:
         yield Fact("started", f"{datetime.fromtimestamp(model.began, UTC):%Y-%m-%d %H:%M:%S} UTC", "0 on all time axes")
     busy = model.busy[1] - model.busy[0]
-    yield Fact("active for", duration(busy) if busy else "", "from the first message to the last answer")
+    yield Fact("active for", format_duration(busy) if busy else "", "from the first message to the last answer")
     policy = {"turns": "each writes its own messages", "winner": "one node writes the whole round"}.get(model.policy, "")
     yield Fact("nodes", str(len(votes.nodes) or ""), policy)
     yield Fact("clients", str(len(model.clients)) if model.clients is not None else "", "sessions with a history")
@@ -110,18 +110,18 @@ def _size_facts(model: RunReport) -> Iterator[Fact]:
         round_count = verdict.rounds
     yield Fact("rounds", f"{round_count:,}", "; ".join(states) or "in the file")
     if (sizes := model.per_round) is not None:
-        yield Fact("messages per round", f"{sizes.p50:,}", f"median; p99 {sizes.p99:,}, max {sizes.most:,}")
+        yield Fact("messages per round", f"{sizes.p50:,}", f"median; p99 {sizes.p99:,}, max {sizes.maximum:,}")
     yield Fact("file", f"{verdict.size:,} bytes" if verdict is not None else "")
 
 
 def _speed_facts(model: RunReport) -> Iterator[Fact]:
     yield Fact("throughput", f"{model.rate:,.1f} messages/s" if model.rate else "", "average over the active time")
     if model.curves.rate:
-        width = round_duration(model.curves.cut.width)
-        yield Fact("peak", f"{max(model.curves.rate):,.1f} messages/s", f"within {width}; {model.curves.rate_of}")
+        width = format_round_duration(model.curves.grid.width)
+        yield Fact("peak", f"{max(model.curves.rate):,.1f} messages/s", f"within {width}; {model.curves.rate_source}")
     yield from _latency_fact("client latency", model.wait, "from the first attempt to the acknowledgement")
     yield from _latency_fact("vote", model.quorum, "from the proposal to the majority")
-    yield from _latency_fact("round", model.took, "from the proposal until it is fully written")
+    yield from _latency_fact("round", model.round_duration, "from the proposal until it is fully written")
 
 
 def _failure_facts(model: RunReport) -> Iterator[Fact]:
@@ -129,12 +129,12 @@ def _failure_facts(model: RunReport) -> Iterator[Fact]:
     if not votes.nodes:
         return
     yield Fact("elections", f"{votes.elections:,}", f"last term: {votes.terms}")
-    without = f"of {duration(votes.span)}; a leader that is cut off counts until another is elected"
-    yield Fact("without a leader", duration(votes.leaderless), without)
+    without = f"of {format_duration(votes.span)}; a leader that is cut off counts until another is elected"
+    yield Fact("without a leader", format_duration(votes.leaderless), without)
     yield Fact("stalled turns", f"{votes.stalls:,}", "permissions revoked and granted again")
     rejections = sum(node.no.total() for node in votes.nodes)
     yield Fact("rejections", f"{rejections:,}", "votes against a proposal")
-    faults = Counter(span.kind for span in model.stretches)
+    faults = Counter(span.kind for span in model.fault_spans)
     down = faults.pop("down", 0)
     paused = faults.pop("paused", 0)
     yield Fact("faults", f"{faults.total():,}", ", ".join(f"{count} {kind}" for kind, count in faults.items()))
@@ -142,10 +142,10 @@ def _failure_facts(model: RunReport) -> Iterator[Fact]:
     yield Fact("times paused", f"{paused:,}" if paused else "", "a node was paused manually")
 
 
-def _latency_fact(name: str, values: Spread | None, what: str) -> Iterator[Fact]:
+def _latency_fact(name: str, values: Distribution | None, what: str) -> Iterator[Fact]:
     if values is not None:
-        tail = f"p99 {duration(values.p99)}, max {duration(values.most)}"
-        yield Fact(name, duration(values.p50), f"median; {tail}; {what}")
+        tail = f"p99 {format_duration(values.p99)}, max {format_duration(values.maximum)}"
+        yield Fact(name, format_duration(values.p50), f"median; {tail}; {what}")
 
 
 # --- tables ---
@@ -160,38 +160,38 @@ def _build_table(rows: Iterable[Mapping[str, str]], *text_columns: str) -> Table
     return Table(columns, cells, frozenset(columns) - set(text_columns))
 
 
-def _shorten(table: Table, limit: int) -> Cut:
+def _shorten(table: Table, limit: int) -> ShortenedTable:
     """Keep the first and the last rows if there are too many."""
     if len(table.rows) <= limit:
-        return Cut(table)
+        return ShortenedTable(table)
     half = limit // 2
     note = f"{len(table.rows) - 2 * half:,} rows between the first {half} and the last {half} are omitted."
-    return Cut(replace(table, rows=(*table.rows[:half], *table.rows[-half:])), note)
+    return ShortenedTable(replace(table, rows=(*table.rows[:half], *table.rows[-half:])), note)
 
 
-def over_time(model: RunReport) -> Table:
+def over_time_table(model: RunReport) -> Table:
     """Return a table with one row per interval of the time axis, without idle intervals."""
     curves = model.curves
     rows = []
     for index, rate in enumerate(curves.rate):
         wait = curves.waits[index] if curves.waits else None
-        took = curves.took[index] if curves.took else None
+        took = curves.round_durations[index] if curves.round_durations else None
         if rate or wait or took:
-            when = at(curves.cut.begin(index), curves.cut.width)
+            when = format_time(curves.grid.start_of(index), curves.grid.width)
             rows.append(
                 {"from": when, "messages/s": f"{rate:,.1f}", **_quantile_cells("wait", wait), **_quantile_cells("round", took)}
             )
     return _build_table(rows)
 
 
-def _quantile_cells(name: str, values: Spread | None) -> dict[str, str]:
+def _quantile_cells(name: str, values: Distribution | None) -> dict[str, str]:
     return {
-        f"{name} p50": duration(values.p50) if values else "",
-        f"{name} p99": duration(values.p99) if values else "",
+        f"{name} p50": format_duration(values.p50) if values else "",
+        f"{name} p99": format_duration(values.p99) if values else "",
     }
 
 
-def at(us: int, step: int = 1000) -> str:
+def format_time(us: int, step: int = 1000) -> str:
     """Format a time on the axis in seconds, with the precision of `step` microseconds."""
     if step >= 1_000_000:
         decimals = 0
@@ -204,18 +204,18 @@ def at(us: int, step: int = 1000) -> str:
     return f"{us / 1e6:+,.{decimals}f} s".replace("+-", "-")
 
 
-def classes(model: RunReport) -> Table:
+def histogram_table(model: RunReport) -> Table:
     """Return the histogram of waits as a table, with cumulative shares."""
-    total = sum(bucket.many for bucket in model.classes)
-    running_totals = accumulate(bucket.many for bucket in model.classes)
+    total = sum(bucket.samples for bucket in model.wait_histogram)
+    running_totals = accumulate(bucket.samples for bucket in model.wait_histogram)
     return _build_table(
         {
-            "wait": f"{duration(bucket.least)} – {duration(bucket.below)}",
-            "messages": f"{bucket.many:,}",
-            "share": f"{bucket.many / total:.1%}",
+            "wait": f"{format_duration(bucket.lower)} – {format_duration(bucket.upper)}",
+            "messages": f"{bucket.samples:,}",
+            "share": f"{bucket.samples / total:.1%}",
             "cumulative": f"{running_total / total:.1%}",
         }
-        for bucket, running_total in zip(model.classes, running_totals, strict=True)
+        for bucket, running_total in zip(model.wait_histogram, running_totals, strict=True)
     )
 
 
@@ -232,8 +232,8 @@ def node_table(model: RunReport) -> Table:
             "silent": f"{node.silent:,}",
             "turns": f"{node.turns:,}",
             "of all turns": f"{node.turns / turns:.1%}",
-            "held": duration(node.held),
-            "led": duration(node.led or None),
+            "held": format_duration(node.held),
+            "led": format_duration(node.led or None),
             "of the time": f"{node.led / span:.0%}" if node.led else "-",
             "terms led": f"{node.terms:,}",
             "starts": f"{node.starts:,}",
@@ -242,57 +242,57 @@ def node_table(model: RunReport) -> Table:
     )
 
 
-def reigns(model: RunReport) -> Cut:
+def leaders_table(model: RunReport) -> ShortenedTable:
     """Return a table with one row per leadership period."""
     rows = (
         {
-            "elected": at(period.start),
+            "elected": format_time(period.start),
             "term": f"{period.term}",
             "leader": f"node {period.node}",
-            "for": duration(period.end - period.start),
+            "for": format_duration(period.end - period.start),
             "then": period.why,
         }
-        for period in model.votes.reigns
+        for period in model.votes.leaderships
     )
-    return _shorten(_build_table(rows, "leader", "then"), REIGNS)
+    return _shorten(_build_table(rows, "leader", "then"), MAX_LEADER_ROWS)
 
 
-def events(model: RunReport) -> Cut:
+def events_table(model: RunReport) -> ShortenedTable:
     """Return a table of what happened between the rounds."""
-    rows = ({"at": at(event.t), "what": event.kind.replace("_", " "), "details": event.text} for event in model.events)
-    return _shorten(_build_table(rows, "what", "details"), EVENTS)
+    rows = ({"at": format_time(event.t), "what": event.kind.replace("_", " "), "details": event.text} for event in model.events)
+    return _shorten(_build_table(rows, "what", "details"), MAX_EVENT_ROWS)
 
 
-def moments(model: RunReport, *, pictures: bool = True) -> Cut:
+def highlights_table(model: RunReport, *, pictures: bool = True) -> ShortenedTable:
     """Return a table with one row per highlight."""
     rows = (
         {
-            "at": at(highlight.start),
+            "at": format_time(highlight.start),
             "rounds": highlight.name,
             "why": "; ".join(reason.text for reason in highlight.reasons),
             "picture": (highlight.undrawn or "drawn") if pictures else "",
         }
-        for highlight in model.moments
+        for highlight in model.highlights
     )
-    return _shorten(_build_table(rows, "rounds", "why", "picture"), MOMENTS)
+    return _shorten(_build_table(rows, "rounds", "why", "picture"), MAX_HIGHLIGHT_ROWS)
 
 
 # --- fairness ---
 
 
-def fairness(model: RunReport) -> Cut:
+def fairness_table(model: RunReport) -> ShortenedTable:
     """Return a table with one row per client. If there are too many, keep those that waited longest."""
     order = model.order.clients if model.order is not None else {}
     rows: dict[str, tuple[ClientStats | None, Overtaken | None]]
     rows = {client.session: (client, order.get(client.session)) for client in model.clients or ()}
-    rows = rows or {name: (None, order[name]) for name in sorted(order, key=session_key)}
+    rows = rows or {name: (None, order[name]) for name in sorted(order, key=session_sort_key)}
     total = sum(client_order.messages for client_order in order.values())
     kept = list(rows)
     note = ""
-    if len(rows) > CLIENTS:
-        kept = sorted(rows, key=lambda name: -_rank_client(*rows[name]))[:CLIENTS]
-        note = f"{len(rows) - CLIENTS:,} clients with shorter waits are omitted."
-    return Cut(_build_table((_fairness_row(name, *rows[name], total) for name in kept), "client"), note)
+    if len(rows) > MAX_CLIENT_ROWS:
+        kept = sorted(rows, key=lambda name: -_rank_client(*rows[name]))[:MAX_CLIENT_ROWS]
+        note = f"{len(rows) - MAX_CLIENT_ROWS:,} clients with shorter waits are omitted."
+    return ShortenedTable(_build_table((_fairness_row(name, *rows[name], total) for name in kept), "client"), note)
 
 
 def _rank_client(client: ClientStats | None, overtaken: Overtaken | None) -> int:
@@ -311,14 +311,14 @@ def _fairness_row(name: str, client: ClientStats | None, overtaken: Overtaken | 
         "sent": f"{client.sent:,}" if client else "",
         "in the file": f"{messages:,}" if total else "",
         "of all": f"{messages / total:.1%}" if total else "",
-        "wait p50": duration(wait.p50) if wait else "",
-        "p99": duration(wait.p99) if wait else "",
-        "max": duration(wait.most) if wait else "",
+        "wait p50": format_duration(wait.p50) if wait else "",
+        "p99": format_duration(wait.p99) if wait else "",
+        "max": format_duration(wait.maximum) if wait else "",
         "sent again": f"{client.resent:,}" if client else "",
         "overtaken": f"{overtaken.overtaken:,}" if overtaken else "",
         "share": f"{overtaken.overtaken / max(1, messages):.1%}" if overtaken else "",
-        "by p50": duration(by.p50) if by else "",
-        "by max": duration(by.most) if by else "",
+        "by p50": format_duration(by.p50) if by else "",
+        "by max": format_duration(by.maximum) if by else "",
     }
 
 
@@ -330,22 +330,22 @@ def order_sentences(model: RunReport) -> list[str]:
         share = f"{order.overtaken:,} of {plural(order.messages, 'message')} ({order.overtaken / order.messages:.1%})"
         by = ""
         if order.by is not None:
-            median = duration(order.by.p50)
-            worst = duration(order.by.most)
-            by = f": half of them by at most {median}, 99 in 100 by at most {duration(order.by.p99)}, the worst by {worst}"
+            median = format_duration(order.by.p50)
+            worst = format_duration(order.by.maximum)
+            by = f": half of them by at most {median}, 99 in 100 by at most {format_duration(order.by.p99)}, the worst by {worst}"
         sentences.append(f"{share} were overtaken, in {plural(order.pairs, 'pair')}{by}.")
         if order.unplaced:
             sentences.append(f"{plural(order.unplaced, 'block')} of the file are in no history and not counted here.")
-    if model.evenness is not None and model.clients is not None and len(model.clients) > 1:
+    if model.fairness_index is not None and model.clients is not None and len(model.clients) > 1:
         minimum = 1 / len(model.clients)
         sentences.append(
-            f"Jain's index of the clients' mean waits is {model.evenness:.3f} (1: all wait equally long, {minimum:.3f}: one "
+            f"Jain's index of the clients' mean waits is {model.fairness_index:.3f} (1: all wait equally long, {minimum:.3f}: one "
             f"of the {len(model.clients):,} does all the waiting)."
         )
     return sentences
 
 
-def definition(model: RunReport) -> str:
+def define_overtaking(model: RunReport) -> str:
     """Return the definition of overtaking, for the source of times that the report uses."""
     clocks = {
         "the histories": "when its client first sent it, by the monotonic clock (`invoke` in its history)",
@@ -354,6 +354,6 @@ def definition(model: RunReport) -> str:
     return (
         "A message is overtaken if a message of another client that was sent later comes before it in the file. It is "
         "overtaken by the largest difference in sending time. A pair is a message and one that overtook it. "
-        f"The sending time is {clocks.get(model.order_by, '')}. Some overtaking is inherent in rounds: what reaches the leader "
+        f"The sending time is {clocks.get(model.order_source, '')}. Some overtaking is inherent in rounds: what reaches the leader "
         "slightly later goes into the next one."
     )

@@ -11,11 +11,11 @@ from collections.abc import Sequence
 from itertools import accumulate, pairwise
 from math import log2
 
-LEAST = 4.0  # pixels between any two events
-DOUBLED = 8.0  # pixels added for twice the time
-SHORT = 80.0  # microseconds below which the time hardly affects the distance
-BETWEEN = 0.6  # the scale between rounds
-IDLE = 80.0  # pixels of a shortened idle period: the width of "170 ms idle"
+MIN_GAP = 4.0  # pixels between any two events
+GAP_PER_DOUBLING = 8.0  # pixels added for twice the time
+SHORT_TIME_US = 80.0  # microseconds below which the time hardly affects the distance
+IDLE_SCALE = 0.6  # the scale between rounds
+MAX_IDLE_GAP = 80.0  # pixels of a shortened idle period: the width of "170 ms idle"
 
 
 class Axis:
@@ -35,13 +35,13 @@ class Axis:
         # busy_until[n] is the latest end among the first n busy periods.
         busy_until = list(accumulate((end for _, end in busy), max, initial=self._times[0]))
         for start, end in pairwise(self._times):
-            gap = LEAST + DOUBLED * log2(1 + (end - start) / SHORT)
+            gap = MIN_GAP + GAP_PER_DOUBLING * log2(1 + (end - start) / SHORT_TIME_US)
             is_idle = busy_until[bisect_left(busy, (end, end))] <= start
-            if is_idle and gap > IDLE:
-                self.breaks.append((self._positions[-1] + IDLE / 2, end - start))
-                gap = IDLE
+            if is_idle and gap > MAX_IDLE_GAP:
+                self.breaks.append((self._positions[-1] + MAX_IDLE_GAP / 2, end - start))
+                gap = MAX_IDLE_GAP
             elif is_idle:
-                gap *= BETWEEN
+                gap *= IDLE_SCALE
             self._positions.append(self._positions[-1] + gap)
         natural_length = self._positions[-1]
         self.length = min(max_length, max(min_length, natural_length))
@@ -49,7 +49,7 @@ class Axis:
         self._positions = [position * scale for position in self._positions]
         self.breaks = [(position * scale, us) for position, us in self.breaks]
 
-    def at(self, t: int) -> float:
+    def position_of(self, t: int) -> float:
         """Return the position of a time, interpolated between the two nearest known times."""
         times = self._times
         if len(times) == 1:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from node_runtime.net.faults import INNER_KINDS
+from node_runtime.net.faults import LOCAL_KINDS
 from votesync_cli.result import plural
 from votesync_cli.votes.cluster_state import ClusterState
 from votesync_cli.votes.faults import FaultRule
-from votesync_cli.votes.text import list_text, nodes_text
+from votesync_cli.votes.text import format_list, format_nodes
 
 _NUMBERS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten", "eleven", "twelve")
 _MAX_NAMED_LINKS = 3
@@ -42,7 +42,7 @@ def describe_rounds(first: int, last: int) -> str:
     return f"round {first}" if first == last else f"rounds {first} to {last}"
 
 
-def summarize(state: ClusterState) -> str:
+def summarize_state(state: ClusterState) -> str:
     """Return a few words for the header: how many nodes there are, and who leads."""
     size = plural(len(state.voters), "node")
     if state.learners:
@@ -82,7 +82,7 @@ def describe_outlook(state: ClusterState) -> str:
         )
     if not can_decide(state):
         return f"Node {leader} still leads, but it cannot get a majority."
-    reachable = [node for node in state.voters_in_reach(leader) if state.nodes[node].process == "running"]
+    reachable = [node for node in state.reachable_voters(leader) if state.nodes[node].process == "running"]
     if state.majority <= len(reachable) < len(state.voters):
         return f"{capitalize(describe_share(len(reachable), state))} nodes are a majority, so the cluster keeps working."
     return ""
@@ -92,7 +92,7 @@ def can_decide(state: ClusterState) -> bool:
     """Whether the newest leader runs, and can reach a majority."""
     if not state.leaders or state.nodes[state.leaders[0]].process != "running":
         return False
-    return len(state.voters_in_reach(state.leaders[0])) >= state.majority
+    return len(state.reachable_voters(state.leaders[0])) >= state.majority
 
 
 def _may_have_unknown_leader(state: ClusterState) -> bool:
@@ -120,7 +120,7 @@ def _describe_processes(before: ClusterState, after: ClusterState) -> Iterator[s
     for process, (singular, plural_form) in _PROCESS_WORDS.items():
         nodes = [number for number in changed if after.nodes[number].process == process]
         if len(nodes) > 1:
-            yield f"{nodes_text(nodes)} {plural_form}"
+            yield f"{format_nodes(nodes)} {plural_form}"
         elif nodes and nodes == before.leaders and process != "running":
             yield f"the leader, node {nodes[0]}, {singular}"
         elif nodes:
@@ -135,7 +135,7 @@ def _describe_links(before: ClusterState, after: ClusterState) -> Iterator[str]:
         links = [link for link in added if added[link] == text]
         groups = _find_groups(after) if text == "cut" else []
         if len(groups) > 1:
-            yield f"the network is split: {' | '.join(map(nodes_text, groups))}"
+            yield f"the network is split: {' | '.join(map(format_nodes, groups))}"
         elif text == "cut":
             yield f"{_name_links(links)} {'is' if len(links) == 1 else 'are'} cut"
         else:
@@ -187,15 +187,15 @@ def _describe_node_faults(before: ClusterState, after: ClusterState) -> Iterator
     old = list_node_faults(before)
     new = list_node_faults(after)
     for text, nodes in _group_by_text(fault for fault in new if fault not in old).items():
-        yield f"{nodes_text(nodes)} {'has' if len(nodes) == 1 else 'have'} a fault: {text}"
+        yield f"{format_nodes(nodes)} {'has' if len(nodes) == 1 else 'have'} a fault: {text}"
     healed = (fault for fault in old if fault not in new and _process_in(after, fault[0]) != "down")
     for text, nodes in _group_by_text(healed).items():
-        yield f"the fault of {nodes_text(nodes)} is healed: {text}"
+        yield f"the fault of {format_nodes(nodes)} is healed: {text}"
 
 
 def list_node_faults(state: ClusterState) -> list[tuple[int, str]]:
     """Return (node, description) for each fault of a node's own clock or disk."""
-    return [(node, _describe_rule(rule).replace("skew", "clock")) for node, rule in state.faults if rule.kind in INNER_KINDS]
+    return [(node, _describe_rule(rule).replace("skew", "clock")) for node, rule in state.faults if rule.kind in LOCAL_KINDS]
 
 
 def _group_by_text(faults: Iterable[tuple[int, str]]) -> dict[str, list[int]]:
@@ -205,7 +205,7 @@ def _group_by_text(faults: Iterable[tuple[int, str]]) -> dict[str, list[int]]:
     return groups
 
 
-def describe_victory(winner: int, term: int, votes: int, state: ClusterState) -> str:
+def describe_election_win(winner: int, term: int, votes: int, state: ClusterState) -> str:
     """Return a sentence on an election, with the size that the cluster had then."""
     voters = len(state.nodes[winner].voters or state.voters)
     if 0 < votes <= voters < 2 * votes:
@@ -219,11 +219,11 @@ def describe_log_changes(dropped: dict[int, range], caught_up: Iterable[int]) ->
     for rounds in dict.fromkeys(dropped.values()):
         nodes = sorted(node for node in dropped if dropped[node] == rounds)
         sentences.append(
-            f"The leader overwrites the undecided {describe_rounds(rounds[0], rounds[-1])} of {nodes_text(nodes)}."
+            f"The leader overwrites the undecided {describe_rounds(rounds[0], rounds[-1])} of {format_nodes(nodes)}."
         )
     if nodes := sorted(caught_up):
         subject = f"Node {nodes[0]} catches"
         if len(nodes) > 1:
-            subject = f"Nodes {list_text(nodes)} catch"
+            subject = f"Nodes {format_list(nodes)} catch"
         sentences.append(f"{subject} up with the leader's log.")
     return " ".join(sentences)

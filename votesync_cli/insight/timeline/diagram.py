@@ -12,19 +12,27 @@ from typing import Any, NamedTuple
 
 from votesync_cli.insight.elections import find_elections
 from votesync_cli.insight.fault_intervals import find_fault_intervals, find_notice_time
-from votesync_cli.insight.timing import Cast, Held, Spell, casts, holds_under, proposed_at, spell_of
-from votesync_cli.votes.events import AboutRound, Event, Follow, PeerDown, Voted
-from votesync_cli.votes.recording import Recording, Sent
+from votesync_cli.insight.timing import (
+    CastVote,
+    RoundSpan,
+    TurnHold,
+    find_round_span,
+    list_cast_votes,
+    list_grant_holds,
+    proposed_at,
+)
+from votesync_cli.votes.events import Event, Follow, PeerDown, RoundEvent, Voted
+from votesync_cli.votes.recording import Recording, SentMessage
 from votesync_cli.votes.rounds import Proposal, RoundTrace
-from votesync_cli.votes.wording import phrase
+from votesync_cli.votes.wording import describe_event
 
-STATES = frozenset({"down", "paused"})  # the kinds of bands that are process states; all other kinds are faults
-STALE = "wrote with a stale permission: the same bytes in the same place, no harm done"
-ARROWS = ("ballot", "vote", "late", "refusal", "grant", "pass", "written", "asks", "elects", "leads", "send", "ack")
+PROCESS_STATES = frozenset({"down", "paused"})  # the kinds of bands that are process states; all other kinds are faults
+STALE_WRITE_TEXT = "wrote with a stale permission: the same bytes in the same place, no harm done"
+ARROW_KINDS = ("ballot", "vote", "late", "refusal", "grant", "pass", "written", "asks", "elects", "leads", "send", "ack")
 _ANSWERS = {"ok": "is acknowledged", "fail": "is rejected", "unknown": "ends without an answer"}
 
 
-class Mark(NamedTuple):
+class DiagramPoint(NamedTuple):
     """An event on a lane. `kind` is its name in the vote log, or `send`, `ok`, `fail` or `unknown` for a client.
 
     `event` is None for clients. `stale` marks a turn that was written after its permission had been superseded.
@@ -98,13 +106,13 @@ class Timeline:
 
     lanes: list[str] = field(default_factory=list)
     nodes: int = 0
-    zero: int = 0
+    origin: int = 0
     began: float = 0.0
-    marks: list[Mark] = field(default_factory=list)
+    points: list[DiagramPoint] = field(default_factory=list)
     arrows: list[Arrow] = field(default_factory=list)
     bars: list[Bar] = field(default_factory=list)
     bands: list[Band] = field(default_factory=list)
-    rounds: list[Spell] = field(default_factory=list)
+    rounds: list[RoundSpan] = field(default_factory=list)
     violations: list[Violation] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     exit_code: int = 0
@@ -114,7 +122,7 @@ class Timeline:
     @property
     def end(self) -> int:
         """The time of the last event."""
-        last_event = self.marks[-1].t if self.marks else 0
+        last_event = self.points[-1].t if self.points else 0
         return max([last_event, *(arrow.arrives for arrow in self.arrows), *(bar.end for bar in self.bars)])
 
     def lanes_of(self, nodes: Iterable[int]) -> tuple[int, ...]:
@@ -128,8 +136,8 @@ class Timeline:
     def to_json(self) -> Iterator[dict[str, Any]]:
         """Yield a header, then one object per element in the order of time."""
         yield {"lanes": self.lanes, "nodes": self.nodes, "began": self.began, "end_us": self.end, "notes": self.notes}
-        rows: list[tuple[int, str, Mark | Arrow | Bar | Band | Violation]] = [
-            *((point.t, "event", point) for point in self.marks),
+        rows: list[tuple[int, str, DiagramPoint | Arrow | Bar | Band | Violation]] = [
+            *((point.t, "event", point) for point in self.points),
             *((arrow.t, "arrow", arrow) for arrow in self.arrows),
             *((bar.start, "holds", bar) for bar in self.bars),
             *((band.start, "band", band) for band in self.bands),
@@ -154,26 +162,26 @@ class DiagramScope(NamedTuple):
     clients: bool = False
     newest: int | None = None
 
-    def has(self, round_number: int) -> bool:
+    def includes(self, round_number: int) -> bool:
         """Return whether this round is drawn."""
         return (self.first is None or round_number >= self.first) and (self.last is None or round_number <= self.last)
 
 
-EVERYTHING = DiagramScope()
+WHOLE_RUN = DiagramScope()
 
 
-def draw_timeline(recording: Recording, scope: DiagramScope = EVERYTHING) -> Timeline:
+def draw_timeline(recording: Recording, scope: DiagramScope = WHOLE_RUN) -> Timeline:
     """Draw a diagram."""
-    traces = {number: trace for number, trace in sorted(recording.traces.items()) if scope.has(number)}
+    traces = {number: trace for number, trace in sorted(recording.traces.items()) if scope.includes(number)}
     start, end = _find_time_window(recording, traces, scope)
     diagram = _DiagramBuilder(recording, scope, start, end).draw(traces)
     diagram.notes += recording.clock_notes
     return diagram
 
 
-def live_picture(recording: Recording, traces: Mapping[int, RoundTrace], origin: int, end: int) -> Timeline:
+def draw_rounds(recording: Recording, traces: Mapping[int, RoundTrace], origin: int, end: int) -> Timeline:
     """Draw some rounds of a longer run, and all events between rounds from `origin` to `end`."""
-    return _DiagramBuilder(recording, EVERYTHING, origin, end).draw(traces)
+    return _DiagramBuilder(recording, WHOLE_RUN, origin, end).draw(traces)
 
 
 def draw_without_votes(recording: Recording, rounds: Collection[int], start: int, end: int) -> Timeline:
@@ -183,10 +191,10 @@ def draw_without_votes(recording: Recording, rounds: Collection[int], start: int
     return diagram
 
 
-def noticed_bands(diagram: Timeline) -> list[Band]:
+def list_noticed_bands(diagram: Timeline) -> list[Band]:
     """Return the bands, with each `down` band starting when another node noticed the loss, if that is logged."""
-    losses = [point.event for point in diagram.marks if isinstance(point.event, PeerDown)]
-    origin = diagram.zero
+    losses = [point.event for point in diagram.points if isinstance(point.event, PeerDown)]
+    origin = diagram.origin
     bands = []
     for band in diagram.bands:
         if band.kind == "down":
@@ -202,16 +210,16 @@ def _find_time_window(recording: Recording, traces: Mapping[int, RoundTrace], sc
     times = [event.t for event in (*recording.events[:1], *recording.events[-1:])]
     if scope.clients and scope.first is None and scope.last is None:
         for sent in recording.sent.values():
-            times += [sent.invoked, sent.answered or sent.invoked]
+            times += [sent.first_sent_at, sent.answered_at or sent.first_sent_at]
     start = min(times, default=0)
     end = max(times, default=0)
-    spans = [span for span in map(spell_of, traces.values()) if span is not None]
+    spans = [span for span in map(find_round_span, traces.values()) if span is not None]
     if spans and scope.first is not None:
         start = max(start, min(span.start for span in spans))
     if spans and scope.last is not None:
         end = min(end, max(span.end for span in spans))
     if scope.clients:
-        send_times = [sent.invoked for sent in recording.sent.values() if sent.round in traces]
+        send_times = [sent.first_sent_at for sent in recording.sent.values() if sent.round in traces]
         start = min([start, *send_times])
     return start, end
 
@@ -257,21 +265,23 @@ class _DiagramBuilder:
         return diagram
 
     def _is_event_drawn(self, event: Event, rounds: Collection[int]) -> bool:
-        if isinstance(event, AboutRound):
+        if isinstance(event, RoundEvent):
             return event.round in rounds
         return self._start <= event.t <= self._end
 
-    def _is_message_drawn(self, sent: Sent, rounds: Collection[int]) -> bool:
+    def _is_message_drawn(self, sent: SentMessage, rounds: Collection[int]) -> bool:
         if sent.round is not None:
             return sent.round in rounds
-        return self._start <= sent.invoked <= self._end
+        return self._start <= sent.first_sent_at <= self._end
 
     def _add_point(self, event: Event) -> None:
-        points = self._diagram.marks
+        points = self._diagram.points
         self._point_indices[id(event)] = len(points)
-        round_number = event.round if isinstance(event, AboutRound) else None
+        round_number = event.round if isinstance(event, RoundEvent) else None
         lane = self._lanes[event.node]
-        points.append(Mark(event.t - self._start, lane, event.kind, event.term, round_number, phrase(event), event))
+        points.append(
+            DiagramPoint(event.t - self._start, lane, event.kind, event.term, round_number, describe_event(event), event)
+        )
 
     def _point_index(self, event: Event | None) -> int:
         return self._point_indices.get(id(event), -1)
@@ -292,26 +302,26 @@ class _DiagramBuilder:
     # --- rounds ---
 
     def _add_round(self, trace: RoundTrace) -> None:
-        span = spell_of(trace)
+        span = find_round_span(trace)
         if span is not None:
             self._diagram.rounds.append(span._replace(start=span.start - self._start, end=span.end - self._start))
         for proposal in trace.proposals.values():
             start = proposed_at(proposal)
             if start is not None:
-                for cast in casts(trace, proposal):
+                for cast in list_cast_votes(trace, proposal):
                     if cast.node != proposal.leader:
                         self._add_vote(trace.round, cast, proposal, start)
         for grant in trace.grants:
-            chain = holds_under(trace, grant)
+            chain = list_grant_holds(trace, grant)
             previous = None
             for hold in chain:
                 self._add_hold(trace, hold, previous, is_last=hold is chain[-1])
                 previous = hold
 
-    def _add_vote(self, round_number: int, cast: Cast, proposal: Proposal, start: int) -> None:
+    def _add_vote(self, round_number: int, cast: CastVote, proposal: Proposal, start: int) -> None:
         """Draw a ballot to a node and the vote that comes back."""
         leader = proposal.leader
-        sent_at = cast.left if cast.left is not None else cast.came
+        sent_at = cast.sent_at if cast.sent_at is not None else cast.counted_at
         if leader is None or sent_at is None:
             return
         if cast.vote is not None and cast.vote.round != round_number:
@@ -321,34 +331,34 @@ class _DiagramBuilder:
         self._add_arrow("ballot", _Endpoint(leader, start, proposal.ballot), receipt, round_number)
 
         voter = _Endpoint(cast.node, sent_at, cast.vote)
-        counted_at = cast.came if cast.came is not None else sent_at
+        counted_at = cast.counted_at if cast.counted_at is not None else sent_at
         if not cast.ok:
             self._add_arrow("refusal", voter, _Endpoint(leader, counted_at), round_number)
         elif proposal.decided is not None and cast.node in proposal.decided.votes:
             self._add_arrow("vote", voter, _Endpoint(leader, counted_at, proposal.decided), round_number)
-        elif cast.came is not None:
+        elif cast.counted_at is not None:
             self._add_arrow("late", voter, _Endpoint(leader, counted_at), round_number)
 
-    def _add_hold(self, trace: RoundTrace, hold: Held, previous: Held | None, *, is_last: bool) -> None:
+    def _add_hold(self, trace: RoundTrace, hold: TurnHold, previous: TurnHold | None, *, is_last: bool) -> None:
         """Draw a hold, the arrow that brought the permission, and after the last hold the report to the leader."""
         diagram = self._diagram
         lane = self._lanes[hold.writer]
         start = hold.start - self._start
         end = hold.end - self._start
-        diagram.bars.append(Bar(lane, start, end, trace.round, hold.turn, hold.upto, hold.grant.attempt, hold.sure))
-        stale_index = self._point_index(hold.stale)
+        diagram.bars.append(Bar(lane, start, end, trace.round, hold.turn, hold.last_turn, hold.grant.attempt, hold.is_exact))
+        stale_index = self._point_index(hold.stale_write)
         if stale_index >= 0:
-            diagram.marks[stale_index] = diagram.marks[stale_index]._replace(text=STALE, stale=True)
-        if hold.giver != hold.writer:
-            writer = _Endpoint(hold.writer, hold.start, hold.done)
+            diagram.points[stale_index] = diagram.points[stale_index]._replace(text=STALE_WRITE_TEXT, stale=True)
+        if hold.grantor != hold.writer:
+            writer = _Endpoint(hold.writer, hold.start, hold.write_event)
             if previous is None:
-                self._add_arrow("grant", _Endpoint(hold.giver, hold.start, hold.grant), writer, trace.round)
+                self._add_arrow("grant", _Endpoint(hold.grantor, hold.start, hold.grant), writer, trace.round)
             else:
-                self._add_arrow("pass", _Endpoint(hold.giver, hold.start, previous.done), writer, trace.round)
+                self._add_arrow("pass", _Endpoint(hold.grantor, hold.start, previous.write_event), writer, trace.round)
         report = next((event for event in trace.written if event.t >= hold.end), None)
-        if is_last and report is not None and hold.done is not None and report.node != hold.writer:
+        if is_last and report is not None and hold.write_event is not None and report.node != hold.writer:
             leader = _Endpoint(report.node, report.t, report)
-            self._add_arrow("written", _Endpoint(hold.writer, hold.end, hold.done), leader, trace.round)
+            self._add_arrow("written", _Endpoint(hold.writer, hold.end, hold.write_event), leader, trace.round)
 
     # --- elections, faults, clients ---
 
@@ -384,31 +394,33 @@ class _DiagramBuilder:
                 self._add_message(sent)
         self._sort_points()
 
-    def _add_message(self, sent: Sent) -> None:
+    def _add_message(self, sent: SentMessage) -> None:
         """Draw each attempt to send a message, and its answer."""
-        points = self._diagram.marks
+        points = self._diagram.points
         arrows = self._diagram.arrows
         lane = self._lanes[sent.session]
         node_lane = None
-        for sent_at, node in sent.tries:
+        for sent_at, node in sent.send_attempts:
             t = sent_at - self._start
             node_lane = self._lanes.get(node)
-            points.append(Mark(t, lane, "send", 0, sent.round, f"sends {sent.name} to node {node}"))
+            points.append(DiagramPoint(t, lane, "send", 0, sent.round, f"sends {sent.name} to node {node}"))
             if node_lane is not None:
                 arrows.append(Arrow("send", lane, t, node_lane, t, sent.round, cause=len(points) - 1))
-        if sent.answered is not None:
-            t = sent.answered - self._start
-            points.append(Mark(t, lane, sent.outcome, 0, sent.round, f"{sent.name} {_ANSWERS.get(sent.outcome, sent.outcome)}"))
+        if sent.answered_at is not None:
+            t = sent.answered_at - self._start
+            points.append(
+                DiagramPoint(t, lane, sent.outcome, 0, sent.round, f"{sent.name} {_ANSWERS.get(sent.outcome, sent.outcome)}")
+            )
             if sent.outcome == "ok" and node_lane is not None:
                 arrows.append(Arrow("ack", node_lane, t, lane, t, sent.round, effect=len(points) - 1))
 
     def _sort_points(self) -> None:
         """Sort the points by time, and update the indices in the arrows."""
         diagram = self._diagram
-        points = diagram.marks
+        points = diagram.points
         order = sorted(range(len(points)), key=lambda index: points[index].t)
         new_index = {old: new for new, old in enumerate(order)} | {-1: -1}
-        diagram.marks = [points[index] for index in order]
+        diagram.points = [points[index] for index in order]
         diagram.arrows = [
             arrow._replace(cause=new_index[arrow.cause], effect=new_index[arrow.effect]) for arrow in diagram.arrows
         ]

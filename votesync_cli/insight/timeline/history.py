@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from votesync_cli.insight.timeline import captions
 from votesync_cli.insight.timeline.state_moments import MomentFinder
 from votesync_cli.votes import events
-from votesync_cli.votes.cluster_state import ClusterFold, ClusterState, NodeState, Process
+from votesync_cli.votes.cluster_state import ClusterState, ClusterTracker, NodeState, ProcessState
 from votesync_cli.votes.events import Event
 
 DECIDED = -1  # in place of a node, in a point of progress: the last round that is known to be decided
@@ -26,7 +26,7 @@ class ProcessChange(NamedTuple):
 
     t: int
     node: int
-    process: Process
+    process: ProcessState
 
 
 class Frame(NamedTuple):
@@ -101,13 +101,13 @@ class StateHistory:
         self, origin: int, nodes: Iterable[int] = (), shown_rounds: Container[int] | None = None, max_moments: int | None = None
     ) -> None:
         self.state = ClusterState()  # as of the last frame
-        self.finder = MomentFinder(max_moments)
-        self.victories: dict[int, str] = {}  # a sentence for each term that has a leader
+        self.moment_finder = MomentFinder(max_moments)
+        self.election_captions: dict[int, str] = {}  # a sentence for each term that has a leader
         self.now = 0
-        self.zero = origin
+        self.origin = origin
         self._step_time: int | None = None  # `now` before it is limited to 0
         self._shown_rounds = shown_rounds
-        self._fold = ClusterFold(nodes)
+        self._fold = ClusterTracker(nodes)
         self._rows = StateRows()
         self._content: dict[str, Any] = {}
         self._rounds: dict[int, int] = {}  # by node, as of the last point
@@ -117,9 +117,9 @@ class StateHistory:
 
     def add(self, item: Event | ProcessChange) -> None:
         """Add the next item. An item that arrives out of order gets the time of the item before it."""
-        if self._step_time is None or item.t - self.zero > self._step_time:
+        if self._step_time is None or item.t - self.origin > self._step_time:
             self._finish_step()
-            self._step_time = item.t - self.zero
+            self._step_time = item.t - self.origin
             self.now = max(0, self._step_time)
         if isinstance(item, ProcessChange):
             self._has_changed |= self._fold.set_process(item.node, item.process)
@@ -128,15 +128,17 @@ class StateHistory:
         self._touched.add(item.node)
         match item:
             case events.Ballot():
-                self.finder.on_ballot(self._step_time, item, self.state)
+                self.moment_finder.on_ballot(self._step_time, item, self.state)
             case events.Vote():
-                self.finder.on_vote(self._step_time, item)
+                self.moment_finder.on_vote(self._step_time, item)
             case events.Leader():
-                self.victories[item.term] = captions.describe_victory(item.node, item.term, len(item.votes), self._fold.state())
+                self.election_captions[item.term] = captions.describe_election_win(
+                    item.node, item.term, len(item.votes), self._fold.state()
+                )
             case events.State(silent_us=int(silent), timeout_us=int(timeout)) if timeout > 0:
                 self._rows.timers.append(Timer(item.node, self._step_time - silent, self._step_time, timeout))
 
-    def take(self) -> StateRows:
+    def take_new_rows(self) -> StateRows:
         """Return the rows that were not returned before."""
         self._finish_step()
         self._flush_skipped()
@@ -157,7 +159,7 @@ class StateHistory:
         for node in sorted(self._touched):
             last = self._fold.last_round(node)
             if self._add_progress(node, UNKNOWN if last is None else last) and last is not None:
-                self.finder.on_progress(self._step_time, node, last, self._fold.decided)
+                self.moment_finder.on_progress(self._step_time, node, last, self._fold.decided)
         self._add_progress(DECIDED, self._fold.decided)
         self._touched.clear()
         self._has_changed = False
@@ -166,7 +168,7 @@ class StateHistory:
         nodes = {number: self._with_last_round(number, node) for number, node in self.state.nodes.items()}
         before = replace(self.state, nodes=nodes, decided=self._rounds.get(DECIDED, 0))
         self.state = self._fold.state()
-        self.finder.on_state(t, before, self.state)
+        self.moment_finder.on_state(t, before, self.state)
         content = describe_frame(self.state)
         if content != self._content:
             self._content = content
@@ -206,7 +208,7 @@ def describe_frame(state: ClusterState) -> dict[str, Any]:
         "hasMajority": state.has_majority,
         "canDecide": captions.can_decide(state),
         "isDown": captions.is_down(state),
-        "summary": captions.summarize(state),
+        "summary": captions.summarize_state(state),
         "outlook": captions.describe_outlook(state),
     }
 

@@ -14,21 +14,21 @@ from operator import attrgetter
 from typing import Any
 
 from votesync_cli.insight.timeline import page
-from votesync_cli.insight.timeline.diagram import Timeline, draw_timeline, live_picture
+from votesync_cli.insight.timeline.diagram import Timeline, draw_rounds, draw_timeline
 from votesync_cli.insight.timeline.history import ProcessChange, StateHistory
 from votesync_cli.votes.blocks import FileRound
-from votesync_cli.votes.events import AboutRound, Event, Leader
+from votesync_cli.votes.events import Event, Leader, RoundEvent
 from votesync_cli.votes.recording import Recording
-from votesync_cli.votes.rounds import MOST_LOST
+from votesync_cli.votes.rounds import MAX_LOST_ROUNDS
 
 _time_of = attrgetter("t")
 
 
-class LongPage:
+class LongPageBuilder:
     """Reads the windows of a run in the order of their rounds. `diagram` has the times of the rounds, but not their events."""
 
     def __init__(self, outline: Recording, rounds: range, file_rounds: Iterator[FileRound]) -> None:
-        self.picture: Timeline = draw_timeline(outline)
+        self.diagram: Timeline = draw_timeline(outline)
         self.rounds_by_offset: dict[int, int] = {}
         self._end = outline.events[-1].t
         empty_rounds = sum(isinstance(event, Leader) and event.term > 1 for event in outline.events)  # not logged
@@ -36,11 +36,11 @@ class LongPage:
         self._shown_rounds = range(rounds.start, rounds.stop, step)
         self._file_rounds = file_rounds
         # A proposal that was replaced may lie further in the file than the next window's first rounds.
-        self._recent_messages: deque[tuple[int, list[page.ShownMessage]]] = deque(maxlen=MOST_LOST)
+        self._recent_messages: deque[tuple[int, list[page.ShownMessage]]] = deque(maxlen=MAX_LOST_ROUNDS)
         self._replayed_until = -math.inf
-        self._history = StateHistory(self.picture.zero, shown_rounds=self._shown_rounds)
-        self._process_changes = deque(sorted(page.find_process_changes(self.picture), key=_time_of))
-        self._waiting_events: list[Event] = [event for event in outline.events if not isinstance(event, AboutRound)]
+        self._history = StateHistory(self.diagram.origin, shown_rounds=self._shown_rounds)
+        self._process_changes = deque(sorted(page.find_process_changes(self.diagram), key=_time_of))
+        self._waiting_events: list[Event] = [event for event in outline.events if not isinstance(event, RoundEvent)]
 
     def add_window(self, window: Recording) -> list[list[Any]]:
         """Take the next window, and return the page's rows for its rounds."""
@@ -49,11 +49,11 @@ class LongPage:
         self._replay_until_window(window)
         offsets = {offset: number for offset, number in window.rounds_by_offset.items() if number in window.traces}
         self.rounds_by_offset |= offsets
-        drawn = live_picture(window, window.traces, self.picture.zero, self._end)
-        self.picture.rounds += drawn.rounds
-        if drawn.marks and drawn.marks[-1].t > self.picture.end:
-            self.picture.marks.append(drawn.marks[-1])  # so that the diagram ends where the run does
-        return [row for row in page.round_rows(drawn, self._read_messages(offsets)) if row[0] in self._shown_rounds]
+        drawn = draw_rounds(window, window.traces, self.diagram.origin, self._end)
+        self.diagram.rounds += drawn.rounds
+        if drawn.points and drawn.points[-1].t > self.diagram.end:
+            self.diagram.points.append(drawn.points[-1])  # so that the diagram ends where the run does
+        return [row for row in page.build_round_rows(drawn, self._read_messages(offsets)) if row[0] in self._shown_rounds]
 
     def finish(self) -> StateHistory:
         """Return the history of the cluster's state, after the last window."""
@@ -66,14 +66,14 @@ class LongPage:
         A node that catches up votes on old rounds long after their time, so events may wait for several windows. Events
         between the rounds are taken from the window again, which has them in their order among the events of its rounds.
         """
-        start = min(event.t for event in window.events if isinstance(event, AboutRound) and event.round in window.traces)
+        start = min(event.t for event in window.events if isinstance(event, RoundEvent) and event.round in window.traces)
         self._replay(start)
-        earlier = [event for event in self._waiting_events if isinstance(event, AboutRound)]
+        earlier = [event for event in self._waiting_events if isinstance(event, RoundEvent)]
         window_events = [event for event in window.events if self._is_needed(event, window)]
         self._waiting_events = list(heapq.merge(earlier, window_events, key=_time_of))
 
     def _is_needed(self, event: Event, window: Recording) -> bool:
-        if isinstance(event, AboutRound):
+        if isinstance(event, RoundEvent):
             return event.round in window.traces
         return event.t >= self._replayed_until
 
@@ -99,7 +99,7 @@ class LongPage:
             found = next(self._file_rounds, None)
             if found is None:
                 break
-            recent.append((found.start, page.entries(found)))
+            recent.append((found.start, page.list_shown_messages(found)))
             if found.start in offsets:
                 messages[offsets[found.start]] = recent[-1][1]
         return messages

@@ -12,11 +12,11 @@ from msgspec import structs
 
 from votesync_cli.insight.elections import TermElection, find_elections
 from votesync_cli.insight.timeline.diagram import Arrow, Timeline
-from votesync_cli.insight.timing import bursts
+from votesync_cli.insight.timing import group_bursts
 from votesync_cli.votes import events
-from votesync_cli.votes.events import Happening
-from votesync_cli.votes.text import nodes_text
-from votesync_cli.votes.wording import fold, sentence
+from votesync_cli.votes.events import ClusterEvent
+from votesync_cli.votes.text import format_nodes
+from votesync_cli.votes.wording import describe_group, group_similar_events
 
 SAME_EVENT_US = 200_000  # the time within which several nodes log the same event
 
@@ -39,7 +39,7 @@ class Moment(NamedTuple):
 
 def find_moments(diagram: Timeline) -> list[Moment]:
     """Return the moments of the kinds `election` and `note`, in the order of time."""
-    logged = [point.event for point in diagram.marks if isinstance(point.event, Happening) and point.round is None]
+    logged = [point.event for point in diagram.points if isinstance(point.event, ClusterEvent) and point.round is None]
     moments = [_describe_election(election, diagram) for election in find_elections(logged).values()]
     moments += _find_notes(logged, diagram)
     return sorted(moments, key=lambda moment: moment.t)
@@ -51,17 +51,17 @@ def _describe_election(election: TermElection, diagram: Timeline) -> Moment:
         win = election.wins[0]
         nodes = [win.node]
         last_event_at = win.t
-        text = sentence(*fold([win]))
+        text = describe_group(*group_similar_events([win]))
     else:
         nodes = [event.node for event in election.candidacies]
         last_event_at = election.candidacies[-1].t
-        text = f"{nodes_text(sorted(nodes))} stood for term {election.term}, but nobody got a majority"
+        text = f"{format_nodes(sorted(nodes))} stood for term {election.term}, but nobody got a majority"
     # A node that is started much later follows this leader too, but that is not part of the election.
-    deadline = last_event_at - diagram.zero + SAME_EVENT_US
+    deadline = last_event_at - diagram.origin + SAME_EVENT_US
     arrows = tuple(
         arrow for arrow in diagram.arrows if arrow.arrives <= deadline and _election_term(arrow, diagram) == election.term
     )
-    start = election.start - diagram.zero
+    start = election.start - diagram.origin
     end = max((arrow.arrives for arrow in arrows), default=start)
     return Moment(start, end, "election", diagram.lanes_of(nodes), election.term, text, arrows)
 
@@ -69,18 +69,20 @@ def _describe_election(election: TermElection, diagram: Timeline) -> Moment:
 def _election_term(arrow: Arrow, diagram: Timeline) -> int | None:
     """Return the term of the election that an arrow belongs to, or None for all other arrows."""
     if arrow.kind in ("asks", "elects", "leads"):
-        return diagram.marks[arrow.effect].term
+        return diagram.points[arrow.effect].term
     return None
 
 
-def _find_notes(logged: list[Happening], diagram: Timeline) -> Iterator[Moment]:
+def _find_notes(logged: list[ClusterEvent], diagram: Timeline) -> Iterator[Moment]:
     """Yield a note for each other notable event. What several nodes logged at about the same time is one note."""
     ignored = _ELECTION_EVENTS | _ROUTINE_EVENTS | events.Stop
-    notable = [event for event in logged if not isinstance(event, ignored) and not event.is_minor]
-    for burst in bursts(notable, SAME_EVENT_US):
+    notable = [event for event in logged if not isinstance(event, ignored) and not event.is_routine]
+    for burst in group_bursts(notable, SAME_EVENT_US):
         term = burst[0].term  # only events of one term are folded, but terms differ across a partition
-        end = burst[-1].t - diagram.zero
-        for folded in fold(structs.replace(event, term=term) for event in burst):
-            event = folded.happening
+        end = burst[-1].t - diagram.origin
+        for folded in group_similar_events(structs.replace(event, term=term) for event in burst):
+            event = folded.event
             if not isinstance(event, _STATE_EVENTS):
-                yield Moment(event.t - diagram.zero, end, "note", diagram.lanes_of(folded.nodes), term, sentence(folded))
+                yield Moment(
+                    event.t - diagram.origin, end, "note", diagram.lanes_of(folded.nodes), term, describe_group(folded)
+                )

@@ -1,7 +1,7 @@
 """Builds the data of the interactive page from a run, and assembles the page as one file. Pure.
 
 The same page (templates/page) shows a recorded run and a running cluster. It gets `build_page_data` once. A live page then
-gets more `rounds` and `states`, and all of `between` again whenever that changes. Times are in microseconds.
+gets more `rounds` and `states`, and all of `describe_between_rounds` again whenever that changes. Times are in microseconds.
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ from operator import attrgetter
 from typing import Any, NamedTuple
 
 from votesync_cli.insight.timeline.captions import capitalize
-from votesync_cli.insight.timeline.diagram import ARROWS, Arrow, Bar, Mark, Timeline, noticed_bands
+from votesync_cli.insight.timeline.diagram import ARROW_KINDS, Arrow, Bar, DiagramPoint, Timeline, list_noticed_bands
 from votesync_cli.insight.timeline.history import ProcessChange, StateHistory
 from votesync_cli.insight.timeline.moments import Moment, find_moments
-from votesync_cli.insight.timing import Spell
-from votesync_cli.jsonlines import pick
+from votesync_cli.insight.timing import RoundSpan
+from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.verify.summary import summarize
 from votesync_cli.votes.blocks import FileRound
 from votesync_cli.votes.events import Decided, Event
-from votesync_cli.votes.text import round_numbers
+from votesync_cli.votes.text import one_two_five_series
 
 # The scripts share one scope, and are concatenated in this order.
 SCRIPTS = (
@@ -47,11 +47,11 @@ SCRIPTS = (
     "player.js",
     "main.js",
 )
-PARTS = ("page.html", "page.css", *SCRIPTS)
-MOST_LINES = 12  # messages of a round that are shown
-MOST_TEXT = 160  # characters of a message that are shown
-MOST_ROUNDS = 20_000  # a longer run is sampled: its page has every second, fifth, tenth … round
-UNJUDGED = {"verdict": "", "text": "Not checked yet: votesync verify", "rules": []}
+PAGE_FILES = ("page.html", "page.css", *SCRIPTS)
+MAX_SHOWN_MESSAGES = 12  # messages of a round that are shown
+MAX_SHOWN_CHARS = 160  # characters of a message that are shown
+MAX_PAGE_ROUNDS = 20_000  # a longer run is sampled: its page has every second, fifth, tenth … round
+NOT_CHECKED_VERDICT = {"verdict": "", "text": "Not checked yet: votesync verify", "rules": []}
 
 _time_of = attrgetter("t")
 
@@ -65,19 +65,19 @@ class ShownMessage(NamedTuple):
     text: str
 
 
-def entries(round_: FileRound, keep: str | None = None) -> list[ShownMessage]:
+def list_shown_messages(round_: FileRound, keep: str | None = None) -> list[ShownMessage]:
     """Return the first messages of a round. A later message with the text `keep` is included too."""
-    kept = [block for block in round_.blocks[MOST_LINES:] if block.text == keep]
-    blocks = [*round_.blocks[:MOST_LINES], *kept[:1]]
-    return [ShownMessage(block.line, block.node, block.session, block.text[:MOST_TEXT]) for block in blocks]
+    kept = [block for block in round_.blocks[MAX_SHOWN_MESSAGES:] if block.text == keep]
+    blocks = [*round_.blocks[:MAX_SHOWN_MESSAGES], *kept[:1]]
+    return [ShownMessage(block.line, block.node, block.session, block.text[:MAX_SHOWN_CHARS]) for block in blocks]
 
 
 def sampling_step(round_count: int) -> int:
     """Return n such that the page has room for every n-th round of a run."""
-    return next(step for step in round_numbers() if round_count <= step * MOST_ROUNDS)
+    return next(step for step in one_two_five_series() if round_count <= step * MAX_PAGE_ROUNDS)
 
 
-def run_data(
+def build_page_data(
     diagram: Timeline,
     title: str,
     verdict: Sequence[Mapping[str, Any]] = (),
@@ -88,9 +88,9 @@ def run_data(
 
     The state of the cluster is computed from `events`, which are in the order of time and default to those of the diagram.
     """
-    rows = round_rows(diagram, lines or {})[:: sampling_step(len(diagram.rounds))]
+    rows = build_round_rows(diagram, lines or {})[:: sampling_step(len(diagram.rounds))]
     if events is None:
-        events = (point.event for point in diagram.marks if point.event is not None)
+        events = (point.event for point in diagram.points if point.event is not None)
     history = _replay(diagram, events, {row[0] for row in rows})
     return {"rounds": rows, **describe_run(diagram, title, verdict, history)}
 
@@ -99,11 +99,11 @@ def describe_run(diagram: Timeline, title: str, verdict: Sequence[Mapping[str, A
     """Return all that the page needs except its `rounds`."""
     return {
         "title": title,
-        **pick(diagram, "lanes", "nodes", "began", "end", "notes"),
-        "proof": proof(verdict) or UNJUDGED,
-        "kinds": list(ARROWS),
-        "states": history.take().to_json(),
-        "between": between(diagram, history),
+        **pick_attributes(diagram, "lanes", "nodes", "began", "end", "notes"),
+        "proof": describe_verdict(verdict) or NOT_CHECKED_VERDICT,
+        "kinds": list(ARROW_KINDS),
+        "states": history.take_new_rows().to_json(),
+        "between": describe_between_rounds(diagram, history),
         "violations": [
             [violation.rule, violation.start, violation.end - violation.start, violation.round, violation.text]
             for violation in diagram.violations
@@ -113,8 +113,8 @@ def describe_run(diagram: Timeline, title: str, verdict: Sequence[Mapping[str, A
 
 def _replay(diagram: Timeline, events: Iterable[Event], shown_rounds: Container[int]) -> StateHistory:
     """Return the history of the cluster's state up to the end of a diagram."""
-    history = StateHistory(diagram.zero, shown_rounds=shown_rounds)
-    end = diagram.zero + diagram.end
+    history = StateHistory(diagram.origin, shown_rounds=shown_rounds)
+    end = diagram.origin + diagram.end
     changes = sorted(find_process_changes(diagram), key=_time_of)
     items: Iterable[Event | ProcessChange] = heapq.merge(events, changes, key=_time_of)
     for item in takewhile(lambda item: item.t <= end, items):
@@ -124,19 +124,19 @@ def _replay(diagram: Timeline, events: Iterable[Event], shown_rounds: Container[
 
 def find_process_changes(diagram: Timeline) -> Iterator[ProcessChange]:
     """Yield the changes that are only known afterwards: a node was paused, or it must have been down since it restarted."""
-    for silent, band in zip(diagram.bands, noticed_bands(diagram), strict=True):
+    for silent, band in zip(diagram.bands, list_noticed_bands(diagram), strict=True):
         node = diagram.node_of(band.lane)
-        start = diagram.zero + band.start
+        start = diagram.origin + band.start
         if band.kind == "paused":
             yield ProcessChange(start, node, "paused")
             if not band.is_open:
-                yield ProcessChange(diagram.zero + band.end, node, "running")
+                yield ProcessChange(diagram.origin + band.end, node, "running")
         elif band.kind == "down" and not band.is_open:
             was_noticed = band.start > silent.start
             yield ProcessChange(start, node, "down" if was_noticed else "unknown")
 
 
-def round_rows(diagram: Timeline, lines: Mapping[int, Sequence[ShownMessage]]) -> list[list[Any]]:
+def build_round_rows(diagram: Timeline, lines: Mapping[int, Sequence[ShownMessage]]) -> list[list[Any]]:
     """Return a row for each round, as the constructor of `Round` in run.js reads it."""
     arrows = defaultdict(list)
     for arrow in diagram.arrows:
@@ -145,7 +145,7 @@ def round_rows(diagram: Timeline, lines: Mapping[int, Sequence[ShownMessage]]) -
     for bar in diagram.bars:
         bars[bar.round].append(bar)
     points = defaultdict(list)
-    for point in diagram.marks:
+    for point in diagram.points:
         points[point.round].append(point)
     return [
         _round_row(span, arrows[span.round], bars[span.round], points[span.round], lines.get(span.round, ()))
@@ -154,7 +154,11 @@ def round_rows(diagram: Timeline, lines: Mapping[int, Sequence[ShownMessage]]) -
 
 
 def _round_row(
-    span: Spell, arrows: Iterable[Arrow], bars: Iterable[Bar], points: Iterable[Mark], messages: Iterable[ShownMessage]
+    span: RoundSpan,
+    arrows: Iterable[Arrow],
+    bars: Iterable[Bar],
+    points: Iterable[DiagramPoint],
+    messages: Iterable[ShownMessage],
 ) -> list[Any]:
     start = span.start
     # Apart from what clients sent, anything before the start belongs to an earlier proposal that was overwritten.
@@ -169,7 +173,7 @@ def _round_row(
         span.state,
         span.leader,
         term,
-        span.many,
+        span.message_count,
         _flatten_arrows(arrows, start),
         _flatten_bars(bars, start),
         [[point.t - start, point.lane, point.kind, point.text] for point in points],
@@ -178,17 +182,17 @@ def _round_row(
     ]
 
 
-def between(diagram: Timeline, history: StateHistory) -> dict[str, Any]:
+def describe_between_rounds(diagram: Timeline, history: StateHistory) -> dict[str, Any]:
     """Return what happened between the rounds: moments for the player, and single events and bands for the lanes."""
     moments = [*_list_event_moments(diagram, history), *_list_state_moments(diagram, history)]
     moments.sort(key=_time_of)
-    points = [point for point in diagram.marks if point.round is None and point.kind != "state"]
+    points = [point for point in diagram.points if point.round is None and point.kind != "state"]
     return {
         "moments": [_moment_row(moment) for moment in moments],
         "marks": [[point.t, point.lane, point.kind, point.term, point.text] for point in points],
         "bands": [
             [band.lane, band.start, band.end - band.start, band.kind, band.text, band.links, int(band.is_open)]
-            for band in noticed_bands(diagram)
+            for band in list_noticed_bands(diagram)
         ],
     }
 
@@ -201,8 +205,8 @@ def _moment_row(moment: Moment) -> list[Any]:
 def _list_event_moments(diagram: Timeline, history: StateHistory) -> Iterator[Moment]:
     """Yield the elections and the notes, with their captions. An election without a winner gets the kind `tie`."""
     for moment in find_moments(diagram):
-        if moment.kind == "election" and moment.term in history.victories:
-            yield moment._replace(text=history.victories[moment.term])
+        if moment.kind == "election" and moment.term in history.election_captions:
+            yield moment._replace(text=history.election_captions[moment.term])
         elif moment.kind == "election":
             yield moment._replace(kind="tie", text=f"{capitalize(moment.text)}.")
         else:
@@ -210,7 +214,7 @@ def _list_event_moments(diagram: Timeline, history: StateHistory) -> Iterator[Mo
 
 
 def _list_state_moments(diagram: Timeline, history: StateHistory) -> Iterator[Moment]:
-    for moment in history.finder.moments:
+    for moment in history.moment_finder.moments:
         if moment.end < 0:
             continue  # before the part of the run that is shown
         lanes = diagram.lanes_of(node for node in moment.nodes if f"node {node}" in diagram.lanes)
@@ -226,7 +230,7 @@ def _flatten_arrows(arrows: Iterable[Arrow], start: int) -> list[int]:
     """Return five numbers per arrow, as `parseArrow` in run.js reads them."""
     numbers: list[int] = []
     for arrow in arrows:
-        numbers += (ARROWS.index(arrow.kind), arrow.lane, arrow.to, arrow.t - start, arrow.arrives - arrow.t)
+        numbers += (ARROW_KINDS.index(arrow.kind), arrow.lane, arrow.to, arrow.t - start, arrow.arrives - arrow.t)
     return numbers
 
 
@@ -238,7 +242,7 @@ def _flatten_bars(bars: Iterable[Bar], start: int) -> list[int]:
     return numbers
 
 
-def proof(rows: Sequence[Mapping[str, Any]]) -> dict[str, Any] | None:
+def describe_verdict(rows: Sequence[Mapping[str, Any]]) -> dict[str, Any] | None:
     """Convert the rows of `verify --json` for the page: a sentence, and a line per rule. Return None if there is no verdict."""
     rules = [(row["status"], row["rule"], row.get("needs") or row["detail"]) for row in rows if "rule" in row]
     summary = summarize(rows)
@@ -255,7 +259,7 @@ def encode_data(data: object) -> str:
     return json.dumps(data, ensure_ascii=False, separators=(",", ":")).replace("<", "\\u003c")
 
 
-def assembled(parts: Mapping[str, str], data: Mapping[str, Any]) -> tuple[str, str]:
+def assemble_page(parts: Mapping[str, str], data: Mapping[str, Any]) -> tuple[str, str]:
     """Return the page as one file, and its Content-Security-Policy, which allows only the page's own script and style."""
     script = "\n".join(text for name, text in parts.items() if name.endswith(".js"))
     policy = (

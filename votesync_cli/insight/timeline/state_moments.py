@@ -8,7 +8,7 @@ from votesync_cli.insight.timeline import captions
 from votesync_cli.votes.cluster_state import ClusterState, NodeState, term_at
 from votesync_cli.votes.events import Ballot, Vote
 
-GESTURE_US = 700_000  # changes of one kind that follow each other within this time are one moment
+SAME_MOMENT_US = 700_000  # changes of one kind that follow each other within this time are one moment
 _COMPARED_ROUNDS = 256  # more than a leader can have undecided
 
 
@@ -73,10 +73,10 @@ class MomentFinder:
 
     def on_ballot(self, t: int, ballot: Ballot, state: ClusterState) -> None:
         """Handle a proposal. If it cannot get a majority, add a `stuck` moment."""
-        reachable = len(state.voters_in_reach(ballot.node))
+        reachable = len(state.reachable_voters(ballot.node))
         if reachable >= state.majority or not state.voters:
             return
-        if self._stuck is None or self._stuck[0].term != ballot.term or t - self._stuck[0].end > GESTURE_US:
+        if self._stuck is None or self._stuck[0].term != ballot.term or t - self._stuck[0].end > SAME_MOMENT_US:
             self._stuck = (self._add(StateMoment(t, t, "stuck", [ballot.node], term=ballot.term)), ballot.round)
         moment, first = self._stuck
         moment.end = t
@@ -90,7 +90,7 @@ class MomentFinder:
         if self._stuck is None or not vote.ok:
             return
         moment, first = self._stuck
-        if vote.term == moment.term and vote.first <= first <= vote.round and t - moment.end <= GESTURE_US:
+        if vote.term == moment.term and vote.first <= first <= vote.round and t - moment.end <= SAME_MOMENT_US:
             moment.votes.append((vote.node, t))
             moment.end = t
 
@@ -101,7 +101,7 @@ class MomentFinder:
         else:
             is_failure = len(after.faults) > len(before.faults)
         group = self._group
-        if group is None or group.is_failure != is_failure or t - group.moment.end > GESTURE_US:
+        if group is None or group.is_failure != is_failure or t - group.moment.end > SAME_MOMENT_US:
             if not captions.describe_change(before, after):
                 return  # the other end of the link has reported it already
             group = _ChangeGroup(self._add(StateMoment(t, t, "", [])), before, is_failure)
@@ -115,7 +115,7 @@ class MomentFinder:
             self._behind.update(_find_behind(before))
 
     def _log_changes_at(self, t: int, node: int) -> _LogChanges:
-        if self._log_changes is None or t - self._log_changes.moment.end > GESTURE_US:
+        if self._log_changes is None or t - self._log_changes.moment.end > SAME_MOMENT_US:
             self._log_changes = _LogChanges(self._add(StateMoment(t, t, "log", [])))
         moment = self._log_changes.moment
         moment.end = t

@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from html import escape
 
 from votesync_cli.insight.timeline.axis import Axis
-from votesync_cli.insight.timeline.diagram import STATES, Arrow, Mark, Timeline
-from votesync_cli.insight.timing import turns_text
-from votesync_cli.votes.text import duration
+from votesync_cli.insight.timeline.diagram import PROCESS_STATES, Arrow, DiagramPoint, Timeline
+from votesync_cli.insight.timing import describe_turns
+from votesync_cli.votes.text import format_duration
 
 # In pixels:
 LEFT_MARGIN = 96
@@ -83,9 +83,9 @@ _SHAPES |= dict.fromkeys(("step_down", "no_quorum", "fail", "refused", "peer_dow
 _DEFAULT_SHAPE = ("written", None)
 
 
-def svg(diagram: Timeline, title: str, *, styled: bool = True) -> Iterator[str]:
+def render_svg(diagram: Timeline, title: str, *, styled: bool = True) -> Iterator[str]:
     """Yield the diagram as an SVG. A page that includes `STYLE` itself passes `styled=False`."""
-    times = [point.t for point in diagram.marks]
+    times = [point.t for point in diagram.points]
     times += [span.start for span in diagram.rounds]
     times += [bar.end for bar in diagram.bars]
     if not diagram.has_votes:
@@ -107,13 +107,13 @@ def svg(diagram: Timeline, title: str, *, styled: bool = True) -> Iterator[str]:
     yield from drawing.draw_bands()
     yield from drawing.draw_bars()
     yield from map(drawing.draw_arrow, diagram.arrows)
-    yield from map(drawing.draw_point, diagram.marks)
+    yield from map(drawing.draw_point, diagram.points)
     yield from drawing.draw_violations()
     yield "</svg>\n"
 
 
 def _describe(diagram: Timeline) -> str:
-    counts = f"{len(diagram.rounds)} rounds of {diagram.nodes} nodes, {len(diagram.marks)} events"
+    counts = f"{len(diagram.rounds)} rounds of {diagram.nodes} nodes, {len(diagram.points)} events"
     return f"{counts}, {len(diagram.violations)} violations. " + " ".join(diagram.notes)
 
 
@@ -158,7 +158,7 @@ class _SvgDiagram:
         self._proposed = {(span.round, f"node {span.leader}"): span.start for span in diagram.rounds}
 
     def _x(self, t: int) -> float:
-        return round(LEFT_MARGIN + self._axis.at(t), 1)
+        return round(LEFT_MARGIN + self._axis.position_of(t), 1)
 
     def _column(self, x: float, width: float) -> str:
         return f'x="{x:.1f}" y="{TOP_MARGIN - 8}" width="{width:.1f}" height="{self._bottom - TOP_MARGIN + 8}"'
@@ -175,7 +175,7 @@ class _SvgDiagram:
         for position, us in self._axis.breaks:
             x = LEFT_MARGIN + position
             yield f'<path class="break" fill="none" d="M{x - 4:.1f} {TOP_MARGIN - 4}l8 -8M{x + 1:.1f} {TOP_MARGIN - 4}l8 -8"/>'
-            yield f'<text class="soft" text-anchor="middle" x="{x:.1f}" y="{self._bottom + 40}">{duration(us)} idle</text>\n'
+            yield f'<text class="soft" text-anchor="middle" x="{x:.1f}" y="{self._bottom + 40}">{format_duration(us)} idle</text>\n'
 
     def draw_rounds(self) -> Iterator[str]:
         """Yield a faint column per round, with its start time above and its number and duration below."""
@@ -185,11 +185,11 @@ class _SvgDiagram:
             x = self._x(span.start)
             end = self._x(span.end)
             yield f'<rect class="round" {self._column(x, max(2.0, end - x))}/>'
-            began = f"+{duration(span.start)}" if span.start else "0"
+            began = f"+{format_duration(span.start)}" if span.start else "0"
             if x >= above:
                 above = x + CHAR_WIDTH * (len(began) + 1)
                 yield f'<text class="soft" x="{x:.1f}" y="{TOP_MARGIN - 14}">{began}</text>'
-            name = f"round {span.round}, {duration(span.end - span.start)}"
+            name = f"round {span.round}, {format_duration(span.end - span.start)}"
             row = 0 if x >= below[0] else 1
             if x >= below[row]:
                 below[row] = x + CHAR_WIDTH * (len(name) + 1)
@@ -201,7 +201,7 @@ class _SvgDiagram:
             x = self._x(band.start)
             end = self._x(band.end)
             y = self._y(band.lane) - LANE_HEIGHT * 0.36
-            kind = "down" if band.kind in STATES else "fault"
+            kind = "down" if band.kind in PROCESS_STATES else "fault"
             yield f'<g><title>{escape(band.text)}</title><rect class="{kind}" x="{x:.1f}" y="{y:.1f}" '
             yield f'width="{max(2.0, end - x):.1f}" height="{LANE_HEIGHT * 0.72:.1f}"/>'
             has_room = CHAR_WIDTH * len(band.text) < end - x
@@ -215,7 +215,7 @@ class _SvgDiagram:
             end = self._x(bar.end)
             node = self._diagram.lanes[bar.lane]
             if self._diagram.has_votes:
-                text = f"{node} holds the permission: {turns_text(bar.turn, bar.upto)} of round {bar.round}"
+                text = f"{node} holds the permission: {describe_turns(bar.turn, bar.upto)} of round {bar.round}"
             else:
                 text = f"{node} is in the critical section"
             shade = "" if bar.sure else ' opacity=".5"'
@@ -240,7 +240,7 @@ class _SvgDiagram:
         line = f'<path class="{kind}" fill="none" d="M{x1:.1f} {y1}L{x2:.1f} {y2}"/>'
         return f'{line}<path class="{kind} shape" d="{head}"/>\n'
 
-    def draw_point(self, point: Mark) -> str:
+    def draw_point(self, point: DiagramPoint) -> str:
         """Return the shape of an event, with a tooltip."""
         name = self._diagram.lanes[point.lane]
         t = point.t

@@ -10,9 +10,9 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from votesync_cli.insight.timeline.diagram import Timeline, Violation
-from votesync_cli.insight.timing import Spell
-from votesync_cli.jsonlines import json_object
-from votesync_cli.votes.blocks import rounds_in
+from votesync_cli.insight.timing import RoundSpan
+from votesync_cli.jsonlines import parse_json_object
+from votesync_cli.votes.blocks import parse_file_rounds
 from votesync_cli.votes.recording import Recording
 
 
@@ -27,7 +27,7 @@ def read_verdict(lines: Iterable[str]) -> list[dict[str, Any]]:
     return rows
 
 
-def mark(
+def add_violations(
     diagram: Timeline,
     recording: Recording,
     verdict: Iterable[Mapping[str, Any]],
@@ -58,18 +58,18 @@ def mark(
         elif not times:
             diagram.notes.append(f"verify found a violation of {rule} outside this diagram: {text}")
         else:
-            t = times[0] - diagram.zero
+            t = times[0] - diagram.origin
             if 0 <= t <= diagram.end:
                 diagram.violations.append(Violation(rule, t, t, None, text))
     diagram.violations.sort(key=lambda violation: violation.start)
 
 
 def locate_violations(
-    spans: list[Spell], rounds_by_offset: Mapping[int, int], verdict: Iterable[Mapping[str, Any]], file: Iterable[bytes]
+    spans: list[RoundSpan], rounds_by_offset: Mapping[int, int], verdict: Iterable[Mapping[str, Any]], file: Iterable[bytes]
 ) -> list[Violation]:
     """Return the violations of a whole run at their rounds, without drawing it."""
     diagram = Timeline(rounds=spans)
-    mark(diagram, Recording(), verdict, file, rounds_by_offset)
+    add_violations(diagram, Recording(), verdict, file, rounds_by_offset)
     return diagram.violations
 
 
@@ -81,8 +81,12 @@ def _quoted_lines(example: Mapping[str, Any]) -> list[int]:
 def _rounds_of_lines(lines: set[int], rounds_by_offset: Mapping[int, int], file: Iterable[bytes]) -> dict[int, int | None]:
     """Return the number of the round that contains each of these lines."""
     rounds: dict[int, int | None] = {}
-    for round_ in rounds_in(file if lines else ()):
-        rounds |= {line: rounds_by_offset.get(round_.start) for line in lines if round_.first <= line <= (round_.last or line)}
+    for round_ in parse_file_rounds(file if lines else ()):
+        rounds |= {
+            line: rounds_by_offset.get(round_.start)
+            for line in lines
+            if round_.first_line <= line <= (round_.last_line or line)
+        }
         if len(rounds) == len(lines):
             break
     return rounds
@@ -90,16 +94,16 @@ def _rounds_of_lines(lines: set[int], rounds_by_offset: Mapping[int, int], file:
 
 def _find_rounds_and_times(example: Mapping[str, Any], recording: Recording) -> tuple[list[int | None], list[int]]:
     """Return the rounds and the times of the votes and messages that a counterexample quotes."""
-    quoted = [json_object(location["text"]) for location in example.get("places") or () if location.get("source")]
+    quoted = [parse_json_object(location["text"]) for location in example.get("places") or () if location.get("source")]
     votes = example.get("votes") or ()
     rounds = [event["round"] for event in (*quoted, *votes) if isinstance(event.get("round"), int)]
     times = []
     for event in quoted:
         if sent := recording.sent.get((str(event.get("session")), event.get("seq", 0))):
             rounds.append(sent.round)
-            if event.get("event") == "ok" and sent.answered is not None:
-                times.append(sent.answered)
+            if event.get("event") == "ok" and sent.answered_at is not None:
+                times.append(sent.answered_at)
             else:
-                times.append(sent.invoked)
+                times.append(sent.first_sent_at)
     times += [vote["mono"] for vote in votes if "mono" in vote]
     return rounds, times

@@ -11,13 +11,13 @@ from pathlib import Path
 
 from votesync_cli.lab.compare.results import Contender
 
-OWN = Contender("votesync", None, "4 N a round")
+BUILTIN_NODE = Contender("votesync", None, "4 N a round")
 _THEORY = re.compile(r"^Messages for an entry: ([^,.;\n]+)", re.MULTILINE)
 
 
-def contenders(nodes: Sequence[str]) -> tuple[Contender, ...]:
+def list_contenders(nodes: Sequence[str]) -> tuple[Contender, ...]:
     """Return votesync's own node, followed by these programs. A Python file stands for the command that runs it."""
-    by_name = {OWN.name: OWN}
+    by_name = {BUILTIN_NODE.name: BUILTIN_NODE}
     for node in nodes:
         is_file = node.endswith(".py") and Path(node).is_file()
         words = ["python", node] if is_file else shlex.split(node.replace(os.sep, "/"))
@@ -25,11 +25,11 @@ def contenders(nodes: Sequence[str]) -> tuple[Contender, ...]:
         name = program.stem
         while name in by_name:
             name += "'"
-        by_name[name] = Contender(name, shlex.join(words), theory(program))
+        by_name[name] = Contender(name, shlex.join(words), read_stated_cost(program))
     return tuple(by_name.values())
 
 
-def theory(program: Path) -> str:
+def read_stated_cost(program: Path) -> str:
     """Return the messages per entry that a Python file's docstring states, or "" if it does not say."""
     try:
         docstring = ast.get_docstring(ast.parse(program.read_bytes()))

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from node_runtime.protocol.block_parser import BODY_START
 from votesync_cli.engines.polling import wait_until
-from votesync_cli.insight.numbers import evenness, spread
-from votesync_cli.insight.report.clients import OrderReader, clients
+from votesync_cli.insight.numbers import compute_distribution, jain_index
+from votesync_cli.insight.report.clients import OrderReader, summarize_clients
 from votesync_cli.lab.cluster import Cluster
 from votesync_cli.lab.compare.results import Contender, Cost
 from votesync_cli.lab.testbed import TemporaryCluster
-from votesync_cli.runs.case import Case, Overrides
+from votesync_cli.runs.case import EvidenceOverrides, RunEvidence
 from votesync_cli.verify.check import check
 from votesync_cli.verify.history import Histories
 
 WRITE_TIMEOUT = 10.0  # seconds to wait for acknowledged entries, since some nodes answer before they write
 
 
-def measure(contender: Contender, nodes: int, messages: int, engine: str | None = None) -> Cost:
+def measure_cost(contender: Contender, nodes: int, messages: int, engine: str | None = None) -> Cost:
     """Measure the cost of an entry while one client per node sends `messages` messages, one at a time.
 
     Raises: TimedOut if they are not all acknowledged.
@@ -27,10 +27,10 @@ def measure(contender: Contender, nodes: int, messages: int, engine: str | None 
             pass
         wait_until(lambda: _count_entries(cluster) >= load.acked, WRITE_TIMEOUT, 0.05)
         sent = _count_peer_messages(cluster) - before
-        case = Case.named("compare", cluster.output, Overrides(history=cluster.history))
-        evidence = case.evidence()
+        case = RunEvidence.from_file("compare", cluster.output, EvidenceOverrides(history=cluster.history))
+        evidence = case.read_for_checker()
         histories = evidence.histories or Histories()
-        client_stats = clients(histories, None)
+        client_stats = summarize_clients(histories, None)
         reader = OrderReader(histories, client_stats.sends)
         check(case.file, evidence, observers=[reader.feed])
     order = reader.result()
@@ -40,9 +40,9 @@ def measure(contender: Contender, nodes: int, messages: int, engine: str | None 
         messages_per_entry = sent / acked
     return Cost(
         entries=acked,
-        each=messages_per_entry,
-        wait=spread(client_stats.waits),
-        even=evenness([row.mean for row in client_stats.rows if row.mean is not None]),
+        messages_per_entry=messages_per_entry,
+        wait=compute_distribution(client_stats.waits),
+        evenness=jain_index([row.mean for row in client_stats.rows if row.mean is not None]),
         overtaken=order.overtaken / max(1, order.messages),
     )
 

@@ -6,14 +6,14 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from votesync_cli.insight.numbers import Spread
-from votesync_cli.lab.grade.card import Card, Played
+from votesync_cli.insight.numbers import Distribution
+from votesync_cli.lab.grade.card import ScenarioResult, ScoreCard
 from votesync_cli.lab.grade.judge import Grade
 from votesync_cli.lab.grade.promises import ANSWERED, CLOCKS, MINORITY, RECOVERY
 from votesync_cli.lab.grade.scenarios import SCENARIOS
-from votesync_cli.lab.grade.setup import Setup
-from votesync_cli.result import Part, Table
-from votesync_cli.votes.text import duration
+from votesync_cli.lab.grade.setup import GradeSetup
+from votesync_cli.result import PagePart, Table
+from votesync_cli.votes.text import format_duration
 
 _LIVENESS = frozenset({ANSWERED, MINORITY, CLOCKS, RECOVERY})  # promises that a node breaks by making no progress
 
@@ -40,9 +40,9 @@ class Cost(NamedTuple):
     """
 
     entries: int
-    each: float | None = None
-    wait: Spread | None = None
-    even: float | None = None
+    messages_per_entry: float | None = None
+    wait: Distribution | None = None
+    evenness: float | None = None
     overtaken: float | None = None
 
 
@@ -52,30 +52,30 @@ class ContenderResult:
 
     contender: Contender
     cost: Cost
-    played: tuple[Played, ...]
+    played: tuple[ScenarioResult, ...]
 
     @property
-    def card(self) -> Card:
+    def card(self) -> ScoreCard:
         """The score card of `votesync grade` for these runs."""
-        return Card(Setup(self.contender.node), tuple(run for run in self.played if run.findings))
+        return ScoreCard(GradeSetup(self.contender.node), tuple(run for run in self.played if run.findings))
 
     @property
-    def kept(self) -> str:
+    def promises_kept(self) -> str:
         """How many of the promises that were exercised it keeps."""
         grades = [row.grade for row in self.card.rows]
-        return f"{grades.count(Grade.KEPT)} of {len(grades) - grades.count(Grade.UNTRIED)}"
+        return f"{grades.count(Grade.KEPT)} of {len(grades) - grades.count(Grade.NOT_EXERCISED)}"
 
     def to_json(self) -> dict[str, Any]:
         """Return its row of `--json`. Durations are in microseconds."""
         cost = {
             "entries": self.cost.entries,
-            "each": self.cost.each,
+            "each": self.cost.messages_per_entry,
             "wait": self.cost.wait.to_json() if self.cost.wait else None,
-            "even": self.cost.even,
+            "even": self.cost.evenness,
             "overtaken": self.cost.overtaken,
         }
-        promises = {row.promise: row.grade.word for row in self.card.rows}
-        scenarios = {run.scenario: fate(run).lower() for run in self.played}
+        promises = {row.promise: row.grade.json_value for row in self.card.rows}
+        scenarios = {run.scenario: scenario_outcome(run).lower() for run in self.played}
         return {
             "node": self.contender.name,
             "command": self.contender.node,
@@ -86,7 +86,7 @@ class ContenderResult:
         }
 
 
-def fate(played: Played) -> str:
+def scenario_outcome(played: ScenarioResult) -> str:
     """Return the outcome of a scenario in one word. A wrong file is worse than a lack of progress."""
     if not played.findings:
         return "-"
@@ -96,16 +96,19 @@ def fate(played: Played) -> str:
 
 
 _ROWS: Sequence[tuple[str, Callable[[ContenderResult], str]]] = (
-    ("messages per entry", lambda result: "" if result.cost.each is None else f"{result.cost.each:.1f}"),
+    (
+        "messages per entry",
+        lambda result: "" if result.cost.messages_per_entry is None else f"{result.cost.messages_per_entry:.1f}",
+    ),
     ("in theory", lambda result: result.contender.theory),
-    ("median wait", lambda result: duration(result.cost.wait.p50) if result.cost.wait else ""),
-    ("longest wait", lambda result: duration(result.cost.wait.most) if result.cost.wait else ""),
-    ("evenness of waits", lambda result: "" if result.cost.even is None else f"{result.cost.even:.2f}"),
+    ("median wait", lambda result: format_duration(result.cost.wait.p50) if result.cost.wait else ""),
+    ("longest wait", lambda result: format_duration(result.cost.wait.maximum) if result.cost.wait else ""),
+    ("evenness of waits", lambda result: "" if result.cost.evenness is None else f"{result.cost.evenness:.2f}"),
     ("overtaken", lambda result: "" if result.cost.overtaken is None else f"{result.cost.overtaken:.0%}"),
-    ("promises kept", lambda result: result.kept),
+    ("promises kept", lambda result: result.promises_kept),
 )
 
-MEANING = (
+LEGEND = (
     "survives: all promises are kept. stops: messages are not answered. BREAKS: the file is wrong, although clients got "
     "acknowledgements."
 )
@@ -130,7 +133,7 @@ class Comparison:
         """A row for each measure, then one for each scenario."""
         rows = [(name, *map(value, self.columns)) for name, value in _ROWS]
         runs = zip(*(column.played for column in self.columns), strict=True)
-        rows += [(run[0].scenario, *map(fate, run)) for run in runs]
+        rows += [(run[0].scenario, *map(scenario_outcome, run)) for run in runs]
         return Table(("", *(column.contender.name for column in self.columns)), tuple(rows))
 
     @property
@@ -144,9 +147,9 @@ class Comparison:
         return tuple(filter(None, map(_describe_first_violation, self.columns)))
 
     @property
-    def page(self) -> tuple[Part, ...]:
+    def page(self) -> tuple[PagePart, ...]:
         """The load, the table, its legend, and how promises were broken."""
-        parts: list[Part] = [self.load, "", self.table, "", *self.scenarios, "", MEANING]
+        parts: list[PagePart] = [self.load, "", self.table, "", *self.scenarios, "", LEGEND]
         if self.broken:
             parts += ["", *self.broken]
         return tuple(parts)
@@ -161,5 +164,5 @@ def _describe_first_violation(column: ContenderResult) -> str:
     for played in column.played:
         for promise, story in played.broken.items():
             if promise not in _LIVENESS:
-                return f"{column.contender.name}: {story.what}. See: {column.card.again(played)}"
+                return f"{column.contender.name}: {story.what}. See: {column.card.repeat_command(played)}"
     return ""

@@ -12,18 +12,18 @@ import typer
 
 from votesync_cli import completions
 from votesync_cli.actions.pages import save_page
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.errors import TimedOut, VotesyncError
 from votesync_cli.flags import check_known
 from votesync_cli.lab.compare import page
-from votesync_cli.lab.compare.contenders import contenders
-from votesync_cli.lab.compare.measure import measure
+from votesync_cli.lab.compare.contenders import list_contenders
+from votesync_cli.lab.compare.measure import measure_cost
 from votesync_cli.lab.compare.results import Comparison, Contender, ContenderResult, Cost
-from votesync_cli.lab.grade.card import Played
+from votesync_cli.lab.grade.card import ScenarioResult
 from votesync_cli.lab.grade.play import play_scenario
 from votesync_cli.lab.grade.scenarios import SCENARIOS
-from votesync_cli.lab.grade.setup import Setup
-from votesync_cli.progress import say
+from votesync_cli.lab.grade.setup import GradeSetup
+from votesync_cli.progress import print_progress
 from votesync_cli.project.compose_file import template_file
 
 _PARALLEL_CLUSTERS = 6
@@ -43,14 +43,14 @@ ScenarioOption = Annotated[
         "--scenario",
         metavar="NAME",
         help="Only this scenario of `votesync grade`; may be repeated.",
-        autocompletion=completions.listed(*SCENARIOS),
+        autocompletion=completions.from_choices(*SCENARIOS),
     ),
 ]
 HtmlOption = Annotated[Path | None, typer.Option("--html", metavar="FILE", help="Also write a page with plots.")]
 
 
 def compare(
-    common: Common,
+    common: GlobalOptions,
     programs: ProgramsArgument,
     nodes: NodesOption = 5,
     messages: MessagesOption = 100,
@@ -68,30 +68,30 @@ def compare(
     """
     names = scenario or DEFAULT_SCENARIOS
     check_known("scenario", names, SCENARIOS)
-    entrants = contenders(programs)
+    entrants = list_contenders(programs)
     costs = [_measure_cost(contender, nodes, messages, common.engine) for contender in entrants]
     runs = _play_all(entrants, names, common.engine)
     result = Comparison(nodes, messages, tuple(map(ContenderResult, entrants, costs, runs)))
     if html is not None:
         template = template_file("compare.html.j2").read_text(encoding="utf-8")
         style = template_file("report.css").read_text(encoding="utf-8")
-        save_page(html, [page.html(result, template, style)])
+        save_page(html, [page.render_html(result, template, style)])
     return result
 
 
 def _measure_cost(contender: Contender, nodes: int, messages: int, engine: str | None) -> Cost:
     """Measure one node. This is timed, so nothing else may run in parallel."""
-    say(f"Measuring {contender.name}.")
+    print_progress(f"Measuring {contender.name}.")
     try:
-        return measure(contender, nodes, messages, engine)
+        return measure_cost(contender, nodes, messages, engine)
     except TimedOut:
-        say(f"{contender.name} stopped: not all messages were acknowledged.")
+        print_progress(f"{contender.name} stopped: not all messages were acknowledged.")
         return Cost(0)
 
 
-def _play_all(entrants: Sequence[Contender], names: Sequence[str], engine: str | None) -> Iterator[tuple[Played, ...]]:
+def _play_all(entrants: Sequence[Contender], names: Sequence[str], engine: str | None) -> Iterator[tuple[ScenarioResult, ...]]:
     """Yield the runs of each contender. Scenarios are played in parallel, since they mostly wait."""
-    say(f"Playing {', '.join(names)}.")
+    print_progress(f"Playing {', '.join(names)}.")
     stop = threading.Event()
     with ThreadPoolExecutor(_PARALLEL_CLUSTERS) as pool:
         tasks = [[pool.submit(_play, contender, name, engine, stop) for name in names] for contender in entrants]
@@ -102,15 +102,15 @@ def _play_all(entrants: Sequence[Contender], names: Sequence[str], engine: str |
             stop.set()  # after Ctrl-C, end the running scenarios cleanly and skip the rest
 
 
-def _play(contender: Contender, name: str, engine: str | None, stop: threading.Event) -> Played:
+def _play(contender: Contender, name: str, engine: str | None, stop: threading.Event) -> ScenarioResult:
     """Return the first run of a scenario that breaks a promise, or else the last. It has no findings if none could run."""
-    setup = Setup(contender.node, engine)
-    played = Played(name, 1, ())
+    setup = GradeSetup(contender.node, engine)
+    played = ScenarioResult(name, 1, ())
     try:
         for seed in SCENARIOS[name].seeds_for(setup):
             if played.broken or stop.is_set():
                 break
             played = play_scenario(setup, name, seed, stop)
     except VotesyncError as error:
-        say(f"{contender.name} cannot play {name}: {error.message}")
+        print_progress(f"{contender.name} cannot play {name}: {error.message}")
     return played

@@ -13,13 +13,13 @@ from pathlib import Path
 from typing import Any
 
 from node_runtime import platform
-from votesync_cli.common import Common
-from votesync_cli.engines.polling import ticks
+from votesync_cli.common import GlobalOptions
+from votesync_cli.engines.polling import poll_for
 from votesync_cli.errors import CommandFailed, Interrupted, TimedOut
-from votesync_cli.jsonlines import json_objects
-from votesync_cli.lab.demo.process import Command
-from votesync_cli.lab.demo.scenarios import DEMO_SEATS, DEMOS, DemoStep
-from votesync_cli.views.terminal import console, painted
+from votesync_cli.jsonlines import parse_json_lines
+from votesync_cli.lab.demo.process import RunningCommand
+from votesync_cli.lab.demo.scenarios import DEMO_ROLES, DEMOS, DemoStep
+from votesync_cli.views.terminal import colorize, create_console
 
 WIDTH = 78  # columns of narration; short lines are easier to read on a projector
 OUTPUT_TIMEOUT = 60.0  # seconds to wait for a step's expected output
@@ -34,13 +34,13 @@ class DemoPlayer:
     `is_up` is true once there is a cluster to remove. `rows` has a row for each step, for `--json`.
     """
 
-    def __init__(self, common: Common, directory: Path, *, pauses: bool) -> None:
+    def __init__(self, common: GlobalOptions, directory: Path, *, pauses: bool) -> None:
         self.is_up = False
         self.rows: list[dict[str, Any]] = []
         self._directory = directory
         self._pauses = pauses
         self._silent = common.json
-        self._console = console(sys.stdout, color=common.color)
+        self._console = create_console(sys.stdout, color=common.color)
 
     def play(self, names: Sequence[str], engine: str, *, fresh: bool) -> None:
         """Play these scenarios one after the other, on one cluster.
@@ -57,34 +57,34 @@ class DemoPlayer:
             for number, step in enumerate(steps, 1):
                 if self.is_up and not roles:
                     roles = self._find_roles()
-                self._play_step(name, f"{number} of {len(steps)}", step.seated(roles))
+                self._play_step(name, f"{number} of {len(steps)}", step.with_node_ids(roles))
 
-    def down(self, *, shown: bool) -> None:
+    def down(self, *, show_output: bool) -> None:
         """Remove the cluster, even if the user presses Ctrl-C or closes the terminal."""
-        old_handlers = [signal.signal(number, signal.SIG_IGN) for number in platform.ENDINGS]
-        line = "votesync down" if shown else "votesync down --no-keep"
+        old_handlers = [signal.signal(number, signal.SIG_IGN) for number in platform.STOP_SIGNALS]
+        line = "votesync down" if show_output else "votesync down --no-keep"
         try:
             with contextlib.suppress(OSError):
-                self._print("", f"$ {line}" if shown else "Removing the cluster …")
-            command = Command(line, self._directory).finish()
+                self._print("", f"$ {line}" if show_output else "Removing the cluster …")
+            command = RunningCommand(line, self._directory).finish()
             with contextlib.suppress(OSError):
-                if shown or command.code:
+                if show_output or command.exit_code:
                     summary = [text for text in command.output.splitlines() if not text.startswith("Removing ")]
                     self._print(*summary)
         finally:
-            for number, handler in zip(platform.ENDINGS, old_handlers, strict=True):
+            for number, handler in zip(platform.STOP_SIGNALS, old_handlers, strict=True):
                 signal.signal(number, handler)
 
     def _play_step(self, name: str, position: str, step: DemoStep) -> None:
         indent = " " * (len(position) + 2)
-        self._print("", *textwrap.wrap(step.words, WIDTH, initial_indent=f"{position}  ", subsequent_indent=indent))
-        look = textwrap.wrap(f"Expect: {step.look}", WIDTH, initial_indent=indent, subsequent_indent=indent)
+        self._print("", *textwrap.wrap(step.narration, WIDTH, initial_indent=f"{position}  ", subsequent_indent=indent))
+        look = textwrap.wrap(f"Expect: {step.expectation}", WIDTH, initial_indent=indent, subsequent_indent=indent)
         self._print(*look, style="event")
         if self._pauses and platform.IS_POSIX:
             import termios
 
             termios.tcflush(sys.stdin, termios.TCIFLUSH)  # discard an Enter that was pressed earlier
-        self._print("", *shown(step.command), style="good", end="")
+        self._print("", *format_command(step.command), style="good", end="")
         self._await_enter()
         started = time.monotonic()
         code, output = self._run_step(step)
@@ -102,10 +102,10 @@ class DemoPlayer:
     def _run_step(self, step: DemoStep) -> tuple[int, str]:
         """Run a step's command, next to `tail` if the step is live. Return its exit code and all output."""
         with contextlib.ExitStack() as stack:
-            commands: list[Command] = []
+            commands: list[RunningCommand] = []
 
-            def start_command(line: str) -> Command:
-                command = Command(line, self._directory)
+            def start_command(line: str) -> RunningCommand:
+                command = RunningCommand(line, self._directory)
                 commands.append(command)
                 stack.callback(self._stop_command, command)
                 return command
@@ -116,29 +116,31 @@ class DemoPlayer:
 
             if step.live:
                 votes = start_command("votesync tail -n 3")
-                self._relay_output(commands, lambda: votes.output != "" or votes.code is not None)
+                self._relay_output(commands, lambda: votes.output != "" or votes.exit_code is not None)
             command = start_command(step.command)
-            self._relay_output(commands, lambda: command.code is not None)
-            if command.code != step.code:
-                raise _step_failed_error(step, command.code or 0)
+            self._relay_output(commands, lambda: command.exit_code is not None)
+            if command.exit_code != step.exit_code:
+                raise _step_failed_error(step, command.exit_code or 0)
             timeout = OUTPUT_TIMEOUT if step.live else 0
-            if not self._relay_output(commands, lambda: re.search(step.shows, collected_output()), timeout):
-                raise CommandFailed(f"The expected output is missing: {step.look}", f"`{step.command}` should have shown it.")
+            if not self._relay_output(commands, lambda: re.search(step.expected_pattern, collected_output()), timeout):
+                raise CommandFailed(
+                    f"The expected output is missing: {step.expectation}", f"`{step.command}` should have shown it."
+                )
             if step.live:
                 self._relay_output(commands, lambda: False, LINGER_SECONDS)
-            return command.code, collected_output()
+            return command.exit_code, collected_output()
 
-    def _stop_command(self, command: Command) -> None:
+    def _stop_command(self, command: RunningCommand) -> None:
         """Stop a command. If it succeeded, even while being interrupted, there is a cluster to remove."""
-        command.end()
-        if command.code == 0:
+        command.interrupt()
+        if command.exit_code == 0:
             self.is_up = True
 
-    def _relay_output(self, commands: Sequence[Command], done: Callable[[], object], timeout: float = 600.0) -> bool:
+    def _relay_output(self, commands: Sequence[RunningCommand], done: Callable[[], object], timeout: float = 600.0) -> bool:
         """Print the commands' output until `done()` is true. Return False on a timeout."""
-        for _ in ticks(timeout, 0):
+        for _ in poll_for(timeout, 0):
             for command in commands:
-                text = HINTS.sub("", command.lines(0.05).replace("\r\n", "\n"))
+                text = HINTS.sub("", command.read_lines(0.05).replace("\r\n", "\n"))
                 if text and not self._silent:
                     self._console.file.write(text)
                     self._console.file.flush()
@@ -151,12 +153,12 @@ class DemoPlayer:
 
         Raises: TimedOut if there is no leader.
         """
-        for _ in ticks(OUTPUT_TIMEOUT):
-            command = Command("votesync status --json", self._directory).finish()
-            rows = list(json_objects(command.output.splitlines()))
+        for _ in poll_for(OUTPUT_TIMEOUT):
+            command = RunningCommand("votesync status --json", self._directory).finish()
+            rows = list(parse_json_lines(command.output.splitlines()))
             leaders = [row["node"] for row in rows if row.get("role") == "leader" and row.get("healthy")]
             if len(leaders) == 1:
-                return {role: (leaders[0] + offset) % len(rows) for offset, role in enumerate(DEMO_SEATS)}
+                return {role: (leaders[0] + offset) % len(rows) for offset, role in enumerate(DEMO_ROLES)}
         raise TimedOut("The nodes have elected no leader.", "Is this machine very busy? Try again.")
 
     def _await_enter(self) -> None:
@@ -171,7 +173,7 @@ class DemoPlayer:
 
     def _print(self, *lines: str, style: str = "", end: str = "\n") -> None:
         if not self._silent:
-            self._console.file.write("\n".join(painted(self._console, line, style) if line else "" for line in lines) + end)
+            self._console.file.write("\n".join(colorize(self._console, line, style) if line else "" for line in lines) + end)
             self._console.file.flush()
 
 
@@ -181,7 +183,7 @@ def _step_failed_error(step: DemoStep, code: int) -> CommandFailed:
     return error
 
 
-def shown(command: str) -> list[str]:
+def format_command(command: str) -> list[str]:
     """Format a command after a prompt, wrapped with backslashes so that it can be pasted."""
     # No-break spaces keep quoted strings, and options with their values, on one line.
     protected = re.sub(r'"[^"]*"|--\S+ [^-]', lambda part: part[0].replace(" ", "\xa0"), f"$ {command}")

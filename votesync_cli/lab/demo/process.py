@@ -24,13 +24,13 @@ if not shutil.which("grep"):
     _MODULES["grep"] = "votesync_cli.lab.demo.grep"
 
 
-class Command:
-    """A running command, which Ctrl-C does not reach. `output` has no colors; `code` is None until all of it was read."""
+class RunningCommand:
+    """A running command, which Ctrl-C does not reach. `output` has no colors; `exit_code` is None until all of it was read."""
 
     def __init__(self, line: str, directory: Path) -> None:
         program, *self._arguments = shlex.split(line)
         self.output = ""
-        self.code: int | None = None
+        self.exit_code: int | None = None
         self._lines = queue.SimpleQueue[str]()
         source, sink = _open_terminal() if platform.IS_POSIX and sys.stdout.isatty() else os.pipe()
         executable = [sys.executable, "-P", "-m", _MODULES[program]] if program in _MODULES else [program]
@@ -54,23 +54,23 @@ class Command:
                 self._lines.put(line)
         self._lines.put("")
 
-    def lines(self, wait: float) -> str:
+    def read_lines(self, wait: float) -> str:
         """Return the new lines, with their colors. If there are none, wait up to `wait` seconds for one."""
         text = ""
         with contextlib.suppress(queue.Empty):
             while line := self._lines.get(timeout=0 if text else wait):
                 text += line
-            self.code = self._process.wait()
+            self.exit_code = self._process.wait()
         self.output += _COLORS.sub("", text)
         return text
 
-    def finish(self) -> Command:
+    def finish(self) -> RunningCommand:
         """Wait until it has ended."""
-        while self.code is None:
-            self.lines(0.1)
+        while self.exit_code is None:
+            self.read_lines(0.1)
         return self
 
-    def end(self) -> None:
+    def interrupt(self) -> None:
         """Interrupt the command if it is running, and wait for it. Windows cannot interrupt, so there only `tail` is killed."""
         if platform.IS_POSIX:
             self._process.send_signal(signal.SIGINT)
@@ -79,7 +79,7 @@ class Command:
         with contextlib.suppress(subprocess.TimeoutExpired):
             self._process.wait(STOP_TIMEOUT)
         self._process.kill()
-        self.code = self._process.wait()
+        self.exit_code = self._process.wait()
 
 
 def _open_terminal() -> tuple[int, int]:

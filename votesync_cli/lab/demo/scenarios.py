@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from string import Template
 
-DEMO_SEATS = ("leader", "second", "third")  # the node that leads when a scenario begins, and the two after it
+DEMO_ROLES = ("leader", "second", "third")  # the node that leads when a scenario begins, and the two after it
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,21 +24,21 @@ class DemoStep:
     runs the commands in `afterwards`. Of a long output, the tour shows only the lines that contain `only`.
     """
 
-    words: str
+    narration: str
     command: str
-    look: str
-    shows: str
+    expectation: str
+    expected_pattern: str
     live: bool = False
-    code: int = 0
+    exit_code: int = 0
     afterwards: str = ""
     only: str = ""
 
-    def seated(self, roles: Mapping[str, int]) -> DemoStep:
+    def with_node_ids(self, roles: Mapping[str, int]) -> DemoStep:
         """Return this step with node ids in place of `$leader`, `$second` and `$third`."""
-        words = Template(self.words).substitute(roles)
+        words = Template(self.narration).substitute(roles)
         command = Template(self.command).substitute(roles)
-        look = Template(self.look).substitute(roles)
-        return DemoStep(words, command, look, self.shows, self.live, self.code)
+        look = Template(self.expectation).substitute(roles)
+        return DemoStep(words, command, look, self.expected_pattern, self.live, self.exit_code)
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,11 +57,11 @@ class Demo:
         if not is_up:
             steps.append(start_step(engine, self.messages, fresh=fresh))
         elif has_load:
-            steps.append(RESUME)
+            steps.append(RESUME_STEP)
         steps += self.steps
         if has_load:
-            steps.append(STOP)
-        steps.append(PROOF)
+            steps.append(STOP_STEP)
+        steps.append(VERIFY_STEP)
         return tuple(steps)
 
 
@@ -77,11 +77,13 @@ def start_step(engine: str, messages: int, *, fresh: bool = False) -> DemoStep:
     )
 
 
-RESUME = DemoStep("The clients send again.", "votesync start clients", "the same five nodes keep running.", r"Started client")
-STOP = DemoStep(
+RESUME_STEP = DemoStep(
+    "The clients send again.", "votesync start clients", "the same five nodes keep running.", r"Started client"
+)
+STOP_STEP = DemoStep(
     "The clients stop, so the file no longer changes.", "votesync stop clients", "the nodes keep running.", r"Stopped client"
 )
-PROOF = DemoStep(
+VERIFY_STEP = DemoStep(
     "Now the proof: check the file against what the clients sent, how the nodes voted, and their journals.",
     "votesync verify",
     "PASS for every rule. One lost, duplicated or invented message would be a FAIL.",
@@ -149,7 +151,7 @@ DEMOS: Mapping[str, Demo] = {
                 'votesync send --node $leader --no-failover --timeout 5 "From the smaller side"',
                 "no_quorum. Two of five are not a majority, so they cannot decide anything.",
                 r"no_quorum",
-                code=1,
+                exit_code=1,
             ),
             DemoStep(
                 "Another client sends one to the larger side.",
@@ -229,7 +231,7 @@ DEMOS: Mapping[str, Demo] = {
                 "no_quorum. The other three might be running behind a broken cable and decide something else,"
                 " so two nodes must not decide alone.",
                 r"no_quorum",
-                code=1,
+                exit_code=1,
             ),
             DemoStep(
                 "The three come back, and read their journals.",

@@ -17,20 +17,20 @@ import typer
 
 from node_runtime import platform
 from votesync_cli import completions
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.choice import connect_docker
 from votesync_cli.errors import Interrupted, VotesyncError
 from votesync_cli.flags import check_known
 from votesync_cli.lab.demo.scenarios import DEMOS
-from votesync_cli.progress import say
-from votesync_cli.project.services import OUTPUT
+from votesync_cli.progress import print_progress
+from votesync_cli.project.services import OUTPUT_FILE
 from votesync_cli.project.spec import DEFAULT_BASE_IMAGE
-from votesync_cli.result import Answer, Table
+from votesync_cli.result import CommandResult, Table
 
 NamesArgument = Annotated[
     list[str] | None,
     typer.Argument(
-        metavar="[SCENARIO]...", help="Scenarios to play; default: list them.", autocompletion=completions.listed(*DEMOS)
+        metavar="[SCENARIO]...", help="Scenarios to play; default: list them.", autocompletion=completions.from_choices(*DEMOS)
     ),
 ]
 AutoOption = Annotated[bool, typer.Option("--auto", help="Do not wait for Enter between the steps.")]
@@ -40,7 +40,9 @@ DirectoryOption = Annotated[
 ]
 
 
-def demo(common: Common, names: NamesArgument = None, auto: AutoOption = False, directory: DirectoryOption = None) -> Answer:
+def demo(
+    common: GlobalOptions, names: NamesArgument = None, auto: AutoOption = False, directory: DirectoryOption = None
+) -> CommandResult:
     """Show a vote, a dead leader or a split brain to a class, step by step, on a real cluster that is removed at the end.
 
     Each step says what is about to happen, and which command does it. Press Enter to run it. The cluster runs as local
@@ -54,16 +56,16 @@ def demo(common: Common, names: NamesArgument = None, auto: AutoOption = False, 
     if not names:
         rows = [{"scenario": name, "summary": scenario.summary} for name, scenario in DEMOS.items()]
         table = Table(("scenario", "what it shows"), tuple((row["scenario"], row["summary"]) for row in rows))
-        return Answer((table, "", "Play one: votesync demo dead-leader"), rows)
+        return CommandResult((table, "", "Play one: votesync demo dead-leader"), rows)
     check_known("scenario", names, DEMOS)
     rows_played = _play(common, list(dict.fromkeys(names)), auto=auto, kept=directory)
     next_command = _next_command(names[-1], common.engine)
     if directory is None:
-        return Answer((f"Next: {next_command}",), rows_played)
-    return Answer(_describe_kept_directory(directory.resolve(), next_command), rows_played)
+        return CommandResult((f"Next: {next_command}",), rows_played)
+    return CommandResult(_describe_kept_directory(directory.resolve(), next_command), rows_played)
 
 
-def _play(common: Common, names: Sequence[str], *, auto: bool, kept: Path | None) -> list[dict[str, object]]:
+def _play(common: GlobalOptions, names: Sequence[str], *, auto: bool, kept: Path | None) -> list[dict[str, object]]:
     """Play scenarios in the directory `kept`, or in a temporary one. Return a row for each step.
 
     Raises: VotesyncError if a step fails; Interrupted. In both cases the cluster has been removed.
@@ -73,7 +75,7 @@ def _play(common: Common, names: Sequence[str], *, auto: bool, kept: Path | None
     _prepare_environment(common)
     # Closing the terminal ends the demo like Ctrl-C. SIGINT is set too, since a shell ignores it for background
     # jobs.
-    for number in platform.ENDINGS:
+    for number in platform.STOP_SIGNALS:
         signal.signal(number, signal.default_int_handler)
     engine = _choose_engine(common)
     with contextlib.ExitStack() as stack:
@@ -88,11 +90,11 @@ def _play(common: Common, names: Sequence[str], *, auto: bool, kept: Path | None
             raise Interrupted("The demo was ended, and its cluster is removed.", "") from None
         finally:
             if player.is_up or kept is None:
-                player.down(shown=kept is not None)
+                player.down(show_output=kept is not None)
         return player.rows
 
 
-def _prepare_environment(common: Common) -> None:
+def _prepare_environment(common: GlobalOptions) -> None:
     """Set the environment for the demo's commands: pass on the output options, and drop any other project's name."""
     os.environ.pop("COMPOSE_PROJECT_NAME", None)
     if common.plain:
@@ -101,7 +103,7 @@ def _prepare_environment(common: Common) -> None:
         os.environ["NO_COLOR"] = "1"
 
 
-def _choose_engine(common: Common) -> str:
+def _choose_engine(common: GlobalOptions) -> str:
     """Return the engine to play on. `auto` means docker if that can start at once, without pulling an image."""
     if not platform.IS_POSIX and common.engine in {None, "auto"}:
         return "docker"
@@ -115,7 +117,7 @@ def _choose_engine(common: Common) -> str:
         reason = f"The image {base} is not on this machine (docker pull {base})."
     except VotesyncError as error:
         reason = error.message
-    say(f"Using local processes instead of Docker: {reason}")
+    print_progress(f"Using local processes instead of Docker: {reason}")
     return "local"
 
 
@@ -133,7 +135,7 @@ def _describe_kept_directory(directory: Path, next_command: str) -> tuple[str, .
     is_on_path = not platform.IS_POSIX or shutil.which("votesync") == str(program)
     lines = []
     if directory != Path.cwd():
-        lines.append(f"cd {platform.quoted(str(directory))}")
+        lines.append(f"cd {platform.shell_quote(str(directory))}")
     if not is_on_path:
         lines.append(f"export PATH={shlex.quote(str(program.parent))}:$PATH")
     lines += [
@@ -142,4 +144,4 @@ def _describe_kept_directory(directory: Path, next_command: str) -> tuple[str, .
         "votesync top                             # watch it all on one screen, and break something",
         f"{next_command:<40} # the next scenario",
     ]
-    return "", f"The result is {directory / 'shared_data' / OUTPUT}", "Try next:", *(f"  {line}" for line in lines)
+    return "", f"The result is {directory / 'shared_data' / OUTPUT_FILE}", "Try next:", *(f"  {line}" for line in lines)

@@ -10,21 +10,23 @@ from typing import Any
 from xml.etree import ElementTree as Xml
 
 from votesync_cli.lab.grade.judge import Grade, PromiseGrade
-from votesync_cli.lab.grade.promises import DOUBLE, MINORITY, PROMISES, SUITE_NAMES, TIME, WRITER
+from votesync_cli.lab.grade.promises import MINORITY, NO_DUPLICATE, ONE_WRITER, PROMISES, REAL_TIME, SUITE_NAMES
 from votesync_cli.lab.grade.scenarios import SCENARIOS
-from votesync_cli.lab.grade.setup import DEFAULT_NODES, DEFAULT_TIMEOUT, Setup
-from votesync_cli.lab.grade.story import FailureStory
-from votesync_cli.result import File, Part, Quote, Table, plural
-from votesync_cli.verify.findings import names as list_of
+from votesync_cli.lab.grade.setup import DEFAULT_NODES, DEFAULT_TIMEOUT, GradeSetup
+from votesync_cli.lab.grade.story import FailureReport
+from votesync_cli.result import FileContent, PagePart, Quote, Table, plural
+from votesync_cli.verify.findings import join_names as list_of
 
 CONTRACT = "contract"  # the name of the check that precedes the scenarios
 CONTRACT_TITLE = "The node keeps the contract"
-SILENT_NODES = "The nodes never exchanged a message over the addresses in PEERS, so their coordination was not tested."
-TEXT_PROTOCOL = "The node speaks the text protocol, so each client stayed with its own node and never sent a message twice."
+SILENT_NODES_NOTE = "The nodes never exchanged a message over the addresses in PEERS, so their coordination was not tested."
+TEXT_PROTOCOL_NOTE = (
+    "The node speaks the text protocol, so each client stayed with its own node and never sent a message twice."
+)
 
 
 @dataclass(frozen=True, slots=True)
-class Played:
+class ScenarioResult:
     """One run of a scenario with its findings.
 
     `is_stuck`: it waited so long that the scenario is not played again. `messages` is how many messages the clients
@@ -39,16 +41,16 @@ class Played:
     is_stuck: bool = False
     messages: int = 0
     peer_messages: int | None = None
-    breaches: tuple[FailureStory, ...] = ()
+    breaches: tuple[FailureReport, ...] = ()
     notes: tuple[str, ...] = ()
     run: Path | None = None
 
     @property
-    def broken(self) -> dict[str, FailureStory]:
+    def broken(self) -> dict[str, FailureReport]:
         """The promises that it broke, each with its counterexample."""
-        return {finding.promise: finding.shown for finding in self.findings if finding.shown is not None}
+        return {finding.promise: finding.counterexample for finding in self.findings if finding.counterexample is not None}
 
-    def of(self, promise: str) -> PromiseGrade:
+    def finding_for(self, promise: str) -> PromiseGrade:
         """Return the finding for a promise."""
         return next(finding for finding in self.findings if finding.promise == promise)
 
@@ -58,30 +60,30 @@ class CardRow:
     """A promise over all runs: the runs that exercised it, and those that broke it."""
 
     promise: str
-    exercised: tuple[Played, ...]
-    broken: tuple[Played, ...]
+    exercised: tuple[ScenarioResult, ...]
+    broken: tuple[ScenarioResult, ...]
 
     @property
     def grade(self) -> Grade:
         """Broken if any run broke it; otherwise kept if any run exercised it."""
         if self.broken:
             return Grade.BROKEN
-        return Grade.KEPT if self.exercised else Grade.UNTRIED
+        return Grade.KEPT if self.exercised else Grade.NOT_EXERCISED
 
     @property
-    def smallest(self) -> Played:
+    def smallest(self) -> ScenarioResult:
         """The run to show: the one with the fewest messages, of the simplest scenario that broke the promise."""
         order = [CONTRACT, *SCENARIOS]
         return min(self.broken, key=lambda played: (order.index(played.scenario), played.messages, played.seed))
 
 
 @dataclass(frozen=True, slots=True)
-class Card:
+class ScoreCard:
     """The result of `grade`. `breaches` and `notes` are what the contract check has found."""
 
-    setup: Setup
-    played: tuple[Played, ...]
-    breaches: tuple[FailureStory, ...] = ()
+    setup: GradeSetup
+    played: tuple[ScenarioResult, ...]
+    breaches: tuple[FailureReport, ...] = ()
     notes: tuple[str, ...] = ()
 
     @property
@@ -90,7 +92,7 @@ class Card:
         return tuple(_build_row(promise, self.played) for promise in PROMISES)
 
     @property
-    def contract_breaches(self) -> tuple[FailureStory, ...]:
+    def contract_breaches(self) -> tuple[FailureReport, ...]:
         """The breaches that the contract check found, or else those of the first run that has any."""
         return self.breaches or next((played.breaches for played in self.played if played.breaches), ())
 
@@ -111,9 +113,9 @@ class Card:
         for played in self.played:
             notes += played.notes
         if self.setup.protocol == "text" and not self.is_unplayable:
-            notes.append(TEXT_PROTOCOL)
+            notes.append(TEXT_PROTOCOL_NOTE)
         if self.are_nodes_silent:
-            notes.append(SILENT_NODES)
+            notes.append(SILENT_NODES_NOTE)
         return list(dict.fromkeys(notes))
 
     @property
@@ -127,13 +129,13 @@ class Card:
     # --- text output ---
 
     @property
-    def page(self) -> tuple[Part, ...]:
+    def page(self) -> tuple[PagePart, ...]:
         """The table, the breaches of the contract, the smallest counterexample of each broken promise, and the summary."""
         contract = [part for breach in self.contract_breaches for part in _story_parts(CONTRACT_TITLE, breach)]
         if self.is_unplayable:
             return (*contract, *_describe_recorded_check(self.played[0], self.breaches[0]), "", self.sentence)
         cells = tuple((PROMISES[row.promise], str(row.grade), self._detail(row)) for row in self.rows)
-        broken: list[Part] = []
+        broken: list[PagePart] = []
         for row in self.rows:
             if row.broken:
                 broken += self._counterexample(row)
@@ -149,27 +151,27 @@ class Card:
             return f"by {list_of(names)}"
         if names:
             return f"in {plural(len(names), 'scenario')}"
-        if row.promise == WRITER and self.setup.command is not None:
+        if row.promise == ONE_WRITER and self.setup.command is not None:
             return "needs ENTER and LEAVE lines of two nodes (docs/reference/node-contract.md)"
-        if row.promise in (DOUBLE, TIME) and self.setup.protocol == "text":
+        if row.promise in (NO_DUPLICATE, REAL_TIME) and self.setup.protocol == "text":
             return "the text protocol cannot show it"
         if row.promise == MINORITY and self.are_nodes_silent:
             return "the nodes never talked"
         return ""
 
-    def _counterexample(self, row: CardRow) -> Iterator[Part]:
+    def _counterexample(self, row: CardRow) -> Iterator[PagePart]:
         played = row.smallest
         story = played.broken[row.promise]
         yield from _story_parts(PROMISES[row.promise], story)
         yield f"Scenario {played.scenario}: {SCENARIOS[played.scenario].summary}"
-        commands = [self.again(played), *_inspection_commands(played, story)]
+        commands = [self.repeat_command(played), *_inspection_commands(played, story)]
         if len(commands) == 1:
             yield "To repeat it:"
         else:
             yield "To repeat it, and to inspect the recorded run:"
-        yield from (File(f"  {command}") for command in commands)  # never wrapped, so that they can be pasted
+        yield from (FileContent(f"  {command}") for command in commands)  # never wrapped, so that they can be pasted
 
-    def again(self, played: Played) -> str:
+    def repeat_command(self, played: ScenarioResult) -> str:
         """Return the command that repeats one run."""
         setup = self.setup
         words = ["votesync", "grade"]
@@ -196,8 +198,8 @@ class Card:
         grades = [row.grade for row in self.rows]
         kept = plural(grades.count(Grade.KEPT), "promise")
         clauses = [f"{name} keeps {kept} and breaks {grades.count(Grade.BROKEN) or 'none'}"]
-        if Grade.UNTRIED in grades:
-            clauses.append(f"{grades.count(Grade.UNTRIED)} not exercised")
+        if Grade.NOT_EXERCISED in grades:
+            clauses.append(f"{grades.count(Grade.NOT_EXERCISED)} not exercised")
         if self.contract_breaches:
             clauses.append("it does not keep the contract")
         if self.are_nodes_silent:
@@ -214,13 +216,13 @@ class Card:
                     "scenario": played.scenario,
                     "seed": played.seed,
                     "promise": finding.promise,
-                    "grade": finding.grade.word,
+                    "grade": finding.grade.json_value,
                 }
-                if finding.shown is not None:
-                    line["counterexample"] = finding.shown.to_json()
+                if finding.counterexample is not None:
+                    line["counterexample"] = finding.counterexample.to_json()
                 yield line
         for row in self.rows:
-            line = {"promise": row.promise, "means": PROMISES[row.promise], "grade": row.grade.word}
+            line = {"promise": row.promise, "means": PROMISES[row.promise], "grade": row.grade.json_value}
             if row.broken and row.smallest.run is not None:
                 line["run"] = str(row.smallest.run)
             yield line
@@ -233,7 +235,7 @@ class Card:
             "sentence": self.sentence,
         }
 
-    def junit(self) -> str:
+    def to_junit(self) -> str:
         """Return JUnit XML: a suite for each promise, and a test for each scenario. What was not exercised is skipped."""
         root = Xml.Element("testsuites", name="votesync grade")
         for promise, title in SUITE_NAMES.items():
@@ -256,34 +258,34 @@ class Card:
         seconds = sum(played.seconds for played in runs)
         case = Xml.SubElement(suite, "testcase", classname=promise, name=name, time=f"{seconds:.3f}")
         if row.broken:
-            _add_failure(case, row.smallest.broken[promise], self.again(row.smallest))
+            _add_failure(case, row.smallest.broken[promise], self.repeat_command(row.smallest))
         elif not row.exercised:
             Xml.SubElement(case, "skipped", message="not exercised")
 
 
-def _build_row(promise: str, runs: tuple[Played, ...]) -> CardRow:
-    exercised = tuple(played for played in runs if played.of(promise).grade is not Grade.UNTRIED)
-    broken = tuple(played for played in exercised if played.of(promise).grade is Grade.BROKEN)
+def _build_row(promise: str, runs: tuple[ScenarioResult, ...]) -> CardRow:
+    exercised = tuple(played for played in runs if played.finding_for(promise).grade is not Grade.NOT_EXERCISED)
+    broken = tuple(played for played in exercised if played.finding_for(promise).grade is Grade.BROKEN)
     return CardRow(promise, exercised, broken)
 
 
-def _story_parts(title: str, story: FailureStory) -> Iterator[Part]:
+def _story_parts(title: str, story: FailureReport) -> Iterator[PagePart]:
     yield f"\n{title}? No: {story.what.removesuffix('.')}."
     yield Quote(story.lines)
     if story.hint:
         yield f"Hint: {story.hint}"
 
 
-def _describe_recorded_check(played: Played, story: FailureStory) -> Iterator[Part]:
+def _describe_recorded_check(played: ScenarioResult, story: FailureReport) -> Iterator[PagePart]:
     if played.run is not None:
         yield f"The nodes' full output is in {played.run / 'votes'}."
     commands = _inspection_commands(played, story)
     if commands:
         yield "To inspect the recorded run:"
-        yield from (File(f"  {command}") for command in commands)
+        yield from (FileContent(f"  {command}") for command in commands)
 
 
-def _inspection_commands(played: Played, story: FailureStory) -> list[str]:
+def _inspection_commands(played: ScenarioResult, story: FailureReport) -> list[str]:
     if played.run is None or not played.messages:
         return []
     commands = ["timeline"]
@@ -293,7 +295,7 @@ def _inspection_commands(played: Played, story: FailureStory) -> list[str]:
     return [f"votesync {command} --run {played.run.name}" for command in commands]
 
 
-def _add_failure(case: Xml.Element, story: FailureStory, command: str) -> None:
+def _add_failure(case: Xml.Element, story: FailureReport, command: str) -> None:
     failure = Xml.SubElement(case, "failure", message=story.what)
     quoted = [f"{kind}: {text}" for kind, text in story.lines]
     failure.text = "\n".join(filter(None, [*quoted, story.hint, command]))

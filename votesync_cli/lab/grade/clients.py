@@ -15,12 +15,12 @@ from node_runtime.protocol.blocks import native_body
 from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.text_lines import COMMITTED, SLEEP, split_reply, text_request
-from votesync_cli.jsonlines import json_object
+from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.lab.grade.connection import TICK, NodeConnection
 from votesync_cli.lab.grade.contract_rules import is_acknowledgement, last_seq_of
-from votesync_cli.lab.grade.reader import FileReader
+from votesync_cli.lab.grade.reader import FileWatcher
 from votesync_cli.lab.grade.trial import Reply, TrialMessage, WrongLastSeq
-from votesync_cli.votes.node_output import printable
+from votesync_cli.votes.node_output import escape_for_terminal
 
 RETRY_DELAY = 0.02  # seconds before a client retries after an immediate failure
 SLEEP_DELAY = 0.05  # seconds that it waits after `sleep`
@@ -29,7 +29,7 @@ SLEEP_DELAY = 0.05  # seconds that it waits after `sleep`
 class TrialClient(ABC):
     """A client with one session. The first of `nodes` is its home node."""
 
-    def __init__(self, connections: Mapping[int, NodeConnection], history: History, reader: FileReader) -> None:
+    def __init__(self, connections: Mapping[int, NodeConnection], history: History, reader: FileWatcher) -> None:
         self.messages: list[TrialMessage] = []
         self.nodes = list(connections)
         self.wrong_last_seqs: list[WrongLastSeq] = []
@@ -46,7 +46,7 @@ class TrialClient(ABC):
         self.messages.append(TrialMessage(self._history.session, seq, stamp, str(seq) if text is None else text))
         return self.messages[-1]
 
-    def go_home(self) -> None:
+    def reset_to_home_node(self) -> None:
         """Send to the home node first again."""
         self._current = 0
 
@@ -84,7 +84,7 @@ class TrialClient(ABC):
                 self._history.resend(message.seq, message.seq, node, mono)
             else:
                 self._history.invoke(message.seq, message.time, message.text, node, mono)
-            self._history.barrier()
+            self._history.flush_before_send()
             message.sent.append((mono, node))
 
     def _record_acknowledged(self, message: TrialMessage, node: int) -> None:
@@ -98,7 +98,7 @@ class TrialClient(ABC):
 
     @staticmethod
     def _record_reply(message: TrialMessage, node: int, reply: bytes, suffix: str = "") -> None:
-        message.replies.append(Reply(now_mono(), node, printable(reply.decode(errors="backslashreplace")) + suffix))
+        message.replies.append(Reply(now_mono(), node, escape_for_terminal(reply.decode(errors="backslashreplace")) + suffix))
 
     @staticmethod
     def _record_silence(message: TrialMessage, node: int, what: str) -> None:
@@ -115,7 +115,7 @@ class JsonClient(TrialClient):
     """Speaks JSON Lines. With `failover_after`, it tries the next node after an error or that many seconds of silence."""
 
     def __init__(
-        self, addresses: Mapping[int, Address], history: History, reader: FileReader, failover_after: float | None
+        self, addresses: Mapping[int, Address], history: History, reader: FileWatcher, failover_after: float | None
     ) -> None:
         super().__init__({node: NodeConnection(address) for node, address in addresses.items()}, history, reader)
         self._failover_after = failover_after
@@ -199,7 +199,7 @@ class JsonClient(TrialClient):
         last_seq = last_seq_of(line)
         if last_seq is None:
             self._record_reply(message, node, line, " to `hello`")
-            message.is_rejected = json_object(line).get("retry") is not True
+            message.is_rejected = parse_json_object(line).get("retry") is not True
             return False
         if last_seq < min_last_seq:
             self.wrong_last_seqs.append(WrongLastSeq(node, message.session, line, min_last_seq))
@@ -207,7 +207,7 @@ class JsonClient(TrialClient):
 
     def _judge_reply(self, message: TrialMessage, node: int, line: bytes) -> bool | None:
         """Return True for the acknowledgement, False for another answer, and None for a late one to an earlier message."""
-        reply = json_object(line)
+        reply = parse_json_object(line)
         if is_acknowledgement(reply, message.session, message.seq):
             self._record_acknowledged(message, node)
             return True
@@ -224,7 +224,7 @@ class TextClient(TrialClient):
     The protocol has no sequence numbers, so a message whose connection broke is abandoned instead of being sent again.
     """
 
-    def __init__(self, node: int, address: Address, history: History, reader: FileReader) -> None:
+    def __init__(self, node: int, address: Address, history: History, reader: FileWatcher) -> None:
         self._connection = NodeConnection(address, split_reply)
         self._awaited: TrialMessage | None = None  # was sent, and its reply has not been read
         super().__init__({node: self._connection}, history, reader)

@@ -13,7 +13,7 @@ from node_runtime import platform
 from node_runtime.protocol.config import Address
 
 TICK = 0.05  # seconds; how often a waiting client checks its deadline
-SEND_LIMIT = 2.0  # seconds to connect or to send
+SEND_TIMEOUT = 2.0  # seconds to connect or to send
 MAX_REPLY = 1 << 20  # bytes; a longer incomplete reply is treated as complete
 
 Splitter = Callable[[bytes], tuple[bytes, bytes] | None]  # the first reply and the rest, or None if it is not complete
@@ -42,14 +42,14 @@ class NodeConnection:
     def connect(self) -> socket.socket:
         """Connect, unless it is connected. Raises: OSError."""
         if self._socket is None:
-            self._socket = socket.create_connection((self._address.host, self._address.port), timeout=SEND_LIMIT)
+            self._socket = socket.create_connection((self._address.host, self._address.port), timeout=SEND_TIMEOUT)
             self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return self._socket
 
     def send(self, data: bytes) -> None:
         """Send these bytes. Raises: OSError."""
         connected = self.connect()
-        connected.settimeout(SEND_LIMIT)
+        connected.settimeout(SEND_TIMEOUT)
         connected.sendall(data)
 
     def read_reply(self, until: float | None, halt: threading.Event) -> bytes | None:

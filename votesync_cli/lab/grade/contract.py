@@ -13,18 +13,18 @@ from node_runtime.client.history import History, now_mono
 from node_runtime.protocol.blocks import SEPARATOR, native_body
 from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.protocol.text_lines import COMMITTED, SLEEP, split_reply, text_request
-from votesync_cli.engines.polling import ticks
-from votesync_cli.jsonlines import json_object
+from votesync_cli.engines.polling import poll_for
+from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.lab.grade import contract_rules as rules
 from votesync_cli.lab.grade.connection import NodeConnection, split_line
 from votesync_cli.lab.grade.contract_rules import Breach, Exchange
-from votesync_cli.lab.grade.reader import FileReader
+from votesync_cli.lab.grade.reader import FileWatcher
 from votesync_cli.lab.grade.recorded import RunStore
-from votesync_cli.lab.grade.setup import Setup
+from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.stage import TrialCluster
 from votesync_cli.lab.grade.trial import TrialMessage, WrongLastSeq
 from votesync_cli.lab.grade.waiting import Deadline, await_clients
-from votesync_cli.progress import say
+from votesync_cli.progress import print_progress
 from votesync_cli.votes.node_output import describe_failure
 
 STEP = 0.3  # seconds to wait for one node before looking at the others
@@ -33,13 +33,13 @@ FIRST_TIME = 368186  # the timestamp of the first message
 
 
 @dataclass(frozen=True, slots=True)
-class Checked:
+class ContractResult:
     """The result of the check: `setup` with the node's protocol and timing, and its breaches of the contract.
 
     If no scenario can be played, `run` is the directory of the recorded check, and `messages` how many it had sent.
     """
 
-    setup: Setup
+    setup: GradeSetup
     breaches: tuple[Breach, ...] = ()
     notes: tuple[str, ...] = ()
     run: Path | None = None
@@ -59,7 +59,7 @@ class _Unplayable(Exception):
         self.breach = breach
 
 
-def check_contract(setup: Setup, runs: RunStore) -> Checked:
+def check_contract(setup: GradeSetup, runs: RunStore) -> ContractResult:
     """Start a cluster, send one message to each node, and check the answers and the file. Raises: VotesyncError."""
     with _open_probe(setup) as probe:
         try:
@@ -75,7 +75,7 @@ def check_contract(setup: Setup, runs: RunStore) -> Checked:
             return probe.record(unplayable.breach, runs)
 
 
-def _check_text(setup: Setup, runs: RunStore) -> Checked | None:
+def _check_text(setup: GradeSetup, runs: RunStore) -> ContractResult | None:
     """Check the contract in the text protocol, on a cluster that has seen no JSON. Return None if the nodes do not speak it."""
     with _open_probe(replace(setup, protocol="text")) as probe:
         try:
@@ -93,7 +93,7 @@ def _check_text(setup: Setup, runs: RunStore) -> Checked | None:
 
 
 @contextlib.contextmanager
-def _open_probe(setup: Setup) -> Iterator[_Probe]:
+def _open_probe(setup: GradeSetup) -> Iterator[_Probe]:
     trial_cluster = TrialCluster(setup)
     probe = _Probe(setup, trial_cluster)
     try:
@@ -106,12 +106,12 @@ def _open_probe(setup: Setup) -> Iterator[_Probe]:
 class _Probe:
     """Talks to a new cluster, over one connection per node, since many text-protocol nodes accept no second one."""
 
-    def __init__(self, setup: Setup, trial_cluster: TrialCluster) -> None:
+    def __init__(self, setup: GradeSetup, trial_cluster: TrialCluster) -> None:
         self.setup = setup
         self._trial_cluster = trial_cluster
         self._started = time.monotonic()
         self._never_set = threading.Event()
-        self._reader = FileReader(trial_cluster.output)
+        self._reader = FileWatcher(trial_cluster.output)
         split = split_reply if setup.protocol == "text" else split_line
         self._connections = {node: NodeConnection(address, split) for node, address in trial_cluster.addresses.items()}
         self._messages = {node: TrialMessage(f"c{node}", 1, FIRST_TIME + node, "1") for node in trial_cluster.addresses}
@@ -123,7 +123,7 @@ class _Probe:
         for connection in self._connections.values():
             connection.close()
 
-    def record(self, breach: Breach, runs: RunStore) -> Checked:
+    def record(self, breach: Breach, runs: RunStore) -> ContractResult:
         """End the check at this breach, and record its run with the nodes' output."""
         for append in self._appends:
             self._write_history(append)
@@ -133,7 +133,7 @@ class _Probe:
             story = replace(breach.story, moment=message.began, subject=f"{message.session}:{message.seq}")
             breach = replace(breach, story=story)
         run = runs.record(self._trial_cluster.cluster, None, {breach.promise: breach.story})
-        return Checked(self.setup, (breach,), run=run, messages=len(self._appends))
+        return ContractResult(self.setup, (breach,), run=run, messages=len(self._appends))
 
     def _write_history(self, append: Exchange) -> None:
         message = self._messages[append.node]
@@ -236,13 +236,13 @@ class _Probe:
                 deadline.shorten(ERROR_GRACE)
             elif exchange.seconds > 3 and not has_announced:
                 has_announced = True
-                say(f"Waiting for node {exchange.node} to answer {exchange.name} …")
+                print_progress(f"Waiting for node {exchange.node} to answer {exchange.name} …")
 
     def _is_as_expected(self, exchange: Exchange) -> bool:
         if exchange.reply is None or isinstance(exchange.expected, bytes):
             return exchange.reply == exchange.expected
         if "last_seq" not in exchange.expected:
-            return rules.is_acknowledgement(json_object(exchange.reply), exchange.expected["session"], 1)
+            return rules.is_acknowledgement(parse_json_object(exchange.reply), exchange.expected["session"], 1)
         last_seq = rules.last_seq_of(exchange.reply)
         if last_seq not in (None, exchange.expected["last_seq"]):
             wrong = WrongLastSeq(exchange.node, exchange.expected["session"], exchange.reply, exchange.expected["last_seq"])
@@ -251,7 +251,7 @@ class _Probe:
 
     # --- the file ---
 
-    def check_writing(self) -> Checked:
+    def check_writing(self) -> ContractResult:
         """Have each node write a message, and check the file and `last_seq` afterwards."""
         appends = self.send_messages()
         self.require_answers(appends)
@@ -265,7 +265,7 @@ class _Probe:
             breaches += [rules.judge_last_seq(wrong) for wrong in self._wrong_last_seqs[:1]]
             notes += self._check_unknown_request()
         measured = replace(self.setup, startup=startup, answer_time=min(append.seconds for append in appends))
-        return Checked(measured, tuple(filter(None, breaches)), tuple(notes))
+        return ContractResult(measured, tuple(filter(None, breaches)), tuple(notes))
 
     def _require_blocks(self) -> None:
         messages = list(self._messages.values())
@@ -303,10 +303,10 @@ class _Probe:
 
     def _wait(self, condition: Callable[[], bool], seconds: float) -> None:
         deadline = Deadline(seconds, self._trial_cluster.lag)
-        for _ in ticks(float("inf"), 0.02):
+        for _ in poll_for(float("inf"), 0.02):
             if condition() or deadline.has_passed():
                 return
 
 
 def _asks_for_retry(reply: bytes | None) -> bool:
-    return reply is not None and (reply == SLEEP or json_object(reply).get("retry") is True)
+    return reply is not None and (reply == SLEEP or parse_json_object(reply).get("retry") is True)

@@ -11,11 +11,11 @@ from typing import Any
 from node_runtime.protocol.block_parser import BODY_PREFIX, BODY_START, HEADER_PREFIX
 from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.client_lines import hello_request
-from votesync_cli.jsonlines import json_object
-from votesync_cli.lab.grade.promises import ANSWERED, LOSS, ORDER
-from votesync_cli.lab.grade.story import FailureStory
+from votesync_cli.jsonlines import parse_json_object
+from votesync_cli.lab.grade.promises import ANSWERED, NO_LOSS, ORDER
+from votesync_cli.lab.grade.story import FailureReport
 from votesync_cli.lab.grade.trial import TrialMessage, WrongLastSeq
-from votesync_cli.votes.node_output import NodeOutput, QuotedLine, describe_failure, printable, quote_output
+from votesync_cli.votes.node_output import NodeOutput, QuotedLine, describe_failure, escape_for_terminal, quote_output
 
 SHOWN_LINES = 4  # of a file that lacks a message
 SLOW_HINT = "If it only needs more time, use --timeout."
@@ -43,7 +43,7 @@ class Breach:
     `node` is the one whose answer or message was wrong.
     """
 
-    story: FailureStory
+    story: FailureReport
     promise: str = ""
     node: int | None = None
 
@@ -67,7 +67,7 @@ class Exchange:
 
 def last_seq_of(line: bytes) -> int | None:
     """Return `last_seq` of an answer to `hello`, or None if the line is no such answer."""
-    reply = json_object(line)
+    reply = parse_json_object(line)
     last_seq = reply.get("last_seq")
     return last_seq if reply.get("ok") is True and type(last_seq) is int else None
 
@@ -99,13 +99,13 @@ def judge_exchange(exchange: Exchange, outputs: Mapping[int, NodeOutput]) -> Bre
         hint = _KEEP_RUNNING if outputs[exchange.node].exit_code == 0 else _hint_for_error(failure)
     expected = exchange.expected if isinstance(exchange.expected, bytes) else _encode_json(exchange.expected)
     lines = [("sent", _printable_line(exchange.request)), ("answered", answered), ("expected", _printable_line(expected))]
-    return Breach(FailureStory(what, (*lines, *quote_output(outputs, [exchange.node])), hint), ANSWERED, exchange.node)
+    return Breach(FailureReport(what, (*lines, *quote_output(outputs, [exchange.node])), hint), ANSWERED, exchange.node)
 
 
 def _hint_for_reply(line: bytes, expected: Mapping[str, Any] | bytes) -> str:
     if isinstance(expected, bytes):
         return "In the text protocol, answer `committed` or `sleep`."
-    reply = json_object(line)
+    reply = parse_json_object(line)
     if not reply and line.lstrip().startswith(b"{'"):
         return "That is a Python dict: encode it with json.dumps()."
     if not reply and line.strip() == b"{":
@@ -147,7 +147,7 @@ def judge_start(node: int, outputs: Mapping[int, NodeOutput], seconds: float, ot
         failure = describe_failure(outputs, [node])
         what = "; ".join(filter(None, [f"node {node} accepted no client within {seconds:.0f} s", failure]))
         hint = _hint_for_error(failure) or f"Listen on the address in BIND and the port in PORT. {SLOW_HINT}"
-    return Breach(FailureStory(what, tuple(lines), hint), ANSWERED)
+    return Breach(FailureReport(what, tuple(lines), hint), ANSWERED)
 
 
 def judge_last_seq(wrong: WrongLastSeq) -> Breach:
@@ -166,7 +166,7 @@ def judge_last_seq(wrong: WrongLastSeq) -> Breach:
         "Count the session's messages in the file, which is right on every node and after a restart. "
         "Clients rely on last_seq to continue: `votesync start clients` fails without it."
     )
-    return Breach(FailureStory(what, lines, hint))
+    return Breach(FailureReport(what, lines, hint))
 
 
 def judge_missing_block(message: TrialMessage, node: int, file: bytes, outputs: Mapping[int, NodeOutput]) -> Breach:
@@ -182,7 +182,7 @@ def judge_missing_block(message: TrialMessage, node: int, file: bytes, outputs: 
         what += f"; {failure}"
         hint = _hint_for_error(failure)
     lines = (*expected, *_quote_file(file, 0), *quote_output(outputs, [node]))
-    return Breach(FailureStory(what, lines, hint), ORDER if file else LOSS, node)
+    return Breach(FailureReport(what, lines, hint), ORDER if file else NO_LOSS, node)
 
 
 def _hint_for_file(message: TrialMessage, file: bytes) -> str:
@@ -204,17 +204,17 @@ def judge_framing(file: bytes) -> Breach | None:
             hint = "Write nothing but `Container <ID> `, `Mensagem: …` and the separator."
             if line and not line.strip(b"#"):
                 hint = f"The separator has {len(separator)} number signs, not {len(line)}."
-            return Breach(FailureStory(f"line {index + 1} of output.txt has the wrong format", _quote_file(file, index), hint))
+            return Breach(FailureReport(f"line {index + 1} of output.txt has the wrong format", _quote_file(file, index), hint))
     if not file.endswith(SEPARATOR):
         hint = f"End each round with a line of {len(separator)} number signs. A round may be a single message."
-        return Breach(FailureStory("output.txt does not end with a separator", _quote_file(file, len(lines) - 2), hint))
+        return Breach(FailureReport("output.txt does not end with a separator", _quote_file(file, len(lines) - 2), hint))
     return None
 
 
 def _quote_file(file: bytes, first: int) -> tuple[QuotedLine, ...]:
     numbered = list(enumerate(file.removesuffix(b"\n").split(b"\n"), 1)) if file else []
     shown = numbered[max(0, first) :][:SHOWN_LINES]
-    return tuple((f"line {number}", printable(line.decode(errors="backslashreplace"))) for number, line in shown)
+    return tuple((f"line {number}", escape_for_terminal(line.decode(errors="backslashreplace"))) for number, line in shown)
 
 
 def _encode_json(answer: Mapping[str, Any]) -> bytes:
@@ -222,4 +222,4 @@ def _encode_json(answer: Mapping[str, Any]) -> bytes:
 
 
 def _printable_line(data: bytes) -> str:
-    return printable(data.removesuffix(b"\n").decode(errors="backslashreplace"))
+    return escape_for_terminal(data.removesuffix(b"\n").decode(errors="backslashreplace"))

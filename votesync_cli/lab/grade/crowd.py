@@ -30,7 +30,7 @@ TEXTS = (
 )
 
 
-class Crowd:
+class ClientGroup:
     """All clients of one phase, each in a thread. Client i belongs to node i.
 
     `faults_injected` is set once the phase's faults are in place, and `halt` when the clients have to stop.
@@ -38,10 +38,10 @@ class Crowd:
     """
 
     def __init__(self, clients: Sequence[TrialClient], phase: Phase) -> None:
-        self.acted = threading.Event()
+        self.faults_injected = threading.Event()
         self.halt = threading.Event()
         self.victims: Collection[int] = ()
-        self._clients = clients[:1] if phase.manner == "alone" else clients
+        self._clients = clients[:1] if phase.behavior == "alone" else clients
         self._phase = phase
         self._answers = [0] * len(self._clients)
         self._answers_since_fault = [0] * len(self._clients)
@@ -53,7 +53,7 @@ class Crowd:
             "slow": self._send_slowly,
             "stay": self._send_to_home_node,
         }
-        behavior = behaviors.get(phase.manner, self._send_normally)
+        behavior = behaviors.get(phase.behavior, self._send_normally)
         self._running = [self._pool.submit(behavior, index, client) for index, client in enumerate(self._clients)]
 
     @property
@@ -62,25 +62,27 @@ class Crowd:
         return sum(self._answers)
 
     @property
-    def do_both_sides_answer(self) -> bool:
+    def both_sides_answer(self) -> bool:
         """Whether the victims and another node have answered since the faults."""
         answering = set(self._answering_nodes())
         return bool(self.victims) and answering > set(self.victims)
 
     def _answering_nodes(self) -> list[int]:
-        in_flight = 1 if self._phase.faults and not self._phase.first else 0  # the first may have been decided before the fault
+        in_flight = (
+            1 if self._phase.faults and not self._phase.faults_first else 0
+        )  # the first may have been decided before the fault
         return [node for node, answers in enumerate(self._answers_since_fault) if answers > in_flight]
 
     @property
     def is_done(self) -> bool:
         """Whether all clients have all the answers that they need."""
-        if self._phase.manner == "stay":
+        if self._phase.behavior == "stay":
             return all(self._answers_since_fault[node] >= self._phase.messages for node in self._answering_nodes())
-        if self._phase.manner == "slow" and all(task.done() for task in self._running[1:]):
+        if self._phase.behavior == "slow" and all(task.done() for task in self._running[1:]):
             self._others_done.set()
         return all(task.done() or self._is_excused(index) for index, task in enumerate(self._running))
 
-    def end(self) -> list[TrialMessage]:
+    def stop(self) -> list[TrialMessage]:
         """Stop the clients, and return the messages that lack an answer.
 
         Raises: OSError if a history could not be written.
@@ -98,7 +100,7 @@ class Crowd:
 
     def _count_answer(self, index: int) -> None:
         self._answers[index] += 1
-        if self.acted.is_set():
+        if self.faults_injected.is_set():
             self._answers_since_fault[index] += 1
 
     def _messages(self, index: int, client: TrialClient) -> Iterator[TrialMessage]:
@@ -107,9 +109,9 @@ class Crowd:
         longest = MAX_MESSAGE if isinstance(client, JsonClient) else LONGEST_TEXT_MESSAGE
         for number in count():
             text = None
-            if self._phase.manner == "texts":
+            if self._phase.behavior == "texts":
                 text = TEXTS[number % len(TEXTS)][:longest]
-            yield client.new_message(_message_time(self._phase.manner, index, number), text)
+            yield client.new_message(_message_time(self._phase.behavior, index, number), text)
 
     def _send_to_two_nodes(self, client: TrialClient, message: TrialMessage, second: int) -> bool:
         tasks = [self._pool.submit(client.deliver, message, self.halt, node) for node in (client.nodes[0], second)]
@@ -123,7 +125,7 @@ class Crowd:
         left = self._phase.messages
         messages = self._messages(index, client)
         while left > 0:
-            is_after_faults = self.acted.is_set()
+            is_after_faults = self.faults_injected.is_set()
             message = next(messages)
             if client.deliver(message, self.halt):
                 self._count_answer(index)
@@ -131,7 +133,7 @@ class Crowd:
                     left -= 1
             elif self.halt.is_set() or not message.is_abandoned:
                 return message
-            if not self.acted.is_set():
+            if not self.faults_injected.is_set():
                 self.halt.wait(FAULT_PAUSE)
         return None
 
@@ -142,14 +144,14 @@ class Crowd:
         that a duplicate reveals a split even if the nodes do not log their critical sections.
         """
         for message in self._messages(index, client):
-            is_busy = self.do_both_sides_answer
+            is_busy = self.both_sides_answer
             if is_busy and index not in self.victims and isinstance(client, JsonClient):
                 is_answered = self._send_to_two_nodes(client, message, min(self.victims))
             else:
                 is_answered = client.deliver(message, self.halt, only=client.nodes[0])
             if is_answered:
                 self._count_answer(index)
-            pause = 0 if is_busy or not self.acted.is_set() else IDLE_PAUSE
+            pause = 0 if is_busy or not self.faults_injected.is_set() else IDLE_PAUSE
             if message.is_rejected or self.halt.wait(pause):
                 return
 

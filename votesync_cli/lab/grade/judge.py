@@ -11,11 +11,18 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from votesync_cli.lab.grade import promises as named
-from votesync_cli.lab.grade.story import FailureStory, concerned, expected_answer, session_of, tell_overlap, tell_story
-from votesync_cli.lab.grade.trial import Awaited, Trial, TrialMessage
+from votesync_cli.lab.grade.story import (
+    FailureReport,
+    describe_overlap,
+    describe_violation,
+    expected_answer,
+    messages_at,
+    session_of,
+)
+from votesync_cli.lab.grade.trial import PhaseOutcome, Trial, TrialMessage
 from votesync_cli.verify.verdict import Report, Status, Verdict
 from votesync_cli.votes.node_output import describe_failure, quote_output
-from votesync_cli.votes.sections import Section, find_overlaps
+from votesync_cli.votes.sections import CriticalSection, find_overlaps
 
 
 class Grade(StrEnum):
@@ -23,10 +30,10 @@ class Grade(StrEnum):
 
     KEPT = "kept"
     BROKEN = "BROKEN"
-    UNTRIED = "not exercised"
+    NOT_EXERCISED = "not exercised"
 
     @property
-    def word(self) -> str:
+    def json_value(self) -> str:
         """The grade as it appears in JSON."""
         return self.lower()
 
@@ -37,41 +44,41 @@ class PromiseGrade:
 
     promise: str
     grade: Grade
-    shown: FailureStory | None = None
+    counterexample: FailureReport | None = None
 
 
-def judge(trial: Trial) -> tuple[PromiseGrade, ...]:
+def judge_trial(trial: Trial) -> tuple[PromiseGrade, ...]:
     """Return a finding for each promise, in the order of `PROMISES`."""
     return tuple(_judge(trial, promise) for promise in named.PROMISES)
 
 
 def _judge(trial: Trial, promise: str) -> PromiseGrade:
     if not _can_express(trial, promise):
-        return PromiseGrade(promise, Grade.UNTRIED)
+        return PromiseGrade(promise, Grade.NOT_EXERCISED)
     broken = next(_violations(trial, promise), None)
     if broken is not None:
         return PromiseGrade(promise, Grade.BROKEN, broken)
-    return PromiseGrade(promise, Grade.KEPT if _is_exercised(trial, promise) else Grade.UNTRIED)
+    return PromiseGrade(promise, Grade.KEPT if _is_exercised(trial, promise) else Grade.NOT_EXERCISED)
 
 
 def _can_express(trial: Trial, promise: str) -> bool:
     """In the text protocol, `committed` may only mean "accepted", and then says nothing about the order in the file."""
-    answers_early = any(violation.promise == named.LOSS for violation in trial.sights)
-    return not (trial.protocol == "text" and promise == named.TIME and answers_early)
+    answers_early = any(violation.promise == named.NO_LOSS for violation in trial.reader_violations)
+    return not (trial.protocol == "text" and promise == named.REAL_TIME and answers_early)
 
 
 # --- broken ---
 
 
-def _violations(trial: Trial, promise: str) -> Iterator[FailureStory]:
+def _violations(trial: Trial, promise: str) -> Iterator[FailureReport]:
     """Yield the violations of a promise, the clearest first."""
     if promise == named.ANSWERED and trial.problem:
-        yield FailureStory(trial.problem, tuple(quote_output(trial.outputs, trial.outputs)), trial.hint)
-    if promise == named.WRITER:
+        yield FailureReport(trial.problem, tuple(quote_output(trial.outputs, trial.outputs)), trial.hint)
+    if promise == named.ONE_WRITER:
         overlaps = find_overlaps(_reliable_sections(trial))
         if overlaps:
-            yield tell_overlap(trial, overlaps[0], len(overlaps))
-    for awaited in trial.awaited:
+            yield describe_overlap(trial, overlaps[0], len(overlaps))
+    for awaited in trial.phase_outcomes:
         if awaited.proves == promise:
             yield from _unanswered(trial, awaited)
     yield from _foreign_blocks(trial, promise)
@@ -79,39 +86,39 @@ def _violations(trial: Trial, promise: str) -> Iterator[FailureStory]:
         if verdict.status is Status.FAIL and verdict.counterexample is not None:
             places = verdict.counterexample.places
             what = verdict.counterexample.what
-            story = tell_story(trial, what, concerned(trial, places), places, expected=named.EXPECTED[promise])
+            story = describe_violation(trial, what, messages_at(trial, places), places, expected=named.EXPECTED[promise])
             yield _with_verdict(story, trial.report)
-    for violation in trial.sights:
-        if violation.promise == promise and not (trial.protocol == "text" and promise == named.LOSS):
+    for violation in trial.reader_violations:
+        if violation.promise == promise and not (trial.protocol == "text" and promise == named.NO_LOSS):
             messages = [message for message in trial.messages if (message.session, message.seq) == violation.message]
-            yield tell_story(trial, violation.what, messages, expected=named.EXPECTED[promise])
+            yield describe_violation(trial, violation.what, messages, expected=named.EXPECTED[promise])
 
 
-def _with_verdict(story: FailureStory, report: Report | None) -> FailureStory:
+def _with_verdict(story: FailureReport, report: Report | None) -> FailureReport:
     """Add the last line of `verify` to a violation that it has found."""
     if report is None:
         return story
     return replace(story, lines=(*story.lines, ("verify", report.summary.text)))
 
 
-def _reliable_sections(trial: Trial) -> list[Section]:
+def _reliable_sections(trial: Trial) -> list[CriticalSection]:
     """Return the critical sections whose times can be trusted.
 
     A full disk can cut off the time in a node's last ENTER line, which then seems to be earlier than it was.
     """
-    was_full = any(fault.verb == "fill-disk" for fault in trial.faults)
+    was_full = any(fault.command == "fill-disk" for fault in trial.faults)
     return [section for section in trial.sections if section.has_left or not was_full]
 
 
-def _unanswered(trial: Trial, awaited: Awaited) -> Iterator[FailureStory]:
+def _unanswered(trial: Trial, awaited: PhaseOutcome) -> Iterator[FailureReport]:
     late = [message for message in trial.messages if (message.session, message.seq) in awaited.late]
     if not late:
         return
     message = max(late, key=lambda message: (len(message.replies) > 0, -message.began))
     what = f"message {message.seq} of client {message.session} {_describe_outcome(trial, message, awaited.patience)}"
     is_unwritten = message.answered is not None and not _is_written(trial, message)
-    expected = named.EXPECTED[named.LOSS] if is_unwritten else expected_answer(trial, message)
-    story = tell_story(trial, what, [message], expected=expected, until=awaited.until)
+    expected = named.EXPECTED[named.NO_LOSS] if is_unwritten else expected_answer(trial, message)
+    story = describe_violation(trial, what, [message], expected=expected, until=awaited.until)
     is_silent = not message.is_rejected and not describe_failure(trial.outputs, ())
     if is_silent:
         yield replace(story, hint=named.WAITING_HINTS[awaited.proves])
@@ -132,9 +139,9 @@ def _describe_outcome(trial: Trial, message: TrialMessage, seconds: float) -> st
     return f"got no answer within {seconds:.0f} s{again}"
 
 
-def _foreign_blocks(trial: Trial, promise: str) -> Iterator[FailureStory]:
+def _foreign_blocks(trial: Trial, promise: str) -> Iterator[FailureReport]:
     """Yield malformed blocks and blocks of unknown clients. `verify` cannot judge these, since it does not know all clients."""
-    if promise not in (named.ORDER, named.INVENTED):
+    if promise not in (named.ORDER, named.NO_INVENTION):
         return
     sessions = {message.session for message in trial.messages}
     for block in trial.blocks:
@@ -142,10 +149,12 @@ def _foreign_blocks(trial: Trial, promise: str) -> Iterator[FailureStory]:
         what = ""
         if promise == named.ORDER and not session:
             what = "does not have the form `client <session> time: <time> - message: <text>`"
-        if promise == named.INVENTED and session and session not in sessions:
+        if promise == named.NO_INVENTION and session and session not in sessions:
             what = f"names client {session}, which does not exist"
         if what:
-            yield tell_story(trial, f"line {block.line + 1} of the file {what}", (), (block,), expected=named.EXPECTED[promise])
+            yield describe_violation(
+                trial, f"line {block.line + 1} of the file {what}", (), (block,), expected=named.EXPECTED[promise]
+            )
 
 
 def _verdicts(trial: Trial, promise: str) -> Iterator[Verdict]:
@@ -161,29 +170,29 @@ def _verdicts(trial: Trial, promise: str) -> Iterator[Verdict]:
 def _is_exercised(trial: Trial, promise: str) -> bool:
     """Return whether the run could have broken the promise."""
     if promise == named.PREFIX:
-        return trial.looks > 1
-    if promise == named.WRITER and trial.sections:  # sections that take no time on the node's clock can never overlap
+        return trial.changes_seen > 1
+    if promise == named.ONE_WRITER and trial.sections:  # sections that take no time on the node's clock can never overlap
         return len({section.node for section in trial.sections if section.end > section.start}) > 1
     if promise in named.RULES:  # `verify` had enough evidence for the promise's first rule, and something to check
         verdict = next(_verdicts(trial, promise), None)
         return verdict is not None and verdict.status is Status.PASS and _could_have_failed(trial, promise)
     if promise == named.MINORITY and trial.peer_messages == 0:
         return False  # nodes that never talk do not notice that one of them has failed
-    if promise in (named.MINORITY, named.RECOVERY) and not any(fault.hit for fault in trial.faults):
+    if promise in (named.MINORITY, named.RECOVERY) and not any(fault.had_effect for fault in trial.faults):
         return False
-    return any(awaited.proves == promise and awaited.messages and not awaited.late for awaited in trial.awaited)
+    return any(awaited.proves == promise and awaited.messages and not awaited.late for awaited in trial.phase_outcomes)
 
 
 def _could_have_failed(trial: Trial, promise: str) -> bool:
     answers = [(message.session, message.answered) for message in trial.messages if message.answered is not None]
     match promise:
-        case named.DOUBLE:
+        case named.NO_DUPLICATE:
             return trial.protocol == "json" and any(len(message.sent) > 1 for message in trial.messages)
-        case named.TIME:  # a client sent a message after another client had got an answer
+        case named.REAL_TIME:  # a client sent a message after another client had got an answer
             for session, answered_at in answers:
                 if any(answered_at < message.began and session != message.session for message in trial.messages):
                     return True
             return False
-        case named.ORDER | named.WRITER:
+        case named.ORDER | named.ONE_WRITER:
             return len({session for session, _ in answers}) > 1
     return bool(answers)

@@ -11,19 +11,19 @@ from threading import Event
 from node_runtime.client.history import History, now_mono
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.lab.grade.card import Played
+from votesync_cli.lab.grade.card import ScenarioResult
 from votesync_cli.lab.grade.clients import JsonClient, TextClient, TrialClient
 from votesync_cli.lab.grade.contract_rules import judge_last_seq
-from votesync_cli.lab.grade.crowd import Crowd
-from votesync_cli.lab.grade.judge import judge
-from votesync_cli.lab.grade.reader import FileReader
+from votesync_cli.lab.grade.crowd import ClientGroup
+from votesync_cli.lab.grade.judge import judge_trial
+from votesync_cli.lab.grade.reader import FileWatcher
 from votesync_cli.lab.grade.recorded import RunStore
 from votesync_cli.lab.grade.scenarios import SCENARIOS, Phase
-from votesync_cli.lab.grade.setup import Setup
+from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.stage import REUSE_ADVICE, TrialCluster
-from votesync_cli.lab.grade.trial import Awaited, Trial, TrialFault, TrialMessage, blocks_of
+from votesync_cli.lab.grade.trial import PhaseOutcome, Trial, TrialFault, TrialMessage, read_all_blocks
 from votesync_cli.lab.grade.waiting import Deadline, await_clients
-from votesync_cli.votes.sections import is_mark_without_time, read_sections
+from votesync_cli.votes.sections import is_marker_without_time, read_sections
 
 NO_ANSWER_WAIT = 1.0  # seconds that clients keep trying in a phase that requires no answers
 SLOW_DISK_SECONDS = 1.0  # seconds for which the disk is slow in a phase that `stalls`
@@ -46,15 +46,15 @@ _POLL = 0.01
 class TrialPlayer:
     """Plays a scenario once. Setting `stop` ends it early."""
 
-    def __init__(self, setup: Setup, name: str, seed: int, trial_cluster: TrialCluster, stop: Event) -> None:
+    def __init__(self, setup: GradeSetup, name: str, seed: int, trial_cluster: TrialCluster, stop: Event) -> None:
         self._setup = setup
         self._scenario = SCENARIOS[name]
         self._seed = seed
         self._trial_cluster = trial_cluster
         self._stop = stop
-        self._reader = FileReader(trial_cluster.output)
+        self._reader = FileWatcher(trial_cluster.output)
         self._faults: list[TrialFault] = []
-        self._awaited: list[Awaited] = []
+        self._awaited: list[PhaseOutcome] = []
         self._clients = {node: self._create_client(node) for node in trial_cluster.addresses}
 
     def _create_client(self, home: int) -> TrialClient:
@@ -92,19 +92,19 @@ class TrialPlayer:
         return replace(self._gather_evidence(), outputs=outputs)
 
     def _gather_evidence(self) -> Trial:
-        self._reader.look()
+        self._reader.check_prefix()
         self._trial_cluster.output.touch()  # if nothing was written, every acknowledged message counts as lost
         clock_offset = now_mono() - time.time_ns() // 1000
-        printed = self._trial_cluster.cluster.printed()
+        printed = self._trial_cluster.cluster.read_output()
         messages = [message for client in self._clients.values() for message in client.messages]
         return Trial(
             messages=tuple(message for message in messages if message.attempts),
             faults=tuple(self._faults),
-            awaited=tuple(self._awaited),
-            sights=tuple(self._reader.sights),
-            looks=self._reader.looks,
+            phase_outcomes=tuple(self._awaited),
+            reader_violations=tuple(self._reader.violations),
+            changes_seen=self._reader.changes_seen,
             report=self._trial_cluster.cluster.verify(),
-            blocks=blocks_of(self._trial_cluster.output),
+            blocks=read_all_blocks(self._trial_cluster.output),
             sections=tuple(section for node, lines in printed.items() for section in read_sections(node, lines, clock_offset)),
             wrong_last_seqs=tuple(wrong for client in self._clients.values() for wrong in client.wrong_last_seqs),
             peer_messages=self._trial_cluster.peer_messages(),
@@ -114,37 +114,39 @@ class TrialPlayer:
     def _play_phase(self, phase: Phase, timeout: float) -> None:
         traffic = self._trial_cluster.peer_messages()
         for client in self._clients.values():
-            client.go_home()
-        if phase.first:
-            if phase.manner == "stay":
+            client.reset_to_home_node()
+        if phase.faults_first:
+            if phase.behavior == "stay":
                 self._await_idle_links()
             self._inject_faults(phase)
-        group = Crowd(list(self._clients.values()), phase)
+        group = ClientGroup(list(self._clients.values()), phase)
         try:
-            if phase.faults and not phase.first:  # inject under load; the seed decides after how many answers
+            if phase.faults and not phase.faults_first:  # inject under load; the seed decides after how many answers
                 wanted = ((self._seed - 1) % 10 + 1) * len(self._clients)
                 self._wait(lambda: group.answers >= wanted or group.is_done, lambda: group.answers, timeout)
                 self._inject_faults(phase)
             group.victims = self._victims()
-            group.acted.set()
+            group.faults_injected.set()
             self._await_client_group(group, phase, timeout)
         finally:
-            late = group.end()
+            late = group.stop()
         if phase.proves:  # an answer counts only once its message is in the file
             if not late:
                 self._wait(lambda: not self._unwritten(), lambda: len(self._unwritten()), timeout)
             keys = tuple((message.session, message.seq) for message in late or self._unwritten())
-            self._awaited.append(Awaited(phase.proves, group.answers + len(late), now_mono(), timeout, keys))
-        self._reader.look()
+            self._awaited.append(PhaseOutcome(phase.proves, group.answers + len(late), now_mono(), timeout, keys))
+        self._reader.check_prefix()
         if traffic is not None and self._trial_cluster.peer_messages() == traffic:  # a fault on an unused link has no effect
             link_faults = FAULTS_ENDED_BY["heal"]
-            self._faults = [replace(fault, hit=False) if fault.verb in link_faults else fault for fault in self._faults]
+            self._faults = [
+                replace(fault, had_effect=False) if fault.command in link_faults else fault for fault in self._faults
+            ]
 
-    def _await_client_group(self, group: Crowd, phase: Phase, timeout: float) -> None:
-        if phase.manner == "stay":
+    def _await_client_group(self, group: ClientGroup, phase: Phase, timeout: float) -> None:
+        if phase.behavior == "stay":
             # A distributed lock splits once the nodes give up on each other, which may take the whole timeout.
-            self._wait(lambda: group.do_both_sides_answer, lambda: 0, self._setup.timeout, is_extensible=False)
-            self._stall_disk(group, self._setup.timeout / 2 if group.do_both_sides_answer else 0, SPLIT_OPEN_DELAY)
+            self._wait(lambda: group.both_sides_answer, lambda: 0, self._setup.timeout, is_extensible=False)
+            self._stall_disk(group, self._setup.timeout / 2 if group.both_sides_answer else 0, SPLIT_OPEN_DELAY)
             return
         self._stall_disk(group, SLOW_DISK_SECONDS if phase.stalls else 0, OPEN_DELAY)
         self._wait(lambda: group.is_done, lambda: group.answers, timeout if phase.proves else NO_ANSWER_WAIT)
@@ -159,7 +161,7 @@ class TrialPlayer:
             if before is None or self._stop.wait(IDLE_SECONDS) or self._trial_cluster.peer_messages() == before:
                 return
 
-    def _stall_disk(self, group: Crowd, seconds: float, delay: float) -> None:
+    def _stall_disk(self, group: ClientGroup, seconds: float, delay: float) -> None:
         """Keep the disk slow for `seconds`, or until the clients are done. Opening the file takes `delay` longer."""
         until = time.monotonic() + seconds
         while time.monotonic() < until and not group.is_done and not self._stop.wait(_POLL / 5):
@@ -201,15 +203,17 @@ class TrialPlayer:
             if command == "start":  # only in phases that begin with their faults, so no client is running
                 for client in self._clients.values():
                     client.close_ended_connections()
-            done = self._trial_cluster.do(words)
+            done = self._trial_cluster.inject(words)
             if command in FAULTS_ENDED_BY:
-                ended = [fault for fault in self._faults if fault.ended is None and fault.verb in FAULTS_ENDED_BY[command]]
+                ended = [fault for fault in self._faults if fault.ended is None and fault.command in FAULTS_ENDED_BY[command]]
                 self._faults = [replace(fault, ended=now_mono()) if fault in ended else fault for fault in self._faults]
             else:
-                self._faults.append(TrialFault(command, done.text or words, began, hit=bool(done.text), victims=done.victims))
+                self._faults.append(
+                    TrialFault(command, done.text or words, began, had_effect=bool(done.text), victims=done.victims)
+                )
 
 
-def play_scenario(setup: Setup, name: str, seed: int, stop: Event, runs: RunStore | None = None) -> Played:
+def play_scenario(setup: GradeSetup, name: str, seed: int, stop: Event, runs: RunStore | None = None) -> ScenarioResult:
     """Play a scenario with one seed, and judge it. If it breaks a promise, its run is recorded in `runs`.
 
     Raises: VotesyncError.
@@ -220,15 +224,15 @@ def play_scenario(setup: Setup, name: str, seed: int, stop: Event, runs: RunStor
     return _play_once(setup, name, seed, stop, runs)
 
 
-def _play_once(setup: Setup, name: str, seed: int, stop: Event, runs: RunStore | None) -> Played:
+def _play_once(setup: GradeSetup, name: str, seed: int, stop: Event, runs: RunStore | None) -> ScenarioResult:
     began = time.monotonic()
     trial_cluster = TrialCluster(setup, seed)
     try:
         trial = TrialPlayer(setup, name, seed, trial_cluster, stop).play()
-        played = Played(
+        played = ScenarioResult(
             scenario=name,
             seed=seed,
-            findings=judge(trial),
+            findings=judge_trial(trial),
             seconds=time.monotonic() - began,
             is_stuck=trial.is_stuck or trial_cluster.has_waited_for_ports,
             messages=len(trial.messages),
@@ -246,6 +250,6 @@ def _play_once(setup: Setup, name: str, seed: int, stop: Event, runs: RunStore |
 def _notes(trial: Trial, trial_cluster: TrialCluster) -> tuple[str, ...]:
     notes = [PORTS_NOTE] if trial_cluster.has_waited_for_ports else []
     lines = (line for output in trial.outputs.values() for line in output.lines)
-    if not trial.sections and any(map(is_mark_without_time, lines)):
+    if not trial.sections and any(map(is_marker_without_time, lines)):
         notes.append(ENTER_LEAVE_NOTE)
     return tuple(notes)

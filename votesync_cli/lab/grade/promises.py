@@ -5,12 +5,12 @@ from __future__ import annotations
 from votesync_cli.verify import promises
 
 ANSWERED = "answered"
-LOSS = "no-loss"
-DOUBLE = "no-duplicate"
-INVENTED = "no-invention"
+NO_LOSS = "no-loss"
+NO_DUPLICATE = "no-duplicate"
+NO_INVENTION = "no-invention"
 ORDER = "order"
-TIME = "real-time"
-WRITER = "one-writer"
+REAL_TIME = "real-time"
+ONE_WRITER = "one-writer"
 PREFIX = "prefix"
 MINORITY = "minority"
 CLOCKS = "clocks"
@@ -24,32 +24,32 @@ PROMISES = {
 
 # Programs find the suites of a JUnit file by these names, so they stay as they were released.
 SUITE_NAMES = PROMISES | {
-    LOSS: "What was answered stands in the file",
-    DOUBLE: "Nothing stands in it twice",
-    INVENTED: "Nothing in it was invented",
+    NO_LOSS: "What was answered stands in the file",
+    NO_DUPLICATE: "Nothing stands in it twice",
+    NO_INVENTION: "Nothing in it was invented",
     ORDER: "Whole blocks, in rounds sorted by time",
-    TIME: "What was answered first comes first",
+    REAL_TIME: "What was answered first comes first",
     RECOVERY: "After a fault, all is well again",
 }
 
 # The rules of `verify` behind a promise; the first is the one that proves it.
 RULES = {
-    LOSS: ("no-loss",),
-    DOUBLE: ("no-duplicate",),
-    INVENTED: ("no-invention",),
+    NO_LOSS: ("no-loss",),
+    NO_DUPLICATE: ("no-duplicate",),
+    NO_INVENTION: ("no-invention",),
     ORDER: ("framing", "order", "complete", "majority", "agreement"),
-    TIME: ("real-time",),
-    WRITER: ("one-writer",),
+    REAL_TIME: ("real-time",),
+    ONE_WRITER: ("one-writer",),
 }
 
 # What a counterexample should have shown instead.
 EXPECTED = {
-    LOSS: "the message is in the file when it is acknowledged, and stays there",
-    DOUBLE: "the message is in the file once, however often it is sent",
-    INVENTED: "each block has a message exactly as it was sent, under the ID of a node that it was sent to",
+    NO_LOSS: "the message is in the file when it is acknowledged, and stays there",
+    NO_DUPLICATE: "the message is in the file once, however often it is sent",
+    NO_INVENTION: "each block has a message exactly as it was sent, under the ID of a node that it was sent to",
     ORDER: "whole blocks, sorted by time, and a separator after each round",
-    TIME: "a message that was acknowledged comes before all that were sent afterwards",
-    WRITER: "one permission to write at a time",
+    REAL_TIME: "a message that was acknowledged comes before all that were sent afterwards",
+    ONE_WRITER: "one permission to write at a time",
     PREFIX: "what is in the file never changes",
 }
 

@@ -6,19 +6,19 @@ import threading
 from collections.abc import Iterable
 from pathlib import Path
 
-from votesync_cli.lab.grade.promises import LOSS, PREFIX
-from votesync_cli.lab.grade.trial import Sight, TrialMessage
+from votesync_cli.lab.grade.promises import NO_LOSS, PREFIX
+from votesync_cli.lab.grade.trial import ReaderViolation, TrialMessage
 
 
-class FileReader:
+class FileWatcher:
     """Watches the shared file. Thread-safe.
 
     `violations` lists what it saw that breaks a promise; `changes_seen` is how often it found new text.
     """
 
     def __init__(self, path: Path) -> None:
-        self.sights: list[Sight] = []
-        self.looks = 0
+        self.violations: list[ReaderViolation] = []
+        self.changes_seen = 0
         self._path = path
         self._seen = b""
         self._lock = threading.Lock()
@@ -39,19 +39,19 @@ class FileReader:
         """Check that a message that has just been acknowledged is already in the file."""
         if self.missing([message]):
             what = f"message {message.seq} of client {message.session} was answered before it was in the file"
-            self.sights.append(Sight(LOSS, what, (message.session, message.seq)))
-        self.look()
+            self.violations.append(ReaderViolation(NO_LOSS, what, (message.session, message.seq)))
+        self.check_prefix()
 
-    def look(self) -> None:
+    def check_prefix(self) -> None:
         """Read the file again, and check that it still starts with what was there before."""
         with self._lock:
             before = self._seen
             current = self.read()
             self._seen = current
             if current != before:
-                self.looks += 1
+                self.changes_seen += 1
         if not current.startswith(before):
             common = next((index for index, byte in enumerate(current) if byte != before[index]), len(current))
             gone = before[common : common + 80].decode(errors="backslashreplace")
             what = f"{len(before) - common} bytes that readers had seen are gone, from byte {common} on: {gone!r}"
-            self.sights.append(Sight(PREFIX, what))
+            self.violations.append(ReaderViolation(PREFIX, what))

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from string import Template
 
 from votesync_cli.lab.grade.promises import ANSWERED, CLOCKS, MINORITY, RECOVERY
-from votesync_cli.lab.grade.setup import Setup
+from votesync_cli.lab.grade.setup import GradeSetup
 
 LEVELS = ("calm", "rough", "cruel")
 
@@ -28,12 +28,12 @@ class Phase:
     faults: tuple[str, ...] = ()
     proves: str = ANSWERED
     messages: int = 6
-    manner: str = "plain"
-    first: bool = False
+    behavior: str = "plain"
+    faults_first: bool = False
     stalls: bool = False
 
 
-MANNERS = {
+BEHAVIORS = {
     "plain": "each client sends to its own node",
     "alone": "only one client sends",
     "texts": "accents, quotes, number signs, an empty text and a very long one",
@@ -59,67 +59,70 @@ class Scenario:
     seeds: int = 3
     needs_json: bool = False
 
-    def seeds_for(self, setup: Setup) -> range:
+    def seeds_for(self, setup: GradeSetup) -> range:
         """Return the seeds to play. If a node is the victim, there is one for each node."""
         has_victim = any("$" in fault for phase in self.phases for fault in phase.faults)
         return range(1, (setup.nodes if has_victim else self.seeds) + 1)
 
-    def is_playable(self, setup: Setup) -> bool:
+    def is_playable(self, setup: GradeSetup) -> bool:
         """Return whether the node's protocol can express what the scenario is about."""
         return setup.protocol == "json" or not self.needs_json
 
-    def phases_for(self, seed: int, setup: Setup) -> tuple[Phase, ...]:
+    def phases_for(self, seed: int, setup: GradeSetup) -> tuple[Phase, ...]:
         """Return the phases that the node's protocol can express, with the victims of this seed filled in."""
         nodes = [str((seed - 1 + offset) % setup.nodes) for offset in range(setup.nodes)]
         names = {"one": nodes[0], "two": nodes[1], "others": ",".join(nodes[1:]), "each": "/".join(nodes)}
         phases = []
         for phase in self.phases:
-            if setup.protocol == "json" or phase.manner != "again":
+            if setup.protocol == "json" or phase.behavior != "again":
                 faults = tuple(Template(fault).substitute(names) for fault in phase.faults)
                 phases.append(replace(phase, faults=faults))
         return tuple(phases)
 
 
-WELL = Phase(("heal", "start all"), proves=RECOVERY, first=True)
+RECOVERY_PHASE = Phase(("heal", "start all"), proves=RECOVERY, faults_first=True)
 # Gives a lock time to split, and then gives both halves work to do.
-SPLIT = Phase(proves="", messages=60, manner="stay")
+SPLIT_PHASE = Phase(proves="", messages=60, behavior="stay")
 
 SCENARIOS = {
-    "one-client": Scenario("calm", "One client sends to one node.", (Phase(manner="alone"),)),
+    "one-client": Scenario("calm", "One client sends to one node.", (Phase(behavior="alone"),)),
     "all-at-once": Scenario("calm", "Every node has a client, and all send at once.", (Phase(messages=15, stalls=True),)),
-    "any-text": Scenario("calm", "Messages have accents, quotes and number signs.", (Phase(messages=9, manner="texts"),), 1),
+    "any-text": Scenario("calm", "Messages have accents, quotes and number signs.", (Phase(messages=9, behavior="texts"),), 1),
     "slow-client": Scenario(
-        "calm", "One client stops in the middle of a line, while the others continue.", (Phase(manner="slow"),), needs_json=True
+        "calm",
+        "One client stops in the middle of a line, while the others continue.",
+        (Phase(behavior="slow"),),
+        needs_json=True,
     ),
     "equal-times": Scenario(
         "calm",
         "All messages have the same time, and the links are slow, so that all nodes want to write at once.",
-        (Phase(("delay all 40ms",), manner="ties", first=True),),
+        (Phase(("delay all 40ms",), behavior="ties", faults_first=True),),
     ),
-    "clocks": Scenario("rough", "The clients' clocks are years apart, and jump.", (Phase(proves=CLOCKS, manner="skewed"),)),
+    "clocks": Scenario("rough", "The clients' clocks are years apart, and jump.", (Phase(proves=CLOCKS, behavior="skewed"),)),
     "retry": Scenario(
-        "rough", "Clients resend messages that are already in the file.", (Phase(), Phase(manner="again")), needs_json=True
+        "rough", "Clients resend messages that are already in the file.", (Phase(), Phase(behavior="again")), needs_json=True
     ),
     "twins": Scenario(
         "rough",
         "Each message is sent to two nodes at once.",
-        (Phase(manner="twins", messages=40, stalls=True),),
+        (Phase(behavior="twins", messages=40, stalls=True),),
         needs_json=True,
     ),
     "late-node": Scenario(
         "rough",
         "A node starts later than the others.",
-        (Phase(("kill $one",), proves=MINORITY, first=True), WELL),
+        (Phase(("kill $one",), proves=MINORITY, faults_first=True), RECOVERY_PHASE),
     ),
     "dead-node": Scenario(
         "rough",
         "A node is killed, and starts again.",
-        (Phase(("kill $one",), proves=MINORITY), WELL),
+        (Phase(("kill $one",), proves=MINORITY), RECOVERY_PHASE),
     ),
     "dead-writer": Scenario(
         "rough",
         "The node that has just written is killed, again and again.",
-        (Phase(("kill writer",), proves=MINORITY), WELL, Phase(("kill writer",), proves=MINORITY), WELL),
+        (Phase(("kill writer",), proves=MINORITY), RECOVERY_PHASE, Phase(("kill writer",), proves=MINORITY), RECOVERY_PHASE),
     ),
     "frozen-node": Scenario(
         "rough",
@@ -129,38 +132,44 @@ SCENARIOS = {
     "restart": Scenario(
         "cruel",
         "All nodes are killed at once and start again; then clients resend messages that were acknowledged.",
-        (Phase(("kill all",), proves=""), WELL, Phase(proves=RECOVERY, manner="again")),
+        (Phase(("kill all",), proves=""), RECOVERY_PHASE, Phase(proves=RECOVERY, behavior="again")),
     ),
     "full-disk": Scenario(
         "cruel",
         "The disk is full in the middle of a line; later, the nodes start again with enough space.",
-        (Phase(), Phase(("fill-disk 40",), proves=""), Phase(("kill all", "start all"), proves=RECOVERY, first=True)),
+        (Phase(), Phase(("fill-disk 40",), proves=""), Phase(("kill all", "start all"), proves=RECOVERY, faults_first=True)),
     ),
     "minority-cut": Scenario(
         "cruel",
         "A node is cut off from the others and comes back, once while they work and once while they are idle.",
         (
             Phase(("partition $one/$others",), proves=MINORITY),
-            SPLIT,
-            WELL,
-            replace(SPLIT, faults=("partition $one/$others",), first=True),
-            WELL,
+            SPLIT_PHASE,
+            RECOVERY_PHASE,
+            replace(SPLIT_PHASE, faults=("partition $one/$others",), faults_first=True),
+            RECOVERY_PHASE,
         ),
     ),
     "majority-cut": Scenario(
         "cruel",
         "Every node is cut off from every other.",
-        (replace(SPLIT, faults=("partition $each",)), WELL),
+        (replace(SPLIT_PHASE, faults=("partition $each",)), RECOVERY_PHASE),
     ),
     "one-way": Scenario(
         "cruel",
         "A link between two nodes works in only one direction.",
-        (Phase(("cut $one:$two",), proves=MINORITY), SPLIT, WELL),
+        (Phase(("cut $one:$two",), proves=MINORITY), SPLIT_PHASE, RECOVERY_PHASE),
     ),
-    "loss": Scenario("cruel", "One in five messages between the nodes is lost.", (Phase(("drop all 20%",), first=True), WELL)),
-    "duplicates": Scenario("cruel", "Half of the nodes' messages arrive twice.", (Phase(("dup all 50%",), first=True), WELL)),
+    "loss": Scenario(
+        "cruel",
+        "One in five messages between the nodes is lost.",
+        (Phase(("drop all 20%",), faults_first=True), RECOVERY_PHASE),
+    ),
+    "duplicates": Scenario(
+        "cruel", "Half of the nodes' messages arrive twice.", (Phase(("dup all 50%",), faults_first=True), RECOVERY_PHASE)
+    ),
     "reordering": Scenario(
-        "cruel", "The nodes' messages arrive out of order.", (Phase(("reorder all 50%",), first=True), WELL)
+        "cruel", "The nodes' messages arrive out of order.", (Phase(("reorder all 50%",), faults_first=True), RECOVERY_PHASE)
     ),
 }
 

@@ -13,7 +13,7 @@ Protocol = Literal["json", "text"]
 
 
 @dataclass(frozen=True, slots=True)
-class Setup:
+class GradeSetup:
     """The settings of a grading. `command` starts a node (None: votesync's own). All durations are in seconds.
 
     `timeout` is how long the clients wait without any answer. `startup` is how long the nodes took from their start

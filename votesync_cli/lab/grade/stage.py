@@ -13,11 +13,11 @@ from typing import Any, NamedTuple
 
 from node_runtime.protocol.block_parser import find_blocks
 from node_runtime.protocol.config import Address
-from votesync_cli.engines.polling import ticks
+from votesync_cli.engines.polling import poll_for
 from votesync_cli.errors import CommandFailed, EnvironmentFault
-from votesync_cli.lab.grade.setup import Setup
+from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.testbed import TemporaryCluster
-from votesync_cli.progress import say
+from votesync_cli.progress import print_progress
 from votesync_cli.votes.node_output import NodeOutput
 
 LINKS_LIMIT = 60.0  # seconds for the service that holds the links to start
@@ -27,7 +27,7 @@ REUSE_ADVICE = "Set SO_REUSEADDR on its sockets before bind(), so that it can li
 _REQUIRED_STATE = {"kill": "running", "pause": "running", "unpause": "paused", "start": "exited"}
 
 
-class Disturbance(NamedTuple):
+class InjectedFault(NamedTuple):
     """A description of an injected fault ("" if it had no effect), and the nodes that it separated from the others."""
 
     text: str
@@ -40,7 +40,7 @@ class TrialCluster:
     Raises: VotesyncError.
     """
 
-    def __init__(self, setup: Setup, seed: int = 1) -> None:
+    def __init__(self, setup: GradeSetup, seed: int = 1) -> None:
         self.cluster = TemporaryCluster(setup.nodes, setup.command, setup.engine)
         self.has_waited_for_ports = False
         self._has_links = setup.command is not None
@@ -57,13 +57,13 @@ class TrialCluster:
 
     def await_links(self) -> None:
         """Wait until every node that listens for its peers can be reached through the links. Raises: EnvironmentFault."""
-        for _ in ticks(LINKS_LIMIT, 0.05):
+        for _ in poll_for(LINKS_LIMIT, 0.05):
             with contextlib.suppress(CommandFailed):  # the service is still starting
-                if not self._has_links or self.cluster.ask_links("open")["ok"]:
+                if not self._has_links or self.cluster.request_links("open")["ok"]:
                     return
         raise EnvironmentFault("The links between the nodes did not start.", "Run `votesync doctor` to check this machine.")
 
-    def do(self, words: str) -> Disturbance:
+    def inject(self, words: str) -> InjectedFault:
         """Inject or end a fault, given in the syntax of the command line.
 
         Raises: VotesyncError.
@@ -72,20 +72,20 @@ class TrialCluster:
         if command in _REQUIRED_STATE:
             return self._apply_action(command, rest[0])
         if command == "fill-disk":
-            return Disturbance(self._fill_disk(int(rest[0])))
+            return InjectedFault(self._fill_disk(int(rest[0])))
         try:
             done = self.cluster.heal() if command == "heal" else self.cluster.fault(words, seed=self._seed)
         except CommandFailed:
             if any(row["state"] == "running" for row in self._refresh_nodes()):
                 raise
-            return Disturbance("")  # all nodes have crashed, which the missing answers will show
-        return Disturbance(done.text if done.applied else "", _isolated_nodes(command, rest))
+            return InjectedFault("")  # all nodes have crashed, which the missing answers will show
+        return InjectedFault(done.text if done.applied else "", _isolated_nodes(command, rest))
 
     def peer_messages(self) -> int | None:
         """Count the messages that the nodes have sent each other; None for votesync's own, which have no links to ask."""
         if not self._has_links:
             return None
-        return sum(int(link["messages"]) for link in self.cluster.ask_links("traffic")["links"])
+        return sum(int(link["messages"]) for link in self.cluster.request_links("traffic")["links"])
 
     def exit_codes(self) -> Mapping[int, int]:
         """Return the exit codes of the nodes that have ended by themselves so far."""
@@ -95,7 +95,7 @@ class TrialCluster:
     def outputs(self) -> dict[int, NodeOutput]:
         """Return what each node has printed so far."""
         codes = self.exit_codes()
-        return {node: NodeOutput(tuple(lines), codes.get(node)) for node, lines in self.cluster.printed().items()}
+        return {node: NodeOutput(tuple(lines), codes.get(node)) for node, lines in self.cluster.read_output().items()}
 
     def unexpected_ports(self, node: int) -> list[int]:
         """Return the ports on which a local node listens besides PORT and CLUSTER_PORT."""
@@ -129,18 +129,18 @@ class TrialCluster:
             finally:
                 fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_UNLCK)  # a child that is being started may share the descriptor
 
-    def _apply_action(self, command: str, selector: str) -> Disturbance:
+    def _apply_action(self, command: str, selector: str) -> InjectedFault:
         """Act on those nodes that are in the right state: some may have ended by themselves."""
         selected = self._select(selector)
         nodes = self._in_state(_REQUIRED_STATE[command], selected)
         if not nodes:
-            return Disturbance("", tuple(selected))
+            return InjectedFault("", tuple(selected))
         if command == "start":
             self._start(nodes)
         else:
             self._signal(command, nodes)
         self._refresh_nodes()
-        return Disturbance(f"{command} {' '.join(map(str, nodes))}", tuple(selected))
+        return InjectedFault(f"{command} {' '.join(map(str, nodes))}", tuple(selected))
 
     def _signal(self, command: str, nodes: Sequence[int]) -> None:
         try:
@@ -155,7 +155,7 @@ class TrialCluster:
     def _start(self, nodes: Sequence[int]) -> None:
         """Start nodes again. Without SO_REUSEADDR, their ports are blocked by their own old connections for a while."""
         deadline = time.monotonic() + TIME_WAIT_LIMIT
-        for attempt, _ in enumerate(ticks(TIME_WAIT_LIMIT + 1, 1.0)):
+        for attempt, _ in enumerate(poll_for(TIME_WAIT_LIMIT + 1, 1.0)):
             try:
                 exited = self._in_state("exited", nodes)
                 self.cluster.start(*(exited or nodes))
@@ -165,7 +165,7 @@ class TrialCluster:
                     raise
             if attempt == 1:
                 self.has_waited_for_ports = True
-                say(f"Waiting up to a minute for the ports of a node that was killed. {REUSE_ADVICE}")
+                print_progress(f"Waiting up to a minute for the ports of a node that was killed. {REUSE_ADVICE}")
         self._killed.difference_update(nodes)
 
     def _select(self, selector: str) -> list[int]:

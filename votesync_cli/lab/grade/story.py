@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from node_runtime.protocol.block_parser import BODY_START
 from node_runtime.protocol.blocks import parse_body
-from votesync_cli.jsonlines import json_object
+from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.lab.grade.trial import Trial, TrialMessage
 from votesync_cli.verify.verdict import Place
 from votesync_cli.votes.node_output import QuotedLine, describe_failure, quote_output
@@ -22,7 +22,7 @@ MAX_REPLIES = 2
 
 
 @dataclass(frozen=True, slots=True)
-class FailureStory:
+class FailureReport:
     """A counterexample: `what` is wrong, the labeled `lines` that show it, and a `hint` at the solution.
 
     `moment` is when it went wrong, and `subject` the line or message to ask `votesync explain` about.
@@ -46,7 +46,7 @@ class _Step(NamedTuple):
     text: str
 
 
-def tell_story(
+def describe_violation(
     trial: Trial,
     what: str,
     messages: Sequence[TrialMessage],
@@ -54,7 +54,7 @@ def tell_story(
     *,
     expected: str,
     until: int | None = None,
-) -> FailureStory:
+) -> FailureReport:
     """Describe what happened to these messages in order of time, and quote their blocks and `places` from the file."""
     steps = [step for message in messages for step in _steps_of(message)]
     start = min((step.moment for step in steps), default=0)
@@ -73,10 +73,10 @@ def tell_story(
     subjects = [f"{message.session}:{message.seq}" for message in messages if message.sent]
     subjects += [str(place.line) for place in shown if place in trial.blocks]
     moment = max((message.answered or message.sent[-1][0] for message in messages if message.sent), default=None)
-    return FailureStory(_with_failure(trial, what, nodes), lines, "", moment, next(iter(subjects), ""))
+    return FailureReport(_with_failure(trial, what, nodes), lines, "", moment, next(iter(subjects), ""))
 
 
-def tell_overlap(trial: Trial, overlap: Overlap, count: int) -> FailureStory:
+def describe_overlap(trial: Trial, overlap: Overlap, count: int) -> FailureReport:
     """Describe how two nodes were in the critical section at once. It happened `count` times in all."""
     steps = []
     for section in overlap:
@@ -95,7 +95,7 @@ def tell_overlap(trial: Trial, overlap: Overlap, count: int) -> FailureStory:
         what += f" (the first of {count:,} overlaps)"
     waiting = (message for message in trial.messages if _is_waiting_at(message, overlap.intruder.node, moment))
     subject = next((f"{message.session}:{message.seq}" for message in waiting), "")
-    return FailureStory(_with_failure(trial, what, nodes), lines, "", moment, subject)
+    return FailureReport(_with_failure(trial, what, nodes), lines, "", moment, subject)
 
 
 def _is_waiting_at(message: TrialMessage, node: int, moment: int) -> bool:
@@ -137,7 +137,7 @@ def session_of(place: Place) -> str:
     return body.session if body is not None else ""
 
 
-def concerned(trial: Trial, places: Iterable[Place]) -> list[TrialMessage]:
+def messages_at(trial: Trial, places: Iterable[Place]) -> list[TrialMessage]:
     """Return the messages that these lines of the file or of a history refer to."""
     involved = list(places)
     return [message for message in trial.messages if any(_is_about(place, message) for place in involved)]
@@ -145,7 +145,7 @@ def concerned(trial: Trial, places: Iterable[Place]) -> list[TrialMessage]:
 
 def _is_about(place: Place, message: TrialMessage) -> bool:
     if place.source:
-        line = json_object(place.text)
+        line = parse_json_object(place.text)
         return (line.get("session"), line.get("seq")) == (message.session, message.seq)
     return place.text.endswith(message.line)
 

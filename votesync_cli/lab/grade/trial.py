@@ -9,11 +9,11 @@ from typing import NamedTuple
 
 from node_runtime.protocol.blocks import native_body
 from votesync_cli.lab.grade.setup import Protocol
-from votesync_cli.verify.findings import place_of
+from votesync_cli.verify.findings import locate_block
 from votesync_cli.verify.reader import BlockBatch, read_blocks
 from votesync_cli.verify.verdict import Place, Report
 from votesync_cli.votes.node_output import NodeOutput
-from votesync_cli.votes.sections import Section
+from votesync_cli.votes.sections import CriticalSection
 
 
 class Reply(NamedTuple):
@@ -78,11 +78,11 @@ class TrialFault:
     the nodes that cannot be expected to answer their clients meanwhile.
     """
 
-    verb: str
+    command: str
     what: str
     began: int
     ended: int | None = None
-    hit: bool = True
+    had_effect: bool = True
     victims: tuple[int, ...] = ()
 
     def is_active(self, start: int, end: int) -> bool:
@@ -91,7 +91,7 @@ class TrialFault:
 
 
 @dataclass(frozen=True, slots=True)
-class Awaited:
+class PhaseOutcome:
     """The outcome of a phase in which `messages` messages had to be answered to keep the promise `proves`.
 
     `late` has the session and number of those that were not. `until` is the moment when the clients gave up,
@@ -106,7 +106,7 @@ class Awaited:
 
 
 @dataclass(frozen=True, slots=True)
-class Sight:
+class ReaderViolation:
     """A violation that a reader of the file saw: `message` was acknowledged before it was written, or text vanished."""
 
     promise: str
@@ -120,15 +120,15 @@ class Trial:
 
     messages: tuple[TrialMessage, ...] = ()
     faults: tuple[TrialFault, ...] = ()
-    awaited: tuple[Awaited, ...] = ()
-    sights: tuple[Sight, ...] = ()
-    looks: int = 0  # how often the reader found new text
+    phase_outcomes: tuple[PhaseOutcome, ...] = ()
+    reader_violations: tuple[ReaderViolation, ...] = ()
+    changes_seen: int = 0  # how often the reader found new text
     report: Report | None = None
     blocks: tuple[Place, ...] = ()  # the final content of the file
     problem: str = ""
     hint: str = ""
     outputs: Mapping[int, NodeOutput] = field(default_factory=dict)
-    sections: tuple[Section, ...] = ()
+    sections: tuple[CriticalSection, ...] = ()
     wrong_last_seqs: tuple[WrongLastSeq, ...] = ()
     peer_messages: int | None = None  # how many the nodes sent each other; None if nobody counted them
     protocol: Protocol = "json"
@@ -136,11 +136,11 @@ class Trial:
     @property
     def is_stuck(self) -> bool:
         """Whether the run could not begin, or a client never got its answer."""
-        return bool(self.problem) or any(awaited.late for awaited in self.awaited)
+        return bool(self.problem) or any(awaited.late for awaited in self.phase_outcomes)
 
 
-def blocks_of(output: Path) -> tuple[Place, ...]:
+def read_all_blocks(output: Path) -> tuple[Place, ...]:
     """Return all blocks of a file. Raises: OSError."""
     with output.open("rb") as stream:
         batches = [item for item in read_blocks(stream) if isinstance(item, BlockBatch)]
-    return tuple(place_of(batch, index) for batch in batches for index in range(len(batch)))
+    return tuple(locate_block(batch, index) for batch in batches for index in range(len(batch)))

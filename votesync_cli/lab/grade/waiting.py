@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 
 from votesync_cli.lab.grade.contract_rules import Breach, judge_start
-from votesync_cli.lab.grade.setup import Setup
+from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.stage import TrialCluster
 from votesync_cli.votes.node_output import describe_failure
 
@@ -34,7 +34,7 @@ class Deadline:
 
 
 def await_clients(
-    trial_cluster: TrialCluster, setup: Setup, connect: Callable[[int], bool], stop: threading.Event
+    trial_cluster: TrialCluster, setup: GradeSetup, connect: Callable[[int], bool], stop: threading.Event
 ) -> Breach | None:
     """Call `connect` until it has reached every node. Return what is wrong if a node exits or never accepts a client.
 

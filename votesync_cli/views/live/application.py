@@ -12,7 +12,7 @@ from textual.app import App
 from textual.worker import WorkerFailed
 
 from node_runtime import platform
-from votesync_cli.common import Common
+from votesync_cli.common import GlobalOptions
 
 
 class Application(App[signal.Signals]):
@@ -31,7 +31,7 @@ class Application(App[signal.Signals]):
         """Install handlers that end the app on a signal."""
         loop = asyncio.get_running_loop()
         with contextlib.suppress(NotImplementedError):  # Windows has no such handlers; closing a console ends its programs
-            for number in platform.ENDINGS:
+            for number in platform.STOP_SIGNALS:
                 loop.add_signal_handler(number, self.exit, number)
 
     def action_interrupt(self) -> None:
@@ -43,7 +43,7 @@ class Application(App[signal.Signals]):
         self._close_messages_no_wait()
 
 
-def run_app(create_app: Callable[[], Application], options: Common) -> None:
+def run_app(create_app: Callable[[], Application], options: GlobalOptions) -> None:
     """Run an app. If a signal ended it, the signal then takes its usual effect.
 
     Raises: any exception in the app.

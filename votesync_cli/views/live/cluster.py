@@ -20,14 +20,14 @@ from textual.worker import get_current_worker
 
 from votesync_cli.actions.watch import ClusterControls
 from votesync_cli.errors import VotesyncError
-from votesync_cli.insight.snapshot import Board
-from votesync_cli.result import Answer, Table
+from votesync_cli.insight.snapshot import ClusterSnapshot
+from votesync_cli.result import CommandResult, Table
 from votesync_cli.views import page, top
 from votesync_cli.views.live.application import Application
 from votesync_cli.views.live.listing import Listing
-from votesync_cli.views.live.reading import Diagram, Keys, Lines, Reading
-from votesync_cli.views.page import STYLE_OF
-from votesync_cli.views.rounds import RoundTable
+from votesync_cli.views.live.reading import DiagramScreen, Keys, Lines, ResultScreen
+from votesync_cli.views.page import CELL_STYLES
+from votesync_cli.views.rounds import DenseTable
 from votesync_cli.views.timeline import DiagramRow
 from votesync_cli.votes.rounds import RoundView
 
@@ -46,7 +46,7 @@ NAVIGATION_KEYS = (
 
 def _style_pattern(style: str) -> str:
     """Return a regular expression, in a group named `style`, for the whole words that have this style."""
-    words = "|".join(word for word, word_style in STYLE_OF.items() if word_style == style)
+    words = "|".join(word for word, word_style in CELL_STYLES.items() if word_style == style)
     return rf"(?P<{style}>(?<!\S)(?:{words})(?!\S))"
 
 
@@ -64,40 +64,40 @@ class Nodes(Listing):
     """The table of nodes. Commands act on the selected nodes, or on the one under the cursor."""
 
     BINDINGS: ClassVar[list[BindingType]] = [Binding("space", "mark", "Mark")]
-    marks = STATUS_WORD_PATTERN
+    highlight_pattern = STATUS_WORD_PATTERN
 
     def __init__(self) -> None:
         super().__init__()
-        self.marked: set[int] = set()
-        self.board: Board | None = None
+        self.selected: set[int] = set()
+        self.snapshot: ClusterSnapshot | None = None
 
     @property
     def targets(self) -> list[int]:
         """The nodes that commands act on."""
-        if self.marked:
-            return sorted(self.marked)
-        if self.board is None:
+        if self.selected:
+            return sorted(self.selected)
+        if self.snapshot is None:
             return []
-        return [self.board.nodes[self.cursor].node]
+        return [self.snapshot.nodes[self.cursor].node]
 
-    def draw(self, snapshot: Board) -> None:
+    def draw(self, snapshot: ClusterSnapshot) -> None:
         """Show the nodes."""
-        self.board = snapshot
+        self.snapshot = snapshot
         names = list(NODE_COLUMNS)
         while sum(NODE_COLUMNS[name] for name in names) > self.size.width and len(names) > 3:
             names.pop()
         lines = []
         for node in snapshot.nodes:
-            cells = top.cells(snapshot, node)
-            cells["node"] = f"{'●' if node.node in self.marked else ' '}{node.node}"
+            cells = top.node_cells(snapshot, node)
+            cells["node"] = f"{'●' if node.node in self.selected else ' '}{node.node}"
             lines.append("".join(_format_cell(name, cells[name]) for name in names))
-        self.fill(["".join(_format_cell(name, name.upper()) for name in names)], lines)
+        self.set_lines(["".join(_format_cell(name, name.upper()) for name in names)], lines)
 
     def action_mark(self) -> None:
         """Select the node under the cursor, or deselect it."""
-        if self.board is not None:
-            self.marked ^= {self.board.nodes[self.cursor].node}
-            self.draw(self.board)
+        if self.snapshot is not None:
+            self.selected ^= {self.snapshot.nodes[self.cursor].node}
+            self.draw(self.snapshot)
 
 
 class Rounds(Listing):
@@ -105,21 +105,21 @@ class Rounds(Listing):
 
     def __init__(self) -> None:
         super().__init__()
-        self._table = RoundTable(())
+        self._table = DenseTable(())
         self._lines: dict[int, str] = {}  # by the identity of a view
         self.views: Sequence[RoundView] = ()
 
-    def draw(self, snapshot: Board) -> None:
+    def draw(self, snapshot: ClusterSnapshot) -> None:
         """Show the rounds."""
         width = self.size.width - 2  # for the scrollbar
         if self._table.width != width:
-            self._table = RoundTable([node.node for node in snapshot.nodes], width)
+            self._table = DenseTable([node.node for node in snapshot.nodes], width)
             self._lines.clear()
         elif self.cursor < len(self.views) - 1:
             return
         self._lines = {id(view): self._lines.get(id(view)) or self._table.row(view)[0][0] for view in snapshot.rounds}
         self.views = snapshot.rounds
-        self.fill([line[:width] for line in self._table.header()], list(self._lines.values()))
+        self.set_lines([line[:width] for line in self._table.header()], list(self._lines.values()))
         self.action_scroll_end()
 
 
@@ -157,7 +157,7 @@ class TopApp(Application):
     def __init__(self, cluster: ClusterControls) -> None:
         super().__init__()
         self._cluster = cluster
-        self.board: Board | None = None
+        self.snapshot: ClusterSnapshot | None = None
 
     def compose(self) -> ComposeResult:
         """Yield the summary, the nodes, the problems, the rounds, the events and the key bar."""
@@ -182,13 +182,13 @@ class TopApp(Application):
         for snapshot in self._cluster.boards(lambda: worker.is_cancelled):
             self.call_later(self.show, snapshot)
 
-    def show(self, snapshot: Board) -> None:
+    def show(self, snapshot: ClusterSnapshot) -> None:
         """Update the screen."""
         if len(self.query("#headline, Nodes, #troubles, Rounds, #events")) < 5:
             return  # the app is closing, and some of its parts are gone already
-        self.board = snapshot
-        self._set_text("#headline", top.board_headline(snapshot))
-        self._set_text("#troubles", top.troubles(snapshot))
+        self.snapshot = snapshot
+        self._set_text("#headline", top.headline_lines(snapshot))
+        self._set_text("#troubles", top.problem_lines(snapshot))
         self.query_one(Nodes).draw(snapshot)
         self.query_one(Rounds).draw(snapshot)
         self.query_one("#events", Lines).show([DiagramRow(line) for line in top.event_lines(snapshot, None)])
@@ -204,8 +204,8 @@ class TopApp(Application):
 
     def on_resize(self) -> None:
         """Fit the tables to the new width."""
-        if self.board is not None:
-            self.call_after_refresh(self.show, self.board)
+        if self.snapshot is not None:
+            self.call_after_refresh(self.show, self.snapshot)
 
     # --- keys ---
 
@@ -221,38 +221,38 @@ class TopApp(Application):
     def _act(self, command: str, nodes: Sequence[int]) -> None:
         try:
             for result in self._cluster.act(command, nodes):
-                self.say("\n".join(page.words(result.page)))
+                self.show_notification("\n".join(page.page_in_words(result.page)))
         except VotesyncError as error:
-            self.say(f"{error.message}\n{error.hint}".strip(), severity="error")
+            self.show_notification(f"{error.message}\n{error.hint}".strip(), severity="error")
 
-    def say(self, text: str, severity: SeverityLevel = "information") -> None:
+    def show_notification(self, text: str, severity: SeverityLevel = "information") -> None:
         """Show a notification."""
         self.notify(text, severity=severity, markup=False)
 
     def on_print(self, event: events.Print) -> None:
         """Show what a command prints to stderr."""
         if event.text.strip():
-            self.say(event.text.strip(), severity="warning")
+            self.show_notification(event.text.strip(), severity="warning")
 
     def on_listing_chosen(self, event: Listing.Chosen) -> None:
         """Show the log of a node, or explain a round."""
         if isinstance(event.listing, Rounds):
             view = event.listing.views[event.listing.cursor]
-            self.push_screen(Reading(lambda: self._cluster.explain(view)))
-        elif self.board is not None:
-            node = self.board.nodes[event.listing.cursor].node
-            self.push_screen(Reading(lambda: self._cluster.log(node), f"Log of node {node}"))
+            self.push_screen(ResultScreen(lambda: self._cluster.explain(view)))
+        elif self.snapshot is not None:
+            node = self.snapshot.nodes[event.listing.cursor].node
+            self.push_screen(ResultScreen(lambda: self._cluster.log(node), f"Log of node {node}"))
 
     def action_timeline(self) -> None:
         """Draw the latest rounds."""
         if views := self.query_one(Rounds).views[-TIMELINE_ROUNDS:]:
-            self.push_screen(Diagram(lambda: self._cluster.timeline(views[0])))
+            self.push_screen(DiagramScreen(lambda: self._cluster.timeline(views[0])))
 
     def action_help(self) -> None:
         """List all keys."""
         shown = [binding for binding in self.BINDINGS if isinstance(binding, Binding) and binding.show]
         keys = [(binding.key_display or binding.key, binding.tooltip) for binding in shown]
-        self.push_screen(Reading(lambda: Answer([Table(("key", ""), (*NAVIGATION_KEYS, *keys))], ())))
+        self.push_screen(ResultScreen(lambda: CommandResult([Table(("key", ""), (*NAVIGATION_KEYS, *keys))], ())))
 
     def get_system_commands(self, screen: Screen[Any]) -> Iterable[SystemCommand]:
         """Return the actions in the command palette."""

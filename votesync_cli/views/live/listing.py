@@ -13,8 +13,8 @@ from textual.geometry import Region, Size
 from textual.message import Message
 from textual.strip import Strip
 
-from votesync_cli.views.live.reading import Lines, coloured
-from votesync_cli.views.terminal import MARKS
+from votesync_cli.views.live.reading import Lines, highlight_line
+from votesync_cli.views.terminal import SYMBOL_PATTERN
 from votesync_cli.views.timeline import DiagramRow
 
 
@@ -22,7 +22,7 @@ class Listing(Lines):
     """Lines below a fixed header. The keys that scroll move the cursor."""
 
     BINDINGS: ClassVar[list[BindingType]] = [Binding("enter", "choose", show=False)]
-    marks: ClassVar[re.Pattern[str]] = MARKS  # coloured in the lines
+    highlight_pattern: ClassVar[re.Pattern[str]] = SYMBOL_PATTERN  # coloured in the lines
 
     class Chosen(Message):
         """Enter was pressed, or the line under the cursor was clicked."""
@@ -36,7 +36,7 @@ class Listing(Lines):
         self.header: Sequence[str] = ()
         self.cursor = 0
 
-    def fill(self, header: Sequence[str], lines: Sequence[str]) -> None:
+    def set_lines(self, header: Sequence[str], lines: Sequence[str]) -> None:
         """Replace the header and the lines, and keep the cursor on its line number."""
         before = self._visible_lines()
         self.header = header
@@ -61,12 +61,14 @@ class Listing(Lines):
     def render_line(self, y: int) -> Strip:
         """Render one line of the screen."""
         if y < len(self.header):
-            return self.fitted(Text(self.header[y], no_wrap=True), "bold")
+            return self.fit_to_width(Text(self.header[y], no_wrap=True), "bold")
         index = self.scroll_offset.y + y - len(self.header)
         if index >= len(self.rows):
-            return self.fitted(Text())
+            return self.fit_to_width(Text())
         cursor_style = "reverse" if self.has_focus else "bold"
-        return self.fitted(coloured(self.rows[index].line, self.marks), cursor_style if index == self.cursor else "")
+        return self.fit_to_width(
+            highlight_line(self.rows[index].line, self.highlight_pattern), cursor_style if index == self.cursor else ""
+        )
 
     @property
     def _page_height(self) -> int:

@@ -25,11 +25,11 @@ from votesync_cli.errors import VotesyncError
 from votesync_cli.insight.timeline.diagram import Timeline
 from votesync_cli.views import page
 from votesync_cli.views.live.application import Application
-from votesync_cli.views.terminal import MARKS, STYLES, verbatim_console
+from votesync_cli.views.terminal import STYLES, SYMBOL_PATTERN, verbatim_console
 from votesync_cli.views.timeline import DiagramRow, TextDiagram
 
 
-def coloured(line: str, pattern: re.Pattern[str] = MARKS) -> Text:
+def highlight_line(line: str, pattern: re.Pattern[str] = SYMBOL_PATTERN) -> Text:
     """Return a line in which each match of `pattern` has the style that its group is named after."""
     text = Text.from_ansi(line, no_wrap=True) if "\x1b" in line else Text(line, no_wrap=True)
     for match in pattern.finditer(text.plain):
@@ -37,11 +37,11 @@ def coloured(line: str, pattern: re.Pattern[str] = MARKS) -> Text:
     return text
 
 
-def drawn(result: Any, width: int) -> tuple[Sequence[str], Sequence[DiagramRow]]:
+def lay_out_result(result: Any, width: int) -> tuple[Sequence[str], Sequence[DiagramRow]]:
     """Lay out a result on `width` columns: return the fixed header, and the lines that scroll."""
     if isinstance(result, Timeline):
         drawing = TextDiagram(result, width)
-        return drawing.head, list(drawing.rows())
+        return drawing.header_lines, list(drawing.rows())
     output = verbatim_console(file=io.StringIO(), width=width, force_terminal=True, color_system="standard")
     return [], [DiagramRow(line) for line in page.page_lines(result.page, output)]
 
@@ -89,31 +89,31 @@ class Lines(ScrollView, can_focus=True):
     def render_line(self, y: int) -> Strip:
         """Render one line of the screen."""
         index = self.scroll_offset.y + y
-        return self.fitted(coloured(self.rows[index].line) if index < len(self.rows) else Text())
+        return self.fit_to_width(highlight_line(self.rows[index].line) if index < len(self.rows) else Text())
 
     def render_lines(self, crop: Region) -> list[Strip]:
         """Render a part of the screen. The widget's style is looked up only once for all its lines."""
         self._style = self.rich_style
         return super().render_lines(crop)
 
-    def fitted(self, text: Text, style: str = "") -> Strip:
+    def fit_to_width(self, text: Text, style: str = "") -> Strip:
         """Crop or pad a line to the width of the widget, and apply a style to it."""
         line_style = self._style + RichStyle.parse(style)
         strip = Strip(text.render(self.app.console))
         return strip.crop_extend(0, self.scrollable_content_region.width, line_style).apply_style(line_style)
 
 
-class Reading(Screen[None]):
-    """Shows the result of a slow function. `log` is the title of a log, which is shown from its end and updated."""
+class ResultScreen(Screen[None]):
+    """Shows the result of a slow function. `log_title` is the title of a log, which is shown from its end and updated."""
 
     BINDINGS: ClassVar[list[BindingType]] = [Binding("q,escape", "dismiss", "Back", key_display="q")]
     CSS = "Lines { height: 1fr; }"
 
-    def __init__(self, load: Callable[[], Any], log: str = "") -> None:
+    def __init__(self, load: Callable[[], Any], log_title: str = "") -> None:
         super().__init__()
         self._load = load
         self._result: Any = None
-        self._log = log
+        self._log = log_title
 
     def compose(self) -> ComposeResult:
         """Yield the header, the lines and the key bar."""
@@ -123,10 +123,10 @@ class Reading(Screen[None]):
 
     def on_mount(self) -> None:
         """Start to load."""
-        self.look()
+        self.load_result()
 
     @work(thread=True)
-    def look(self) -> None:
+    def load_result(self) -> None:
         """Load the result, then show it."""
         try:
             self._result = self._load()
@@ -136,7 +136,7 @@ class Reading(Screen[None]):
         else:
             self.call_later(self.lay_out)
             if self._log:
-                self.call_later(self.set_timer, 1.0, self.look)
+                self.call_later(self.set_timer, 1.0, self.load_result)
 
     def on_resize(self) -> None:
         """Fit the result to the new width."""
@@ -150,7 +150,7 @@ class Reading(Screen[None]):
         lines = self.query_one(Lines)
         header_widget = self.query_one("#head", Static)
         at_end = lines.scroll_offset.y >= lines.max_scroll_y
-        header, rows = drawn(self._result, self.size.width - 2)  # for the scrollbar
+        header, rows = lay_out_result(self._result, self.size.width - 2)  # for the scrollbar
         header_widget.update("\n".join(header) or self._log)
         header_widget.display = bool(header or self._log)
         lines.show(rows)
@@ -158,11 +158,11 @@ class Reading(Screen[None]):
             lines.scroll_end(animate=False)
 
 
-class Diagram(Reading):
+class DiagramScreen(ResultScreen):
     """The space-time diagram, with keys to jump between rounds and violations."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
-        *Reading.BINDINGS,
+        *ResultScreen.BINDINGS,
         Binding("n", "jump('next')", "Next"),
         Binding("p", "jump('previous')", "Previous"),
         Binding("v", "jump('violation')", "Violation"),
@@ -177,11 +177,11 @@ class Diagram(Reading):
         before = range(top - 1, -1, -1)
         match destination:
             case "next":
-                target = next((index for index in after if rows[index].begins), len(rows))
+                target = next((index for index in after if rows[index].starts_round), len(rows))
             case "previous":
-                target = next((index for index in before if rows[index].begins), 0)
+                target = next((index for index in before if rows[index].starts_round), 0)
             case _:
-                target = next((index for index in chain(after, range(top)) if rows[index].violated), top)
+                target = next((index for index in chain(after, range(top)) if rows[index].is_violation), top)
         lines.scroll_to(y=target, animate=False)
 
 
@@ -195,4 +195,4 @@ class TimelineApp(Application):
     def on_mount(self) -> None:
         """Show the diagram, and end when it is closed."""
         super().on_mount()
-        self.push_screen(Diagram(lambda: self._timeline), lambda _: self.exit())
+        self.push_screen(DiagramScreen(lambda: self._timeline), lambda _: self.exit())
