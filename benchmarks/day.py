@@ -11,7 +11,7 @@ from benchmarks.curves import grow
 from benchmarks.procs import BenchmarkError
 from benchmarks.store import Result
 from benchmarks.systems.votesync import BareCluster, prepared
-from node_runtime.net import control
+from node_runtime.net import admin_client
 
 MESSAGES = 24 * 3600 * 1000
 FIRST = range(3)
@@ -46,7 +46,7 @@ def _join(cluster: BareCluster) -> float:
     leader, began = cluster.leader(), time.monotonic()
     cluster.start(NEW)
     request = {"op": "members", "add": {"node": NEW, "address": str(cluster.configs[NEW].peer_address)}}
-    control.send_request(cluster.configs[leader].data_dir, request, 10.0)
+    admin_client.send_request(cluster.configs[leader].data_dir, request, 10.0)
 
     def has_joined() -> bool:
         status = cluster.status(NEW)

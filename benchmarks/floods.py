@@ -25,7 +25,7 @@ from benchmarks.procs import BenchmarkError, child_environment, python
 from benchmarks.store import Result, say
 from benchmarks.systems.base import Mode, Span
 from benchmarks.systems.votesync import formed
-from node_runtime.client.histogram import Histogram
+from node_runtime.load.histogram import Histogram
 
 NODES = 3
 CONNECTIONS = 64

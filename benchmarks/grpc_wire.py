@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import struct
 
-from node_runtime.client.bench_lanes import BenchProtocolError
+from node_runtime.load.bench_clients import BenchProtocolError
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 _DATA, _HEADERS, _RESET, _SETTINGS, _PING, _GOAWAY, _WINDOW = 0, 1, 3, 4, 6, 7, 8

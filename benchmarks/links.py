@@ -13,9 +13,9 @@ from typing import NamedTuple
 
 from benchmarks.procs import free_ports
 from node_runtime.clock import steady_ticks
-from node_runtime.net.faults import FaultRequest
-from node_runtime.net.relay import Relay
+from node_runtime.net.faults.rules import FaultRequest
 from node_runtime.protocol.config import Address
+from node_runtime.relay.proxy import Relay
 
 
 class Shape(NamedTuple):

@@ -7,7 +7,7 @@ import json
 import sys
 
 from benchmarks.grpc_wire import PutWire
-from node_runtime.client.bench_lanes import BenchClient, BenchPlan, BenchRunner, summarize
+from node_runtime.load.bench_clients import BenchClient, BenchPlan, BenchRunner, summarize
 from node_runtime.protocol.blocks import native_block
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import NodeId

@@ -16,7 +16,7 @@ import threading
 import time
 from typing import Any
 
-from node_runtime.client.bench_lanes import BenchStats
+from node_runtime.load.bench_clients import BenchStats
 
 DRAIN_S = 5.0
 pysyncobj: Any = importlib.import_module("pysyncobj")  # it has no types, and is there for benchmarks only

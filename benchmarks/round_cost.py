@@ -22,13 +22,13 @@ from benchmarks.stats import table
 from benchmarks.virtual_loop import Loop, World
 from node_runtime.clock import Clock
 from node_runtime.disk.storage import Buffer, FileInfo, OsStorage
-from node_runtime.net.secured import TlsTransport
+from node_runtime.net.tls_transport import TlsTransport
 from node_runtime.node import Node
 from node_runtime.protocol.config import Address, NodeConfig, Tunables
 from node_runtime.protocol.messages import Policy
 from node_runtime.startup import open_node
 from node_runtime.tls import client_context
-from votesync_cli.project.authority import CertificateAuthority, open_authority
+from votesync_cli.project.certificates import CertificateAuthority, open_authority
 
 NODES = 5
 WARM_UP = 10
@@ -40,13 +40,13 @@ FDATASYNC = 100  # microseconds
 # standard library) count for the stage that calls them. What stands for the event loop and the kernel here counts for none.
 STAGES = {
     "node_runtime.core": "core",
-    "node_runtime.net.peers": "peers' frames in",
+    "node_runtime.net.peers.inbound": "peers' frames in",
     "node_runtime.node": "driver",
     "node_runtime.clock": "driver",
     "node_runtime.effects": "driver",
-    "node_runtime.net.faults": "driver",
-    "node_runtime.net.transport": "frames out",
-    "node_runtime.net.peer_link": "frames out",
+    "node_runtime.net.faults.rules": "driver",
+    "node_runtime.net.peers.transport": "frames out",
+    "node_runtime.net.peers.outbound": "frames out",
     "node_runtime.disk": "journal and file",
     "node_runtime.node.Node.trace": "vote log",
     "node_runtime.node.Node._write_events": "vote log",

@@ -13,7 +13,7 @@ from benchmarks.procs import BenchmarkError, child_environment, python
 from benchmarks.store import Result, fact
 from benchmarks.systems.base import MEMBERS
 from benchmarks.systems.votesync import BareCluster, conversation, formed
-from node_runtime.net import control
+from node_runtime.net import admin_client
 from node_runtime.protocol.blocks import native_block, render_round
 
 SETTLE_S = 2.0
@@ -118,7 +118,7 @@ def _gaps(directory: Path, repetitions: int, fsync_ms: int = 0) -> list[float]:
     gaps = []
     with formed(directory, MEMBERS, "turns", faults=fsync_ms > 0) as cluster:
         for config in cluster.configs.values() if fsync_ms else ():
-            control.send_request(config.data_dir, {"op": "fault", "kind": "fsync", "amount": fsync_ms}, 10.0)
+            admin_client.send_request(config.data_dir, {"op": "fault", "kind": "fsync", "amount": fsync_ms}, 10.0)
         for turn in range(repetitions):
             cluster.form()
             gaps.append(_kill_leader(cluster, turn))

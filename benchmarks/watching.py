@@ -21,8 +21,8 @@ import psutil
 from benchmarks.procs import BenchmarkError, child_environment, python
 from benchmarks.store import Result, fact
 from benchmarks.systems.base import MEMBERS
-from node_runtime.client.bench import run
-from node_runtime.client.bench_lanes import BenchPlan
+from node_runtime.load.bench import run
+from node_runtime.load.bench_clients import BenchPlan
 from node_runtime.protocol.config import Address
 from votesync_cli import Cluster
 

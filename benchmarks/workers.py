@@ -20,7 +20,7 @@ from typing import Any
 from benchmarks.blocking import Caller, Redis
 from benchmarks.grpc_wire import field_bytes, field_int, fields
 from benchmarks.procs import written_by
-from node_runtime.client.bench_lanes import BenchStats
+from node_runtime.load.bench_clients import BenchStats
 from node_runtime.protocol.blocks import native_block
 from node_runtime.protocol.messages import NodeId
 

@@ -1,4 +1,4 @@
-"""A client of your own, from docs/reference/protocols.md alone: sends the lines of its input, each of which stands in the file once.
+"""A client that follows docs/reference/protocols.md: it appends each line of its input exactly once.
 
     printf 'one\\ntwo\\n' | python examples/client.py 127.0.0.1:5000 127.0.0.1:5001
 

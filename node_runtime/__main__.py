@@ -23,27 +23,27 @@ def main(argv: list[str]) -> int:
 
         return daemon.main(os.environ)
     if command == "links" and not arguments:
-        from node_runtime import links
+        from node_runtime.relay import service as relay
 
-        return links.main(os.environ)
+        return relay.main(os.environ)
     if command == "supervise":
-        from node_runtime import supervisor
+        from node_runtime.supervisor import service as supervisor
 
         return supervisor.main(arguments, os.environ)
     if command == "ctl":
-        from node_runtime.net import control
+        from node_runtime.net import admin_client
 
-        return control.main(arguments)
+        return admin_client.main(arguments)
     if command == "client" and arguments[:1] == ["send"]:
-        from node_runtime.client import send
+        from node_runtime.load import send
 
         return send.main(arguments[1:])
     if command == "client":
-        from node_runtime.client import load
+        from node_runtime.load import batch
 
-        return load.main(arguments)
+        return batch.main(arguments)
     if command == "bench":
-        from node_runtime.client import bench
+        from node_runtime.load import bench
 
         return bench.main(arguments)
     print(USAGE, file=sys.stderr)

@@ -14,16 +14,16 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 
 from node_runtime import platform
-from node_runtime.bounded_log import bound_logs_in_background
 from node_runtime.clock import Clock
 from node_runtime.core.members import is_uninvited
 from node_runtime.disk.faulty import FaultyDisks
-from node_runtime.ending import watch_for_shutdown
 from node_runtime.errors import NodeError
 from node_runtime.log_writer import LogWriter
 from node_runtime.node import Node
 from node_runtime.protocol.config import Address, NodeConfig
+from node_runtime.shutdown import watch_for_shutdown
 from node_runtime.startup import open_node
+from node_runtime.supervisor.bounded_log import bound_logs_in_background
 
 STDOUT = 1
 STDERR = 2

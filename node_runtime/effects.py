@@ -9,8 +9,8 @@ from collections.abc import Iterable
 from functools import partial
 from typing import Any, Protocol
 
-from node_runtime.checkpoints.chores import TaskScheduler
-from node_runtime.checkpoints.job import TaskContext
+from node_runtime.checkpoints.scheduler import TaskScheduler
+from node_runtime.checkpoints.task import TaskContext
 from node_runtime.core.answers import Accepted, Answer, Refused
 from node_runtime.core.consensus import Core
 from node_runtime.core.health import NO_QUORUM, explain_timeout

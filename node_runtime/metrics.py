@@ -8,9 +8,9 @@ from itertools import accumulate
 from typing import NamedTuple
 
 from node_runtime import platform
+from node_runtime.core.latency import BUCKET_BOUNDS, LatencyHistogram
 from node_runtime.core.state import CoreState, Leader
 from node_runtime.core.steps import PARTS
-from node_runtime.core.waits import BUCKET_BOUNDS, LatencyHistogram
 from node_runtime.protocol.messages import NodeId
 
 _SECOND = 1_000_000  # ticks

@@ -41,11 +41,11 @@ from node_runtime.effects import Executor
 from node_runtime.errors import FileDiskError, JournalFull
 from node_runtime.metrics import NodeStats, render_metrics
 from node_runtime.net.admin import AdminServer
-from node_runtime.net.client_port import Replies
-from node_runtime.net.faults import FaultController, LinkFaults, NodeFaults
-from node_runtime.net.faulty_transport import create_transport
-from node_runtime.net.gateway import Gateway
-from node_runtime.net.kept_faults import FAULTS_FILE, load_faults, save_faults
+from node_runtime.net.clients.gateway import Gateway
+from node_runtime.net.clients.interfaces import Replies
+from node_runtime.net.faults.rules import FaultController, LinkFaults, NodeFaults
+from node_runtime.net.faults.store import FAULTS_FILE, load_faults, save_faults
+from node_runtime.net.peers.faulty_transport import create_transport
 from node_runtime.protocol import votelog
 from node_runtime.protocol.client_lines import ok_line
 from node_runtime.protocol.config import Address, NodeConfig

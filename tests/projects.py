@@ -1,7 +1,7 @@
 """Projects that exist only as the text of a compose file."""
 
-from votesync_cli.project.compose_file import load, render
-from votesync_cli.project.sources import ComposeSources
+from votesync_cli.project.compose.file import load, render
+from votesync_cli.project.compose.sources import ComposeSources
 from votesync_cli.project.spec import ClusterSpec
 
 

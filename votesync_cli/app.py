@@ -13,10 +13,10 @@ import typer
 from typer.core import TyperCommand
 
 from votesync_cli import completions
-from votesync_cli.chaos.fault_words import FAULT_KINDS
-from votesync_cli.common import GlobalOptions
-from votesync_cli.engines.choice import ENGINES
-from votesync_cli.verbs import CommandApp, VotesyncGroup
+from votesync_cli.chaos.fault_parser import FAULT_KINDS
+from votesync_cli.engines.selection import ENGINES
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.typer_adapter import CommandApp, VotesyncGroup
 
 # The sections of `votesync --help`. Each command has the module that defines it and its summary.
 COMMANDS_BY_TASK = {
@@ -41,7 +41,7 @@ COMMANDS_BY_TASK = {
     },
     "Watch a cluster": {
         "top": ("commands.top", "Show the whole cluster on one live screen"),
-        "live": ("live.verb", "Show the cluster in the browser, and control it"),
+        "live": ("web.command", "Show the cluster in the browser, and control it"),
         "who": ("commands.top", "Show which node may write and which ones are waiting"),
     },
     "Inject faults": {
@@ -61,9 +61,9 @@ COMMANDS_BY_TASK = {
         "runs": ("commands.runs", "Manage recorded runs"),
     },
     "Teach, grade and measure": {
-        "demo": ("lab.demo.verb", "Show a vote, a dead leader or a split brain, step by step"),
-        "grade": ("lab.grade.verb", "Grade your own node: show which promises it keeps"),
-        "compare": ("lab.compare.verb", "Compare your own nodes with votesync's"),
+        "demo": ("lab.demo.command", "Show a vote, a dead leader or a split brain, step by step"),
+        "grade": ("lab.grade.command", "Grade your own node: show which promises it keeps"),
+        "compare": ("lab.compare.command", "Compare your own nodes with votesync's"),
         "bench": ("commands.bench", "Measure throughput and latency"),
     },
     "Set up this machine": {

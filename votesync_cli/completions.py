@@ -12,9 +12,9 @@ from pathlib import Path
 
 import typer
 
-from votesync_cli.chaos.fault_words import ROLES
+from votesync_cli.chaos.fault_parser import ROLES
 from votesync_cli.errors import VotesyncError
-from votesync_cli.project.sources import DEFAULT_FILE, find_sources
+from votesync_cli.project.compose.sources import DEFAULT_FILE, find_sources
 
 _MAX_CHARACTERS = 1024 * 1024  # characters of a compose file that are searched
 _SERVICE = re.compile(r"(?m)^( +|\t)([\w.-]+):[ \t]*(?:#.*)?$")

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
 from benchmarks.procs import BenchmarkError, Processes, child_environment, python
-from node_runtime.client.histogram import Histogram
+from node_runtime.load.histogram import Histogram
 
 MEMBERS = 5
 START_S = 1.0  # seconds that workers get to start before they begin to work together

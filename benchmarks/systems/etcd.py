@@ -19,7 +19,7 @@ from benchmarks.blocking import Caller
 from benchmarks.grpc_wire import field_bytes
 from benchmarks.procs import Processes, free_ports, processes, python
 from benchmarks.systems.base import ALONE, CLOSED, MEMBERS, PIPELINED, Measure, Meter, Mode, Span, collect, measurement, workers
-from node_runtime.client.bench_lanes import BenchProtocolError
+from node_runtime.load.bench_clients import BenchProtocolError
 
 _FORMED_S = 30.0
 

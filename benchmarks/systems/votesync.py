@@ -16,7 +16,7 @@ from typing import Any
 
 from benchmarks.procs import Processes, child_environment, free_ports, python
 from benchmarks.systems.base import CLOSED, MEMBERS, PIPELINED, Measure, Meter, Mode, Span, collect, measurement
-from node_runtime.net import control
+from node_runtime.net import admin_client
 from node_runtime.protocol.config import Address, NodeConfig
 from node_runtime.protocol.messages import NodeId, Policy
 
@@ -61,7 +61,7 @@ class BareCluster:
     def status(self, node: int) -> dict[str, Any]:
         """What a node says of itself; nothing where it does not answer."""
         with contextlib.suppress(OSError, ValueError):
-            return control.send_request(self.configs[node].data_dir, {"op": "status"}, 2.0)
+            return admin_client.send_request(self.configs[node].data_dir, {"op": "status"}, 2.0)
         return {}
 
     def load(self, mode: Mode, span: Span, nodes: Sequence[int] = ()) -> dict[str, Any]:

@@ -1,1 +1,4 @@
-"""Background tasks for checkpoints and repairs, run in small parts between the steps of the core (docs/guides/checkpoints.md)."""
+"""Background tasks for checkpoints and repairs, run in small parts between the steps of the core.
+
+See docs/guides/checkpoints.md.
+"""

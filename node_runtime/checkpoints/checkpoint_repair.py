@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import hashlib
 
-from node_runtime.checkpoints.job import CHUNK_BYTES, SECOND, Task, TaskContext, TaskState, split_range
+from node_runtime.checkpoints.creation import recreate_checkpoint, report_checkpoint
 from node_runtime.checkpoints.journal_repair import PASS_PAUSE
-from node_runtime.checkpoints.making import recreate_checkpoint, report_checkpoint
+from node_runtime.checkpoints.task import CHUNK_BYTES, SECOND, Task, TaskContext, TaskState, split_range
 from node_runtime.checkpoints.transfer import Transfers
 from node_runtime.core.steps import CHECKPOINT, JOURNAL, Damage, DamageFound, DamageRepaired
 from node_runtime.disk.checkpoint_files import REPAIR_DRAFT, CheckpointFile

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import hashlib
 
-from node_runtime.checkpoints.job import CHUNK_BYTES, SECOND, Task, TaskContext, TaskState, split_range
+from node_runtime.checkpoints.task import CHUNK_BYTES, SECOND, Task, TaskContext, TaskState, split_range
 from node_runtime.checkpoints.transfer import Transfers
 from node_runtime.core.steps import FILE, Damage, DamageFound, DamageRepaired, Fetched
 from node_runtime.disk.checkpoint_files import FETCHED_DRAFT, CheckpointFile

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from node_runtime.checkpoints.job import SECOND, Task, TaskContext, TaskState
+from node_runtime.checkpoints.task import SECOND, Task, TaskContext, TaskState
 from node_runtime.checkpoints.transfer import Transfers
 from node_runtime.core.steps import JOURNAL, Damage, DamageFound, DamageRepaired
 from node_runtime.disk.index import ResumePosition

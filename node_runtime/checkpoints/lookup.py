@@ -13,7 +13,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
-from node_runtime.checkpoints.job import SECOND, Task, TaskContext, TaskState, split_range
+from node_runtime.checkpoints.task import SECOND, Task, TaskContext, TaskState, split_range
 from node_runtime.core.rounds import MAX_BLOCK
 from node_runtime.core.search import Search
 from node_runtime.core.sessions import ENTRY_BYTES, decode_position, entry_key

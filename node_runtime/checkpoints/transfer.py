@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from itertools import islice
 
-from node_runtime.checkpoints.job import CHUNK_BYTES, SECOND, Task, TaskContext, TaskState, split_range
+from node_runtime.checkpoints.task import CHUNK_BYTES, SECOND, Task, TaskContext, TaskState, split_range
 from node_runtime.disk.checkpoint_files import CheckpointFile
 from node_runtime.errors import FileDiskError, PeerProtocolError
 from node_runtime.protocol.messages import FETCH_FILE, FETCH_ROUNDS, Fetch, FetchReply, NodeId, Round

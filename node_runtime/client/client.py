@@ -15,10 +15,10 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
+from node_runtime.client.async_driver import AsyncDriver, ask_last_seq
 from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials
 from node_runtime.client.failover import Link
 from node_runtime.client.history import History
-from node_runtime.client.link import AsyncDriver, ask_last_seq
 from node_runtime.client.session import Message, Session
 from node_runtime.client.writer import LOGGER, describe_event
 from node_runtime.errors import ClientProtocolError, NodeError

@@ -18,12 +18,12 @@ from functools import lru_cache, partial
 from typing import Any
 
 from node_runtime.client import background
+from node_runtime.client.async_driver import AsyncDriver, ask_last_seq
 from node_runtime.client.background import Callbacks, exit_hooks
 from node_runtime.client.blocking import BlockingDriver, PerProcess
 from node_runtime.client.calls import Append, AwaitCalls, Call, Closed, Flush
 from node_runtime.client.credentials import AccessError
 from node_runtime.client.entries import Entry, to_datetime
-from node_runtime.client.link import AsyncDriver, ask_last_seq
 from node_runtime.client.places import Locator, NoClusterError, Where
 from node_runtime.client.read_async import read_entries_async
 from node_runtime.client.read_blocking import read_entries

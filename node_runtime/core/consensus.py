@@ -13,7 +13,7 @@ from itertools import accumulate, islice
 from operator import attrgetter
 from typing import Any
 
-from node_runtime.core import compaction, damage, election, health, members, reads, replication, turns, upkeep
+from node_runtime.core import compaction, damage, election, file_repair, health, members, reads, replication, turns
 from node_runtime.core.intake import Intake
 from node_runtime.core.log import Log
 from node_runtime.core.state import (
@@ -161,7 +161,7 @@ class Core:
         if isinstance(role, Leader):
             _run_leader(core, role)
         if core.has_copy:
-            upkeep.update_copy(core)
+            file_repair.update_copy(core)
         if core.upto.answered < core.upto.written:
             turns.settle_written_rounds(core)
         if has_reads:
@@ -217,7 +217,7 @@ def _run_leader(core: CoreState, role: Leader) -> None:
     if role.is_pausing or core.now >= role.heartbeat_at or role.change is not None or role.transfer is not None:
         replication.change_members(core, role)
     if core.now >= core.file.sync_at:
-        upkeep.maintain(core)
+        file_repair.maintain(core)
     if role.pending.count:
         replication.propose_pending(core, role)
     if core.upto.written < core.log.decided or core.file.state is not FileState.GOOD:
@@ -292,12 +292,12 @@ def _on_looked_up(core: CoreState, item: LookedUp) -> None:
 
 
 def _on_file_failed(core: CoreState, item: FileFailed) -> None:
-    upkeep.on_file_error(core, item.error)
+    file_repair.on_file_error(core, item.error)
 
 
 def _on_file_short(core: CoreState, item: FileShort) -> None:
     if core.maintains_file:
-        upkeep.recheck_file(core)
+        file_repair.recheck_file(core)
 
 
 def _on_timeout_now(core: CoreState, sender: NodeId, _: TimeoutNow) -> None:
@@ -383,9 +383,9 @@ _HANDLERS: dict[type, Callable[[CoreState, Any], None]] = {
     ReadRequested: _on_read_requested,
     Persisted: replication.on_persisted,
     TurnDone: turns.on_turn_done,
-    Copied: upkeep.on_copied,
-    Compared: upkeep.on_compared,
-    FileSynced: upkeep.on_synced,
+    Copied: file_repair.on_copied,
+    Compared: file_repair.on_compared,
+    FileSynced: file_repair.on_synced,
     FileFailed: _on_file_failed,
     FileShort: _on_file_short,
     LinkBusy: _on_link_busy,

@@ -14,11 +14,11 @@ from functools import partial
 from typing import Any, ClassVar, NamedTuple
 
 from node_runtime.core.intake import Intake
+from node_runtime.core.latency import LatencyHistogram
 from node_runtime.core.log import Log
 from node_runtime.core.quorum import VoteTally, reached_by_majority
 from node_runtime.core.rounds import PendingMessages, turns_of
 from node_runtime.core.steps import Damage, Output
-from node_runtime.core.waits import LatencyHistogram
 from node_runtime.protocol.checkpoint import HashedRange
 from node_runtime.protocol.config import NodeConfig
 from node_runtime.protocol.messages import (

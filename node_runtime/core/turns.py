@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from operator import attrgetter
 
-from node_runtime.core import settlement, upkeep
+from node_runtime.core import file_repair, settlement
 from node_runtime.core.rounds import turn_bytes
 from node_runtime.core.state import CoreState, FileState, Leader, TurnChain
 from node_runtime.core.steps import TurnDone, WriteTurn
@@ -33,7 +33,7 @@ _writer_of = attrgetter("writer")
 def advance_turns(core: CoreState, leader: Leader) -> None:
     """Take over a turn that has timed out, and start writing the next decided round. If needed, repair the file first."""
     if core.file.state is not FileState.GOOD:
-        upkeep.advance_repair(core)
+        file_repair.advance_repair(core)
         return
     if leader.chain is not None and core.now - leader.chain.progress_at >= core.timing.turn_timeout:
         _on_turn_timeout(core, leader, leader.chain)
@@ -71,7 +71,7 @@ def on_refused(core: CoreState, sender: NodeId, refused: TurnRefused) -> None:
     if not isinstance(leader, Leader) or leader.chain is None or leader.chain.round != refused.round:
         return
     if refused.short:
-        upkeep.recheck_file(core)
+        file_repair.recheck_file(core)
         return
     leader.absent_until[sender] = core.now + 4 * core.timing.turn_timeout
     _take_over_turns(core, leader.chain, f"node {sender} cannot write it")
@@ -237,9 +237,9 @@ def on_turn_done(core: CoreState, done: TurnDone) -> None:
     """Handle the result of writing a turn: answer the clients whose messages it held, report it, and grant the next turn."""
     write = done.write
     if done.error:
-        upkeep.on_file_error(core, done.error)
+        file_repair.on_file_error(core, done.error)
     elif core.file_error and not core.maintains_file:
-        upkeep.clear_file_error(core)
+        file_repair.clear_file_error(core)
     absent = core.writer.absent.pop((write.term, write.round, write.attempt), frozenset())
     leader = core.role.leader
     if write.term != core.term or leader is None:
@@ -296,7 +296,7 @@ def settle_written_rounds(core: CoreState) -> None:
             round_ = core.log.round(core.upto.answered)
             settlement.settle_round(core.intake, round_, round_.count, core.now)
     # If this node's copy cannot be written for a long time, its unanswered rounds must not pile up in memory.
-    droppable = max(core.upto.answered, written - upkeep.MAX_ROUNDS_PER_COPY)
+    droppable = max(core.upto.answered, written - file_repair.MAX_ROUNDS_PER_COPY)
     # Only rounds that can be read back from the journal are dropped.
     core.log.trim(min(droppable, core.upto.persisted) + 1)
 
@@ -328,7 +328,7 @@ def _write_turn(core: CoreState, round_: Round, turns: tuple[Turn, ...], grant: 
     if core.has_copy:
         # A copy must not have holes, so everything before the turn is written first.
         earlier_turns = turn_bytes(round_, round_.offset, start)
-        if not upkeep.extend_copy(core, round_.index - 1, earlier_turns):
+        if not file_repair.extend_copy(core, round_.index - 1, earlier_turns):
             _refuse_turn(core, leader, grant, short=False)
             return
     is_new_round = core.writer.last_turn[:2] != (grant.term, grant.round)
@@ -344,10 +344,10 @@ def _refuse_turn(core: CoreState, leader: NodeId, turn: Grant | WriteTurn, *, sh
     """Tell the leader that this node cannot write a turn. If this node is the leader, check the file instead."""
     if short and core.has_copy:
         # The leader cannot repair this node's copy.
-        upkeep.recheck_file(core)
+        file_repair.recheck_file(core)
         short = False
     if leader == core.me:
-        upkeep.recheck_file(core)
+        file_repair.recheck_file(core)
     else:
         core.out.replies.append((leader, TurnRefused(turn.term, turn.round, turn.turn, turn.attempt, short)))
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from node_runtime.disk.frames import JournalOwner
 from node_runtime.disk.replay import list_segments
+from node_runtime.disk.state_file import StateFile
 from node_runtime.disk.storage import Storage, make_dir
-from node_runtime.disk.term_file import StateFile
 from node_runtime.errors import JournalError
 from node_runtime.protocol.messages import HardState
 

@@ -12,8 +12,8 @@ import zlib
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from node_runtime.disk.state_file import check_owner, check_version
 from node_runtime.disk.storage import Storage
-from node_runtime.disk.term_file import check_owner, check_version
 from node_runtime.errors import JournalError, NewerFormatError
 
 JOURNAL_VERSION = 2

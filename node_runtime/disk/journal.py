@@ -18,8 +18,8 @@ from node_runtime.disk.index import FramePosition, ResumePosition, RoundMap
 from node_runtime.disk.patches import Patch, PatchFiles
 from node_runtime.disk.replay import NO_SEGMENTS, JournalScan, OnCheckpoint, OnFrame, TailState, segment_name
 from node_runtime.disk.segments import Segments
+from node_runtime.disk.state_file import StateFile
 from node_runtime.disk.storage import Storage, disk_error, disk_errors, is_unreadable, remove_if_exists
-from node_runtime.disk.term_file import StateFile
 from node_runtime.errors import JournalError, JournalFull, JournalGone, NodeError
 from node_runtime.protocol.messages import HardState, Round
 from node_runtime.protocol.round_codec import unpack_rounds

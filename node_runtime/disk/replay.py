@@ -240,7 +240,8 @@ class JournalScan:
         location = f"frame {frame.number} in {self.path(segment)}"
         if frame.after > self.round_map.last:
             raise JournalError(
-                f"{location} follows round {frame.after}, but the last round before it is {self.round_map.last} (invariant 22). "
+                f"{location} follows round {frame.after}, but the last round before it is {self.round_map.last} "
+                "(invariant 22). "
                 "Keep the directory for a bug report, and start over with `votesync up --fresh`."
             )
         try:

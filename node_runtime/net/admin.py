@@ -14,7 +14,7 @@ import socket
 import stat
 from typing import Any, Protocol, cast
 
-from node_runtime.net.control import SOCKET_NAME, short_socket_path, socket_directory
+from node_runtime.net.admin_client import SOCKET_NAME, short_socket_path, socket_directory
 from node_runtime.net.listener import Listener
 from node_runtime.protocol.config import NodeConfig
 

@@ -1,4 +1,6 @@
-"""The format of the vote log: one JSON object per line and event, with at most a few events per round (docs/reference/vote-log.md).
+"""The format of the vote log: one JSON object per line and event, with at most a few events per round.
+
+See docs/reference/vote-log.md.
 
 Every event has `ts` (Unix seconds on the node's wall clock), `mono` (microseconds on its monotonic clock), `node`, `event` and
 `term`. `EVENTS` lists the other fields of each event. The names of durations end in `_us`.

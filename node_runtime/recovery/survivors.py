@@ -12,8 +12,8 @@ from node_runtime.disk.checkpoint_files import BASE, CheckpointFiles
 from node_runtime.disk.data_dir import JOURNAL_DIR, WATERMARK_NAME
 from node_runtime.disk.frames import WATERMARK_BYTES, JournalOwner, decode_watermark
 from node_runtime.disk.replay import JOURNAL_START, JournalScan, TailState
+from node_runtime.disk.state_file import STATE_NAME, read_slot
 from node_runtime.disk.storage import OsStorage, Storage, open_file
-from node_runtime.disk.term_file import STATE_NAME, read_slot
 from node_runtime.errors import JournalError, NewerFormatError
 from node_runtime.protocol.messages import ANY_JOURNAL, Member, Round
 

@@ -8,8 +8,8 @@ import pytest
 from tests.component import local_projects as toy
 from tests.waiting import LOOPS, run, until
 from votesync_cli.engines.local.engine import LocalEngine
-from votesync_cli.project.compose_file import load, render
-from votesync_cli.project.sources import find_sources
+from votesync_cli.project.compose.file import load, render
+from votesync_cli.project.compose.sources import find_sources
 from votesync_cli.project.spec import ClusterSpec
 
 

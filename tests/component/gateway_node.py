@@ -6,8 +6,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
-from node_runtime.net.client_port import Replies
-from node_runtime.net.gateway import Gateway
+from node_runtime.net.clients.gateway import Gateway
+from node_runtime.net.clients.interfaces import Replies
 from node_runtime.protocol.blocks import is_same_message, native_block
 from node_runtime.protocol.client_lines import ok_line
 from node_runtime.protocol.config import Address, NodeConfig

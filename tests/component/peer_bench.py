@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from node_runtime.net.faults import FaultRequest, LinkFaults
-from node_runtime.net.faulty_transport import FaultyTransport
-from node_runtime.net.transport import Transport
+from node_runtime.net.faults.rules import FaultRequest, LinkFaults
+from node_runtime.net.peers.faulty_transport import FaultyTransport
+from node_runtime.net.peers.transport import Transport
 from node_runtime.protocol.config import Address, NodeConfig, TlsFiles
 from node_runtime.protocol.messages import ANY_JOURNAL, NodeId, PeerMessage, Vote, VoteResult
 from tests.ports import free_ports

@@ -7,9 +7,9 @@ import pytest
 from tests.component.local_projects import node, project
 from tests.e2e.workspace import Workspace
 from votesync_cli.commands.access import _make_stdout_private, client_addresses
-from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.base import ServiceState
 from votesync_cli.engines.context import read_project
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.project.services import Port
 
 

@@ -15,9 +15,9 @@ from typing import Any
 
 import pytest
 
-from node_runtime.net import control
+from node_runtime.net import admin_client
 from node_runtime.net.admin import LINE_SECONDS, MAX_CONNECTIONS, MAX_LINE, AdminServer
-from node_runtime.net.faults import FaultController, LinkFaults
+from node_runtime.net.faults.rules import FaultController, LinkFaults
 from node_runtime.protocol.config import Address, NodeConfig
 from tests.component.peer_bench import each_loop
 from tests.waiting import LIMIT, eventually, run
@@ -52,7 +52,7 @@ def config_in(directory: Path) -> NodeConfig:
 
 
 def socket_of(directory: Path) -> str:
-    return f"{control.socket_directory(str(directory))}/{control.SOCKET_NAME}"
+    return f"{admin_client.socket_directory(str(directory))}/{admin_client.SOCKET_NAME}"
 
 
 class Bench:
@@ -71,7 +71,7 @@ class Bench:
         self.admin.close()
 
     async def ask(self, **request: object) -> dict[str, object]:
-        return await asyncio.to_thread(control.send_request, str(self.directory), request, LIMIT)
+        return await asyncio.to_thread(admin_client.send_request, str(self.directory), request, LIMIT)
 
     async def open(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         return await asyncio.open_unix_connection(socket_of(self.directory), limit=1 << 20)
@@ -104,14 +104,14 @@ async def test_a_data_directory_may_have_a_very_long_path(tmp_path):
     async with Bench(deep) as bench:
         assert (await bench.ask(op="status"))["node"] == 0
     assert not list(deep.iterdir())
-    assert not os.path.exists(control.socket_directory(str(deep)))
+    assert not os.path.exists(admin_client.socket_directory(str(deep)))
 
 
 @pytest.mark.parametrize("refused", [(), ("sockets",), ("sockets", "links")], ids=["plain", "no sockets", "no links"])
 async def test_the_data_directory_leads_to_the_socket_where_its_file_system_allows(tmp_path, monkeypatch, refused):
     """Directories that a virtual machine shares with its host refuse sockets, and some refuse links."""
     bind = socket.socket.bind
-    in_data_dir = tmp_path / control.SOCKET_NAME
+    in_data_dir = tmp_path / admin_client.SOCKET_NAME
 
     def refuse(*_):
         raise OSError(errno.EOPNOTSUPP, "Operation not supported")
@@ -126,7 +126,7 @@ async def test_the_data_directory_leads_to_the_socket_where_its_file_system_allo
         assert (await bench.ask(op="status"))["node"] == 0
         if "links" not in refused:
             assert stat.S_IMODE(in_data_dir.stat().st_mode) == 0o600
-            with control.short_socket_path(str(tmp_path)) as path:
+            with admin_client.short_socket_path(str(tmp_path)) as path:
                 reader, writer = await asyncio.open_unix_connection(path)
             writer.write(b'{"op":"health"}\n')
             assert json.loads(await reader.readline())["healthy"] is True
@@ -136,14 +136,14 @@ async def test_the_data_directory_leads_to_the_socket_where_its_file_system_allo
 
 async def test_only_the_owner_may_open_the_socket(tmp_path):
     async with Bench(tmp_path):
-        assert stat.S_IMODE(os.stat(control.socket_directory(str(tmp_path))).st_mode) == 0o700
+        assert stat.S_IMODE(os.stat(admin_client.socket_directory(str(tmp_path))).st_mode) == 0o700
         assert stat.S_IMODE(os.stat(socket_of(tmp_path)).st_mode) == 0o600
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can make another user's directory")
 def test_where_somebody_else_has_made_its_directory_the_socket_is_beside_the_journal(tmp_path):
     """Its name is no secret, and everybody may write to /tmp."""
-    place = Path(control.socket_directory(str(tmp_path)))
+    place = Path(admin_client.socket_directory(str(tmp_path)))
     place.mkdir()
     os.chown(place, 4711, -1)
     try:
@@ -153,17 +153,17 @@ def test_where_somebody_else_has_made_its_directory_the_socket_is_beside_the_jou
 
             async def main():
                 async with Bench(tmp_path) as bench:
-                    assert stat.S_IMODE((tmp_path / control.SOCKET_NAME).stat().st_mode) == 0o600
+                    assert stat.S_IMODE((tmp_path / admin_client.SOCKET_NAME).stat().st_mode) == 0o600
                     assert (await bench.ask(op="status"))["ok"] is True
 
             run(main())
     finally:
         shutil.rmtree(place, ignore_errors=True)
-    assert not (tmp_path / control.SOCKET_NAME).exists()
+    assert not (tmp_path / admin_client.SOCKET_NAME).exists()
 
 
 async def test_a_dead_socket_is_replaced_but_a_live_one_or_another_file_is_not(tmp_path):
-    place = Path(control.socket_directory(str(tmp_path)))
+    place = Path(admin_client.socket_directory(str(tmp_path)))
     place.mkdir(mode=0o700)
     dead = socket.socket(socket.AF_UNIX)
     dead.bind(socket_of(tmp_path))
@@ -240,11 +240,11 @@ async def test_rule_54_exceptions_of_the_driver_reach_the_loops_handler(error, t
 
 def test_ask_reports_why_no_node_responds_and_finds_the_socket_of_an_older_version(tmp_path):
     with pytest.raises(FileNotFoundError):
-        control.send_request(str(tmp_path), {"op": "status"}, 1.0)
+        admin_client.send_request(str(tmp_path), {"op": "status"}, 1.0)
     with socket.socket(socket.AF_UNIX) as silent:
-        silent.bind(str(tmp_path / control.SOCKET_NAME))
+        silent.bind(str(tmp_path / admin_client.SOCKET_NAME))
         silent.listen(1)
         began = time.monotonic()
         with pytest.raises(TimeoutError):
-            control.send_request(str(tmp_path), {"op": "status"}, 0.2)
+            admin_client.send_request(str(tmp_path), {"op": "status"}, 0.2)
         assert time.monotonic() - began < LIMIT

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from node_runtime.net import control
+from node_runtime.net import admin_client
 from node_runtime.net.admin import AdminServer
 from tests.component.test_admin import Driver, config_in
 from tests.waiting import run
@@ -35,7 +35,7 @@ def ctl_in(directory: Path, driver: Driver, *argv: str) -> int:
     async def main() -> None:
         admin = AdminServer(config_in(directory), driver)
         admin.start()
-        codes.append(await asyncio.to_thread(control.main, ["--data-dir", str(directory), *argv]))
+        codes.append(await asyncio.to_thread(admin_client.main, ["--data-dir", str(directory), *argv]))
         admin.close()
 
     run(main())
@@ -83,7 +83,7 @@ def test_a_command_line_becomes_a_request(argv, request_, tmp_path):
     ],
 )
 def test_an_invalid_command_exits_with_2_and_usage(argv, capsys):
-    assert control.main(argv) == 2
+    assert admin_client.main(argv) == 2
     captured = capsys.readouterr()
     assert "usage:" in captured.err
     assert captured.out == ""
@@ -104,7 +104,7 @@ def test_rule_55_health_exits_with_0_or_1(tmp_path, capsys):
 
 
 def test_without_a_node_it_exits_with_1_and_a_line_of_json(tmp_path, capsys):
-    assert control.main(["--data-dir", str(tmp_path), "health"]) == 1
+    assert admin_client.main(["--data-dir", str(tmp_path), "health"]) == 1
     reply = json.loads(capsys.readouterr().out)
     assert reply["ok"] is False
     assert str(tmp_path) in reply["error"]

@@ -12,7 +12,7 @@ import pytest
 
 from node_runtime.protocol.config import TlsFiles
 from node_runtime.tls import TlsError, client_context, peer_identity, server_context
-from votesync_cli.project.authority import open_authority
+from votesync_cli.project.certificates import open_authority
 from votesync_cli.project.services import ComposeProject
 
 

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from node_runtime.client import bench, bench_history
-from node_runtime.client.bench_history import SessionRecord
-from node_runtime.client.bench_lanes import BenchPlan
+from node_runtime.load import bench, bench_history
+from node_runtime.load.bench_clients import BenchPlan
+from node_runtime.load.bench_history import SessionRecord
 from tests.component.gateway_node import FakeNode
 from tests.component.test_example_client import verified
 from votesync_cli.verify.verdict import Status

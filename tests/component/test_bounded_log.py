@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from node_runtime.bounded_log import BoundedLog
 from node_runtime.protocol import votelog
 from node_runtime.protocol.votelog import Event
+from node_runtime.supervisor.bounded_log import BoundedLog
 from votesync_cli.engines.local.logs import read_chunks
 
 MOST = 384 * 1024

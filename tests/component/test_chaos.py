@@ -10,7 +10,7 @@ import pytest
 
 from tests.component.memory_engine import MemoryEngine
 from tests.waiting import until
-from votesync_cli.chaos.judge import describe_progress
+from votesync_cli.chaos.evaluation import describe_progress
 from votesync_cli.chaos.plan import PlannedFault
 from votesync_cli.chaos.run import ChaosRun
 from votesync_cli.commands.chaos import require_all_nodes_running

@@ -10,8 +10,8 @@ import pytest
 
 from tests.cli import python, votesync
 from votesync_cli.app import COMMANDS
-from votesync_cli.engines.choice import project_lock
-from votesync_cli.flags import parse_timeout
+from votesync_cli.engines.selection import project_lock
+from votesync_cli.options import parse_timeout
 from votesync_cli.project.services import ComposeProject
 
 MAIN = ("-m", "votesync_cli")

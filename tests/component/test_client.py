@@ -14,8 +14,8 @@ import pytest
 
 from node_runtime.client.client import Ack, Client, OutcomeUnknownError
 from node_runtime.client.history import History
-from node_runtime.client.load import run_batch
 from node_runtime.errors import ClientProtocolError
+from node_runtime.load.batch import run_batch
 from node_runtime.protocol.config import Address, LoadConfig
 from tests.component.gateway_node import FakeNode
 from tests.waiting import eventually

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
+from node_runtime.client.async_driver import ask_last_seq
 from node_runtime.client.client import Client
-from node_runtime.client.link import ask_last_seq
 from tests.component.gateway_node import FakeNode
 from tests.component.test_client import texts
 from tests.waiting import eventually

@@ -8,8 +8,8 @@ import sys
 from pathlib import Path
 
 from node_runtime.client.client import Ack, Client
-from node_runtime.client.load import run_batch
-from node_runtime.net import control
+from node_runtime.load.batch import run_batch
+from node_runtime.net import admin_client
 from node_runtime.protocol.blocks import SEPARATOR, native_body
 from node_runtime.protocol.config import Address, LoadConfig, NodeConfig
 from tests.ports import free_ports
@@ -136,7 +136,7 @@ async def test_rule_52_clients_leave_descriptors_for_healthchecks_and_peers(tmp_
         node = await asyncio.create_subprocess_exec(*command, env={**os.environ, **config.to_env()}, stdout=log, stderr=log)
     try:
         crowd = [await connect(address) for _ in range(250)]
-        while not control.send_request(config.data_dir, {"op": "status"})["refused"]:
+        while not admin_client.send_request(config.data_dir, {"op": "status"})["refused"]:
             await asyncio.sleep(0.01)
         assert node.returncode is None
         for _, writer in crowd:

@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from node_runtime.client.send import SendJob, send_lines
+from node_runtime.load.send import SendJob, send_lines
 from tests.component.gateway_node import FakeNode
 from tests.component.memory_engine import MemoryEngine
 from tests.component.test_client import texts

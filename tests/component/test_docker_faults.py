@@ -16,8 +16,8 @@ from tests.component.docker_api import FakeDocker
 from votesync_cli.engines.docker.connection import remote_engine_address
 from votesync_cli.engines.docker.create import Isolation, create_request
 from votesync_cli.engines.docker.engine import DockerEngine
-from votesync_cli.engines.docker.fitness import plain_compose_warnings
 from votesync_cli.engines.docker.labels import PROJECT, SERVICE, WORKING_DIR
+from votesync_cli.engines.docker.preflight import plain_compose_warnings
 from votesync_cli.engines.docker.sdk_errors import error_from_text
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.project.services import Build, ComposeProject, Mount, Port, Service

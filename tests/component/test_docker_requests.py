@@ -16,8 +16,8 @@ from votesync_cli.engines.docker.build_context import write_context
 from votesync_cli.engines.docker.connection import open_api
 from votesync_cli.engines.docker.create import Isolation, create_request
 from votesync_cli.engines.docker.engine import DockerEngine
-from votesync_cli.engines.docker.fitness import check_mounts
 from votesync_cli.engines.docker.image import ensure_images
+from votesync_cli.engines.docker.preflight import check_mounts
 from votesync_cli.engines.docker.sdk_errors import error_from_text, translate_sdk_errors
 from votesync_cli.engines.swarm.manager import SwarmManager
 from votesync_cli.errors import EnvironmentFault

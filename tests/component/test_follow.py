@@ -18,9 +18,9 @@ from votesync_cli.errors import EnvironmentFault
 from votesync_cli.runs.following import LogReaderThread
 from votesync_cli.streams import is_pipe_closed
 from votesync_cli.views.follow import Backlog, TailPipeline, follow_logs, print_logs_to_end
-from votesync_cli.votes.rounds import RoundView
-from votesync_cli.votes.sampling import Sampler
-from votesync_cli.votes.stream import Selection, VoteStream
+from votesync_cli.votelog.rounds import RoundView
+from votesync_cli.votelog.sampling import Sampler
+from votesync_cli.votelog.stream import Selection, VoteStream
 
 
 def made(rounds: int = 3) -> list[LogLine]:
@@ -137,10 +137,10 @@ FOLLOWER = """
 import json, sys, threading
 from tests.component.test_follow import made
 from votesync_cli import verbs
-from votesync_cli.common import Common
+from votesync_cli.global_options import Common
 from votesync_cli.views.follow import JsonOutput, LastRounds, Show, follow_logs
-from votesync_cli.votes.sampling import Sampler
-from votesync_cli.votes.stream import Selection, VoteStream
+from votesync_cli.votelog.sampling import Sampler
+from votesync_cli.votelog.stream import Selection, VoteStream
 
 def lines():
     yield from made()

@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
-from node_runtime.net import gateway, inboxes
-from node_runtime.net.client_connection import MAX_UNREAD, ClientConnection, ConnectionState
-from node_runtime.net.pacing import FIRST_SLICE, FREE_BURST, SLICE
+from node_runtime.net.clients import buffers, gateway
+from node_runtime.net.clients.connection import MAX_UNREAD, ClientConnection, ConnectionState
+from node_runtime.net.clients.pacing import FIRST_SLICE, FREE_BURST, SLICE
 from node_runtime.protocol.client_lines import MAX_LINE
 from tests.component.gateway_node import FakeNode
 from tests.component.peer_bench import each_loop
@@ -149,7 +149,7 @@ async def test_rule_52_the_connection_that_has_been_silent_the_longest_makes_roo
 
 
 async def test_rule_52_half_lines_together_have_a_budget(monkeypatch):
-    monkeypatch.setattr(inboxes, "REQUEST_BUFFERS", 200_000)
+    monkeypatch.setattr(buffers, "REQUEST_BUFFERS", 200_000)
     async with FakeNode(half_line_s=LIMIT) as node:
         text = "x" * 16_000
         pairs = ",".join(f'[1,"{text}"]' for _ in range(4))
@@ -172,7 +172,7 @@ async def test_rule_52_half_lines_together_have_a_budget(monkeypatch):
 
 
 async def test_rule_52_a_client_whose_request_the_node_did_not_read_is_not_blamed(monkeypatch):
-    monkeypatch.setattr(inboxes, "REQUEST_BUFFERS", 0)
+    monkeypatch.setattr(buffers, "REQUEST_BUFFERS", 0)
     monkeypatch.setattr(gateway, "_OVER_BUDGET_LINE_TIMEOUT_S", LIMIT)
     async with FakeNode(half_line_s=LIMIT) as node:
         (_, stalled), (reader, writer) = await connect(node), await connect(node)

@@ -7,8 +7,8 @@ import time
 
 import pytest
 
-from node_runtime.net import readers
-from node_runtime.net.gateway import Gateway
+from node_runtime.net.clients import readers
+from node_runtime.net.clients.gateway import Gateway
 from node_runtime.protocol.budget import READ_CHUNK
 from node_runtime.protocol.config import Address, NodeConfig
 from node_runtime.protocol.messages import MAX_MESSAGE

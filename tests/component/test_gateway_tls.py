@@ -7,17 +7,17 @@ from typing import Any
 
 import pytest
 
+from node_runtime.client.async_driver import ask_last_seq
 from node_runtime.client.client import Client
 from node_runtime.client.credentials import Credentials
-from node_runtime.client.link import ask_last_seq
 from node_runtime.errors import ClientProtocolError
-from node_runtime.net import gateway
+from node_runtime.net.clients import gateway
 from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.tls import client_context, load_token
 from tests.component.gateway_node import FakeNode
 from tests.component.peer_bench import each_loop
 from tests.waiting import eventually
-from votesync_cli.project.authority import CertificateAuthority, open_authority
+from votesync_cli.project.certificates import CertificateAuthority, open_authority
 
 
 @pytest.fixture(scope="module")

@@ -5,8 +5,8 @@ import threading
 from node_runtime.client.history import History
 from node_runtime.protocol.config import Address
 from tests.waiting import LIMIT
+from votesync_cli.lab.grade.client_group import ClientGroup
 from votesync_cli.lab.grade.clients import JsonClient
-from votesync_cli.lab.grade.crowd import ClientGroup
 from votesync_cli.lab.grade.reader import FileWatcher
 from votesync_cli.lab.grade.scenarios import Phase
 

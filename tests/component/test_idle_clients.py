@@ -6,9 +6,9 @@ from tests.component.memory_engine import MemoryEngine
 from tests.component.test_follow import Kept, made, show_to
 from tests.projects import generated
 from tests.waiting import LIMIT
-from votesync_cli.engines.clients import idle_clients_hint, idle_clients_reason
+from votesync_cli.engines.idle_clients import idle_clients_hint, idle_clients_reason
 from votesync_cli.views.follow import follow_logs
-from votesync_cli.votes.sampling import Sampler
+from votesync_cli.votelog.sampling import Sampler
 
 
 def test_a_cluster_is_quiet_once_all_clients_have_finished(tmp_path):

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from node_runtime.net.faults import FaultController, LinkFaults
-from node_runtime.net.kept_faults import load_faults, remove_faults, save_faults
+from node_runtime.net.faults.rules import FaultController, LinkFaults
+from node_runtime.net.faults.store import load_faults, remove_faults, save_faults
 
 SECOND = 1_000_000
 

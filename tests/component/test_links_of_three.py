@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from node_runtime.net.control import send_request
+from node_runtime.net.admin_client import send_request
 from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.config import Address, NodeConfig, Tunables
 from tests.ports import free_ports

@@ -8,12 +8,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from votesync_cli.common import GlobalOptions
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.demo.process import RunningCommand
-from votesync_cli.live.checker import FileChecker
-from votesync_cli.live.chronicle import RoundFeed
-from votesync_cli.live.command import run_votesync
-from votesync_cli.live.hub import EventHub
+from votesync_cli.web.checker import FileChecker
+from votesync_cli.web.feed import RoundFeed
+from votesync_cli.web.hub import EventHub
+from votesync_cli.web.runner import run_votesync
 
 PASSED = subprocess.CompletedProcess([], 0, '{"verdict": "PASS", "blocks": 1, "rounds": 1}\n', "")
 

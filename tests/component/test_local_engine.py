@@ -14,7 +14,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from node_runtime.net import control
+from node_runtime.net import admin_client
 from tests.component.local_projects import (
     WAITER,
     file_of,
@@ -261,7 +261,7 @@ def test_health_uses_dockers_terms(local, launch, tmp_path):
         local.admin_request(made, "cluster_sync_1", {"op": "status"})
     local.kill(made, "cluster_sync_1")
     assert seen(local, made).health == ""
-    left = Path(control.socket_directory(str(directory)))
+    left = Path(admin_client.socket_directory(str(directory)))
     left.mkdir(mode=0o700)
     remove_all(local, made)
     assert not left.exists(), "what a killed node left is gone"

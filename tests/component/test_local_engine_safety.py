@@ -27,7 +27,8 @@ from tests.component.local_projects import (
 )
 from tests.component.memory_engine import MemoryEngine
 from tests.ports import RESERVED, free_port
-from votesync_cli.engines import choice
+from votesync_cli.deploy.plan import plan
+from votesync_cli.engines import selection
 from votesync_cli.engines.local import state
 from votesync_cli.engines.local.engine import LocalEngine
 from votesync_cli.engines.local.ports import PortReservations
@@ -40,7 +41,6 @@ from votesync_cli.engines.local.processes import (
     service_of,
 )
 from votesync_cli.engines.local.state import DamagedStateFile
-from votesync_cli.engines.plan import plan
 from votesync_cli.errors import CommandFailed
 
 # Starts one service and dies by SIGKILL at a chosen step of it.
@@ -257,7 +257,7 @@ def test_a_copy_of_a_running_project_does_not_own_its_services(local, launch, tm
     for place, expected in ("one", ["toy"]), ("two", []):
         other = project(tmp_path / place, name="other")
         (other.state_dir / "engine-toy").write_text("local\n")
-        assert choice.other_projects(other) == expected, "only where it runs"
+        assert selection.other_projects(other) == expected, "only where it runs"
     remove_all(local, copy)
     assert seen(local, made).state == "running"
 
@@ -302,12 +302,12 @@ def test_a_process_mark_works_with_unusual_directory_names():
 
 def test_what_runs_is_found_on_its_engine_though_all_notes_are_gone(local, progress, tmp_path, monkeypatch):
     made = project(tmp_path, node(tmp_path, 0))
-    monkeypatch.setattr(choice, "ENGINES", {"memory": MemoryEngine, "local": LocalEngine})
-    monkeypatch.setattr(choice, "AUTOMATIC", ("memory", "local"))
-    assert choice.select("auto", made).name == "memory"
+    monkeypatch.setattr(selection, "ENGINES", {"memory": MemoryEngine, "local": LocalEngine})
+    monkeypatch.setattr(selection, "AUTOMATIC", ("memory", "local"))
+    assert selection.select("auto", made).name == "memory"
     start_all(local, made)
     shutil.rmtree(made.state_dir)  # `git clean -fdx`
-    engine = choice.select("auto", made)
+    engine = selection.select("auto", made)
     assert engine.name == "local"
     assert progress == ["Using the memory engine.", "Using the local engine, where toy exists."]
     remove_all(local, made)

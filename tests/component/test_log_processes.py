@@ -22,7 +22,7 @@ from tests.component.test_log_embedded import texts, written_by  # noqa: F401 - 
 from tests.ports import free_port
 from tests.waiting import LIMIT, eventually
 from votesync_cli import Cluster
-from votesync_cli.project.authority import open_authority
+from votesync_cli.project.certificates import open_authority
 
 
 @pytest.fixture(scope="module")

@@ -11,12 +11,12 @@ from pathlib import Path
 import pytest
 
 from node_runtime.metrics import NodeStats, render_metrics
-from node_runtime.net.monitoring import prefers_plain_text, to_prometheus_text
+from node_runtime.net.clients.http import prefers_plain_text, to_prometheus_text
 from node_runtime.tls import NODE_NAME, load_token
 from tests.component.gateway_node import FakeNode
 from tests.scenarios.harness import Group
 from tests.waiting import eventually
-from votesync_cli.project.authority import open_authority
+from votesync_cli.project.certificates import open_authority
 
 
 async def say(node: FakeNode, *pieces: bytes) -> str:

@@ -4,8 +4,8 @@ import asyncio
 import socket
 
 from node_runtime.clock import cpu_ticks
+from node_runtime.net.clients.pacing import SLICE, Pacer
 from node_runtime.net.listener import AcceptPacing, Listener
-from node_runtime.net.pacing import SLICE, Pacer
 from tests.waiting import eventually
 
 

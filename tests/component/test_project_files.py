@@ -9,15 +9,15 @@ import pytest
 
 from node_runtime.disk.data_dir import JOURNAL_DIR, LOCK_NAME
 from node_runtime.disk.shared_file import MARKER_DIR, OUTPUT_NAME, REPLACED_MARKER
-from node_runtime.disk.term_file import STATE_NAME
+from node_runtime.disk.state_file import STATE_NAME
 from node_runtime.protocol.config import parse_peers
 from tests.cli import python
 from tests.projects import generated
 from votesync_cli.actions.draft import draft_compose_file
-from votesync_cli.common import GlobalOptions
-from votesync_cli.engines import choice
+from votesync_cli.engines import selection
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
-from votesync_cli.flags import ClusterOptions
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.options import ClusterOptions
 from votesync_cli.project import journals, project_files, services
 
 
@@ -281,14 +281,14 @@ def test_a_lock_file_that_sudo_left_to_root_can_be_locked(tmp_path):
 
 
 def test_the_last_engine_of_a_project_is_preferred_but_not_required(project, progress):
-    choice.record_engine(project, "local")
-    assert choice.select("auto", project).name == "local"
-    choice.record_engine(project, None)
-    assert choice.recorded_engine(project) is None
-    assert choice.select("auto", project).name == "local"
+    selection.record_engine(project, "local")
+    assert selection.select("auto", project).name == "local"
+    selection.record_engine(project, None)
+    assert selection.recorded_engine(project) is None
+    assert selection.select("auto", project).name == "local"
     assert progress == [], "it is what one expects"
     with pytest.raises(UsageError, match="Unknown engine 'podman'"):
-        choice.select("podman", project)
+        selection.select("podman", project)
 
 
 def test_an_edited_file_of_another_version_names_the_image_to_upgrade_to(tmp_path, capfd):

@@ -8,8 +8,8 @@ import pytest
 
 from tests.compose.cases import CASES
 from tests.compose.real import ANSWERS, ask_compose, find_compose
-from votesync_cli.project.compose_file import load, render
-from votesync_cli.project.sources import find_sources
+from votesync_cli.project.compose.file import load, render
+from votesync_cli.project.compose.sources import find_sources
 from votesync_cli.project.spec import ClusterSpec
 
 pytestmark = pytest.mark.long

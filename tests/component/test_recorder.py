@@ -18,12 +18,12 @@ from votesync_cli.actions.faults import record_fault
 from votesync_cli.actions.remove import stop_all
 from votesync_cli.actions.start import previous_project
 from votesync_cli.chaos.inject import FaultDone, heal_nodes
-from votesync_cli.common import GlobalOptions
+from votesync_cli.deploy.plan import Operation
+from votesync_cli.deploy.rollout import Rollout
 from votesync_cli.engines.base import LogLine
-from votesync_cli.engines.plan import Operation
-from votesync_cli.engines.rollout import Rollout
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.flags import ClusterOptions
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.options import ClusterOptions
 from votesync_cli.project import project_files
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs import gather, recorder, store

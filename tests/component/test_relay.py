@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from node_runtime.clock import steady_ticks
-from node_runtime.net.faults import FaultRequest
-from node_runtime.net.relay import Relay
+from node_runtime.net.faults.rules import FaultRequest
 from node_runtime.protocol.config import Address
+from node_runtime.relay.proxy import Relay
 from tests.component.peer_bench import free_addresses
 from tests.waiting import eventually
 

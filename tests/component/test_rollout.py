@@ -11,10 +11,10 @@ from tests.projects import generated
 from tests.unit.test_membership import members
 from votesync_cli.actions.start import execute_plan, refuse_outage
 from votesync_cli.commands.wait import await_clients
-from votesync_cli.engines import membership, rolling
+from votesync_cli.deploy import membership, rolling_update
+from votesync_cli.deploy.plan import effective_operations, plan
+from votesync_cli.deploy.rollout import Rollout
 from votesync_cli.engines.base import ServiceState
-from votesync_cli.engines.plan import effective_operations, plan
-from votesync_cli.engines.rollout import Rollout
 from votesync_cli.errors import CommandFailed, EnvironmentFault, Interrupted, TimedOut, VotesyncError
 
 
@@ -229,7 +229,7 @@ def test_an_update_that_fails_keeps_the_other_nodes_and_can_be_continued(project
 
 @pytest.mark.parametrize(("is_upgrade", "removed"), [(True, [2]), (False, [2, 3, 1])])
 def test_a_node_that_cannot_rejoin_stops_an_upgrade_but_not_a_change_of_settings(project, is_upgrade, removed, monkeypatch):
-    monkeypatch.setattr(rolling, "REJOIN_SECONDS", 0.1)
+    monkeypatch.setattr(rolling_update, "REJOIN_SECONDS", 0.1)
     engine = Outdated(project, *[{"healthy": False, "why": "it needs version 9"}] * 100)
     before = engine.observe(project)
     run = Rollout(engine, project, time.monotonic() + 3, is_upgrade=is_upgrade)

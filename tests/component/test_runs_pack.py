@@ -19,7 +19,7 @@ from votesync_cli.errors import EnvironmentFault, UsageError
 from votesync_cli.runs import store
 from votesync_cli.runs.gather import CopyBudget, copy_file, copy_journal
 from votesync_cli.runs.pack import archive_name, pack_run, unpack_archive
-from votesync_cli.votes.blocks import LineCounter
+from votesync_cli.votelog.blocks import LineCounter
 
 NOON = datetime(2026, 11, 24, 12, 0, 0, tzinfo=UTC)
 

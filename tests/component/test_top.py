@@ -14,12 +14,12 @@ from tests.component.memory_engine import MemoryEngine
 from tests.unit.run_maker import FakeCluster
 from tests.waiting import LIMIT, eventually, run
 from votesync_cli.actions.watch import ClusterControls
-from votesync_cli.common import GlobalOptions
-from votesync_cli.engines import choice
+from votesync_cli.engines import selection
 from votesync_cli.engines.base import LogLine, ServiceState
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.project.services import ComposeProject
-from votesync_cli.views.live.cluster import TopApp
-from votesync_cli.views.live.reading import Lines
+from votesync_cli.views.tui.cluster import TopApp
+from votesync_cli.views.tui.reading import Lines
 
 Test = Callable[["Seen"], Awaitable[None]]
 
@@ -93,7 +93,7 @@ class Seen:
 def lab(project, monkeypatch):
     """The engine that every verb finds."""
     engine = Voting(project)
-    monkeypatch.setattr(choice, "select", lambda *_: engine)
+    monkeypatch.setattr(selection, "select", lambda *_: engine)
     return engine
 
 

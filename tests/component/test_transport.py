@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from node_runtime.clock import steady_ticks
-from node_runtime.net.peer_link import MAX_QUEUE, STALLED_SWEEPS
-from node_runtime.net.peers import USER_TIMEOUT_MS, configure_socket
+from node_runtime.net.peers.inbound import USER_TIMEOUT_MS, configure_socket
+from node_runtime.net.peers.outbound import MAX_QUEUE, STALLED_SWEEPS
 from node_runtime.protocol.codec import (
     MAX_FRAME,
     encode_frame,

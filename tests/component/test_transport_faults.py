@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from node_runtime.clock import steady_ticks
-from node_runtime.net.peer_link import MAX_QUEUE
+from node_runtime.net.peers.outbound import MAX_QUEUE
 from node_runtime.protocol.messages import Forward, Message
 from tests.component.peer_bench import FaultyPeer, each_loop, free_addresses, peers_of, vote
 from tests.waiting import eventually

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node_runtime.net.peers import (
+from node_runtime.net.peers.inbound import (
     FIRST_FRAME_SWEEPS,
     MAX_CONNECTIONS_PER_PEER,
     MAX_UNIDENTIFIED,

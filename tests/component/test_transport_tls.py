@@ -9,14 +9,14 @@ from typing import Any, cast
 
 import pytest
 
-from node_runtime.net.peer_link import STALLED_SWEEPS, OutboundConnection
+from node_runtime.net.peers.outbound import STALLED_SWEEPS, OutboundConnection
 from node_runtime.protocol.codec import encode_frame, encode_hello
 from node_runtime.protocol.config import Address, TlsFiles
 from node_runtime.protocol.messages import Forward, Message, PeerMessage
 from node_runtime.tls import client_context, peer_identity
 from tests.component.peer_bench import ANSWER, CLUSTER, Peer, each_loop, free_addresses, vote
 from tests.waiting import eventually
-from votesync_cli.project.authority import CertificateAuthority, open_authority
+from votesync_cli.project.certificates import CertificateAuthority, open_authority
 
 
 @pytest.fixture(scope="module")

@@ -14,18 +14,18 @@ from typing import Any
 
 from node_runtime.client.history import read_progress
 from node_runtime.errors import JournalError, PeerProtocolError
-from node_runtime.net import control
+from node_runtime.net import admin_client
 from node_runtime.net.admin import AdminServer
-from node_runtime.net.faults import FaultController, LinkFaults
-from node_runtime.net.native_protocol import JsonHandler
-from node_runtime.net.text_protocol import PREFIX, TextHandler
+from node_runtime.net.clients.json_protocol import JsonHandler
+from node_runtime.net.clients.text_protocol import PREFIX, TextHandler
+from node_runtime.net.faults.rules import FaultController, LinkFaults
 from node_runtime.protocol import blocks as records
 from node_runtime.protocol import codec, round_codec, votelog
 from node_runtime.protocol.checkpoint import Checkpoint, decode_head, encode_head
 from node_runtime.protocol.config import NodeConfig
 from node_runtime.protocol.messages import GENESIS, Message, Policy
 from tests.component.disk_bench import SimulatedDiskFixture, make_rounds, open_journal, write_journal
-from votesync_cli.chaos.fault_words import parse_fault
+from votesync_cli.chaos.fault_parser import parse_fault
 from votesync_cli.errors import UsageError
 from votesync_cli.verify.reader import BlockBatch, FileEnd, read_blocks
 from votesync_cli.verify.vote_evidence import load_votes
@@ -244,8 +244,8 @@ def words(data: bytes) -> None:
     arguments = data.decode(errors="replace").split()
     with contextlib.suppress(UsageError):
         parse_fault(arguments, range(5), lambda role: [0])
-    with contextlib.suppress(control._UsageError):
-        control._parse_request(arguments)
+    with contextlib.suppress(admin_client._UsageError):
+        admin_client._parse_request(arguments)
 
 
 def _chunks(data: bytes) -> list[bytes]:

@@ -13,7 +13,7 @@ MUTANTS = (
     Mutant(
         "a checkpoint is made wherever the node happens to be",
         "90",
-        "checkpoints/making.py",
+        "checkpoints/creation.py",
         "round_.index > upto or self.last.end >= self.target_offset",
         "round_.index > upto",
         noticed_by("rule_90_all_nodes_make_the_same_bytes_whenever_they_make_them"),
@@ -29,7 +29,7 @@ MUTANTS = (
     Mutant(
         "undecided rounds get into a checkpoint",
         "91",
-        "checkpoints/making.py",
+        "checkpoints/creation.py",
         "min(core.upto.answered, core.upto.persisted)",
         "core.upto.persisted",
         noticed_by("rule_91_nothing_undecided_gets_into_a_checkpoint"),
@@ -37,7 +37,7 @@ MUTANTS = (
     Mutant(
         "idle sessions are left out of a checkpoint",
         "91",
-        "checkpoints/making.py",
+        "checkpoints/creation.py",
         "() if previous is None else _read_verified_sessions(context, previous)",
         "()",
         noticed_by("rule_91_a_start_reads_only_the_last_segments_and_knows_every_session"),
@@ -45,7 +45,7 @@ MUTANTS = (
     Mutant(
         "the members are left out of a checkpoint",
         "91",
-        "checkpoints/making.py",
+        "checkpoints/creation.py",
         "elif round_.members:",
         "elif False:",
         noticed_by("rule_91_a_start_reads_only_the_last_segments_and_knows_every_session"),
@@ -53,7 +53,7 @@ MUTANTS = (
     Mutant(
         "damage is passed on to the next checkpoint",
         "91",
-        "checkpoints/making.py",
+        "checkpoints/creation.py",
         "if seal(hasher) != file.seal:",
         "if False:",
         noticed_by("rule_91_damage_in_a_checkpoint_is_not_passed_on_to_the_next"),
@@ -205,7 +205,7 @@ MUTANTS = (
     Mutant(
         "older versions may open a compacted journal",
         "96",
-        "disk/term_file.py",
+        "disk/state_file.py",
         "self.is_compacted = True",
         "self.is_compacted = False",
         noticed_by("rule_96_the_level_waits_for_every_member"),

@@ -58,7 +58,7 @@ MUTANTS = (
     mutant(
         "the journal is never read in the background",
         "102",
-        "checkpoints/chores.py",
+        "checkpoints/scheduler.py",
         "            self._run_forever(self._journal_repair.scrub),\n",
         "",
     ),
@@ -150,7 +150,7 @@ MUTANTS = (
     mutant(
         "checkpoints are never read in the background",
         "108",
-        "checkpoints/chores.py",
+        "checkpoints/scheduler.py",
         "            self._run_forever(self._checkpoint_repair.scrub),\n",
         "",
     ),

@@ -23,14 +23,14 @@ MUTANTS = (
     Mutant(
         "vote without fsync",
         "1",
-        "disk/term_file.py",
+        "disk/state_file.py",
         "                write_all(self._storage, self._handle, slot, offset)\n"
         "                self._storage.fdatasync(self._handle)\n",
         "                write_all(self._storage, self._handle, slot, offset)\n",
         (DISK, EFFECTS),
     ),
     Mutant(
-        "saved terms fall", "5", "disk/term_file.py", "assert state.term >= self.state.term, f", "assert True, f", (JOURNAL,)
+        "saved terms fall", "5", "disk/state_file.py", "assert state.term >= self.state.term, f", "assert True, f", (JOURNAL,)
     ),
     Mutant(
         "length of a record not checked",
@@ -135,7 +135,7 @@ MUTANTS = (
     Mutant(
         "a vote that may not be fsynced is not rewritten",
         "24",
-        "disk/term_file.py",
+        "disk/state_file.py",
         "            file.save(file.state)\n",
         "",
         (DISK,),
@@ -172,7 +172,9 @@ MUTANTS = (
         "            #",
         (SHARED,),
     ),
-    Mutant("foreign journal accepted", "27", "disk/term_file.py", "    if stored_tag != tag:\n", "    if False:\n", (JOURNAL,)),
+    Mutant(
+        "foreign journal accepted", "27", "disk/state_file.py", "    if stored_tag != tag:\n", "    if False:\n", (JOURNAL,)
+    ),
     Mutant(
         "a second process may use the data directory",
         "27",
@@ -232,7 +234,7 @@ MUTANTS = (
     Mutant(
         "whoever PEERS names may vote",
         "64",
-        "disk/term_file.py",
+        "disk/state_file.py",
         "        if self.members and self.members not in (members, members - {self._node}):\n",
         "        if False:\n",
         ("tests/component/test_members.py",),
@@ -274,7 +276,7 @@ MUTANTS = (
     Mutant(
         "a later format is called damaged",
         "27",
-        "disk/term_file.py",
+        "disk/state_file.py",
         "if zlib.crc32(corrected) == checksum:",
         "if True:",
         ("tests/component/test_journal.py::test_a_file_of_a_later_version_is_not_taken_for_a_damaged_one",),

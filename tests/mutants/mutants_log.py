@@ -35,7 +35,7 @@ MUTANTS = (
     Mutant(
         "turns before the no-op is decided",
         "10",
-        "core/upkeep.py",
+        "core/file_repair.py",
         "if core.is_ready_leader or not isinstance(role, Leader):",
         "if True:",
         (BALLOTS,),

@@ -36,7 +36,7 @@ MUTANTS = (
     Mutant(
         "the token for writing lets a client read",
         "114",
-        "net/gateway.py",
+        "net/clients/gateway.py",
         "find_read_token(config.token_file), is_open=False",
         "self.token, is_open=False",
         (GATEWAY_READS,),
@@ -44,7 +44,7 @@ MUTANTS = (
     Mutant(
         "the read token lets a client write",
         "114",
-        "net/native_protocol.py",
+        "net/clients/json_protocol.py",
         "if self._token is not None and not self._may_write:",
         "if self._token is not None and not self.is_authenticated:",
         (GATEWAY_READS,),
@@ -52,7 +52,7 @@ MUTANTS = (
     Mutant(
         "a former node is taken for its successor",
         "88",
-        "net/peer_link.py",
+        "net/peers/outbound.py",
         "            if self._is_replaced(journal):\n",
         "            if False:\n",
         (TRANSPORT,),
@@ -60,7 +60,7 @@ MUTANTS = (
     Mutant(
         "the first release is not spoken",
         "89",
-        "net/peer_link.py",
+        "net/peers/outbound.py",
         "        self.uses_early_protocol = self.peer in self.context.early_peers\n",
         "        self.uses_early_protocol = False\n",
         (TRANSPORT,),
@@ -68,7 +68,7 @@ MUTANTS = (
     Mutant(
         "each append scans all gaps of its session",
         "61",
-        "net/native_protocol.py",
+        "net/clients/json_protocol.py",
         "start = stop = bisect_left(awaiting, first - 1, key=_end_of)",
         "start = stop = sum(feed_eof < first - 1 for _, feed_eof in awaiting) if awaiting else 0",
         (TALK,),
@@ -76,7 +76,7 @@ MUTANTS = (
     Mutant(
         "each answer scans all held errors",
         "61",
-        "net/native_protocol.py",
+        "net/clients/json_protocol.py",
         "        ready: list[str] = []\n",
         "        ready: list[str] = [line for seq, _, line in self.held if seq < 0]\n",
         (TALK,),
@@ -84,7 +84,7 @@ MUTANTS = (
     Mutant(
         "a whole read is processed at once",
         "61",
-        "net/native_protocol.py",
+        "net/clients/json_protocol.py",
         'data.split(b"\\n", limit)',
         'data.split(b"\\n")',
         (TALK, GATEWAY),
@@ -92,7 +92,7 @@ MUTANTS = (
     Mutant(
         "requests that add no message are not rate-limited",
         "61",
-        "net/client_connection.py",
+        "net/clients/connection.py",
         "        return overhead - self._forgiven_overhead > FREE_BURST\n",
         "        return False\n",
         (GATEWAY,),
@@ -100,7 +100,7 @@ MUTANTS = (
     Mutant(
         "a backlog is served without a pause beside others",
         "61",
-        "net/pacing.py",
+        "net/clients/pacing.py",
         "        if not self._is_shared():\n",
         "        if True:\n",
         (GATEWAY,),
@@ -108,7 +108,7 @@ MUTANTS = (
     Mutant(
         "a slow machine takes as much of a backlog as a fast one",
         "61",
-        "net/pacing.py",
+        "net/clients/pacing.py",
         "call_later(pause, self._end_pause)",
         "call_later(_MIN_SHARED_PAUSE_S, self._end_pause)",
         ("tests/component/test_pacing.py",),
@@ -124,7 +124,7 @@ MUTANTS = (
     Mutant(
         "nobody makes room for a new connection",
         "52",
-        "net/gateway.py",
+        "net/clients/gateway.py",
         "and not self._evict_idle_connection():",
         "or False:",
         (GATEWAY,),
@@ -132,7 +132,7 @@ MUTANTS = (
     Mutant(
         "half lines hold as much memory as they like",
         "52",
-        "net/inboxes.py",
+        "net/clients/buffers.py",
         "return self.total_bytes > REQUEST_BUFFERS",
         "return False",
         (GATEWAY,),
@@ -140,7 +140,7 @@ MUTANTS = (
     Mutant(
         "one connection a message counts as a flood",
         "61",
-        "net/gateway.py",
+        "net/clients/gateway.py",
         "if not connection.was_useful():",
         "if True:",
         (GATEWAY,),
@@ -188,7 +188,7 @@ MUTANTS = (
     Mutant(
         "one connection for all frames",
         "63",
-        "net/transport.py",
+        "net/peers/transport.py",
         "link.connections[bulk].put(data)",
         "link.connections[True].put(data)",
         (TRANSPORT,),
@@ -220,7 +220,7 @@ MUTANTS = (
     Mutant(
         "a link is up before anybody said welcome",
         "85",
-        "net/peer_link.py",
+        "net/peers/outbound.py",
         "[await connection.answer for connection in pair]",
         '[""]',
         (TRANSPORT,),
@@ -228,21 +228,23 @@ MUTANTS = (
     Mutant(
         "a certificate speaks for any node",
         "86",
-        "net/peers.py",
+        "net/peers/inbound.py",
         'if (owner.cluster, owner.role, owner.id) != (self.cluster, "node", node):',
         "if False:",
         (TLS,),
     ),
-    Mutant("former members get in", "86", "net/peers.py", "if owner.key in self.revoked_keys:", "if False:", (TLS,)),
+    Mutant("former members get in", "86", "net/peers/inbound.py", "if owner.key in self.revoked_keys:", "if False:", (TLS,)),
     Mutant(
         "any token will do",
         "87",
-        "net/native_protocol.py",
+        "net/clients/json_protocol.py",
         "if not hmac.compare_digest(",
         "if False and hmac.compare_digest(",
         ("tests/component/test_gateway_tls.py",),
     ),
-    Mutant("a single message needs no token", "87", "net/native_protocol.py", " or not self._may_write or ", " or ", (TALK,)),
+    Mutant(
+        "a single message needs no token", "87", "net/clients/json_protocol.py", " or not self._may_write or ", " or ", (TALK,)
+    ),
     Mutant(
         "a single message may have control characters",
         "38",
@@ -259,11 +261,13 @@ MUTANTS = (
         "if False:",
         ("tests/unit/test_intake.py", "tests/scenarios/test_sessions_and_acks.py"),
     ),
-    Mutant("unread replies have no common budget", "52", "net/gateway.py", "if total <= REPLIES:", "if True:", (GATEWAY,)),
+    Mutant(
+        "unread replies have no common budget", "52", "net/clients/gateway.py", "if total <= REPLIES:", "if True:", (GATEWAY,)
+    ),
     Mutant(
         "rate-limited requests are outside the budget",
         "52",
-        "net/client_connection.py",
+        "net/clients/connection.py",
         "            self._set_inbox(self._inbox)\n            self._join_pacer_queue()\n",
         "            self._join_pacer_queue()\n",
         (GATEWAY,),
@@ -271,7 +275,7 @@ MUTANTS = (
     Mutant(
         "polling is paced like a flood",
         "61",
-        "net/pacing.py",
+        "net/clients/pacing.py",
         "_PAUSE_S * requests",
         "_PAUSE_S * _LIMITED_SLICE",
         ("tests/component/test_pacing.py",),
@@ -279,7 +283,7 @@ MUTANTS = (
     Mutant(
         "a refused version is not named",
         "89",
-        "net/peers.py",
+        "net/peers/inbound.py",
         "self._server.incompatible_peers[self.sender] = str(error)",
         'self._server.incompatible_peers[self.sender] = ""',
         ("tests/component/test_transport_hostile.py",),

@@ -1,4 +1,4 @@
-"""What a version offers to programs in Python: the names that docs/guides/pytest.md and CLIENT.md lead to, with their parameters.
+"""What a version offers to programs in Python: the names of docs/reference/python-api.md, with their parameters.
 
 Run as a program, with a release first in PYTHONPATH, it prints the `python-names.json` of that release.
 """
@@ -81,7 +81,7 @@ def offered():
             inner = {member: getattr(value, member, None) for member in members(value)} if inspect.isclass(value) else {}
             names |= {name: parameters(value)} | {f"{name}.{member}": parameters(one) for member, one in inner.items()}
             todo += [result for one in (value, *inner.values()) for result in _results(one)]
-    options = importlib.import_module("votesync_cli.flags").ClusterOptions  # `Cluster` passes its further keywords on to this
+    options = importlib.import_module("votesync_cli.options").ClusterOptions  # `Cluster` passes its further keywords on to this
     if hasattr(options, "parameters"):  # since 0.2.0, its signature is just `**settings`
         return names | {"options": [f"{option.name}=" for option in options.parameters()]}
     return names | {"options": parameters(options)}

@@ -2,8 +2,8 @@
 
 import pytest
 
+from node_runtime.core.file_repair import MAX_ROUNDS_PER_COPY
 from node_runtime.core.steps import FileShort
-from node_runtime.core.upkeep import MAX_ROUNDS_PER_COPY
 from node_runtime.protocol.messages import Ballot, Grant, Policy, Written
 from node_runtime.protocol.round_codec import file_bytes_of
 from node_runtime.status import check_health

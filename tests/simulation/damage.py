@@ -74,7 +74,10 @@ def roll_back_later(world, node):
 
 
 def _roll_back_if_harmless(world, snapshot):
-    """No protocol survives a forgotten vote or the loss of a majority's copy, so neither is injected (docs/guides/backup.md)."""
+    """No protocol survives a forgotten vote or the loss of a majority's copy, so neither is injected.
+
+    See docs/guides/backup.md.
+    """
     node = snapshot.node
     if world.now >= world.plan.fault_until or node.core is None or node.frozen or not _may_damage(world, node):
         return

@@ -8,7 +8,7 @@ from itertools import count
 
 import pytest
 
-from node_runtime.checkpoints.making import CheckpointDelta
+from node_runtime.checkpoints.creation import CheckpointDelta
 from node_runtime.core.log import ORIGIN
 from node_runtime.core.rounds import build_round
 from node_runtime.core.steps import AddMember, Fetched, Received, RemoveMember

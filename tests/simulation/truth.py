@@ -1,6 +1,7 @@
 """What was decided, collected from all nodes: the log, the file that follows from it, and the position of each message.
 
-The file is rendered independently from the format in docs/reference/file-formats.md, so that a wrong rendering in the nodes is noticed.
+The file is rendered independently from the format in docs/reference/file-formats.md, so that a wrong rendering in the nodes is
+noticed.
 """
 
 from __future__ import annotations

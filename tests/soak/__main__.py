@@ -19,7 +19,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from node_runtime.net import control
+from node_runtime.net import admin_client
 from tests.e2e.local.cluster import use_own_ports
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -55,7 +55,7 @@ class Sampler(threading.Thread):
 
     def _sample(self, node: int) -> Sample | None:
         try:
-            status: Any = control.send_request(str(self._data / f"cluster_sync_{node + 1}"), {"op": "status"}, 0.5)
+            status: Any = admin_client.send_request(str(self._data / f"cluster_sync_{node + 1}"), {"op": "status"}, 0.5)
             pid = int(status["pid"])
             rss = next(line for line in Path(f"/proc/{pid}/status").read_text().splitlines() if line.startswith("VmRSS"))
             descriptors = len(os.listdir(f"/proc/{pid}/fd"))

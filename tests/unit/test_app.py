@@ -9,9 +9,9 @@ from typer.testing import CliRunner
 
 from tests.cli import ROOT
 from votesync_cli.app import COMMANDS, app, load_command, suggest_command
-from votesync_cli.common import GlobalOptions
 from votesync_cli.errors import TimedOut, UsageError
-from votesync_cli.verbs import CommandApp
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.typer_adapter import CommandApp
 
 
 @pytest.mark.parametrize("verb", COMMANDS)

@@ -10,8 +10,8 @@ from tests.compose.cases import CASES, NODE, keys, over
 from tests.compose.real import ANSWERS, project_directory
 from votesync_cli.durations import parse_duration
 from votesync_cli.errors import ComposeFileError, VotesyncError
-from votesync_cli.project.compose_file import load
-from votesync_cli.project.sources import find_sources
+from votesync_cli.project.compose.file import load
+from votesync_cli.project.compose.sources import find_sources
 
 RECORDED = json.loads(ANSWERS.read_text("utf-8"))
 

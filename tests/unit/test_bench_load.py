@@ -5,9 +5,9 @@ import random
 
 import pytest
 
-from node_runtime.client.bench import VotesyncProtocol
-from node_runtime.client.bench_lanes import BenchProtocolError, BenchStats
-from node_runtime.client.histogram import Histogram
+from node_runtime.load.bench import VotesyncProtocol
+from node_runtime.load.bench_clients import BenchProtocolError, BenchStats
+from node_runtime.load.histogram import Histogram
 from node_runtime.protocol.client_lines import ack_line, ok_line
 
 

@@ -6,8 +6,7 @@ import pytest
 
 from node_runtime.protocol.blocks import native_block, render_round
 from tests.unit.result_maker import BENCH
-from votesync_cli.errors import CommandFailed, UsageError
-from votesync_cli.insight.bench import (
+from votesync_cli.analysis.bench import (
     MAX_HISTOGRAM_ROWS,
     FileMeter,
     LoadPlan,
@@ -15,6 +14,7 @@ from votesync_cli.insight.bench import (
     parse_load_report,
     rebin_histogram,
 )
+from votesync_cli.errors import CommandFailed, UsageError
 from votesync_cli.views.page import render_page_text as text_of
 
 REPORT = BENCH | {"unknown": 0, "errors": {}}

@@ -11,7 +11,7 @@ from benchmarks.__main__ import Run, measure, parser
 from benchmarks.procs import BenchmarkError
 from benchmarks.ratios import COMPARISONS, Medians
 from benchmarks.stats import Spread, short, spread, spread_text, table
-from node_runtime.client.bench_lanes import BenchProtocolError
+from node_runtime.load.bench_clients import BenchProtocolError
 
 
 def rate(value: float, p50: int = 100) -> dict[str, Any]:

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node_runtime.net.faults import FaultRequest
-from votesync_cli.chaos.fault_words import FAULT_KINDS
+from node_runtime.net.faults.rules import FaultRequest
+from votesync_cli.chaos.fault_parser import FAULT_KINDS
 from votesync_cli.chaos.plan import CHAOS_KINDS, PlannedFault, draw_chaos_plan, fault_requests, select_targets, starts_and_ends
 from votesync_cli.chaos.results import ChaosResult, Counts, Outcome, TimelineRow, find_inconclusive_reasons, timeline_table
 from votesync_cli.result import Table

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from tests.projects import parse
 from votesync_cli.errors import ComposeFileError, UsageError
-from votesync_cli.project.compose_file import authorship, render
+from votesync_cli.project.compose.file import authorship, render
 from votesync_cli.project.spec import ClusterSpec
 
 FILE = Path("/somewhere/compose.yml")

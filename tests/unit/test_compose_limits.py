@@ -7,9 +7,9 @@ import pytest
 from tests.compose.cases import MAIN, NODE, Case, keys, value, whole
 from tests.projects import parse
 from votesync_cli.errors import ComposeFileError
-from votesync_cli.project import limits
-from votesync_cli.project.compose_file import load, render
-from votesync_cli.project.sources import find_sources
+from votesync_cli.project.compose import limits
+from votesync_cli.project.compose.file import load, render
+from votesync_cli.project.compose.sources import find_sources
 from votesync_cli.project.spec import MAX_CUSTOM_NODES, ClusterSpec
 
 

@@ -8,9 +8,9 @@ from hypothesis import strategies as st
 
 from node_runtime.protocol.blocks import SEPARATOR, native_block
 from tests.cli import votesync
-from votesync_cli.common import GlobalOptions
-from votesync_cli.live.verb import render_recorded_page
-from votesync_cli.votes.sections import CriticalSection, find_overlaps, is_marker_without_time, read_sections
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.votelog.sections import CriticalSection, find_overlaps, is_marker_without_time, read_sections
+from votesync_cli.web.command import render_recorded_page
 
 NOW = 1_800_000_000
 

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from votesync_cli.errors import ComposeFileError
-from votesync_cli.project.document import ComposeDocument
+from votesync_cli.project.compose.document import ComposeDocument
 
 PLAIN = st.recursive(
     st.none() | st.booleans() | st.integers(-(2**63), 2**64 - 1) | st.text("aé☃ ,:#-'\"{}[]&*!|>%@`\n", max_size=8),

@@ -8,7 +8,7 @@ from msgspec.structs import fields
 
 from node_runtime.protocol import votelog
 from node_runtime.protocol.votelog import EVENTS
-from votesync_cli.votes.events import (
+from votesync_cli.votelog.events import (
     EVENT_TYPES,
     ClusterEvent,
     Event,
@@ -19,8 +19,8 @@ from votesync_cli.votes.events import (
     TurnRow,
     TurnView,
 )
-from votesync_cli.votes.faults import FaultRule
-from votesync_cli.votes.wording import describe_event, describe_group, event_severity, group_similar_events
+from votesync_cli.votelog.faults import FaultRule
+from votesync_cli.votelog.wording import describe_event, describe_group, event_severity, group_similar_events
 
 SAMPLES = {
     int: 1,

@@ -7,11 +7,11 @@ from msgspec.structs import replace
 
 from tests.unit import snapshot
 from tests.unit.run_maker import FakeCluster, sample_run
-from votesync_cli.insight.explain import Explanation, build_explanation
-from votesync_cli.insight.lookup import explain_line, explain_message
+from votesync_cli.analysis.explain import Explanation, build_explanation
+from votesync_cli.analysis.lookup import explain_line, explain_message
 from votesync_cli.views.page import page_in_words, render_page_text
-from votesync_cli.votes.blocks import RoundQuery, find_round
-from votesync_cli.votes.recording import Recording
+from votesync_cli.votelog.blocks import RoundQuery, find_round
+from votesync_cli.votelog.recording import Recording
 
 
 def answer(maker: FakeCluster, wanted: RoundQuery, question: str = "made") -> Explanation:

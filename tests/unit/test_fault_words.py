@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node_runtime.net.faults import KINDS, FaultError, FaultRequest, LinkFaults
-from votesync_cli.chaos.fault_words import EXAMPLES, FAULT_KINDS, Injection, parse_fault, parse_milliseconds
+from node_runtime.net.faults.rules import KINDS, FaultError, FaultRequest, LinkFaults
+from votesync_cli.chaos.fault_parser import EXAMPLES, FAULT_KINDS, Injection, parse_fault, parse_milliseconds
 from votesync_cli.chaos.inject import fault_table
 from votesync_cli.errors import UsageError
 

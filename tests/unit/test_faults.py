@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node_runtime.net.faults import (
+from node_runtime.net.faults.rules import (
     KINDS,
     LOCAL_KINDS,
     MAX_RULES,

@@ -9,12 +9,12 @@ from tests.unit.run_maker import EPOCH, FakeCluster
 from tests.unit.votes_reading import make_cluster_event, make_round_view, read_stream
 from votesync_cli.commands.tail import _parse_events, _parse_last
 from votesync_cli.errors import UsageError
-from votesync_cli.flags import parse_point_in_time
+from votesync_cli.options import parse_point_in_time
 from votesync_cli.views.follow import Backlog
 from votesync_cli.views.tail import TailPrinter
 from votesync_cli.views.terminal import create_console
-from votesync_cli.votes.events import ClusterEvent
-from votesync_cli.votes.rounds import RoundView, StreamItem
+from votesync_cli.votelog.events import ClusterEvent
+from votesync_cli.votelog.rounds import RoundView, StreamItem
 
 
 def lost(node: int, peer: int = 2) -> ClusterEvent:

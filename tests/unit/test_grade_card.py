@@ -8,15 +8,15 @@ from xml.etree import ElementTree as Xml
 
 import pytest
 
-from votesync_cli.chaos.fault_words import parse_fault
-from votesync_cli.lab.grade import verb
+from votesync_cli.chaos.fault_parser import parse_fault
+from votesync_cli.lab.grade import command
 from votesync_cli.lab.grade.card import ScenarioResult, ScoreCard
+from votesync_cli.lab.grade.command import plan_runs
+from votesync_cli.lab.grade.failure_report import FailureReport
 from votesync_cli.lab.grade.judge import Grade, PromiseGrade
 from votesync_cli.lab.grade.promises import MINORITY, NO_DUPLICATE, NO_LOSS, PROMISES
 from votesync_cli.lab.grade.scenarios import BEHAVIORS, LEVELS, SCENARIOS, scenarios_up_to
 from votesync_cli.lab.grade.setup import GradeSetup
-from votesync_cli.lab.grade.story import FailureReport
-from votesync_cli.lab.grade.verb import plan_runs
 from votesync_cli.views.page import render_page_text
 
 LOST = FailureReport("message 1 of client c0 is gone", (("sent", "message 1 <&>"),))
@@ -111,9 +111,9 @@ def test_nodes_that_never_talk_are_pointed_out(counts, is_said):
 
 
 def test_hints_name_only_options_of_grade():
-    sources = [path.read_text("utf-8") for path in Path(verb.__file__).parent.glob("*.py") if path.name != "verb.py"]
+    sources = [path.read_text("utf-8") for path in Path(command.__file__).parent.glob("*.py") if path.name != "verb.py"]
     named = {option for source in sources for option in re.findall(r"(?:use|[Ww]ith) --([a-z-]+)", source)}
-    assert {"timeout", "nodes"} <= named <= {"engine", *inspect.signature(verb.grade).parameters}
+    assert {"timeout", "nodes"} <= named <= {"engine", *inspect.signature(command.grade).parameters}
 
 
 def test_runs_are_repeated_and_those_that_need_json_are_left_out_for_the_text_protocol():

@@ -7,7 +7,7 @@ from node_runtime.protocol.text_lines import split_reply
 from votesync_cli.lab.grade.contract_rules import Exchange, judge_exchange, judge_framing, judge_missing_block, judge_start
 from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.trial import TrialMessage
-from votesync_cli.votes.node_output import NodeOutput, quote_output
+from votesync_cli.votelog.node_output import NodeOutput, quote_output
 
 BLOCK = b"Container 0 \nMensagem: client c0 time: 7 - message: 1\n"
 

@@ -9,19 +9,19 @@ import pytest
 
 from node_runtime.protocol.votelog import encode
 from tests.unit.run_maker import EPOCH, FakeCluster, sample_run, verdict_rows
+from votesync_cli.analysis.timeline.diagram import ARROW_KINDS, draw_timeline
+from votesync_cli.analysis.timeline.event_moments import find_moments
+from votesync_cli.analysis.timeline.page import MAX_PAGE_ROUNDS, ShownMessage, assemble_page, build_page_data, describe_verdict
 from votesync_cli.app import app
-from votesync_cli.common import GlobalOptions
-from votesync_cli.insight.timeline.diagram import ARROW_KINDS, draw_timeline
-from votesync_cli.insight.timeline.moments import find_moments
-from votesync_cli.insight.timeline.page import MAX_PAGE_ROUNDS, ShownMessage, assemble_page, build_page_data, describe_verdict
-from votesync_cli.live.chronicle import MAX_ROUNDS, SETTLE_SECONDS, WRITE_TIMEOUT, RoundFeed
-from votesync_cli.live.guard import GUEST_PAUSE, MAX_GUEST_RATE, MAX_TEXT, Guard
-from votesync_cli.live.log_filter import read_state_lines
-from votesync_cli.live.text import SharedFileReader
-from votesync_cli.live.verb import render_recorded_page
-from votesync_cli.votes.events import LogReader
-from votesync_cli.votes.recording import parse_manual_actions
-from votesync_cli.votes.sampling import mentions_round
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.votelog.events import LogReader
+from votesync_cli.votelog.recording import parse_manual_actions
+from votesync_cli.votelog.sampling import mentions_round
+from votesync_cli.web.command import render_recorded_page
+from votesync_cli.web.feed import MAX_ROUNDS, SETTLE_SECONDS, WRITE_TIMEOUT, RoundFeed
+from votesync_cli.web.file_reader import SharedFileReader
+from votesync_cli.web.guard import GUEST_PAUSE, MAX_GUEST_RATE, MAX_TEXT, Guard
+from votesync_cli.web.log_filter import read_state_lines
 
 PARTS = {
     "page.css": "p {}",

@@ -9,9 +9,9 @@ import pytest
 from node_runtime.protocol.votelog import encode
 from tests.unit.run_maker import FakeCluster
 from votesync_cli.errors import UsageError
-from votesync_cli.live.hub import MAX_STREAMS_PER_ADDRESS, MAX_UPDATES, EventHub
-from votesync_cli.live.log_filter import LogFilter, read_state_lines
-from votesync_cli.live.network import build_guest_url, choose_address
+from votesync_cli.web.hub import MAX_STREAMS_PER_ADDRESS, MAX_UPDATES, EventHub
+from votesync_cli.web.log_filter import LogFilter, read_state_lines
+from votesync_cli.web.network import build_guest_url, choose_address
 
 
 @pytest.mark.parametrize(

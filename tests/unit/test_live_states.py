@@ -4,12 +4,12 @@ import pytest
 
 from node_runtime.protocol.votelog import encode
 from tests.unit.run_maker import FakeCluster
+from votesync_cli.analysis.timeline.diagram import draw_timeline
+from votesync_cli.analysis.timeline.history import Frame, ProcessChange, Progress, StateHistory, StateRows, describe_frame
+from votesync_cli.analysis.timeline.page import build_page_data
 from votesync_cli.errors import CommandFailed
-from votesync_cli.insight.timeline.diagram import draw_timeline
-from votesync_cli.insight.timeline.history import Frame, ProcessChange, Progress, StateHistory, StateRows, describe_frame
-from votesync_cli.insight.timeline.page import build_page_data
-from votesync_cli.live.lesson_plans import LESSON_SUMMARIES, plan_lesson
-from votesync_cli.votes.events import LogReader
+from votesync_cli.votelog.events import LogReader
+from votesync_cli.web.lesson_plans import LESSON_SUMMARIES, plan_lesson
 
 SECOND = 1_000_000
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from node_runtime.client.load import CATCH_UP_S, SendSchedule
+from node_runtime.load.batch import CATCH_UP_S, SendSchedule
 
 
 def sent(pace: SendSchedule, times: int, now: float) -> tuple[int, float]:

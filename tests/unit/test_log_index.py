@@ -5,15 +5,15 @@ import json
 import pytest
 
 from tests.unit.run_maker import FakeCluster
-from votesync_cli.insight.explain import build_explanation
-from votesync_cli.insight.fault_intervals import find_noticed_intervals
-from votesync_cli.insight.lookup import explain_line, explain_message
-from votesync_cli.insight.report.scan import scan_rounds
-from votesync_cli.insight.timeline.diagram import DiagramScope, draw_timeline
-from votesync_cli.insight.timeline.long_page import LongPageBuilder
-from votesync_cli.insight.timeline.page import build_page_data, describe_run, list_shown_messages
-from votesync_cli.votes.blocks import parse_file_rounds
-from votesync_cli.votes.log_index import VoteLogIndex
+from votesync_cli.analysis.explain import build_explanation
+from votesync_cli.analysis.fault_intervals import find_noticed_intervals
+from votesync_cli.analysis.lookup import explain_line, explain_message
+from votesync_cli.analysis.report.scan import scan_rounds
+from votesync_cli.analysis.timeline.diagram import DiagramScope, draw_timeline
+from votesync_cli.analysis.timeline.long_page import LongPageBuilder
+from votesync_cli.analysis.timeline.page import build_page_data, describe_run, list_shown_messages
+from votesync_cli.votelog.blocks import parse_file_rounds
+from votesync_cli.votelog.log_index import VoteLogIndex
 
 
 @pytest.fixture(scope="module")

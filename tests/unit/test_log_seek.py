@@ -7,8 +7,8 @@ import pytest
 from node_runtime.protocol.votelog import Event
 from tests.unit.run_maker import FakeCluster
 from tests.unit.votes_reading import only_rounds, read_stream
-from votesync_cli.votes.rounds import RoundView
-from votesync_cli.votes.sampling import find_start_of_last_rounds
+from votesync_cli.votelog.rounds import RoundView
+from votesync_cli.votelog.sampling import find_start_of_last_rounds
 
 SHOWN = 20
 READ = 100

@@ -1,7 +1,7 @@
 """Which change of members `up` asks for next."""
 
+from votesync_cli.deploy.membership import next_member_change, replacement_risk
 from votesync_cli.engines.base import NodeStatus
-from votesync_cli.engines.membership import next_member_change, replacement_risk
 
 WANTED = {node: f"node:{node}" for node in range(3)}
 

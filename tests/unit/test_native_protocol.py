@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node_runtime.net.client_port import Replies, WaitReason
-from node_runtime.net.native_protocol import JsonHandler
-from node_runtime.net.pacing import SLICE
+from node_runtime.net.clients.interfaces import Replies, WaitReason
+from node_runtime.net.clients.json_protocol import JsonHandler
+from node_runtime.net.clients.pacing import SLICE
 from node_runtime.protocol.client_lines import MAX_LINE
 from node_runtime.protocol.messages import Message
 from tests.work import steps

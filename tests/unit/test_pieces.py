@@ -3,9 +3,9 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node_runtime.net.pieces import MessageSplitter
 from node_runtime.protocol.codec import encode_frame
 from node_runtime.protocol.messages import ReadRequest
+from node_runtime.relay.framing import MessageSplitter
 
 FRAMES = [encode_frame(b"12345678", 1, ReadRequest(7, number)) for number in range(3)]
 

@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.projects import generated
+from votesync_cli.deploy.plan import Operation, effective_operations, plan, plan_rollback
 from votesync_cli.engines.base import ServiceState
-from votesync_cli.engines.plan import Operation, effective_operations, plan, plan_rollback
 
 
 def project(nodes=2, messages=50):

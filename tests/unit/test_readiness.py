@@ -2,8 +2,8 @@
 
 import pytest
 
+from votesync_cli.deploy.readiness import agreed_leader, unmet_conditions, unrepairable_nodes
 from votesync_cli.engines.base import NodeStatus
-from votesync_cli.engines.readiness import agreed_leader, unmet_conditions, unrepairable_nodes
 
 
 def status(leader=1, *, up=2, healthy=True, why=""):

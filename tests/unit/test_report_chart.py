@@ -9,10 +9,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.unit.run_maker import sample_run
-from votesync_cli.insight.report.chart import DOT, Chart, duration_scale, linear_scale, row_scale
-from votesync_cli.insight.report.happenings import FaultSpan
-from votesync_cli.insight.report.nodes import LeadershipPeriod
-from votesync_cli.insight.report.plots import draw_report_plots
+from votesync_cli.analysis.report.chart import DOT, Chart, duration_scale, linear_scale, row_scale
+from votesync_cli.analysis.report.event_rows import FaultSpan
+from votesync_cli.analysis.report.plots import draw_report_plots
+from votesync_cli.analysis.report.vote_stats import LeadershipPeriod
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.unit.run_maker import EPOCH, FakeCluster
-from votesync_cli.insight.report.clients import Overtaking, measure_overtaking
+from votesync_cli.analysis.report.clients import Overtaking, measure_overtaking
 
 NAMES = ("a", "b", "c")
 

@@ -7,16 +7,16 @@ from verify_maker import write_history
 
 from tests.unit import snapshot
 from tests.unit.run_maker import EPOCH, FakeCluster, sample_run
-from votesync_cli.insight.fault_intervals import FaultInterval, find_noticed_intervals
-from votesync_cli.insight.report import tables
-from votesync_cli.insight.report.clients import summarize_clients
-from votesync_cli.insight.report.happenings import FaultSpan, manual_action_rows, merge_fault_intervals
-from votesync_cli.insight.report.markdown import code_block, escape_markdown, render_markdown
-from votesync_cli.insight.report.moments import MAX_DRAWN, REASON_KINDS
-from votesync_cli.insight.report.nodes import LeadershipPeriod, VoteStats, find_leadership_periods
-from votesync_cli.insight.report.story import summarize_run
+from votesync_cli.analysis.fault_intervals import FaultInterval, find_noticed_intervals
+from votesync_cli.analysis.report import tables
+from votesync_cli.analysis.report.clients import summarize_clients
+from votesync_cli.analysis.report.event_rows import FaultSpan, manual_action_rows, merge_fault_intervals
+from votesync_cli.analysis.report.highlights import MAX_DRAWN, REASON_KINDS
+from votesync_cli.analysis.report.markdown import code_block, escape_markdown, render_markdown
+from votesync_cli.analysis.report.summary import summarize_run
+from votesync_cli.analysis.report.vote_stats import LeadershipPeriod, VoteStats, find_leadership_periods
 from votesync_cli.verify.history import read_histories
-from votesync_cli.votes.recording import ManualAction, find_downtimes, parse_manual_actions
+from votesync_cli.votelog.recording import ManualAction, find_downtimes, parse_manual_actions
 
 
 @pytest.fixture(scope="module")

@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from votesync_cli.insight import numbers
-from votesync_cli.insight.numbers import (
+from votesync_cli.analysis import stats
+from votesync_cli.analysis.stats import (
     Bucket,
     TimeGrid,
     compute_distribution,
@@ -44,7 +44,7 @@ def test_a_quantile_splits_the_values_at_its_share(values, share):
 @given(st.integers(-(10**12), 10**12), st.integers(0, 10**12))
 def test_the_time_axis_is_covered_by_a_few_round_intervals(start, span):
     cut = make_time_grid(start, start + span)
-    assert 1 <= cut.parts <= numbers.MAX_INTERVALS
+    assert 1 <= cut.parts <= stats.MAX_INTERVALS
     assert str(cut.width).rstrip("0") in {"1", "2", "5"}
     assert cut.index_of(start) == 0
     assert cut.start_of(cut.index_of(start + span)) <= start + span < cut.start_of(cut.parts)

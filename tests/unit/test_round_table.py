@@ -16,7 +16,7 @@ from tests.unit.votes_reading import make_cluster_event, make_round_view, only_r
 from votesync_cli.runs.round_messages import read_messages
 from votesync_cli.views.round_table import MessageTable, describe_votes
 from votesync_cli.views.tail import DenseWhenFast, TailPrinter
-from votesync_cli.votes.voters import VoterHistory
+from votesync_cli.votelog.voters import VoterHistory
 
 
 def make_output(maker, width, stream, file=None):

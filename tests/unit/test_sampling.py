@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node_runtime.protocol.votelog import encode
-from votesync_cli.votes.sampling import Sampler, sampling_interval
+from votesync_cli.votelog.sampling import Sampler, sampling_interval
 
 
 def line(event: str, index: int, **more: object) -> str:

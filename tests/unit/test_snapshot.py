@@ -11,8 +11,7 @@ from rich.console import Console
 from tests.unit import snapshot
 from tests.unit.run_maker import EPOCH, FakeCluster
 from tests.unit.votes_reading import make_cluster_event, make_round_view, read_stream
-from votesync_cli.engines.base import NodeStatus
-from votesync_cli.insight.snapshot import (
+from votesync_cli.analysis.snapshot import (
     HISTORY_SECONDS,
     MISSED_VOTE_ROUNDS,
     RATE_WINDOW,
@@ -21,10 +20,11 @@ from votesync_cli.insight.snapshot import (
     build_snapshot,
     build_who_result,
 )
+from votesync_cli.engines.base import NodeStatus
 from votesync_cli.result import CommandResult
 from votesync_cli.views.page import render_page_text as text_of
 from votesync_cli.views.top import describe_changes, lines, spoken
-from votesync_cli.votes.events import TurnView
+from votesync_cli.votelog.events import TurnView
 
 
 def status(node: int, **more: Any) -> NodeStatus:

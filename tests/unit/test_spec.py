@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from node_runtime.protocol.config import TUNABLES, LoadConfig, NodeConfig
 from votesync_cli.errors import UsageError
-from votesync_cli.flags import ClusterOptions
+from votesync_cli.options import ClusterOptions
 from votesync_cli.project.spec import (
     OPTIONS,
     SETTINGS,

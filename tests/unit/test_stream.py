@@ -7,8 +7,8 @@ import pytest
 from node_runtime.protocol.votelog import EVENTS
 from tests.unit.run_maker import EPOCH, FakeCluster
 from tests.unit.votes_reading import labels, only_rounds, read_stream
-from votesync_cli.votes.events import ClusterEvent, NodeMessages
-from votesync_cli.votes.stream import Selection
+from votesync_cli.votelog.events import ClusterEvent, NodeMessages
+from votesync_cli.votelog.stream import Selection
 
 DOCS = (Path(__file__).parents[2] / "docs/reference/vote-log.md").read_text("utf-8")
 

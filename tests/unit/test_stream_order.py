@@ -8,9 +8,9 @@ from hypothesis import strategies as st
 from node_runtime.protocol.votelog import encode
 from tests.unit.run_maker import EPOCH, FakeCluster
 from tests.unit.votes_reading import labels, only_rounds, read_stream
-from votesync_cli.votes.events import ClusterEvent
-from votesync_cli.votes.rounds import StreamItem
-from votesync_cli.votes.stream import VoteStream
+from votesync_cli.votelog.events import ClusterEvent
+from votesync_cli.votelog.rounds import StreamItem
+from votesync_cli.votelog.stream import VoteStream
 
 
 def feed(stream: VoteStream, events, now: float = 0.0) -> None:

@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node_runtime.errors import ClientProtocolError
-from node_runtime.net.client_port import Replies
-from node_runtime.net.text_protocol import TextHandler, parse_text_message, parse_timestamp
+from node_runtime.net.clients.interfaces import Replies
+from node_runtime.net.clients.text_protocol import TextHandler, parse_text_message, parse_timestamp
 from node_runtime.protocol.client_lines import MAX_LINE
 from node_runtime.protocol.messages import MAX_TIME, Message
 

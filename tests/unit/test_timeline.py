@@ -12,11 +12,11 @@ from rich.console import Console
 
 from tests.unit import snapshot
 from tests.unit.run_maker import FakeCluster, sample_run, verdict_rows
-from votesync_cli.insight.timeline.axis import Axis
-from votesync_cli.insight.timeline.diagram import STALE_WRITE_TEXT, WHOLE_RUN, DiagramScope, Timeline, Violation, draw_timeline
-from votesync_cli.insight.timeline.shiviz import render_shiviz
-from votesync_cli.insight.timeline.svg import render_svg
-from votesync_cli.insight.timeline.verdict import add_violations, read_verdict
+from votesync_cli.analysis.timeline.axis import Axis
+from votesync_cli.analysis.timeline.diagram import STALE_WRITE_TEXT, WHOLE_RUN, DiagramScope, Timeline, Violation, draw_timeline
+from votesync_cli.analysis.timeline.shiviz import render_shiviz
+from votesync_cli.analysis.timeline.svg import render_svg
+from votesync_cli.analysis.timeline.verdict import add_violations, read_verdict
 from votesync_cli.views.terminal import UNLIMITED_WIDTH
 from votesync_cli.views.timeline import lines, spoken
 

@@ -23,7 +23,7 @@ CORNERS = [
     "votesync_cli/engines/local/*",
     "votesync_cli/lab/demo/process.py",
     "votesync_cli/lab/demo/player.py",
-    "votesync_cli/lab/grade/stage.py",
+    "votesync_cli/lab/grade/trial_cluster.py",
 ]
 
 WITHOUT_POSIX = """

@@ -11,14 +11,14 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from votesync_cli.common import GlobalOptions
-from votesync_cli.engines import choice
+from votesync_cli.engines import selection
 from votesync_cli.engines.context import compose_file_path, compose_sources, resolve_project_name
 from votesync_cli.engines.docker.build_context import REPOSITORY, image_name, write_context
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
-from votesync_cli.project.compose_file import Authorship, authorship, load, read_text, render
-from votesync_cli.project.document import ComposeDocument
+from votesync_cli.project.compose.document import ComposeDocument
+from votesync_cli.project.compose.file import Authorship, authorship, load, read_text, render
 from votesync_cli.project.journals import initial_member_count, is_compacted
 from votesync_cli.project.project_files import (
     chown_to_invoking_user,
@@ -62,7 +62,7 @@ def draft_compose_file(
     Raises: UsageError if that would change a file that the user wrote or edited; ComposeFileError.
     """
     requested = dict(options)
-    if common.engine in choice.REMOTE_ENGINES:
+    if common.engine in selection.REMOTE_ENGINES:
         # Remote hosts share no directory, and their ports must be reachable from other machines.
         requested = {"copies": True, "listen": "0.0.0.0", **options}
     old_text, stored = _read_existing(compose_file_path(common), force=force, from_defaults=from_defaults)
@@ -151,7 +151,7 @@ def save_draft(draft: ComposeDraft) -> None:
 def _make_certificates(project: ComposeProject) -> None:
     """Create the certificates that the project's services need."""
     if any("TLS_CA" in service.environment for service in project.services):
-        from votesync_cli.project.authority import authority_of  # imported late: most clusters have no TLS
+        from votesync_cli.project.certificates import authority_of  # imported late: most clusters have no TLS
 
         authority = authority_of(project)
         for node in project.nodes:
@@ -184,7 +184,7 @@ def _service_user(common: GlobalOptions, old_text: str | None) -> tuple[int, int
     if before in {user, (0, 0)}:
         return before
     if user != (0, 0) and common.engine in {None, "auto", "docker"}:
-        with contextlib.suppress(EnvironmentFault), contextlib.closing(choice.connect_docker()) as docker:
+        with contextlib.suppress(EnvironmentFault), contextlib.closing(selection.connect_docker()) as docker:
             return (0, 0) if docker.rootless else user
     return user
 

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 from votesync_cli.chaos import inject
 from votesync_cli.chaos.inject import FaultDone
-from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.context import open_project
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs import recorder
 

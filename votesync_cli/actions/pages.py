@@ -6,11 +6,10 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from votesync_cli.errors import Inconclusive
-from votesync_cli.insight.timeline.custom import OVERLAP_RULE, draw_custom_run
-from votesync_cli.insight.timeline.diagram import WHOLE_RUN, DiagramScope, Timeline, draw_timeline
-from votesync_cli.insight.timeline.long_page import LongPageBuilder
-from votesync_cli.insight.timeline.page import (
+from votesync_cli.analysis.timeline.custom import OVERLAP_RULE, draw_custom_run
+from votesync_cli.analysis.timeline.diagram import WHOLE_RUN, DiagramScope, Timeline, draw_timeline
+from votesync_cli.analysis.timeline.long_page import LongPageBuilder
+from votesync_cli.analysis.timeline.page import (
     PAGE_FILES,
     assemble_page,
     build_page_data,
@@ -18,15 +17,16 @@ from votesync_cli.insight.timeline.page import (
     encode_data,
     list_shown_messages,
 )
-from votesync_cli.insight.timeline.verdict import add_violations
+from votesync_cli.analysis.timeline.verdict import add_violations
+from votesync_cli.errors import Inconclusive
 from votesync_cli.progress import print_progress, track_progress
 from votesync_cli.project import project_files
-from votesync_cli.project.compose_file import template_file
+from votesync_cli.project.compose.file import template_file
 from votesync_cli.runs.case import RunEvidence
 from votesync_cli.runs.custom import read_custom_run
-from votesync_cli.votes.blocks import parse_file_rounds
-from votesync_cli.votes.log_index import VoteLogIndex
-from votesync_cli.votes.recording import Recording, add_histories
+from votesync_cli.votelog.blocks import parse_file_rounds
+from votesync_cli.votelog.log_index import VoteLogIndex
+from votesync_cli.votelog.recording import Recording, add_histories
 
 VerdictRows = Sequence[Mapping[str, Any]]  # what `verify --json` prints
 

@@ -22,13 +22,13 @@ from votesync_cli.actions.draft import draft_compose_file, save_draft
 from votesync_cli.actions.recover_histories import count_lost_acks, write_without_lost_acks
 from votesync_cli.actions.recover_survey import Survey, convert_recovery_errors, data_dir_of
 from votesync_cli.actions.remove import remove_cluster
-from votesync_cli.common import GlobalOptions
-from votesync_cli.engines import choice
+from votesync_cli.engines import selection
 from votesync_cli.engines.base import Engine
 from votesync_cli.errors import CheckFailed
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
 from votesync_cli.project import journals, recovery
-from votesync_cli.project.authority import authority_of
+from votesync_cli.project.certificates import authority_of
 from votesync_cli.project.project_files import (
     HISTORY_DIR,
     chown_to_invoking_user,
@@ -81,7 +81,7 @@ def prepare_recovery(engine: Engine, project: ComposeProject, survey: Survey) ->
     Raises: VotesyncError.
     """
     staging = RecoveryDir(project)
-    is_remote = engine.name in choice.REMOTE_ENGINES
+    is_remote = engine.name in selection.REMOTE_ENGINES
     generation = recovery.current_generation(project) + 1
     old_keys = {node.name: authority_of(project).key_fingerprint(node.id) for node in project.nodes if project.is_secured}
     with convert_recovery_errors(project):
@@ -159,7 +159,7 @@ def install_recovery(common: GlobalOptions, engine: Engine, project: ComposeProj
     journals.check_journals_unlocked(project, ())
     recovery.record_generation(project, plan.generation)
     with convert_recovery_errors(project):
-        journals.mark_recovered(project, {} if plan.engine in choice.REMOTE_ENGINES else plan.identities)
+        journals.mark_recovered(project, {} if plan.engine in selection.REMOTE_ENGINES else plan.identities)
         _install_journals(project, plan)
         for node_id, output in project.outputs.items():
             _install_output(staging.output, output, plan.stamp, service_user(project.find_service(str(node_id))))
@@ -227,7 +227,7 @@ def _install_histories(project: ComposeProject, plan: RecoveryPlan) -> None:
             _copy_durably(history / staged.name, original)
         _copy_durably(staged, history / staged.name)
         staged.unlink()
-    if plan.engine in choice.REMOTE_ENGINES:  # the clients get new volumes, whose histories would be copied over these
+    if plan.engine in selection.REMOTE_ENGINES:  # the clients get new volumes, whose histories would be copied over these
         for path in history.glob("client_*.jsonl"):
             if path.suffixes == [".jsonl"]:
                 _rename(path, path.with_suffix(f".generation-{plan.generation - 1}.jsonl"))

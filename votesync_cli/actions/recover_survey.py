@@ -20,7 +20,7 @@ from node_runtime.recovery.survivors import (
     local_journal,
     most_up_to_date,
 )
-from votesync_cli.engines import choice
+from votesync_cli.engines import selection
 from votesync_cli.engines.base import Engine, NodeStatus, ServiceState
 from votesync_cli.engines.node_status import query_node_statuses
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
@@ -125,7 +125,7 @@ def _config_of(project: ComposeProject, node: Service) -> NodeConfig:
 
 def _refuse_working_cluster(engine: Engine, project: ComposeProject, observed: Mapping[str, ServiceState]) -> None:
     """Refuse if the running nodes have a leader, or if journals on other hosts cannot be examined."""
-    if not observed and engine.name in choice.REMOTE_ENGINES:
+    if not observed and engine.name in selection.REMOTE_ENGINES:
         if RecoveryDir(project).uploads.exists():
             raise CheckFailed("The cluster is already recovered.", "Start it with `votesync up`.")
         raise CheckFailed(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from votesync_cli.engines import choice
+from votesync_cli.engines import selection
 from votesync_cli.engines.base import Engine, ServiceState
 from votesync_cli.engines.polling import query_in_parallel
 from votesync_cli.progress import print_progress
@@ -42,7 +42,7 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
     others = list(engine.teardown(project))
     if volumes:
         others += journals.remove_journals(project)
-    choice.record_engine(project, None)
+    selection.record_engine(project, None)
     if has_nodes:
         recorder.drop_run(project, engine.name)
     return RemovalResult([service.service for service in services], others, run)

@@ -39,7 +39,7 @@ Route = Callable[[LineBatch], Replies]
 
 def network_route(file: Path, node: str | None, *, failover: bool) -> Route:
     """Return a route that sends from this machine, using an access file."""
-    from node_runtime.client.send import SendJob, send_lines_sync  # imported late: most lines are sent next to a node
+    from node_runtime.load.send import SendJob, send_lines_sync  # imported late: most lines are sent next to a node
     from votesync_cli.actions.access_file import load_access
 
     access = load_access(file)

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from votesync_cli.chaos.fault_words import ROLES
+from votesync_cli.chaos.fault_parser import ROLES
 from votesync_cli.chaos.inject import resolve_role
-from votesync_cli.common import GlobalOptions
+from votesync_cli.deploy.membership import transfer_leadership
 from votesync_cli.engines.base import Engine, ServiceState
 from votesync_cli.engines.context import observe_service, open_project
-from votesync_cli.engines.membership import transfer_leadership
 from votesync_cli.engines.node_status import no_response_reason
 from votesync_cli.engines.polling import query_in_parallel
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError, nearest
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
 from votesync_cli.project.services import ComposeProject, Service
 from votesync_cli.result import Said

@@ -8,15 +8,15 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from votesync_cli.actions.draft import draft_compose_file, save_draft
-from votesync_cli.common import GlobalOptions
-from votesync_cli.engines import choice
+from votesync_cli.deploy.membership import change_members
+from votesync_cli.deploy.plan import Operation, effective_operations, plan
+from votesync_cli.deploy.rolling_update import disruptive_steps, roll_update
+from votesync_cli.deploy.rollout import Rollout
+from votesync_cli.engines import selection
 from votesync_cli.engines.base import Engine, NodeStatus, ServiceState
 from votesync_cli.engines.context import open_engine, read_project
-from votesync_cli.engines.membership import change_members
-from votesync_cli.engines.plan import Operation, effective_operations, plan
-from votesync_cli.engines.rolling import disruptive_steps, roll_update
-from votesync_cli.engines.rollout import Rollout
 from votesync_cli.errors import CommandFailed, Interrupted, VotesyncError
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
 from votesync_cli.project import journals
 from votesync_cli.project.project_files import relative_to_cwd
@@ -53,7 +53,7 @@ def start_cluster(
     project = draft.project
     with open_engine(common, project) as engine:
         refuse_second_engine(project, engine)
-        with choice.project_lock(project):
+        with selection.project_lock(project):
             rollout = Rollout(engine, project, time.monotonic() + timeout)
             before = engine.observe(project)
             steps = plan(project, before)
@@ -109,9 +109,9 @@ def refuse_outage(steps: Sequence[Operation], before: Sequence[ServiceState]) ->
 
 def refuse_second_engine(project: ComposeProject, engine: Engine) -> None:
     """Refuse to run the same nodes on a second engine, where they would use the same journals."""
-    noted = choice.recorded_engine(project)
+    noted = selection.recorded_engine(project)
     # If the other engine does not answer, probably nothing runs, and the journals are locked anyway.
-    if noted is not None and noted != engine.name and choice.exists_on_engine(noted, project):
+    if noted is not None and noted != engine.name and selection.exists_on_engine(noted, project):
         hint = f"Omit --engine, or run `votesync down --engine {noted}` first."
         raise CommandFailed(f"Project {project.name} already exists on the {noted} engine.", hint)
 
@@ -122,7 +122,7 @@ def _prepare_data(engine: Engine, project: ComposeProject, before: Sequence[Serv
     journals.check_journals_unlocked(project, active)
     if not fresh:
         check_recovery(project)
-        journals.check_journals(project, is_running=bool(before), wait=wait or engine.name in choice.REMOTE_ENGINES)
+        journals.check_journals(project, is_running=bool(before), wait=wait or engine.name in selection.REMOTE_ENGINES)
         running_nodes = {service.service for service in before if service.role == "node" and service.state == "running"}
         journals.check_majority(project, running_nodes)
         return
@@ -177,7 +177,7 @@ class _Phases(NamedTuple):
 
 def _prepare_engine(rollout: Rollout) -> None:
     """Record the engine and the number of members, and create what the services need."""
-    choice.record_engine(rollout.project, rollout.engine.name)
+    selection.record_engine(rollout.project, rollout.engine.name)
     started = time.monotonic()
     rollout.engine.prepare(rollout.project)
     rollout.deadline += time.monotonic() - started  # the time to build an image does not count toward --timeout
@@ -238,8 +238,8 @@ def _roll_back(rollout: Rollout, *, is_new_project: bool) -> None:
     try:
         rollout.roll_back(is_new_project=is_new_project)
         if is_new_project:
-            choice.record_engine(rollout.project, None)
-            if rollout.engine.name not in choice.REMOTE_ENGINES:
+            selection.record_engine(rollout.project, None)
+            if rollout.engine.name not in selection.REMOTE_ENGINES:
                 journals.clear_member_count(rollout.project)
     except KeyboardInterrupt:
         raise Interrupted("Interrupted again: some services are left.", "Run `votesync down` to remove them.") from None

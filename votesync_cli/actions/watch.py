@@ -10,24 +10,24 @@ from dataclasses import dataclass
 from node_runtime import platform
 from votesync_cli.actions.faults import heal_faults, start_fault
 from votesync_cli.actions.services import apply_action
-from votesync_cli.common import GlobalOptions
+from votesync_cli.analysis.lookup import explain_round
+from votesync_cli.analysis.snapshot import ClusterSnapshot, RoundMeter, build_snapshot
+from votesync_cli.analysis.timeline.diagram import DiagramScope, Timeline, draw_timeline
 from votesync_cli.engines.base import Engine
-from votesync_cli.engines.clients import idle_clients_reason
+from votesync_cli.engines.idle_clients import idle_clients_reason
 from votesync_cli.engines.node_status import query_node_statuses
 from votesync_cli.errors import VotesyncError
-from votesync_cli.insight.lookup import explain_round
-from votesync_cli.insight.snapshot import ClusterSnapshot, RoundMeter, build_snapshot
-from votesync_cli.insight.timeline.diagram import DiagramScope, Timeline, draw_timeline
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import CommandResult, Result, Table
 from votesync_cli.runs.case import RunEvidence
 from votesync_cli.runs.following import VIEWER_NICENESS, VoteLogFollower, start_of_last_rounds
-from votesync_cli.votes.events import LogReader, RoundEvent
-from votesync_cli.votes.rounds import RoundView
-from votesync_cli.votes.sampling import Sampler
-from votesync_cli.votes.stream import VoteStream
-from votesync_cli.votes.text import format_time_of_day
-from votesync_cli.votes.wording import describe_event
+from votesync_cli.votelog.events import LogReader, RoundEvent
+from votesync_cli.votelog.rounds import RoundView
+from votesync_cli.votelog.sampling import Sampler
+from votesync_cli.votelog.stream import VoteStream
+from votesync_cli.votelog.text import format_time_of_day
+from votesync_cli.votelog.wording import describe_event
 
 HISTORY_SECONDS = 60.0  # how much of the vote logs is read for the first screen of `top`
 HISTORY_ROUNDS = 500  # a limit on that, since a busy cluster's last minute takes seconds to read

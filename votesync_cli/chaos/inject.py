@@ -6,15 +6,15 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-from node_runtime.net.kept_faults import FAULTS_FILE, remove_faults
-from votesync_cli.chaos.fault_words import FAULT_KINDS, Injection, Request, parse_fault
+from node_runtime.net.faults.store import FAULTS_FILE, remove_faults
+from votesync_cli.chaos.fault_parser import FAULT_KINDS, Injection, Request, parse_fault
 from votesync_cli.engines.base import Engine, NodeStatus
 from votesync_cli.engines.node_status import ask_node, no_response_reason, observe_nodes, query_node_statuses
 from votesync_cli.engines.polling import query_in_parallel
 from votesync_cli.errors import CommandFailed, UsageError
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import CommandResult, PagePart, Table
-from votesync_cli.votes.faults import FaultRule, describe_expiry, merge_cuts_by_node
+from votesync_cli.votelog.faults import FaultRule, describe_expiry, merge_cuts_by_node
 
 T = TypeVar("T")
 

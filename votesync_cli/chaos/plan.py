@@ -9,8 +9,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from random import Random
 
-from node_runtime.net.faults import LOCAL_KINDS
-from votesync_cli.chaos.fault_words import FAULT_KINDS, Request
+from node_runtime.net.faults.rules import LOCAL_KINDS
+from votesync_cli.chaos.fault_parser import FAULT_KINDS, Request
 from votesync_cli.result import Table
 
 NODE_KINDS = ("kill", "pause", "stop")

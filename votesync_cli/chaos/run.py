@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from node_runtime import platform
 from node_runtime.client.history import now_mono
-from votesync_cli.chaos.fault_words import FAULT_KINDS
+from votesync_cli.chaos.fault_parser import FAULT_KINDS
 from votesync_cli.chaos.inject import nodes_with_role, send_to_all_nodes
 from votesync_cli.chaos.plan import TARGET_ROLES, PlannedFault, fault_requests, select_targets, starts_and_ends
 from votesync_cli.chaos.results import Outcome
@@ -117,7 +117,8 @@ class ChaosRun:
             self._skip(fault, error.message)
             return
         print_progress(
-            f"{fault.at:7.2f} s  {fault.text} -> {', '.join(service.display_name for service in targets)}, for {fault.lasts:g} s"
+            f"{fault.at:7.2f} s  {fault.text} -> {', '.join(service.display_name for service in targets)}, "
+            f"for {fault.lasts:g} s"
         )
 
     def _choose_targets(self, fault: PlannedFault) -> tuple[Service, ...]:

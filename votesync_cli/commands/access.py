@@ -15,11 +15,11 @@ from typing import Annotated
 import typer
 
 from node_runtime import platform
-from votesync_cli.common import GlobalOptions
-from votesync_cli.engines import choice
+from votesync_cli.engines import selection
 from votesync_cli.engines.base import ServiceState
 from votesync_cli.engines.context import open_project, read_project
 from votesync_cli.errors import CommandFailed
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
 from votesync_cli.project.project_files import HISTORY_DIR, translate_os_errors
 from votesync_cli.project.services import ComposeProject
@@ -45,7 +45,7 @@ def access(common: GlobalOptions, host: HostOption = None, here: HereOption = Fa
       votesync access --host lab.example.org > team.votesync
     """
     with open_project(_infer_project(common) if here else common) as (engine, project):
-        is_open = project.exposed_service is not None and engine.name not in choice.LOOPBACK_ENGINES and not here
+        is_open = project.exposed_service is not None and engine.name not in selection.LOOPBACK_ENGINES and not here
         services = engine.observe(project)
         nodes = dict(client_addresses(project, services, host, is_open=is_open))
     if not services:
@@ -64,7 +64,7 @@ def access(common: GlobalOptions, host: HostOption = None, here: HereOption = Fa
         "read_token": None,
     }
     if project.is_secured:
-        from votesync_cli.project.authority import authority_of
+        from votesync_cli.project.certificates import authority_of
 
         authority = authority_of(project)
         with translate_os_errors(authority.ca_file.parent):
@@ -72,7 +72,7 @@ def access(common: GlobalOptions, host: HostOption = None, here: HereOption = Fa
             facts["token"] = authority.token_file.read_text("ascii").strip()
             facts["read_token"] = authority.read_token_file.read_text("ascii").strip()
         _make_stdout_private()
-    if here and engine.name not in choice.REMOTE_ENGINES:
+    if here and engine.name not in selection.REMOTE_ENGINES:
         facts |= {"output": str(project.output), "history": str(project.shared_dir / HISTORY_DIR)}
     return CommandResult([FileContent(json.dumps(facts, indent=2))], [facts])
 
@@ -81,9 +81,9 @@ def _infer_project(common: GlobalOptions) -> GlobalOptions:
     """Select the only cluster that runs from this directory, whatever its name, since a program cannot pass `-p`."""
     project = read_project(common)
     is_named = (
-        common.project is not None or os.environ.get("COMPOSE_PROJECT_NAME") or choice.recorded_engine(project) is not None
+        common.project is not None or os.environ.get("COMPOSE_PROJECT_NAME") or selection.recorded_engine(project) is not None
     )
-    others = [] if is_named else choice.other_projects(project)
+    others = [] if is_named else selection.other_projects(project)
     return replace(common, project=others[0]) if len(others) == 1 else common
 
 

@@ -13,10 +13,10 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.common import GlobalOptions
+from votesync_cli.analysis.bench import LoadPlan, build_bench_result, parse_load_report
 from votesync_cli.engines.context import is_remote, open_project, running_nodes
-from votesync_cli.flags import parse_duration_option
-from votesync_cli.insight.bench import LoadPlan, build_bench_result, parse_load_report
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.options import parse_duration_option
 from votesync_cli.progress import print_progress
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import CommandResult

@@ -13,22 +13,22 @@ from typing import Annotated, Any
 
 import typer
 
-from node_runtime.net.faults import LOCAL_KINDS
+from node_runtime.net.faults.rules import LOCAL_KINDS
 from node_runtime.protocol.messages import MAX_NODES
 from votesync_cli import completions
 from votesync_cli.actions.start import start_cluster
-from votesync_cli.chaos import judge
-from votesync_cli.chaos.fault_words import FAULT_KINDS
+from votesync_cli.chaos import evaluation
+from votesync_cli.chaos.fault_parser import FAULT_KINDS
 from votesync_cli.chaos.inject import RESPONSE_TIMEOUT_S, allows_faults
 from votesync_cli.chaos.plan import CHAOS_KINDS, PlannedFault, draw_chaos_plan, schedule_table, without_roles
 from votesync_cli.chaos.results import ChaosResult, find_inconclusive_reasons, timeline_table
 from votesync_cli.chaos.run import ChaosRun
-from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.base import Engine, ServiceState
 from votesync_cli.engines.context import compose_file_path, open_engine, open_project, read_project
 from votesync_cli.engines.node_status import query_node_statuses
 from votesync_cli.errors import CommandFailed, UsageError
-from votesync_cli.flags import ClusterOptions, parse_duration_option
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.options import ClusterOptions, parse_duration_option
 from votesync_cli.progress import print_progress
 from votesync_cli.project import project_files
 from votesync_cli.project.services import ComposeProject
@@ -155,16 +155,16 @@ def _run_chaos(
     print_progress(f"Seed {seed}: {len(steps)} faults in {seconds:g} s, recorded in {record}.")
     print_progress(_render_text([schedule_table(steps)]).rstrip())
     engine.fetch_files(project)
-    traffic = judge.ClientTraffic.begin(project)
+    traffic = evaluation.ClientTraffic.begin(project)
     since = time.time()
     run = ChaosRun(engine, project, steps, record / "deeds.jsonl")
     run.execute()
     print_progress("All faults are healed. Waiting for the nodes to write everything.")
-    undrained = judge.wait_for_recovery(engine, project, traffic, drain_timeout)
+    undrained = evaluation.wait_for_recovery(engine, project, traffic, drain_timeout)
     print_progress("The clients are stopped, the nodes keep running. `votesync up` restarts the clients.")
     case = RunEvidence.from_project(project, engine, wait_seconds=RESPONSE_TIMEOUT_S)
     report = _verify(case)
-    logs = judge.vote_events(case.logs.lines_by_node(), since)
+    logs = evaluation.vote_events(case.logs.lines_by_node(), since)
     violations = list(run.unexpected_exits.values())
     if not run.start_errors:  # a cluster with nodes missing cannot be expected to drain
         violations += undrained
@@ -174,13 +174,15 @@ def _run_chaos(
     outcomes = tuple(sorted(run.outcomes, key=lambda outcome: outcome.number))
     timeline = None
     if violations:
-        votes = judge.counterexample_votes(report)
+        votes = evaluation.counterexample_votes(report)
         vote_times = [float(vote["ts"]) for vote in votes if isinstance(vote.get("ts"), int | float)]
-        timeline = timeline_table(list(judge.timeline_rows(outcomes, events, votes)), vote_times)
+        timeline = timeline_table(list(evaluation.timeline_rows(outcomes, events, votes)), vote_times)
         project_files.write_file(record / "votes.jsonl", "".join(f"{line}\n" for _, line in logs))
-    counts = judge.count_activity(traffic, outcomes, events)
+    counts = evaluation.count_activity(traffic, outcomes, events)
     stuck = [f"{name} could not be restarted: {reason}" for name, reason in run.start_errors.items()]
-    unchecked = judge.rules_without_evidence(report) if project.links is None else []  # custom nodes need not log their votes
+    unchecked = (
+        evaluation.rules_without_evidence(report) if project.links is None else []
+    )  # custom nodes need not log their votes
     doubts = (*stuck, *find_inconclusive_reasons(outcomes, counts, len(project.clients), unchecked))
     result = ChaosResult(
         seed, seconds, outcomes, counts, tuple(violations), doubts, report.page, timeline, record, report.summary.text

@@ -8,8 +8,8 @@ from typing import Annotated, Literal, get_args
 
 import typer
 
-from votesync_cli.common import GlobalOptions
 from votesync_cli.errors import UsageError
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.result import Said
 
 Shell = Literal["bash", "zsh", "fish"]

@@ -10,11 +10,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from node_runtime import platform
-from votesync_cli.common import GlobalOptions
-from votesync_cli.engines import choice
+from votesync_cli.engines import selection
 from votesync_cli.engines.context import compose_file_path, read_project
 from votesync_cli.engines.local.ports import is_port_free
 from votesync_cli.errors import VotesyncError, importing
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.programs import command_output
 from votesync_cli.project import project_files
 from votesync_cli.project.spec import CLIENT_PORT, DEFAULT_BASE_IMAGE, PEER_PORT
@@ -98,7 +98,7 @@ def _check_venv() -> Check:
 def _check_docker(common: GlobalOptions) -> Check:
     needed = common.engine == "docker" or not platform.IS_POSIX  # Windows has no local engine
     try:
-        choice.connect_engine("docker").close()
+        selection.connect_engine("docker").close()
     except VotesyncError as error:
         fix = error.hint if needed else f"{error.hint} The local engine works without it."
         return Check("docker", False, error.message, fix, needed)
@@ -148,7 +148,7 @@ def _check_ports() -> Check:
 def _check_hosts() -> list[Check]:
     """Check for each host of the swarm that the other hosts and this machine can reach its ports."""
     with importing():
-        from votesync_cli.engines.swarm.examine import check_hosts
+        from votesync_cli.engines.swarm.network_check import check_hosts
 
     image = os.environ.get("VOTESYNC_BASE_IMAGE") or DEFAULT_BASE_IMAGE
     fix = "Open the port in the firewalls between these hosts: docs/guides/hosts.md lists all that are needed."

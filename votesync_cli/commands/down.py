@@ -8,9 +8,9 @@ from typing import Annotated
 import typer
 
 from votesync_cli.actions.remove import remove_cluster
-from votesync_cli.common import GlobalOptions
-from votesync_cli.engines import choice
+from votesync_cli.engines import selection
 from votesync_cli.engines.context import open_engine, read_project_or_empty
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.project import journals
 from votesync_cli.result import Said, plural
 
@@ -27,7 +27,7 @@ def down(
       votesync down -v    also remove the journals
     """
     project = read_project_or_empty(common)
-    lock = choice.project_lock(project, 10.0) if project.state_dir.is_dir() else contextlib.nullcontext()
+    lock = selection.project_lock(project, 10.0) if project.state_dir.is_dir() else contextlib.nullcontext()
     with lock, open_engine(common, project) as engine:
         result = remove_cluster(engine, project, record=keep, volumes=volumes)
     removed = result.services

@@ -7,12 +7,12 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.common import GlobalOptions
+from votesync_cli.analysis.explain import Explanation
+from votesync_cli.analysis.explain_custom import explain_custom
+from votesync_cli.analysis.lookup import explain_line, explain_message, explain_round
 from votesync_cli.errors import Inconclusive, UsageError
-from votesync_cli.flags import HistoryOption, RunOption, VotesOption
-from votesync_cli.insight.explain import Explanation
-from votesync_cli.insight.explain_custom import explain_custom
-from votesync_cli.insight.lookup import explain_line, explain_message, explain_round
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.runs.case import EvidenceOverrides, open_run_evidence
 from votesync_cli.runs.custom import read_custom_run
 from votesync_cli.runs.locate import find_evidence_source

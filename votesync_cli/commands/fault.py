@@ -14,13 +14,13 @@ import typer
 from votesync_cli import completions
 from votesync_cli.actions.faults import heal_faults, start_fault
 from votesync_cli.chaos import inject
-from votesync_cli.chaos.fault_words import FAULT_KINDS
+from votesync_cli.chaos.fault_parser import FAULT_KINDS
 from votesync_cli.chaos.inject import FaultDone
-from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.context import open_project
-from votesync_cli.flags import parse_duration_option
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.options import parse_duration_option
 from votesync_cli.result import CommandResult
-from votesync_cli.verbs import CommandApp
+from votesync_cli.typer_adapter import CommandApp
 
 fault = CommandApp(
     no_args_is_help=True,

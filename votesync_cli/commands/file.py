@@ -15,13 +15,13 @@ import typer
 from node_runtime.client.entries import Entry, EntryParser, LogReplaced
 from node_runtime.client.read_cursor import Cursor
 from node_runtime.client.read_file import read_chunk
-from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.base import Engine
 from votesync_cli.engines.context import is_remote, lines_from_chunks, open_engine, read_project
 from votesync_cli.engines.polling import POLL_INTERVAL
 from votesync_cli.errors import CommandFailed, Inconclusive, TimedOut, VotesyncError
-from votesync_cli.flags import parse_point_in_time
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import pick_attributes
+from votesync_cli.options import parse_point_in_time
 from votesync_cli.progress import print_progress
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.streams import stop_if_output_is_closed

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from votesync_cli.actions.draft import draft_compose_file, save_draft
-from votesync_cli.common import GlobalOptions
-from votesync_cli.flags import ClusterOptions, ForceOption
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.options import ClusterOptions, ForceOption
 from votesync_cli.result import Said, plural
 
 

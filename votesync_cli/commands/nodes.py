@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from votesync_cli.actions.services import apply_action
-from votesync_cli.common import GlobalOptions
-from votesync_cli.flags import NodesArgument
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.options import NodesArgument
 from votesync_cli.result import Said
 
 

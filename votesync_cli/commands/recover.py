@@ -17,11 +17,11 @@ from votesync_cli.actions.recover_histories import count_lost_acks
 from votesync_cli.actions.recover_survey import Survey, convert_recovery_errors, survey_cluster
 from votesync_cli.actions.remove import stop_all
 from votesync_cli.actions.start import refuse_second_engine
-from votesync_cli.common import GlobalOptions
-from votesync_cli.engines import choice
+from votesync_cli.engines import selection
 from votesync_cli.engines.base import Engine
 from votesync_cli.engines.context import open_engine, project_flags, read_project
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
 from votesync_cli.project import journals
 from votesync_cli.project.project_files import HISTORY_DIR, relative_to_cwd
@@ -47,7 +47,7 @@ def recover(common: GlobalOptions, yes: YesOption = False) -> CommandResult:
         raise UsageError("Only votesync's own nodes can be recovered.", "To start over, run `votesync up --fresh`.")
     if not platform.IS_POSIX:
         raise EnvironmentFault("Journals can only be written on Linux, macOS or WSL.", "Run `votesync recover` in WSL.")
-    with choice.project_lock(project):
+    with selection.project_lock(project):
         plan = read_plan(project)
         if plan is not None:
             return _resume(replace(common, engine=plan.engine), project, plan, yes=yes)
@@ -117,7 +117,10 @@ def _condition(survey: Survey, survivor: Survivor) -> str:
 def _describe_losses(survey: Survey, salvage: Salvage, lost_acks: int) -> Iterator[str]:
     """Yield a sentence for each thing that is kept or lost."""
     size = salvage.log.last.end
-    yield f"{len(survey.quorum.able_to_vote)} of {plural(len(survey.quorum.voters), 'node')} can still vote, which is not a majority."
+    yield (
+        f"{len(survey.quorum.able_to_vote)} of {plural(len(survey.quorum.voters), 'node')} can still vote, "
+        "which is not a majority."
+    )
     source = "the file alone" if survey.most_advanced is None else f"the journal of node {survey.most_advanced.node}"
     yield f"Kept: {plural(size, 'byte')} of the file and {plural(len(salvage.log.sessions), 'session')}, from {source}."
     if salvage.from_file and survey.most_advanced is not None:
@@ -128,7 +131,10 @@ def _describe_losses(survey: Survey, salvage: Salvage, lost_acks: int) -> Iterat
         yield f"Left out: {plural(salvage.overruled, 'message')} that the lost nodes replaced with others."
     for file in survey.files:
         if file.size > size:
-            yield f"Left out: the last {plural(file.size - size, 'byte')} of {relative_to_cwd(Path(file.path))}, which do not fit."
+            yield (
+                f"Left out: the last {plural(file.size - size, 'byte')} of {relative_to_cwd(Path(file.path))}, "
+                "which do not fit."
+            )
     for damaged in salvage.damaged:
         yield f"Damaged in every copy, and kept as they are: bytes {damaged.start:,} to {damaged.stop:,}."
     if lost_acks:

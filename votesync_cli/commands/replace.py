@@ -7,13 +7,13 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.common import GlobalOptions
-from votesync_cli.engines import choice
+from votesync_cli.deploy.membership import SETTLE_SECONDS, change_members, wait_until_replaceable
+from votesync_cli.deploy.plan import Operation
+from votesync_cli.engines import selection
 from votesync_cli.engines.context import open_project
-from votesync_cli.engines.membership import SETTLE_SECONDS, change_members, wait_until_replaceable
-from votesync_cli.engines.plan import Operation
 from votesync_cli.errors import UsageError
-from votesync_cli.flags import TimeoutOption
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.options import TimeoutOption
 from votesync_cli.progress import print_progress
 from votesync_cli.project import journals, project_files
 from votesync_cli.result import Said
@@ -61,7 +61,7 @@ def replace(common: GlobalOptions, node: NodeArgument, timeout: TimeoutOption = 
             print_progress(f"Creating {service.name}")
             engine.create(project, service)
 
-        with choice.project_lock(project):
+        with selection.project_lock(project):
             begun = recorder.prepare_run_start(
                 engine, project, [Operation("recreate", service.name, "node")], is_new_cluster=False
             )

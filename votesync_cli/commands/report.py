@@ -11,24 +11,24 @@ from typing import Annotated
 import typer
 
 from votesync_cli.actions.pages import read_windows, save_page
-from votesync_cli.common import GlobalOptions
+from votesync_cli.analysis.report.clients import ClientSummary, OrderReader, summarize_clients
+from votesync_cli.analysis.report.markdown import render_markdown
+from votesync_cli.analysis.report.model import ReportEvidence, RunReport, build_report
+from votesync_cli.analysis.report.page import render_html
+from votesync_cli.analysis.report.plots import draw_report_plots
+from votesync_cli.analysis.report.scan import scan_rounds
+from votesync_cli.analysis.report.tables import build_headline
+from votesync_cli.analysis.timeline.verdict import locate_violations
 from votesync_cli.errors import Inconclusive
-from votesync_cli.flags import HistoryOption, RunOption, VotesOption
-from votesync_cli.insight.report.clients import ClientSummary, OrderReader, summarize_clients
-from votesync_cli.insight.report.markdown import render_markdown
-from votesync_cli.insight.report.model import ReportEvidence, RunReport, build_report
-from votesync_cli.insight.report.page import render_html
-from votesync_cli.insight.report.plots import draw_report_plots
-from votesync_cli.insight.report.scan import scan_rounds
-from votesync_cli.insight.report.tables import build_headline
-from votesync_cli.insight.timeline.verdict import locate_violations
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.project import project_files
-from votesync_cli.project.compose_file import template_file
+from votesync_cli.project.compose.file import template_file
 from votesync_cli.result import CommandResult
 from votesync_cli.runs import store
 from votesync_cli.runs.case import ROUND_END_WAIT_SECONDS, EvidenceOverrides, RunEvidence, open_run_evidence
 from votesync_cli.runs.locate import find_evidence_source
-from votesync_cli.votes.recording import Recording
+from votesync_cli.votelog.recording import Recording
 
 HtmlOption = Annotated[
     Path | None,
@@ -104,4 +104,7 @@ def _report_notes(case: RunEvidence, recording: Recording, client_stats: ClientS
         yield from case.notes
     yield from recording.clock_notes
     if client_stats is not None and client_stats.wall_clock_messages:
-        yield f"{client_stats.wall_clock_messages:,} messages are placed by wall-clock time, since their client ran on another machine."
+        yield (
+            f"{client_stats.wall_clock_messages:,} messages are placed by wall-clock time, "
+            "since their client ran on another machine."
+        )

@@ -9,9 +9,9 @@ from typing import Annotated
 import typer
 
 from votesync_cli import completions
-from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.context import compose_sources, open_engine, read_project_or_empty
 from votesync_cli.errors import CommandFailed, UsageError
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import parse_json_lines
 from votesync_cli.progress import print_progress
 from votesync_cli.project.spec import WATCH_RATE
@@ -23,7 +23,7 @@ from votesync_cli.runs.locate import find_runs_directory, resolve_run_directory
 from votesync_cli.runs.logs import read_file_lines
 from votesync_cli.runs.prune import find_prune_candidates, parse_age, remove_runs
 from votesync_cli.runs.results import RunSummary, format_size, prune_result, run_details, run_listing, size_notice
-from votesync_cli.verbs import CommandApp
+from votesync_cli.typer_adapter import CommandApp
 
 runs = CommandApp(
     invoke_without_command=True,

@@ -20,10 +20,10 @@ from node_runtime.protocol.messages import MAX_TIME
 from votesync_cli import completions
 from votesync_cli.actions.input_lines import read_input_lines
 from votesync_cli.actions.sending import LineBatch, Route, exec_route, network_route
-from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.context import open_project
 from votesync_cli.errors import RECOVER_HINT, UsageError
-from votesync_cli.flags import TimeoutOption
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.options import TimeoutOption
 from votesync_cli.result import CommandResult, plural
 
 LinesArgument = Annotated[

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.base import NodeStatus
 from votesync_cli.engines.context import open_project
 from votesync_cli.engines.node_status import query_node_statuses
 from votesync_cli.errors import RECOVER_HINT
-from votesync_cli.flags import TimeoutOption
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.options import TimeoutOption
 from votesync_cli.result import CommandResult, Table
-from votesync_cli.votes.text import describe_damaged_part, format_nodes
+from votesync_cli.votelog.text import describe_damaged_part, format_nodes
 
 _NUMBERS = ("term", "leader", "decided", "written", "lag", "queue")
 
@@ -42,7 +42,8 @@ def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "") -
     has_majority = 2 * healthy > len(nodes)
     if any(node.status is not None and "role" not in node.status for node in nodes):
         notes.append(
-            "These nodes report no details. To see their roles and progress, implement `status` (docs/reference/node-contract.md)."
+            "These nodes report no details. To see their roles and progress, "
+            "implement `status` (docs/reference/node-contract.md)."
         )
     if not has_majority and all(node.get("leader") is None for node in nodes):
         notes.append(RECOVER_HINT)

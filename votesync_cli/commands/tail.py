@@ -17,14 +17,14 @@ import typer
 
 from node_runtime.protocol.votelog import decode
 from votesync_cli import completions
-from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.base import Engine, LogLine, NodeStatus
-from votesync_cli.engines.clients import idle_clients_hint, idle_clients_reason
 from votesync_cli.engines.context import last_lines, open_engine
+from votesync_cli.engines.idle_clients import idle_clients_hint, idle_clients_reason
 from votesync_cli.engines.node_status import ask_node, query_node_statuses
 from votesync_cli.engines.polling import poll_for
 from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
-from votesync_cli.flags import RunOption, parse_point_in_time
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.options import RunOption, parse_point_in_time
 from votesync_cli.progress import print_progress
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs.case import RunEvidence
@@ -41,12 +41,12 @@ from votesync_cli.views.follow import (
     print_logs_to_end,
     while_output_is_open,
 )
-from votesync_cli.votes.events import CLUSTER_EVENT_KINDS, ClusterEvent, LogReader
-from votesync_cli.votes.rounds import ROUND, RoundView
-from votesync_cli.votes.sampling import Sampler
-from votesync_cli.votes.stream import Selection, VoteStream
-from votesync_cli.votes.voters import VoterHistory
-from votesync_cli.votes.wording import describe_group, group_similar_events
+from votesync_cli.votelog.events import CLUSTER_EVENT_KINDS, ClusterEvent, LogReader
+from votesync_cli.votelog.rounds import ROUND, RoundView
+from votesync_cli.votelog.sampling import Sampler
+from votesync_cli.votelog.stream import Selection, VoteStream
+from votesync_cli.votelog.voters import VoterHistory
+from votesync_cli.votelog.wording import describe_group, group_similar_events
 
 DEFAULT_LAST_ROUNDS = 20  # earlier rounds that are shown before following
 WRITE_TIMEOUT = 1.0  # seconds; a healthy cluster writes a round within this time

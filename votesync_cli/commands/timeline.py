@@ -16,20 +16,20 @@ from votesync_cli.actions.pages import (
     render_whole_run,
     save_page,
 )
-from votesync_cli.common import GlobalOptions
+from votesync_cli.analysis.lookup import describe_coverage
+from votesync_cli.analysis.timeline.diagram import WHOLE_RUN, DiagramScope, Timeline
+from votesync_cli.analysis.timeline.shiviz import render_shiviz as as_shiviz
+from votesync_cli.analysis.timeline.svg import render_svg as as_svg
+from votesync_cli.analysis.timeline.verdict import read_verdict
 from votesync_cli.errors import Inconclusive, UsageError
-from votesync_cli.flags import HistoryOption, RunOption, VotesOption
-from votesync_cli.insight.lookup import describe_coverage
-from votesync_cli.insight.timeline.diagram import WHOLE_RUN, DiagramScope, Timeline
-from votesync_cli.insight.timeline.shiviz import render_shiviz as as_shiviz
-from votesync_cli.insight.timeline.svg import render_svg as as_svg
-from votesync_cli.insight.timeline.verdict import read_verdict
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.progress import print_progress
 from votesync_cli.runs.case import EvidenceOverrides, open_run_evidence
 from votesync_cli.runs.locate import find_evidence_source
-from votesync_cli.votes.log_index import VoteLogIndex
-from votesync_cli.votes.recording import Recording
-from votesync_cli.votes.rounds import MAX_LOST_ROUNDS
+from votesync_cli.votelog.log_index import VoteLogIndex
+from votesync_cli.votelog.recording import Recording
+from votesync_cli.votelog.rounds import MAX_LOST_ROUNDS
 
 MAX_SVG_ROUNDS = 300  # with more, a static picture is hard to read
 
@@ -184,7 +184,7 @@ def _show_diagram(diagram: Timeline, common: GlobalOptions) -> Timeline | int:
     """Show the diagram in a scrollable view and return 0. Without a terminal, return the diagram to be printed."""
     if not common.interactive:
         return diagram
-    from votesync_cli.views.live import application, reading
+    from votesync_cli.views.tui import application, reading
 
     application.run_app(lambda: reading.TimelineApp(diagram), common)
     return 0

@@ -9,13 +9,13 @@ from typing import Annotated
 import typer
 
 from votesync_cli.actions.watch import HISTORY_SECONDS, ClusterControls, take_cluster_snapshot
-from votesync_cli.common import GlobalOptions
+from votesync_cli.analysis.snapshot import ClusterSnapshot, RoundMeter, build_who_result
 from votesync_cli.engines.context import open_project
 from votesync_cli.engines.node_status import query_node_statuses
-from votesync_cli.flags import TimeoutOption
-from votesync_cli.insight.snapshot import ClusterSnapshot, RoundMeter, build_who_result
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.options import TimeoutOption
 from votesync_cli.result import CommandResult
-from votesync_cli.votes.sampling import Sampler
+from votesync_cli.votelog.sampling import Sampler
 
 OnceOption = Annotated[bool, typer.Option("--once", help="Show one screen and exit.")]
 IntervalOption = Annotated[
@@ -39,7 +39,7 @@ def top(common: GlobalOptions, once: OnceOption = False, interval: IntervalOptio
         query_node_statuses(engine, project, max(2.0, interval))  # fails at once if there are none
         controls = ClusterControls(common, engine, project, interval)
         if common.interactive:
-            from votesync_cli.views.live import application, cluster
+            from votesync_cli.views.tui import application, cluster
 
             application.run_app(lambda: cluster.TopApp(controls), common)
         elif common.json:

@@ -9,12 +9,12 @@ import typer
 
 from votesync_cli.actions.draft import draft_compose_file
 from votesync_cli.actions.start import StartResult, refuse_second_engine, start_cluster
-from votesync_cli.common import GlobalOptions
+from votesync_cli.deploy.plan import Operation, effective_operations, plan
+from votesync_cli.deploy.readiness import agreed_leader
 from votesync_cli.engines.base import NodeStatus
 from votesync_cli.engines.context import open_engine, project_flags
-from votesync_cli.engines.plan import Operation, effective_operations, plan
-from votesync_cli.engines.readiness import agreed_leader
-from votesync_cli.flags import ClusterOptions, ForceOption, TimeoutOption
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.options import ClusterOptions, ForceOption, TimeoutOption
 from votesync_cli.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.result import CommandResult, Said, Table, plural
 

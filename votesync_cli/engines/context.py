@@ -8,14 +8,14 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from node_runtime import platform
-from votesync_cli.common import GlobalOptions
-from votesync_cli.engines import choice
+from votesync_cli.engines import selection
 from votesync_cli.engines.base import Engine, ServiceState, no_such_service_error
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
-from votesync_cli.project import compose_file as files
+from votesync_cli.project.compose import file as files
+from votesync_cli.project.compose.sources import ComposeSources, find_sources
 from votesync_cli.project.services import ComposeProject, Service
-from votesync_cli.project.sources import ComposeSources, find_sources
 
 
 def compose_sources(common: GlobalOptions) -> ComposeSources:
@@ -80,9 +80,9 @@ def open_engine(common: GlobalOptions, project: ComposeProject) -> Iterator[Engi
 
     Raises: EnvironmentFault.
     """
-    if common.project is None and choice.recorded_engine(project) is None and (others := choice.other_projects(project)):
+    if common.project is None and selection.recorded_engine(project) is None and (others := selection.other_projects(project)):
         print_progress(f"Project {project.name} has no cluster, but {others[0]} has one in this directory: add -p {others[0]}.")
-    with contextlib.closing(choice.select(common.engine or "auto", project)) as engine:
+    with contextlib.closing(selection.select(common.engine or "auto", project)) as engine:
         yield engine
 
 
@@ -99,7 +99,7 @@ def open_project(common: GlobalOptions) -> Iterator[tuple[Engine, ComposeProject
 
 def is_remote(common: GlobalOptions, project: ComposeProject) -> bool:
     """Return whether the services may keep their files on other machines."""
-    return (common.engine or choice.recorded_engine(project)) in choice.REMOTE_ENGINES
+    return (common.engine or selection.recorded_engine(project)) in selection.REMOTE_ENGINES
 
 
 def running_nodes(engine: Engine, project: ComposeProject) -> list[Service]:

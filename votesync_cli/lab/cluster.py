@@ -37,14 +37,14 @@ from votesync_cli.commands.status import status
 from votesync_cli.commands.tail import tail
 from votesync_cli.commands.up import up
 from votesync_cli.commands.verify import verify
-from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.context import read_project
 from votesync_cli.errors import CommandFailed, VotesyncError
-from votesync_cli.flags import ClusterOptions
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.load import Load
+from votesync_cli.options import ClusterOptions
 from votesync_cli.progress import redirect_progress
+from votesync_cli.project.compose.sources import DEFAULT_FILE
 from votesync_cli.project.project_files import HISTORY_DIR
-from votesync_cli.project.sources import DEFAULT_FILE
 from votesync_cli.project.spec import project_name
 from votesync_cli.result import Said
 from votesync_cli.verify.verdict import Report
@@ -65,9 +65,9 @@ class _TerminalBuffer(io.StringIO):
 class Cluster:
     """A cluster that starts with the `with` block and is removed at its end. Errors are those of `votesync_cli.errors`.
 
-    `node` is the command of a custom node (docs/reference/node-contract.md). `options` are other options of `votesync up`, such as
-    `writer="winner"` or `election_min_ms=200`. The shared file and the evidence are kept in `directory`. Without
-    one, they are in a temporary directory, which is kept only if the block raises an exception.
+    `node` is the command of a custom node (docs/reference/node-contract.md). `options` are other options of `votesync up`, such
+    as `writer="winner"` or `election_min_ms=200`. The shared file and the evidence are kept in `directory`. Without one, they
+    are in a temporary directory, which is kept only if the block raises an exception.
     """
 
     def __init__(

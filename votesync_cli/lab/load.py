@@ -8,8 +8,8 @@ import threading
 from collections.abc import Sequence
 from types import TracebackType
 
-from node_runtime.client.load import Latencies, run_batch
 from node_runtime.errors import NodeError
+from node_runtime.load.batch import Latencies, run_batch
 from node_runtime.protocol.config import LoadConfig
 from votesync_cli.engines.polling import wait_until
 from votesync_cli.errors import CommandFailed, TimedOut

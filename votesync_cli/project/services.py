@@ -236,7 +236,10 @@ class ComposeProject:
         """The warning for a cluster that other machines can use without TLS. Empty for any other cluster."""
         if self.exposed_service is None or self.is_secured:
             return ""
-        return f"INSECURE: anybody who reaches {self.exposed_service.name} can read and write, and nothing is encrypted (--insecure)."
+        return (
+            f"INSECURE: anybody who reaches {self.exposed_service.name} can read and write, "
+            "and nothing is encrypted (--insecure)."
+        )
 
     @property
     def image(self) -> str:

@@ -15,11 +15,11 @@ from itertools import chain
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.base import Engine
 from votesync_cli.engines.context import is_remote, open_engine
 from votesync_cli.engines.polling import POLL_INTERVAL
 from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
 from votesync_cli.project.project_files import HISTORY_DIR, relative_to_cwd
 from votesync_cli.project.recovery import recovery_notes
@@ -34,8 +34,8 @@ from votesync_cli.verify.reader import BlockBatch
 from votesync_cli.verify.rules_journal import find_journal_dirs
 from votesync_cli.verify.verdict import Report
 from votesync_cli.verify.vote_evidence import VoteIndex, load_votes
-from votesync_cli.votes.log_index import VoteLogIndex
-from votesync_cli.votes.recording import ManualAction, find_downtimes, parse_manual_actions
+from votesync_cli.votelog.log_index import VoteLogIndex
+from votesync_cli.votelog.recording import ManualAction, find_downtimes, parse_manual_actions
 
 ROUND_END_WAIT_SECONDS = 2.0  # for a round to be fully written and logged; longer than an election
 

@@ -8,13 +8,13 @@ from itertools import chain, islice
 
 from votesync_cli.jsonlines import parse_json_lines
 from votesync_cli.runs.case import RunEvidence
-from votesync_cli.votes.blocks import parse_file_rounds
-from votesync_cli.votes.custom_run import CustomRun
-from votesync_cli.votes.events import Fault, Heal
-from votesync_cli.votes.log_index import VoteLogIndex
-from votesync_cli.votes.node_output import NodeOutput
-from votesync_cli.votes.recording import Recording, add_histories, find_downtimes
-from votesync_cli.votes.sections import read_sections
+from votesync_cli.votelog.blocks import parse_file_rounds
+from votesync_cli.votelog.custom_run import CustomRun
+from votesync_cli.votelog.events import Fault, Heal
+from votesync_cli.votelog.log_index import VoteLogIndex
+from votesync_cli.votelog.node_output import NodeOutput
+from votesync_cli.votelog.recording import Recording, add_histories, find_downtimes
+from votesync_cli.votelog.sections import read_sections
 
 _NODE_LOG = re.compile(r"cluster_sync_(\d{1,3})(?:\.log)?\Z")
 

@@ -12,7 +12,7 @@ from votesync_cli.engines.base import Engine, LogLine
 from votesync_cli.engines.context import last_lines
 from votesync_cli.errors import VotesyncError
 from votesync_cli.project.services import ComposeProject
-from votesync_cli.votes.sampling import Sampler, find_start_of_last_rounds
+from votesync_cli.votelog.sampling import Sampler, find_start_of_last_rounds
 
 MAX_QUEUED_LINES = 20_000  # lines read and not yet decoded
 VIEWER_NICENESS = 5  # by how much a viewer lowers its priority

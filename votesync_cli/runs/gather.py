@@ -23,7 +23,7 @@ from votesync_cli.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProje
 from votesync_cli.runs import store
 from votesync_cli.runs.extent import measure_extent
 from votesync_cli.runs.store import Run
-from votesync_cli.votes.blocks import LineCounter
+from votesync_cli.votelog.blocks import LineCounter
 
 MAX_RUN_BYTES = 1024 * 1024 * 1024
 MAX_GATHER_SECONDS = 15.0  # so that `down` is not delayed

@@ -5,14 +5,14 @@ from __future__ import annotations
 from pathlib import Path
 
 from node_runtime import platform
-from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.context import compose_sources
 from votesync_cli.errors import Inconclusive, VotesyncError
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
-from votesync_cli.project.compose_file import load, read_project_name
+from votesync_cli.project.compose.file import load, read_project_name
+from votesync_cli.project.compose.sources import ComposeSources
 from votesync_cli.project.project_files import relative_to_cwd
 from votesync_cli.project.services import OUTPUT_FILE, ComposeProject
-from votesync_cli.project.sources import ComposeSources
 from votesync_cli.runs import store
 from votesync_cli.runs.case import EvidenceSource, StandaloneFile
 

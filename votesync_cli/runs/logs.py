@@ -11,7 +11,7 @@ from votesync_cli.engines.context import read_log_lines
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.project.spec import LINKS_SERVICE
 from votesync_cli.runs.extent import files_in
-from votesync_cli.votes.events import LogReader, Start
+from votesync_cli.votelog.events import LogReader, Start
 
 LINKS_LOG = f"{LINKS_SERVICE}.log"  # has the faults of all nodes if they are not votesync's own
 

@@ -21,8 +21,8 @@ from typing import Any, NamedTuple
 
 from node_runtime.client.history import now_mono
 from node_runtime.platform import sync_path
+from votesync_cli.deploy.plan import Operation
 from votesync_cli.engines.base import Engine
-from votesync_cli.engines.plan import Operation
 from votesync_cli.errors import CommandFailed
 from votesync_cli.progress import print_progress
 from votesync_cli.project import project_files

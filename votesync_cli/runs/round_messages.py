@@ -8,8 +8,8 @@ from pathlib import Path
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.engines.base import Engine
 from votesync_cli.project.services import ComposeProject
-from votesync_cli.votes.blocks import Block, parse_file_rounds
-from votesync_cli.votes.rounds import RoundView
+from votesync_cli.votelog.blocks import Block, parse_file_rounds
+from votesync_cli.votelog.rounds import RoundView
 
 MAX_BYTES = 256 * 1024  # of one round; enough for its first messages, even if each has the maximum length
 

@@ -1,8 +1,8 @@
 """Clients' histories as compact columns: what each session sent, when, through which nodes, and what was acknowledged.
 
-Any client may have written them (docs/reference/file-formats.md), and any part may be missing or be read twice. So each message has a
-`Proof`, which says how much its history proves. Memory: 30 bytes per message. If the texts of a session are not simply the
-sequence numbers, each message also takes its text and 8 more bytes.
+Any client may have written them (docs/reference/file-formats.md), and any part may be missing or be read twice. So each message
+has a `Proof`, which says how much its history proves. Memory: 30 bytes per message. If the texts of a session are not simply
+the sequence numbers, each message also takes its text and 8 more bytes.
 """
 
 from __future__ import annotations
@@ -241,7 +241,7 @@ class SessionHistory:
         self._append(event.time, event.text.encode(), event.node, event.mono)
 
     def _invoke_again(self, event: _Invoke) -> None:
-        """Record an `on_invoke` whose number is not above the last one: a hole, a resend, a repeated line or another message."""
+        """Record an `invoke` whose number is not above the last one: a hole, a resend, a repeated line or another message."""
         if event.seq < self.first:
             self._prepend_holes(self.first - event.seq)
         index = event.seq - self.first

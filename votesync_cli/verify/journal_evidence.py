@@ -24,8 +24,8 @@ from node_runtime.disk.frames import (
     read_segment_owner,
 )
 from node_runtime.disk.replay import JOURNAL_START, JournalEnd, JournalScan, list_segments, segment_name
+from node_runtime.disk.state_file import STATE_NAME, read_slot
 from node_runtime.disk.storage import OsStorage, open_file
-from node_runtime.disk.term_file import STATE_NAME, read_slot
 from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.messages import DIGEST_SIZE, Round
 from node_runtime.protocol.round_codec import file_bytes_of

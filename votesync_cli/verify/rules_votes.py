@@ -11,9 +11,9 @@ from typing import Any
 from votesync_cli.result import plural
 from votesync_cli.verify.findings import RuleResult, Violations, join_names
 from votesync_cli.verify.reader import BlockBatch
+from votesync_cli.verify.rules_writers import check_writers
 from votesync_cli.verify.verdict import Coverage, Place
 from votesync_cli.verify.vote_evidence import LoggedBallot, VoteIndex, Voters, nodes_in_bit_set
-from votesync_cli.verify.writers import check_writers
 
 _MAX_EMPTY_ROUNDS = 16  # rounds without events between two others: a leader begins its term with one
 

@@ -10,11 +10,11 @@ from rich.console import Group
 from rich.live import Live
 from rich.text import Text
 
-from votesync_cli.insight.bench import FileMeter
+from votesync_cli.analysis.bench import FileMeter
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.views.page import build_rich_table
 from votesync_cli.views.terminal import create_console
-from votesync_cli.votes.text import sparkline
+from votesync_cli.votelog.text import sparkline
 
 CHUNK_BYTES = 4 * 1024 * 1024
 

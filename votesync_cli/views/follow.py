@@ -22,10 +22,10 @@ from votesync_cli.engines.base import LogLine
 from votesync_cli.progress import print_progress
 from votesync_cli.runs.following import VIEWER_NICENESS, LogReaderThread
 from votesync_cli.streams import stop_if_output_is_closed
-from votesync_cli.votes.rounds import RoundView, StreamItem
-from votesync_cli.votes.sampling import Sampler
-from votesync_cli.votes.stream import Selection, VoteStream
-from votesync_cli.votes.voters import VoterHistory
+from votesync_cli.votelog.rounds import RoundView, StreamItem
+from votesync_cli.votelog.sampling import Sampler
+from votesync_cli.votelog.stream import Selection, VoteStream
+from votesync_cli.votelog.voters import VoterHistory
 
 REDRAW_SECONDS = 0.1  # between two updates of the output
 BACKLOG_END_SECONDS = 0.5  # without a line, after which all old lines are assumed to have been read

@@ -14,10 +14,10 @@ from rich.console import Console
 from rich.table import Table as RichTable
 from rich.text import Text
 
-from votesync_cli.common import GlobalOptions
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.result import FileContent, PagePart, Quote, Table
 from votesync_cli.views.terminal import UNLIMITED_WIDTH, create_console, print_lines
-from votesync_cli.votes.text import SPARKLINE_BARS, spell_out_symbols
+from votesync_cli.votelog.text import SPARKLINE_BARS, spell_out_symbols
 
 MAX_BAR_WIDTH = 40  # columns of the longest bar
 MIN_BAR_WIDTH = 6  # the same on a narrow terminal

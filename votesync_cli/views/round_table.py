@@ -13,11 +13,11 @@ from rich.text import Text
 
 from votesync_cli.result import plural
 from votesync_cli.views.rounds import describe_outcome
-from votesync_cli.votes.blocks import Block
-from votesync_cli.votes.rounds import RoundView
-from votesync_cli.votes.text import format_nodes
-from votesync_cli.votes.voters import VoterHistory
-from votesync_cli.votes.wording import REJECTION_REASONS
+from votesync_cli.votelog.blocks import Block
+from votesync_cli.votelog.rounds import RoundView
+from votesync_cli.votelog.text import format_nodes
+from votesync_cli.votelog.voters import VoterHistory
+from votesync_cli.votelog.wording import REJECTION_REASONS
 
 MIN_WIDTH = 72  # terminal columns below which the messages would have no room
 MAX_WIDTH = 160

@@ -13,10 +13,10 @@ from typing import Literal, NamedTuple
 
 from votesync_cli.result import plural
 from votesync_cli.views.terminal import UNLIMITED_WIDTH
-from votesync_cli.votes.events import ClusterEvent
-from votesync_cli.votes.rounds import VOTE_KINDS, RoundView, VoteView
-from votesync_cli.votes.text import format_count, format_duration, format_nodes, format_time_of_day, spell_out_symbols
-from votesync_cli.votes.wording import describe_group, describe_rejection, event_severity, group_similar_events
+from votesync_cli.votelog.events import ClusterEvent
+from votesync_cli.votelog.rounds import VOTE_KINDS, RoundView, VoteView
+from votesync_cli.votelog.text import format_count, format_duration, format_nodes, format_time_of_day, spell_out_symbols
+from votesync_cli.votelog.wording import describe_group, describe_rejection, event_severity, group_similar_events
 
 VOTE_SYMBOLS = {"yes": "✓", "late": "~", "no": "✗", "silent": "·"}
 VOTE_PHRASES = {"yes": "voted yes", "late": "voted yes after the decision", "silent": "did not answer"}

@@ -15,10 +15,10 @@ from votesync_cli.views.page import wrap_line
 from votesync_cli.views.round_table import MIN_WIDTH, TITLE, MessageTable
 from votesync_cli.views.rounds import DenseTable, SentenceRenderer, StyledLine
 from votesync_cli.views.terminal import PIPE_TABLE_WIDTH, UNLIMITED_WIDTH, colorize, print_lines
-from votesync_cli.votes.events import ClusterEvent
-from votesync_cli.votes.rounds import RoundView, StreamItem
-from votesync_cli.votes.sampling import Sampler
-from votesync_cli.votes.wording import similarity_key
+from votesync_cli.votelog.events import ClusterEvent
+from votesync_cli.votelog.rounds import RoundView, StreamItem
+from votesync_cli.votelog.sampling import Sampler
+from votesync_cli.votelog.wording import similarity_key
 
 MAX_TABLE_NODES = 9  # above this, a round's votes and messages fill the screen
 MAX_TABLE_ROUNDS = 200  # of logs that are read to their end

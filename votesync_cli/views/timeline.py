@@ -12,12 +12,12 @@ from typing import NamedTuple
 
 from rich.console import Console
 
-from votesync_cli.insight.timeline.diagram import PROCESS_STATES, Arrow, Bar, DiagramPoint, Timeline
-from votesync_cli.insight.timing import describe_turns
+from votesync_cli.analysis.timeline.diagram import PROCESS_STATES, Arrow, Bar, DiagramPoint, Timeline
+from votesync_cli.analysis.timing import describe_turns
 from votesync_cli.views.page import wrap_line
 from votesync_cli.views.terminal import UNLIMITED_WIDTH, colorize
-from votesync_cli.votes.events import Election, Fault, Grant, Heal, Vote
-from votesync_cli.votes.text import format_duration, format_nodes, spell_out_symbols
+from votesync_cli.votelog.events import Election, Fault, Grant, Heal, Vote
+from votesync_cli.votelog.text import format_duration, format_nodes, spell_out_symbols
 
 # The underscores keep an entry on one line, and are printed as spaces.
 LEGEND = "■_ballot  ●_vote  ○_late_vote  ◆_decided  █_writing  ▪_written  ★_elected  ✗_problem  ╎_fault"

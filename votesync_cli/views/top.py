@@ -9,16 +9,16 @@ from datetime import tzinfo
 
 from rich.console import Console
 
-from votesync_cli.common import GlobalOptions
-from votesync_cli.insight.snapshot import ClusterSnapshot, NodeSnapshot
+from votesync_cli.analysis.snapshot import ClusterSnapshot, NodeSnapshot
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.result import PagePart, Table
 from votesync_cli.views import page
 from votesync_cli.views.rounds import DenseTable
 from votesync_cli.views.terminal import colorize, create_console, print_lines
-from votesync_cli.votes.faults import describe_cluster_faults
-from votesync_cli.votes.rounds import VoteView
-from votesync_cli.votes.text import format_count, format_duration, format_time_of_day, sparkline
-from votesync_cli.votes.wording import describe_group, group_similar_events
+from votesync_cli.votelog.faults import describe_cluster_faults
+from votesync_cli.votelog.rounds import VoteView
+from votesync_cli.votelog.text import format_count, format_duration, format_time_of_day, sparkline
+from votesync_cli.votelog.wording import describe_group, group_similar_events
 
 MAX_ROUNDS_WIDTH = 110  # a wider table of rounds would add details that nobody can read while it scrolls
 DEFAULT_HEIGHT = 40  # lines, if the output is not a terminal
@@ -69,7 +69,8 @@ def headline_lines(snapshot: ClusterSnapshot) -> list[str]:
         vote_times = "no votes in the last 10 s"
     headline = [
         f"{snapshot.project}: {_describe_leader(snapshot)}, {snapshot.healthy} of {len(snapshot.nodes)} nodes healthy",
-        f"{snapshot.rounds_per_second:,.1f} rounds/s, {snapshot.messages_per_second:,.1f} messages/s, {format_count(snapshot.written)} bytes written",
+        f"{snapshot.rounds_per_second:,.1f} rounds/s, {snapshot.messages_per_second:,.1f} messages/s, "
+        f"{format_count(snapshot.written)} bytes written",
         f"time to quorum: {vote_times}",
         _describe_writer(snapshot),
     ]

@@ -15,7 +15,7 @@ from playwright.sync_api import expect
 
 from tests.waiting import until
 from votesync_cli import Cluster
-from votesync_cli.live.lesson_plans import LESSON_SUMMARIES
+from votesync_cli.web.lesson_plans import LESSON_SUMMARIES
 
 PATIENCE = 90_000  # milliseconds, on a busy machine
 # What is drawn of each node, in the words of `status`.

@@ -11,7 +11,7 @@ import time
 
 import pytest
 
-from node_runtime.net import control
+from node_runtime.net import admin_client
 from tests.e2e.docker.docker_cluster import docker
 from tests.waiting import LIMIT, until
 from votesync_cli.engines.docker.execute import ask_directly, ask_through_exec
@@ -129,7 +129,7 @@ def test_the_admin_socket_works_from_outside_and_inside(five, engine):
     assert direct["node"] == inside["node"] == 3
     assert direct.keys() == inside.keys()
     data_dir = five.project.service(name).data_dir
-    assert control.send_request(str(data_dir), {"op": "status"})["node"] == 3, (
+    assert admin_client.send_request(str(data_dir), {"op": "status"})["node"] == 3, (
         "the socket in the data directory works on the host"
     )
 

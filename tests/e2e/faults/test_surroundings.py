@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from node_runtime.net import control
-from node_runtime.net.control import connect
+from node_runtime.net import admin_client
+from node_runtime.net.admin_client import connect
 from node_runtime.protocol.budget import pending_bytes_per_node
 from node_runtime.protocol.codec import encode_hello
 from node_runtime.protocol.config import NodeConfig
@@ -100,7 +100,7 @@ def test_rule_25_a_node_whose_disk_is_full_says_so_and_goes_on_when_there_is_roo
             until(
                 lambda: all("no room for the journal" in nodes.status(each).get("why", "") for each in range(3)), "all say so"
             )
-            assert control.send_request(str(tmp_path / f"data{node}"), {"op": "health"})["healthy"] is False
+            assert admin_client.send_request(str(tmp_path / f"data{node}"), {"op": "health"})["healthy"] is False
             assert "no room" in str(append(link, seq)["error"])
             for _ in range(
                 pending_bytes_per_node(3) // 16_000 + 2

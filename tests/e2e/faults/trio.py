@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from node_runtime.net import control
+from node_runtime.net import admin_client
 from node_runtime.protocol.config import Address, format_peers
 from tests.ports import free_ports
 from tests.waiting import LIMIT, until
@@ -118,7 +118,7 @@ class Trio:
     def status(self, node: int) -> dict[str, Any]:
         """The status of a node; empty if it does not respond."""
         try:
-            return dict(control.send_request(str(self.data(node)), {"op": "status"}, 1.0))
+            return dict(admin_client.send_request(str(self.data(node)), {"op": "status"}, 1.0))
         except (OSError, ValueError):
             return {}
 

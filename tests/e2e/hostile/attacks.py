@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from node_runtime.net.control import connect
+from node_runtime.net.admin_client import connect
 from node_runtime.protocol import codec
 from node_runtime.protocol.config import Address, NodeConfig
 from node_runtime.protocol.messages import (

@@ -13,7 +13,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
-from node_runtime.net import control
+from node_runtime.net import admin_client
 from node_runtime.protocol.config import Address, format_peers
 from tests.ports import free_ports
 from tests.waiting import LIMIT, until
@@ -75,7 +75,7 @@ class Nodes:
     def status(self, node: int) -> dict[str, Any]:
         """The status of a node; empty if it does not respond."""
         try:
-            return dict(control.send_request(str(self.directory / f"data{node}"), {"op": "status"}, 2.0))
+            return dict(admin_client.send_request(str(self.directory / f"data{node}"), {"op": "status"}, 2.0))
         except (OSError, ValueError):
             return {}
 

@@ -9,7 +9,7 @@ from collections import defaultdict
 import psutil
 
 from node_runtime.client.history import read_events
-from node_runtime.net import control
+from node_runtime.net import admin_client
 from node_runtime.protocol import votelog
 from tests.e2e.workspace import Workspace
 from tests.ports import free_port
@@ -62,7 +62,7 @@ class Cluster(Workspace):
         """The status of a node; empty if it does not respond."""
         directory = self.directory / ".votesync" / "data" / f"cluster_sync_{node + 1}"
         try:
-            return dict(control.send_request(str(directory), {"op": "status"}, 1.0))
+            return dict(admin_client.send_request(str(directory), {"op": "status"}, 1.0))
         except (OSError, ValueError):
             return {}
 

@@ -1,4 +1,4 @@
-"""Nodes that are not votesync's own: the verbs work on them as far as they keep the contract of docs/reference/node-contract.md."""
+"""Custom nodes: the commands work on them as far as they keep the contract of docs/reference/node-contract.md."""
 
 import sys
 from functools import partial

@@ -2,8 +2,8 @@
 
 from tests.waiting import eventually, run
 from votesync_cli.actions.watch import ClusterControls
-from votesync_cli.common import GlobalOptions
-from votesync_cli.views.live.cluster import Nodes, TopApp
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.views.tui.cluster import Nodes, TopApp
 
 
 def test_a_key_kills_the_leader_and_another_node_takes_over(make_cluster):

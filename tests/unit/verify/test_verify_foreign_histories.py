@@ -1,4 +1,6 @@
-"""Histories that somebody else's client kept, in the format of docs/reference/file-formats.md: other spellings, names, files and clocks."""
+"""Histories that somebody else's client kept, in the format of docs/reference/file-formats.md: other spellings, names, files
+and clocks.
+"""
 
 import json
 from pathlib import Path

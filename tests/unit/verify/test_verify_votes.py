@@ -11,9 +11,9 @@ from votes_maker import NODES, Logs, book_of, drop, events, logs_of, number_line
 
 from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.votelog import Event, encode
+from votesync_cli.verify.rules_writers import check_writers
 from votesync_cli.verify.verdict import Status, Verdict
 from votesync_cli.verify.vote_evidence import load_votes
-from votesync_cli.verify.writers import check_writers
 
 ROUNDS: list[list[Row]] = good_rounds(12, sessions=NODES)
 MIDDLE = 6

@@ -16,7 +16,7 @@ from docker.errors import DockerException
 from docker.utils.config import find_config_file
 
 from node_runtime import platform
-from votesync_cli.engines.docker.logins import tolerate_failing_helpers
+from votesync_cli.engines.docker.registry_auth import tolerate_failing_helpers
 from votesync_cli.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT, translate_sdk_errors
 from votesync_cli.engines.docker.ssh import connect_over_ssh
 from votesync_cli.errors import EnvironmentFault

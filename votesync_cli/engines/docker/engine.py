@@ -25,10 +25,10 @@ from votesync_cli.engines.docker.config_hash import compose_hashes
 from votesync_cli.engines.docker.connection import has_feature, open_api
 from votesync_cli.engines.docker.create import Isolation, container_environment, create_request, parse_container_state
 from votesync_cli.engines.docker.execute import ask_directly, ask_through_exec, exec_in_container
-from votesync_cli.engines.docker.fitness import check_mounts, plain_compose_warnings
 from votesync_cli.engines.docker.image import ensure_images, find_image
 from votesync_cli.engines.docker.labels import labelled_service
 from votesync_cli.engines.docker.logs import ContainerLogs, LogSource, raw_log, read_log
+from votesync_cli.engines.docker.preflight import check_mounts, plain_compose_warnings
 from votesync_cli.engines.docker.sdk_errors import GONE_STATUSES, FreezeFailed, error_from_text, translate_sdk_errors
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.progress import print_progress

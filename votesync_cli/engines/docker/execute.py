@@ -17,7 +17,7 @@ from typing import Any
 from docker.api.client import APIClient
 from docker.utils.socket import frames_iter
 
-from node_runtime.net import control
+from node_runtime.net import admin_client
 from votesync_cli.engines.base import CommandResult, no_response_error
 from votesync_cli.engines.docker.connection import NAMED_PIPE
 from votesync_cli.engines.docker.sdk_errors import translate_sdk_errors
@@ -34,7 +34,7 @@ def ask_directly(pid: int, data_dir: str, name: str, request: dict[str, object],
     Raises: TimedOut if the node does not answer in time.
     """
     try:
-        return control.send_request(data_dir, request, timeout, f"/proc/{pid}/root")
+        return admin_client.send_request(data_dir, request, timeout, f"/proc/{pid}/root")
     except TimeoutError:
         raise no_response_error(name, timeout) from None
     except (OSError, ValueError):

@@ -22,7 +22,7 @@ from votesync_cli.engines.docker.build_context import (
     labelled_content_hash,
     read_context,
 )
-from votesync_cli.engines.docker.logins import without_logins
+from votesync_cli.engines.docker.registry_auth import without_logins
 from votesync_cli.engines.docker.sdk_errors import (
     WITHOUT_DOCKER_HINT,
     error_from_text,

@@ -22,8 +22,8 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
-from node_runtime.net import control
-from node_runtime.net.kept_faults import FAULTS_FILE
+from node_runtime.net import admin_client
+from node_runtime.net.faults.store import FAULTS_FILE
 from votesync_cli.engines.base import (
     CommandResult,
     Engine,
@@ -147,7 +147,7 @@ class LocalEngine(Engine):
             if (record := lifecycle.state.records.pop(name, None)) is not None:
                 save_state(directory, lifecycle.state)
                 if data_dir := record.environment.get("DATA_DIR"):  # a node that was killed has left its socket
-                    shutil.rmtree(control.socket_directory(data_dir), ignore_errors=True)
+                    shutil.rmtree(admin_client.socket_directory(data_dir), ignore_errors=True)
             for path in (directory / f"{name}.log", *directory.glob(f"{name}.*.exit")):
                 path.unlink(missing_ok=True)
 
@@ -234,7 +234,7 @@ class LocalEngine(Engine):
         if "add" in request:  # it names a node's address
             request = json.loads(address_rewriter(lifecycle.state.ports)(json.dumps(request)))
         try:
-            return control.send_request(record.environment["DATA_DIR"], request, timeout)
+            return admin_client.send_request(record.environment["DATA_DIR"], request, timeout)
         except TimeoutError:
             raise no_response_error(name, timeout, "See `votesync ps` and the log of the node.") from None
         except (KeyError, OSError, ValueError) as error:
@@ -337,7 +337,7 @@ def _observe_unrecorded(project: ComposeProject, lifecycle: Lifecycle, name: str
 
 def _query_health(record: ServiceRecord) -> str:
     with contextlib.suppress(OSError, ValueError):
-        if control.send_request(record.environment["DATA_DIR"], {"op": "health"}, _HEALTH_TIMEOUT).get("healthy") is True:
+        if admin_client.send_request(record.environment["DATA_DIR"], {"op": "health"}, _HEALTH_TIMEOUT).get("healthy") is True:
             return "healthy"
     is_starting = time.time() - record.started_at < (record.start_period or 0.0)
     return "starting" if is_starting else "unhealthy"

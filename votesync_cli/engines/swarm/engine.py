@@ -1,7 +1,7 @@
 """The swarm engine: Docker Swarm places, names, starts and removes the services; their supervisors do everything else.
 
 Swarm has no exec, kill or pause on another host, and its logs are unordered. So each container has a small parent process that
-answers the operator (`node_runtime/supervisor.py`), also while its node is dead or paused.
+answers the operator (`node_runtime/supervisor/service.py`), also while its node is dead or paused.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ from votesync_cli.engines.polling import query_in_parallel
 from votesync_cli.engines.swarm import labels, mirror, placement, recovery
 from votesync_cli.engines.swarm.create import CODE_PATH, SECRETS_DIR, MountedFile, Placement, service_request, zipped_code
 from votesync_cli.engines.swarm.deployed import SwarmService
-from votesync_cli.engines.swarm.fitness import check_swarm_project
+from votesync_cli.engines.swarm.first_start import JOURNAL_LOST, FirstStarts
 from votesync_cli.engines.swarm.logs import keep_logs_in_sync, log_copy_path, sync_logs
 from votesync_cli.engines.swarm.manager import HEARTBEAT_VARIABLE, SwarmManager
-from votesync_cli.engines.swarm.seats import JOURNAL_LOST, FirstStarts
+from votesync_cli.engines.swarm.preflight import check_swarm_project
 from votesync_cli.engines.swarm.supervisors import Supervisors, local_directory
 from votesync_cli.errors import CommandFailed, EnvironmentFault, VotesyncError
-from votesync_cli.project.authority import authority_of
+from votesync_cli.project.certificates import authority_of
 from votesync_cli.project.services import ComposeProject, Service
 
 _LOG_TAIL_BYTES = 64 * 1024  # how much of the end of a log `last_lines` reads

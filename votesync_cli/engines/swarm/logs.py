@@ -15,9 +15,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from node_runtime import platform
-from node_runtime.bounded_log import LOG_BYTES, punch_hole
+from node_runtime.supervisor.bounded_log import LOG_BYTES, punch_hole
 from votesync_cli.engines.polling import query_in_parallel
-from votesync_cli.engines.swarm.link import SupervisorConnection
+from votesync_cli.engines.swarm.connection import SupervisorConnection
 from votesync_cli.engines.swarm.supervisors import Supervisors, local_directory
 from votesync_cli.errors import VotesyncError
 from votesync_cli.project.project_files import make_directory, translate_os_errors

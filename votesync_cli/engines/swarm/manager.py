@@ -27,7 +27,7 @@ from votesync_cli.engines.swarm.deployed import SwarmService
 from votesync_cli.engines.swarm.labels import Host
 from votesync_cli.errors import EnvironmentFault, UsageError
 from votesync_cli.progress import print_progress
-from votesync_cli.project.authority import authority_of
+from votesync_cli.project.certificates import authority_of
 from votesync_cli.project.services import ComposeProject
 
 _RECOMMENDED_HEARTBEAT = (

@@ -11,7 +11,7 @@ from typing import BinaryIO, NamedTuple
 
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.engines.polling import query_in_parallel
-from votesync_cli.engines.swarm.link import SupervisorConnection
+from votesync_cli.engines.swarm.connection import SupervisorConnection
 from votesync_cli.engines.swarm.supervisors import Supervisors
 from votesync_cli.errors import VotesyncError
 from votesync_cli.project.project_files import HISTORY_DIR, replace_atomically, translate_os_errors

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from votesync_cli.engines.polling import query_in_parallel
 from votesync_cli.engines.swarm import mirror
-from votesync_cli.engines.swarm.link import SupervisorConnection
+from votesync_cli.engines.swarm.connection import SupervisorConnection
 from votesync_cli.engines.swarm.supervisors import Supervisors
 from votesync_cli.project.project_files import translate_os_errors
 from votesync_cli.project.recovery import RecoveryDir

@@ -15,11 +15,11 @@ from typing import Any
 from node_runtime import tls
 from votesync_cli.engines.base import no_such_service_error
 from votesync_cli.engines.polling import query_in_parallel
+from votesync_cli.engines.swarm.connection import SupervisorConnection, connect_supervisor
 from votesync_cli.engines.swarm.deployed import SwarmService
-from votesync_cli.engines.swarm.link import SupervisorConnection, connect_supervisor
 from votesync_cli.engines.swarm.manager import SwarmManager
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.project.authority import authority_of
+from votesync_cli.project.certificates import authority_of
 from votesync_cli.project.project_files import write_file
 from votesync_cli.project.services import ComposeProject
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from node_runtime.protocol.block_parser import BODY_START
+from votesync_cli.analysis.report.clients import OrderReader, summarize_clients
+from votesync_cli.analysis.stats import compute_distribution, jain_index
 from votesync_cli.engines.polling import wait_until
-from votesync_cli.insight.numbers import compute_distribution, jain_index
-from votesync_cli.insight.report.clients import OrderReader, summarize_clients
 from votesync_cli.lab.cluster import Cluster
 from votesync_cli.lab.compare.results import Contender, Cost
 from votesync_cli.lab.testbed import TemporaryCluster

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from votesync_cli.insight.report.chart import CHAR_WIDTH, Chart, linear_scale
-from votesync_cli.insight.report.plots import NARROW_WIDTH, WIDE_WIDTH, Plot, draw_waits, make_row_chart
+from votesync_cli.analysis.report.chart import CHAR_WIDTH, Chart, linear_scale
+from votesync_cli.analysis.report.plots import NARROW_WIDTH, WIDE_WIDTH, Plot, draw_waits, make_row_chart
 from votesync_cli.lab.compare.results import LEGEND, Comparison
 
 

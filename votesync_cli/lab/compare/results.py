@@ -6,14 +6,14 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from votesync_cli.insight.numbers import Distribution
+from votesync_cli.analysis.stats import Distribution
 from votesync_cli.lab.grade.card import ScenarioResult, ScoreCard
 from votesync_cli.lab.grade.judge import Grade
 from votesync_cli.lab.grade.promises import ANSWERED, CLOCKS, MINORITY, RECOVERY
 from votesync_cli.lab.grade.scenarios import SCENARIOS
 from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.result import PagePart, Table
-from votesync_cli.votes.text import format_duration
+from votesync_cli.votelog.text import format_duration
 
 _LIVENESS = frozenset({ANSWERED, MINORITY, CLOCKS, RECOVERY})  # promises that a node breaks by making no progress
 

@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Any
 
 from node_runtime import platform
-from votesync_cli.common import GlobalOptions
 from votesync_cli.engines.polling import poll_for
 from votesync_cli.errors import CommandFailed, Interrupted, TimedOut
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import parse_json_lines
 from votesync_cli.lab.demo.process import RunningCommand
 from votesync_cli.lab.demo.scenarios import DEMO_ROLES, DEMOS, DemoStep

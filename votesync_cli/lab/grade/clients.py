@@ -20,7 +20,7 @@ from votesync_cli.lab.grade.connection import TICK, NodeConnection
 from votesync_cli.lab.grade.contract_rules import is_acknowledgement, last_seq_of
 from votesync_cli.lab.grade.reader import FileWatcher
 from votesync_cli.lab.grade.trial import Reply, TrialMessage, WrongLastSeq
-from votesync_cli.votes.node_output import escape_for_terminal
+from votesync_cli.votelog.node_output import escape_for_terminal
 
 RETRY_DELAY = 0.02  # seconds before a client retries after an immediate failure
 SLEEP_DELAY = 0.05  # seconds that it waits after `sleep`

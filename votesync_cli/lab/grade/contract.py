@@ -1,4 +1,6 @@
-"""The check before the scenarios: whether a node keeps the contract of docs/reference/node-contract.md, in which protocol, and how fast."""
+"""The check before the scenarios: whether a node keeps the contract of docs/reference/node-contract.md, in which protocol, and
+how fast.
+"""
 
 from __future__ import annotations
 
@@ -19,13 +21,13 @@ from votesync_cli.lab.grade import contract_rules as rules
 from votesync_cli.lab.grade.connection import NodeConnection, split_line
 from votesync_cli.lab.grade.contract_rules import Breach, Exchange
 from votesync_cli.lab.grade.reader import FileWatcher
-from votesync_cli.lab.grade.recorded import RunStore
+from votesync_cli.lab.grade.run_store import RunStore
 from votesync_cli.lab.grade.setup import GradeSetup
-from votesync_cli.lab.grade.stage import TrialCluster
 from votesync_cli.lab.grade.trial import TrialMessage, WrongLastSeq
+from votesync_cli.lab.grade.trial_cluster import TrialCluster
 from votesync_cli.lab.grade.waiting import Deadline, await_clients
 from votesync_cli.progress import print_progress
-from votesync_cli.votes.node_output import describe_failure
+from votesync_cli.votelog.node_output import describe_failure
 
 STEP = 0.3  # seconds to wait for one node before looking at the others
 ERROR_GRACE = 1.0  # seconds to keep waiting after a node has printed an error or half an answer

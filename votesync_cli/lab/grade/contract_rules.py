@@ -1,4 +1,6 @@
-"""Checks a node's answers and file against the contract of docs/reference/node-contract.md, with a hint for each breach. No I/O."""
+"""Checks a node's answers and file against the contract of docs/reference/node-contract.md, with a hint for each breach. No
+I/O.
+"""
 
 from __future__ import annotations
 
@@ -12,10 +14,10 @@ from node_runtime.protocol.block_parser import BODY_PREFIX, BODY_START, HEADER_P
 from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.client_lines import hello_request
 from votesync_cli.jsonlines import parse_json_object
+from votesync_cli.lab.grade.failure_report import FailureReport
 from votesync_cli.lab.grade.promises import ANSWERED, NO_LOSS, ORDER
-from votesync_cli.lab.grade.story import FailureReport
 from votesync_cli.lab.grade.trial import TrialMessage, WrongLastSeq
-from votesync_cli.votes.node_output import NodeOutput, QuotedLine, describe_failure, escape_for_terminal, quote_output
+from votesync_cli.votelog.node_output import NodeOutput, QuotedLine, describe_failure, escape_for_terminal, quote_output
 
 SHOWN_LINES = 4  # of a file that lacks a message
 SLOW_HINT = "If it only needs more time, use --timeout."

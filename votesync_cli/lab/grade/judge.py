@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from votesync_cli.lab.grade import promises as named
-from votesync_cli.lab.grade.story import (
+from votesync_cli.lab.grade.failure_report import (
     FailureReport,
     describe_overlap,
     describe_violation,
@@ -21,8 +21,8 @@ from votesync_cli.lab.grade.story import (
 )
 from votesync_cli.lab.grade.trial import PhaseOutcome, Trial, TrialMessage
 from votesync_cli.verify.verdict import Report, Status, Verdict
-from votesync_cli.votes.node_output import describe_failure, quote_output
-from votesync_cli.votes.sections import CriticalSection, find_overlaps
+from votesync_cli.votelog.node_output import describe_failure, quote_output
+from votesync_cli.votelog.sections import CriticalSection, find_overlaps
 
 
 class Grade(StrEnum):

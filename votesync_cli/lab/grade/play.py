@@ -12,18 +12,18 @@ from node_runtime.client.history import History, now_mono
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.lab.grade.card import ScenarioResult
+from votesync_cli.lab.grade.client_group import ClientGroup
 from votesync_cli.lab.grade.clients import JsonClient, TextClient, TrialClient
 from votesync_cli.lab.grade.contract_rules import judge_last_seq
-from votesync_cli.lab.grade.crowd import ClientGroup
 from votesync_cli.lab.grade.judge import judge_trial
 from votesync_cli.lab.grade.reader import FileWatcher
-from votesync_cli.lab.grade.recorded import RunStore
+from votesync_cli.lab.grade.run_store import RunStore
 from votesync_cli.lab.grade.scenarios import SCENARIOS, Phase
 from votesync_cli.lab.grade.setup import GradeSetup
-from votesync_cli.lab.grade.stage import REUSE_ADVICE, TrialCluster
 from votesync_cli.lab.grade.trial import PhaseOutcome, Trial, TrialFault, TrialMessage, read_all_blocks
+from votesync_cli.lab.grade.trial_cluster import REUSE_ADVICE, TrialCluster
 from votesync_cli.lab.grade.waiting import Deadline, await_clients
-from votesync_cli.votes.sections import is_marker_without_time, read_sections
+from votesync_cli.votelog.sections import is_marker_without_time, read_sections
 
 NO_ANSWER_WAIT = 1.0  # seconds that clients keep trying in a phase that requires no answers
 SLOW_DISK_SECONDS = 1.0  # seconds for which the disk is slow in a phase that `stalls`

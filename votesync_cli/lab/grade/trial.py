@@ -12,8 +12,8 @@ from votesync_cli.lab.grade.setup import Protocol
 from votesync_cli.verify.findings import locate_block
 from votesync_cli.verify.reader import BlockBatch, read_blocks
 from votesync_cli.verify.verdict import Place, Report
-from votesync_cli.votes.node_output import NodeOutput
-from votesync_cli.votes.sections import CriticalSection
+from votesync_cli.votelog.node_output import NodeOutput
+from votesync_cli.votelog.sections import CriticalSection
 
 
 class Reply(NamedTuple):

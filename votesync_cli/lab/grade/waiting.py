@@ -8,8 +8,8 @@ from collections.abc import Callable
 
 from votesync_cli.lab.grade.contract_rules import Breach, judge_start
 from votesync_cli.lab.grade.setup import GradeSetup
-from votesync_cli.lab.grade.stage import TrialCluster
-from votesync_cli.votes.node_output import describe_failure
+from votesync_cli.lab.grade.trial_cluster import TrialCluster
+from votesync_cli.votelog.node_output import describe_failure
 
 MAX_LAG = 60.0  # seconds by which a deadline is extended at most
 INSPECT_EVERY = 0.5  # seconds between two checks of nodes that accept no clients yet

@@ -1,0 +1,411 @@
+"""The link to one peer: the two connections that this node opens to it, keeps open, and writes to.
+
+Bulk data (rounds, clients' messages) has its own connection, so that votes, heartbeats and grants never queue behind it in this
+node, in the kernel or in the peer (invariant 63).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+import ssl
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Any, cast
+
+from node_runtime.clock import steady_ticks
+from node_runtime.errors import PeerProtocolError
+from node_runtime.net.peers.inbound import CertificateChecker, EventReporter, configure_socket
+from node_runtime.net.resolver import resolve
+from node_runtime.net.tls_transport import TlsTransport
+from node_runtime.protocol.budget import LINK
+from node_runtime.protocol.codec import encode_hello, encode_legacy_hello, read_hello_answer, to_legacy_frame
+from node_runtime.protocol.config import Address
+from node_runtime.protocol.messages import ANY_JOURNAL, NodeId
+
+MAX_QUEUE = LINK  # bytes queued for one connection
+MAX_UNSENT_IN_KERNEL = 128 * 1024  # bulk data that the kernel buffers beyond what is in flight: 100 ms at 10 Mbit/s
+STALLED_SWEEPS = 3  # a connection with queued data is closed after this many sweeps without progress
+DIAL_SECONDS = 3.0
+MIN_BACKOFF_SECONDS = 0.05
+MAX_BACKOFF_SECONDS = 1.0
+STABLE_TICKS = 1_000_000  # a link that lasted this long resets the backoff
+
+
+@dataclass(frozen=True, slots=True)
+class LinkContext:
+    """What all links of a node share."""
+
+    tag: bytes
+    me: NodeId
+    reporter: EventReporter
+    certificates: CertificateChecker
+    tls: ssl.SSLContext | None
+    dirty: list[OutboundConnection]  # connections that wait for the next flush
+    early_peers: set[NodeId]  # peers whose last hello used the early version of the protocol
+
+
+class PeerLink:
+    """The link to one peer. It is up while both of its connections are open, and always comes up with empty queues."""
+
+    def __init__(self, context: LinkContext, peer: NodeId, address: Address) -> None:
+        self.context = context
+        self.peer = peer
+        self.hello = encode_hello(context.tag, context.me)
+        self.uses_early_protocol = False  # the peer speaks the early version of the protocol
+        self._expected_journal = ANY_JOURNAL  # the journal id that the member list has for this peer
+        self._connected_journal = ANY_JOURNAL  # the journal id of the node that answered
+        self.sent = 0  # frames
+        self.dropped = 0  # frames
+        self.dials = 0
+        self.error = "not connected yet"
+        self.addresses: tuple[Address, ...] = (address,)
+        self.connections: tuple[OutboundConnection, OutboundConnection] | None = None  # (control messages, bulk data)
+        self._busy = False  # as last reported to the driver
+
+    @property
+    def is_up(self) -> bool:
+        """Whether both connections are up."""
+        return self.connections is not None
+
+    @property
+    def level(self) -> int:
+        """The highest level of the log that the peer can follow; 0 while the link is down."""
+        return 0 if self.connections is None else self.connections[0].level
+
+    def report_congestion(self) -> None:
+        """Tell the driver when the link becomes too busy for more bulk data, and when it no longer is."""
+        is_busy = self.connections is not None and self.connections[1].is_congested()
+        if is_busy != self._busy:
+            self._busy = is_busy
+            self.context.reporter.busy_changed(self.peer, is_busy)
+
+    def queued_bytes(self) -> int:
+        """Return the number of bytes that the kernel has not accepted yet."""
+        return sum(connection.queued_bytes() for connection in self.connections or ())
+
+    def sweep(self) -> None:
+        """Close the link if it has queued data but makes no progress, or if the peer has changed its protocol version."""
+        if self.connections is not None and self.uses_early_protocol != (self.peer in self.context.early_peers):
+            self._take_down("the peer speaks another version now")
+        if any(connection.is_stalled() for connection in self.connections or ()):
+            self._take_down("the peer does not read")
+
+    def close(self) -> None:
+        """Close both connections once the written data is sent."""
+        for connection in self.connections or ():
+            connection.close()
+
+    async def maintain(self) -> None:
+        """Keep the link up until cancelled: reconnect whenever it goes down, with exponential backoff."""
+        backoff = MIN_BACKOFF_SECONDS
+        while True:
+            self.dials += 1
+            try:
+                connections = await self._dial()
+            except (OSError, UnicodeError) as error:
+                self.error = f"{type(error).__name__}: {error}"
+            else:
+                began = steady_ticks()
+                await self._bring_up(connections)
+                if steady_ticks() - began >= STABLE_TICKS:
+                    backoff = MIN_BACKOFF_SECONDS
+            await asyncio.sleep(backoff)
+            backoff = min(backoff * 2, MAX_BACKOFF_SECONDS)
+
+    def on_connection_lost(self, connection: OutboundConnection, error: str) -> None:
+        """Take the link down if the connection that has closed is one of its current two."""
+        if self.connections is not None and connection in self.connections:
+            self._take_down(error)
+
+    def report_refusal(self, problem: str) -> None:
+        """Report that the other side does not behave like a peer, or does not accept this node as one."""
+        self.context.reporter.refused(f"node {self.peer}: {problem}")
+
+    def recheck_certificates(self) -> None:
+        """Close the link if the peer's certificate has been revoked."""
+        try:
+            for connection in self.connections or ():
+                connection.check_certificate()
+        except PeerProtocolError as error:
+            self.report_refusal(str(error))
+            self._take_down(str(error))
+
+    def expect_journal(self, journal: bytes) -> None:
+        """Accept only the node with this journal id as the peer, and disconnect from one that it replaced (invariant 88)."""
+        self._expected_journal = journal
+        if self.connections is not None and self._is_replaced(self._connected_journal):
+            self._take_down("the node has been replaced")
+
+    def _is_replaced(self, journal: bytes) -> bool:
+        return ANY_JOURNAL not in (journal, self._expected_journal) and journal != self._expected_journal
+
+    async def _dial(self) -> tuple[OutboundConnection, OutboundConnection]:
+        """Connect to the node that currently has the peer's id. Its address may differ from that of the node it replaced.
+
+        An older version does not send its journal id. Such a node is used only if no other address has the expected journal.
+        """
+        error: OSError | UnicodeError = OSError("no address")
+        best: tuple[OutboundConnection, OutboundConnection] | None = None
+        self.uses_early_protocol = self.peer in self.context.early_peers
+        if self.uses_early_protocol:
+            self.hello = encode_legacy_hello(self.context.tag, self.context.me)
+        else:
+            self.hello = encode_hello(self.context.tag, self.context.me)
+        for address in self.addresses:
+            try:
+                pair = await self._dial_at(address)
+            except (OSError, UnicodeError) as failure:
+                error = failure
+                continue
+            journal = pair[0].journal
+            if self._is_replaced(journal):
+                _abort_all(pair)
+                error = ConnectionRefusedError(f"a former node {self.peer} still runs at {address}: stop it")
+                self.report_refusal(f"a former node still runs at {address}")
+            elif journal == self._expected_journal or len(self.addresses) == 1:
+                best = pair
+                self._connected_journal = journal
+                break
+            elif best is None:
+                best = pair
+                self._connected_journal = journal
+            else:
+                _abort_all(pair)
+        if best is None:
+            raise error
+        return best
+
+    async def _dial_at(self, address: Address) -> tuple[OutboundConnection, OutboundConnection]:
+        error: OSError = OSError("host name not found")
+        for host in await resolve(address.host, address.port):
+            pair: list[OutboundConnection] = []
+            try:
+                async with asyncio.timeout(DIAL_SECONDS):
+                    for bulk in (False, True):
+                        pair.append(await self._connect(host, address.port, bulk=bulk))
+                    problems = [await connection.answer for connection in pair]
+                if not any(problems) and all(connection.is_open for connection in pair):
+                    return pair[0], pair[1]
+                error = ConnectionRefusedError(problems[0] or problems[1] or "connection closed by the peer")
+            except OSError as failure:
+                error = failure
+            except asyncio.CancelledError:
+                _abort_all(pair)
+                raise
+            _abort_all(pair)
+        raise error
+
+    def _new_connection(self, *, bulk: bool) -> OutboundConnection:
+        return OutboundConnection(self, bulk=bulk)
+
+    async def _connect(self, host: str, port: int, *, bulk: bool) -> OutboundConnection:
+        connection = self._new_connection(bulk=bulk)
+        protocol: asyncio.Protocol = connection
+        if self.context.tls is not None:
+            protocol = TlsTransport(connection, self.context.tls, connection.refuse, is_server=False)
+        await asyncio.get_running_loop().create_connection(lambda: protocol, host, port)
+        return connection
+
+    def _bring_up(self, connections: tuple[OutboundConnection, OutboundConnection]) -> asyncio.Future[None]:
+        """Bring the link up with these connections. Return a future that completes when the link goes down."""
+        self.connections = connections
+        self._went_down = asyncio.get_running_loop().create_future()
+        self.error = ""
+        self.context.reporter.link_changed(self.peer, True)
+        return self._went_down
+
+    def _take_down(self, error: str) -> None:
+        """Take the link down, and drop the queues of both connections."""
+        connections = self.connections or ()
+        self.connections = None
+        self.error = error
+        _abort_all(connections)
+        self._busy = False
+        self.context.reporter.link_changed(self.peer, False)
+        if not self._went_down.done():
+            self._went_down.set_result(None)
+
+
+class OutboundConnection(asyncio.Protocol):
+    """A connection that this node opened, with its queue of frames.
+
+    The peer sends nothing on it but the reply to the hello. The future `answer` then gets the reason for a refusal, or "" if
+    the peer accepted.
+    """
+
+    def __init__(self, link: PeerLink, *, bulk: bool) -> None:
+        self.answer: asyncio.Future[str] = asyncio.get_running_loop().create_future()
+        self.journal = ANY_JOURNAL  # of the node that answered
+        self.level = 0
+        self._is_paused = False  # the kernel's buffer is full
+        self._link = link
+        self._bulk = bulk
+        self._transport: asyncio.WriteTransport | None = None
+        self._queue: list[bytes] = []
+        self._queue_bytes = 0  # bytes in _queue
+        self._written = 0  # bytes ever given to the event loop
+        self._drained_at_sweep = 0  # bytes that the kernel had accepted at the last sweep
+        self._written_at_sweep = 0  # `_written` at the last sweep
+        self._stalled_sweeps = 0  # consecutive sweeps without progress
+        self._answer_bytes = b""
+
+    # --- called by the link ---
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the connection is open."""
+        return self._transport is not None
+
+    def is_congested(self) -> bool:
+        """Return whether further data would have to wait in a buffer."""
+        return self._is_paused
+
+    def put(self, data: bytes) -> None:
+        """Queue a frame, or drop it if the queue is full. An empty queue accepts a frame of any size."""
+        if self._link.uses_early_protocol:
+            data = to_legacy_frame(data)
+            if not data:  # the early version has no such message
+                return
+        if self._is_paused or self._queue_bytes + len(data) > MAX_QUEUE:
+            waiting = self._queue_bytes + self._buffered_bytes()
+            if waiting and waiting + len(data) > MAX_QUEUE:
+                self._link.dropped += 1
+                return
+        if not self._queue:
+            self._link.context.dirty.append(self)
+        self._queue.append(data)
+        self._queue_bytes += len(data)
+
+    def flush(self) -> None:
+        """Send the queued frames in one write."""
+        if self._transport is None or not self._queue:
+            return
+        queue = self._queue
+        self._queue = []
+        self._written += self._queue_bytes
+        self._queue_bytes = 0
+        self._link.sent += len(queue)
+        self._transport.write(queue[0] if len(queue) == 1 else b"".join(queue))
+
+    def queued_bytes(self) -> int:
+        """Return the number of bytes that the kernel has not accepted yet."""
+        return self._queue_bytes + self._buffered_bytes()
+
+    def is_stalled(self) -> bool:
+        """Return whether data has waited for several sweeps without progress. Call it once per sweep.
+
+        On an idle connection it sends a hello as a keepalive.
+        """
+        if self._transport is None:
+            return False
+        if self._written == self._written_at_sweep:
+            self._transport.write(self._link.hello)
+            self._written += len(self._link.hello)
+        waiting = self._buffered_bytes()
+        drained = self._written - waiting
+        if waiting and drained <= self._drained_at_sweep:  # it can decrease, because TLS adds bytes to the buffer
+            self._stalled_sweeps += 1
+        else:
+            self._stalled_sweeps = 0
+        self._drained_at_sweep = drained
+        self._written_at_sweep = self._written
+        return self._stalled_sweeps >= STALLED_SWEEPS
+
+    def close(self) -> None:
+        """Close the connection once the written data is sent."""
+        if self._transport is not None:
+            self._transport.close()
+
+    def abort(self) -> None:
+        """Close the connection immediately, and drop the queued frames."""
+        self._link.dropped += len(self._queue)
+        self._queue = []
+        self._queue_bytes = 0
+        transport = self._transport
+        self._transport = None
+        if transport is not None:
+            transport.abort()
+
+    # --- called by the event loop ---
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        transport = cast(asyncio.Transport, transport)  # uvloop's transport has the same methods but another base class
+        self._transport = self._wrap(transport)
+        configure_socket(transport)
+        if self._bulk:
+            transport.set_write_buffer_limits(high=0)  # anything the kernel does not take at once counts as backpressure
+            sock: Any = transport.get_extra_info("socket")
+            if hasattr(socket, "TCP_NOTSENT_LOWAT"):
+                with contextlib.suppress(OSError):  # some systems refuse this after the other side has reset the connection
+                    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, MAX_UNSENT_IN_KERNEL)
+        self._transport.write(self._link.hello)
+        if self._link.uses_early_protocol:
+            self.answer.set_result("")  # the early version does not reply to a hello
+
+    def pause_writing(self) -> None:
+        self._is_paused = True
+        self._link.report_congestion()
+
+    def resume_writing(self) -> None:
+        self._is_paused = False
+        self._link.report_congestion()
+
+    def data_received(self, data: bytes) -> None:
+        if self.answer.done():
+            self.refuse("wrote to a connection that it should only read")
+            return
+        self._answer_bytes += data
+        try:
+            answer = read_hello_answer(self._answer_bytes, self._link.context.tag)
+            if answer is None:
+                return
+            if answer.problem:
+                raise PeerProtocolError(f"refused this node: {answer.problem}")
+            if answer.node != self._link.peer:
+                raise PeerProtocolError(f"is at another address: node {answer.node} answers there")
+            self.check_certificate()
+            self.journal = answer.journal
+            self.level = answer.level
+        except PeerProtocolError as error:
+            self.refuse(str(error))
+            return
+        self.answer.set_result("")
+
+    def check_certificate(self) -> None:
+        """Check the other side's certificate.
+
+        Raises: PeerProtocolError.
+        """
+        if self._transport is not None:
+            self._link.context.certificates.check(self._transport, self._link.peer)
+
+    def refuse(self, problem: str) -> None:
+        """Report an invalid reply or certificate, and close the connection."""
+        self._link.report_refusal(problem)
+        self._fail(problem)
+
+    def eof_received(self) -> None:
+        self._fail("connection closed by the peer")
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._fail(f"{type(exc).__name__}: {exc}" if exc else "connection closed by the peer")
+
+    def _wrap(self, transport: asyncio.WriteTransport) -> asyncio.WriteTransport:
+        """Return the transport to write to. Fault injection overrides this to limit the rate."""
+        return transport
+
+    def _buffered_bytes(self) -> int:
+        return 0 if self._transport is None else self._transport.get_write_buffer_size()
+
+    def _fail(self, error: str) -> None:
+        if not self.answer.done():
+            self.answer.set_result(error)
+        self._link.on_connection_lost(self, error)
+        self.abort()
+
+
+def _abort_all(connections: Iterable[OutboundConnection]) -> None:
+    for connection in connections:
+        connection.abort()

@@ -1,0 +1,226 @@
+"""`python -m node_runtime links`: runs the relay between custom nodes, and answers admin requests on their behalf.
+
+A custom node has no admin socket. This process has one for all of them, and each request names its `node`. The process applies
+faults to that node's links, and asks the node for its status as a client would. With PROBE=0 it sends nothing to the nodes'
+client ports, because a node that speaks the text protocol would write the request into the file, and may accept only one
+connection.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import sys
+from asyncio import StreamReader, StreamReaderProtocol
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any
+
+from node_runtime.clock import Clock, steady_ticks
+from node_runtime.errors import NodeError
+from node_runtime.log_writer import LogWriter
+from node_runtime.net.admin import MAX_LINE, bind_sockets, remove_socket
+from node_runtime.net.faults.rules import LOCAL_KINDS, FaultController
+from node_runtime.net.faults.store import FAULTS_FILE, load_faults, save_faults
+from node_runtime.net.listener import Listener
+from node_runtime.protocol.client_lines import hello_request
+from node_runtime.protocol.config import Address, LinksConfig
+from node_runtime.protocol.messages import NodeId
+from node_runtime.protocol.text_lines import COMMITTED, SLEEP
+from node_runtime.protocol.votelog import encode
+from node_runtime.relay.proxy import Relay, is_in_socket_table, is_listening
+from node_runtime.shutdown import watch_for_shutdown
+from node_runtime.supervisor.bounded_log import bound_logs_in_background
+
+ANSWER_S = 1.0  # how long a node may take to answer
+STDOUT = 1
+TICK_S = 0.005  # between checks for expired faults
+SPEAKS_TEXT = "it speaks the text protocol: start over with `votesync up --fresh --node-protocol text`"
+NO_ACCESS = "votesync cannot disturb the clock, the disks or the clients of a node that is not its own."
+
+
+def main(env: Mapping[str, str]) -> int:
+    """Run the links until SIGTERM or SIGINT."""
+    try:
+        bound_logs_in_background(env)
+        asyncio.run(_serve(LinksConfig.from_env(env), probes=env.get("PROBE") != "0"))
+    except (NodeError, OSError) as error:
+        sys.stderr.write(f"votesync links: {error}\n")
+        return error.exit_code if isinstance(error, NodeError) else 4
+    return 0
+
+
+async def _serve(config: LinksConfig, *, probes: bool) -> None:
+    ended = watch_for_shutdown()
+    log = LogWriter(STDOUT)
+    handler = AdminHandler(config, Relay(config.peers, config.links), log.write, probes=probes)
+    server = Listener(lambda: StreamReaderProtocol(StreamReader(MAX_LINE), handler.serve), bind_sockets(config.data_dir))
+    handler.start()
+    try:
+        await ended
+    finally:
+        server.close()
+        remove_socket(config.data_dir)
+        await handler.relay.close()
+        log.close()
+
+
+class AdminHandler:
+    """Answers admin requests about custom nodes, and logs their faults as votesync's own nodes do."""
+
+    def __init__(self, config: LinksConfig, relay: Relay, log: Callable[[bytes], object], *, probes: bool = True) -> None:
+        self._probes = probes
+        self.relay = relay
+        self._log = log
+        self._clock = Clock()
+        self._nodes = config.nodes
+        self._controllers = {
+            node: FaultController(relay.faults[node], config.nodes, allowed=config.faults_allowed, on_change=lambda _: None)
+            for node in config.nodes
+        }
+        self._fault_files = {node: f"{config.data_dir}/{FAULTS_FILE}_{node}" for node in config.nodes}
+        for node, controller in self._controllers.items():
+            controller.restore(load_faults(self._fault_files[node], steady_ticks()), steady_ticks())
+        self._ready = set[NodeId]()  # nodes that have answered a client
+        self._without_status = dict[NodeId, int]()  # node -> its count of starts when it failed to answer `status`
+        self._text_nodes = set[NodeId]()  # nodes that have answered a JSON request in the text protocol
+        self._is_ticking = False
+
+    def start(self) -> None:
+        """Open the links."""
+        self.relay.start()
+        self._start_ticking()
+
+    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Serve one connection to the admin socket, until it sends a line that is not valid JSON."""
+        with contextlib.suppress(OSError, ValueError), contextlib.closing(writer):
+            while line := await reader.readline():
+                reply = await self.answer(json.loads(line))
+                writer.write(json.dumps(reply).encode() + b"\n")
+                await writer.drain()
+
+    async def answer(self, request: Any) -> dict[str, Any]:
+        """Return the reply to one request."""
+        if not isinstance(request, dict):
+            return {"ok": False, "error": "not a JSON object"}
+        op = request.get("op")
+        node = request.pop("node", None)
+        if op == "health" and node is None:
+            return await self._health()
+        if op == "open":
+            return {"ok": True, "nodes": await self.relay.wait_for_open_links()}
+        if op == "traffic":
+            links = [
+                {"from": source, "to": target, "messages": traffic.messages, "bytes": traffic.bytes}
+                for (source, target), traffic in sorted(self.relay.traffic.items())
+            ]
+            return {"ok": True, "links": links}
+        if node not in self._nodes:
+            return {"ok": False, "error": f"node is {node!r}. It must be an id from 0 to {len(self._nodes) - 1}."}
+        if op in ("fault", "faults", "heal"):
+            return self._handle_fault_request(node, request)
+        status = await self._status(node)
+        faults = self._controllers[node].handle({"op": "faults"}, steady_ticks())["faults"]
+        is_ok = status["healthy"] if op == "health" else True
+        return {"ok": is_ok, **status, "faults": faults, "sent": self.relay.messages_sent_by(node)}
+
+    def _handle_fault_request(self, node: NodeId, request: dict[str, Any]) -> dict[str, Any]:
+        if request.get("kind") in LOCAL_KINDS:
+            return {"ok": False, "error": NO_ACCESS}
+        reply = self._controllers[node].handle(request, steady_ticks())
+        if reply.get("applied"):
+            self._log_event(node, "fault", fault=reply["fault"]["kind"], detail=reply["fault"])
+        self._log_healed(node, reply.get("healed", ()))
+        if reply.get("applied") or reply.get("healed"):
+            save_faults(self._fault_files[node], self._controllers[node].requests(steady_ticks()), steady_ticks())
+        self.relay.resume_streams()
+        self._start_ticking()
+        return reply
+
+    def _start_ticking(self) -> None:
+        if not self._is_ticking:
+            self._is_ticking = True
+            self.relay.spawn(self._tick())
+
+    async def _tick(self) -> None:
+        """Remove faults as they expire, until none is active."""
+        while any(faults.active for faults in self.relay.faults.values()):
+            await asyncio.sleep(TICK_S)
+            ended = {node: controller.poll(steady_ticks()) for node, controller in self._controllers.items()}
+            if any(ended.values()):
+                self.relay.resume_streams()
+            for node, rules in ended.items():
+                self._log_healed(node, rules)
+        self._is_ticking = False
+
+    def _log_healed(self, node: NodeId, rules: Iterable[Mapping[str, Any]]) -> None:
+        for rule in rules:
+            self._log_event(node, "heal", fault=rule["kind"])
+
+    def _log_event(self, node: NodeId, event: str, **fields: object) -> None:
+        """Add an event of a node to the vote log (docs/reference/vote-log.md). Its term is unknown."""
+        self._log(encode({"ts": round(self._clock.wall(), 6), "mono": steady_ticks(), "node": node, "event": event, **fields}))
+
+    async def _health(self) -> dict[str, Any]:
+        """Report healthy once every node has answered a client, which means that the clients may start."""
+        for node in self._nodes.keys() - self._ready:
+            if (await self._status(node))["healthy"]:
+                self._ready.add(node)
+        not_ready = sorted(self._nodes.keys() - self._ready)
+        if not_ready:
+            return {"ok": False, "healthy": False, "why": f"no answer from node {not_ready[0]} yet"}
+        return {"ok": True, "healthy": True, "why": ""}
+
+    async def _status(self, node: NodeId) -> dict[str, Any]:
+        """Return a node's own status, with `healthy` and `why` added.
+
+        Many nodes do not implement `status`. They count as healthy if they answer `hello`.
+        """
+        if not self._probes:
+            return await self._passive_status(node)
+        address = self._nodes[node]
+        starts = self.relay.starts[node]
+        reported: dict[str, Any] = {}
+        if self._without_status.get(node) != starts and node not in self._text_nodes:
+            reply = await query_node(address, b'{"op":"status"}\n')
+            if reply.get("error") == SPEAKS_TEXT:
+                self._text_nodes.add(node)
+            if reply.get("ok") is True:
+                reported = {name: value for name, value in reply.items() if name != "ok"}
+            if not reported and starts:
+                self._without_status[node] = starts
+        if node in self._text_nodes:
+            return {"healthy": False, "why": SPEAKS_TEXT}
+        if "healthy" in reported:
+            return {"why": "", **reported}
+        reply = await query_node(address, hello_request("votesync"))
+        if isinstance(reply.get("last_seq"), int):
+            return {**reported, "healthy": True, "why": ""}
+        why = reply.get("error") or f"hello was answered with {json.dumps(reply)[:200]}"
+        return {**reported, "healthy": False, "why": str(why)}
+
+    async def _passive_status(self, node: NodeId) -> dict[str, Any]:
+        """Report a node healthy once it listens for clients, or immediately if that cannot be checked without connecting."""
+        address = self._nodes[node]
+        if node in self._ready or not is_in_socket_table(address) or await is_listening(address):
+            return {"healthy": True, "why": ""}
+        return {"healthy": False, "why": f"it does not listen on PORT ({address.port}) yet"}
+
+
+async def query_node(address: Address, request: bytes) -> dict[str, Any]:
+    """Send a request to a node's client port. Return its reply, or an object with `error` if there is no valid one."""
+    try:
+        async with asyncio.timeout(ANSWER_S):
+            reader, writer = await asyncio.open_connection(address.host, address.port)
+            with contextlib.closing(writer):
+                writer.write(request)
+                start = await reader.read(len(SLEEP))
+                if start in (COMMITTED[: len(SLEEP)], SLEEP):
+                    return {"error": SPEAKS_TEXT}
+                line = start if start.endswith(b"\n") else start + await reader.readline()
+                reply = json.loads(line or b"null")
+    except (OSError, TimeoutError, ValueError) as error:
+        return {"error": f"no answer to clients yet: {error or type(error).__name__}"}
+    if not isinstance(reply, dict):
+        return {"error": "its reply to a client is not a JSON object"}
+    return reply

@@ -1,0 +1,184 @@
+"""After the faults: wait until the cluster has recovered, gather the evidence, and merge it with the faults into a timeline."""
+
+from __future__ import annotations
+
+import bisect
+import json
+import time
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from node_runtime.client.history import now_mono, read_events
+from votesync_cli.chaos.results import Counts, Outcome, TimelineRow
+from votesync_cli.deploy.readiness import unmet_conditions
+from votesync_cli.engines.base import Engine, NodeStatus
+from votesync_cli.engines.node_status import query_node_statuses
+from votesync_cli.engines.polling import query_in_parallel, wait_until
+from votesync_cli.project import project_files
+from votesync_cli.project.services import ComposeProject
+from votesync_cli.verify.verdict import Report, Status
+from votesync_cli.votelog.events import Event, Leader, LogReader, Start, Timeout
+from votesync_cli.votelog.recording import clock_offset
+from votesync_cli.votelog.wording import describe_event
+
+_TIMELINE_EVENTS = frozenset({"start", "stop", "leader", "step_down", "timeout", "repair", "restored", "fault", "heal"})
+_COMMON_FIELDS = frozenset({"ts", "mono", "node", "event"})
+
+
+@dataclass(slots=True)
+class ClientTraffic:
+    """The clients' histories since a certain moment; `offsets` are their sizes at that moment."""
+
+    directory: Path
+    offsets: dict[Path, int]
+
+    @classmethod
+    def begin(cls, project: ComposeProject) -> ClientTraffic:
+        """Return the traffic from now on."""
+        directory = project.shared_dir / project_files.HISTORY_DIR
+        return cls(directory, {path: path.stat().st_size for path in directory.glob("[!.]*.jsonl")})
+
+    def events(self) -> Iterator[Mapping[str, Any]]:
+        """Yield the events since that moment. `mono` is on the clock of this machine, wherever the client ran."""
+        local_zero = int(time.time() * 1e6) - now_mono()
+        for path in sorted(self.directory.glob("[!.]*.jsonl")):
+            with path.open("rb") as stream:
+                shift = _clock_shift(next(read_events(stream), {}), local_zero)
+                stream.seek(self.offsets.get(path, 0))
+                for event in read_events(stream):
+                    if event.get("event") == "begin":
+                        shift = _clock_shift(event, local_zero)
+                    if shift:
+                        event["mono"] += shift
+                    yield event
+
+    def is_waiting(self) -> bool:
+        """Return True if a message was sent but not acknowledged yet."""
+        last_sent: dict[object, int] = {}  # by session
+        last_acked: dict[object, int] = {}
+        for event in self.events():
+            session = event.get("session")
+            seq = event.get("seq")
+            if not isinstance(seq, int):
+                continue
+            if event.get("event") == "invoke":
+                last_sent[session] = max(seq, last_sent.get(session, 0))
+            elif event.get("event") == "ok":
+                last_acked[session] = max(seq, last_acked.get(session, 0))
+        return any(seq > last_acked.get(session, 0) for session, seq in last_sent.items())
+
+
+def _clock_shift(begin: Mapping[str, Any], local_zero: int) -> int:
+    """Return the microseconds to add to a client's monotonic times, to get those of a clock with this Unix zero."""
+    match begin:
+        case {"ts": int(ts) | float(ts), "mono": int(mono)}:
+            return clock_offset(int(ts * 1e6) - mono, local_zero)
+    return 0
+
+
+def wait_for_recovery(engine: Engine, project: ComposeProject, traffic: ClientTraffic, limit: float) -> list[str]:
+    """Wait until all nodes are healthy and write again, then stop the clients and wait until the nodes agree.
+
+    Return what did not happen within `limit` seconds, as sentences. Each breaks the promise that a minority may fail.
+    """
+    deadline = time.monotonic() + limit
+    statuses = partial(query_node_statuses, engine, project, 2.0)
+
+    def file_size() -> int:
+        engine.fetch_files(project)
+        return project.output.stat().st_size
+
+    failures = []
+    running = {
+        service.service for service in engine.observe(project) if service.role == "client" and service.state == "running"
+    }
+    if not wait_until(lambda: not unmet_conditions(statuses()), limit):
+        missing = ", ".join(map(str, unmet_conditions(statuses())))
+        failures.append(
+            f"the cluster did not recover within {limit:g} s after the faults were healed: still waiting for {missing}"
+        )
+    else:
+        size = file_size()
+        if running and not wait_until(lambda: file_size() > size or not traffic.is_waiting(), deadline - time.monotonic()):
+            failures.append(f"no progress for {limit:g} s after the faults were healed: nothing was written")
+    _, errors = query_in_parallel(sorted(running), lambda name: engine.stop(project, name, 10.0))
+    failures += [f"{name} could not be stopped: {error.message}" for name, error in errors.items()]
+
+    def have_converged() -> bool:
+        answers = [node.status for node in statuses() if node.status]
+        if project.links is not None and not any("written" in status for status in answers):
+            return len(answers) == len(project.nodes)  # custom nodes need not report their progress
+        positions = {(status["decided"], status["written"], status["queue"]) for status in answers}
+        return len(answers) == len(project.nodes) and positions == {(answers[0]["decided"], file_size(), 0)}
+
+    if not wait_until(have_converged, deadline + limit - time.monotonic()):
+        failures.append(
+            f"the nodes did not converge on the same round and file size with empty queues ({describe_progress(statuses())})"
+        )
+    return failures
+
+
+def describe_progress(nodes: Sequence[NodeStatus]) -> str:
+    """Describe the progress of each node."""
+    progress = "round {decided}, byte {written}, queue {queue}"
+    return "; ".join(f"{node.service}: {progress.format_map(node.status) if node.status else 'no answer'}" for node in nodes)
+
+
+def count_activity(traffic: ClientTraffic, outcomes: Sequence[Outcome], logs: Sequence[Event]) -> Counts:
+    """Count the messages, the faults under load, the elections, the turns that timed out and the restarts."""
+    acked = 0
+    sent = []
+    for event in traffic.events():
+        if event.get("event") == "ok":
+            acked += 1
+        elif event.get("event") in ("invoke", "resend") and isinstance(mono := event.get("mono"), int):
+            sent.append(mono)
+    sent.sort()
+    injected = [outcome.mono for outcome in outcomes if not outcome.skipped]
+    under_load = sum(1 for begun, ended in injected if bisect.bisect_left(sent, begun) < bisect.bisect_right(sent, ended))
+    return Counts(
+        under_load=under_load,
+        acked=acked,
+        invoked=len(sent),
+        leader_changes=sum(1 for event in logs if isinstance(event, Leader)),
+        turns_taken_over=sum(1 for event in logs if isinstance(event, Timeout)),
+        restarts=sum(1 for event in logs if isinstance(event, Start)),
+    )
+
+
+def vote_events(lines: Iterable[bytes], since: float) -> list[tuple[Event, str]]:
+    """Return the nodes' events since a Unix time, each with its line. Their times are corrected for skewed clocks."""
+    reader = LogReader()
+    events = ((reader.read(line), line) for line in lines)
+    return [(event, line.decode()) for event, line in events if event is not None and event.ts >= since]
+
+
+def timeline_rows(
+    outcomes: Sequence[Outcome], logs: Sequence[Event], votes: Sequence[Mapping[str, Any]]
+) -> Iterator[TimelineRow]:
+    """Yield rows for the faults, the notable events of the vote logs, and the votes behind the counterexamples."""
+    for outcome in outcomes:
+        if not outcome.skipped:
+            yield TimelineRow(outcome.begun, "chaos", f"{outcome.fault} starts at {', '.join(map(str, outcome.nodes))}")
+            yield TimelineRow(outcome.ended, "chaos", f"{outcome.fault} ends")
+    for event in logs:
+        if event.kind in _TIMELINE_EVENTS:
+            yield TimelineRow(event.ts, f"node {event.node}", f"{describe_event(event)} (term {event.term})")
+    for vote in votes:
+        if isinstance(ts := vote.get("ts"), int | float):
+            details = {name: value for name, value in vote.items() if name not in _COMMON_FIELDS}
+            yield TimelineRow(float(ts), f"node {vote.get('node')}", f"!! {vote['event']} {json.dumps(details)[:160]}")
+
+
+def counterexample_votes(report: Report) -> list[Mapping[str, Any]]:
+    """Return the vote-log events of the counterexamples."""
+    counterexamples = [verdict.counterexample for verdict in report.failed if verdict.counterexample is not None]
+    return [vote for counterexample in counterexamples for vote in counterexample.votes]
+
+
+def rules_without_evidence(report: Report) -> list[str]:
+    """Return the rules without any evidence. Partial evidence is normal: a killed node loses its last log lines."""
+    return [verdict.rule for verdict in report.verdicts if verdict.status is Status.NOT_CHECKED and not verdict.detail]

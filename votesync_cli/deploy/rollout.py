@@ -1,0 +1,160 @@
+"""Executes the steps of a plan, waits until the cluster is ready, and rolls back after a failure."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+
+from votesync_cli.deploy.membership import transfer_leadership
+from votesync_cli.deploy.plan import Operation, plan_rollback
+from votesync_cli.deploy.readiness import unmet_conditions, unrepairable_nodes
+from votesync_cli.engines.base import EXITED_STATES, Engine, NodeStatus, ServiceState
+from votesync_cli.engines.context import last_lines
+from votesync_cli.engines.node_status import query_node_statuses
+from votesync_cli.engines.polling import poll_for
+from votesync_cli.errors import RECOVER_HINT, CheckFailed, CommandFailed, EnvironmentFault, TimedOut, VotesyncError
+from votesync_cli.progress import print_progress
+from votesync_cli.project.services import ComposeProject
+from votesync_cli.result import plural
+
+_ENVIRONMENT_EXIT_CODE = EnvironmentFault.exit_code  # a node exits with this code too: a full disk, a port in use
+
+
+@dataclass(slots=True)
+class Rollout:
+    """One run of `up` on an engine. `done` lists the steps executed so far; `deadline` is on the monotonic clock.
+
+    `before_removal` is called with the name of each node that is about to be removed. `is_upgrade` is True if the nodes get
+    another version, but no setting that would keep new nodes from talking to old ones.
+    """
+
+    engine: Engine
+    project: ComposeProject
+    deadline: float
+    done: list[Operation] = field(default_factory=list)
+    before_removal: Callable[[str], None] = lambda _: None
+    is_upgrade: bool = False
+
+    def execute(self, steps: Sequence[Operation]) -> None:
+        """Execute these steps in order.
+
+        Raises: VotesyncError.
+        """
+        for step in steps:
+            if time.monotonic() > self.deadline:
+                raise TimedOut(f"Timed out before starting {step.service}.", "Allow more time with --timeout.")
+            if step.kind != "nothing":
+                print_progress(step.progress_line)
+                if step.role == "node" and step.kind in {"remove", "recreate"}:
+                    if self.project.links is None:
+                        transfer_leadership(self.engine, self.project, step.service)
+                    self.before_removal(step.service)
+                self._execute_step(step)
+
+    def _execute_step(self, step: Operation) -> None:
+        engine = self.engine
+        project = self.project
+        name = step.service
+        if step.kind in {"remove", "recreate"}:
+            engine.remove(project, name)
+        match step.kind:
+            case "create" | "recreate":
+                self.done.append(step)  # recorded first, because a failed create can leave something to remove
+                engine.create(project, project.service(name))
+                return
+            case "start":
+                engine.start(project, name)
+            case "unpause":
+                self._unpause(name)
+            case "stop":
+                engine.stop(project, name, 2.0)
+            case "pause":
+                engine.pause(project, name)
+        self.done.append(step)
+
+    def _unpause(self, name: str) -> None:
+        """Resume a service, unless another process has done so since the plan was made.
+
+        Raises: VotesyncError.
+        """
+        try:
+            self.engine.unpause(self.project, name)
+        except CommandFailed:
+            if not any((service.service, service.state) == (name, "running") for service in self.engine.observe(self.project)):
+                raise
+
+    def wait_until_ready(self) -> Sequence[NodeStatus]:
+        """Wait until the cluster is ready, and return the last status of its nodes.
+
+        Raises: CommandFailed if a node exited, CheckFailed if a majority lost part of their journals, TimedOut.
+        """
+        progress = ""
+        for _ in poll_for(self.deadline - time.monotonic()):
+            nodes = query_node_statuses(self.engine, self.project, 5.0)
+            if not (unmet := unmet_conditions(nodes)):
+                return nodes
+            self.check_alive("node")
+            if damaged := unrepairable_nodes(nodes):
+                raise CheckFailed(
+                    f"The journals of {', '.join(damaged)} are incomplete, which takes a majority of others to repair."
+                    " Perhaps they were copied while the nodes were writing (a backup, `git stash`).",
+                    "Restore a copy that was made while all nodes were paused or stopped (docs/guides/backup.md), continue with"
+                    " what is left (`votesync recover`), or start over (`votesync up --fresh`). Neither deletes anything.",
+                )
+            if progress != str(unmet[0]):
+                progress = str(unmet[0])
+                print_progress(f"Waiting for {progress} …")
+        reason = f" ({unmet[0].reason.rstrip('.')})" if unmet[0].condition == "answer" else ""
+        hint = "Allow more time with --timeout, or run `votesync up --no-wait` and see `votesync status`."
+        if all(node.get("leader") is None for node in nodes):
+            hint += f" {RECOVER_HINT}"
+        raise TimedOut(f"The cluster is not ready: timed out waiting for {progress}{reason}.", hint)
+
+    def check_alive(self, role: str) -> None:
+        """For the role "client", check that no client has failed. For "node", check that no other service has exited.
+
+        Raises: CommandFailed, EnvironmentFault.
+        """
+        checks_clients = role == "client"
+        wanted = {service.name for service in self.project.services if (service.role == "client") == checks_clients}
+        for service in self.engine.observe(self.project):
+            if service.service not in wanted or service.state not in EXITED_STATES:
+                continue
+            if checks_clients and not service.exit_code:
+                continue  # it has finished its work
+            raise self._exit_error(service)
+
+    def _exit_error(self, service: ServiceState) -> VotesyncError:
+        if service.oom_killed:
+            return EnvironmentFault(
+                f"{service.service} was killed: out of memory.",
+                "Raise its `mem_limit` in the compose file, or free some memory, and run `votesync up` again.",
+            )
+        if service.problem:
+            return EnvironmentFault(f"{service.service} cannot start: {service.problem}", "Then run `votesync up` again.")
+        lines = last_lines(self.engine, self.project, service.service)
+        excerpt = "".join(f"\n  {service.service} | {line}" for line in lines) or " (none)"
+        code = "" if service.exit_code is None else f" with exit code {service.exit_code}"
+        is_environment = service.exit_code == _ENVIRONMENT_EXIT_CODE
+        error_class = EnvironmentFault if is_environment else CommandFailed
+        return error_class(
+            f"{service.service} exited{code}. Its last lines:{excerpt}",
+            "Fix the cause and run `votesync up` again; `votesync doctor` checks this machine.",
+        )
+
+    def roll_back(self, *, is_new_project: bool) -> None:
+        """Undo this run in reverse order. With `is_new_project`, nothing existed before, so the network is removed too."""
+        steps = plan_rollback(self.done)
+        if steps:
+            print_progress(f"Rolling back {plural(len(steps), 'service')} (--no-rollback keeps them)")
+        actions: list[Callable[[], object]] = [partial(self._execute_step, step) for step in steps]
+        if is_new_project:
+            actions.append(partial(self.engine.teardown, self.project))
+        for action in actions:
+            try:
+                action()
+            except VotesyncError as error:  # continue with the remaining steps
+                print_progress(f"Rollback: {error.message} {error.hint}")
+        self.done = []

@@ -1,0 +1,170 @@
+"""`votesync grade`: check the contract, play the scenarios on clusters of a custom node, and print the score card."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import tempfile
+import threading
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from itertools import count
+from pathlib import Path
+from typing import Annotated, Literal, NamedTuple
+
+import typer
+
+from votesync_cli import completions
+from votesync_cli.engines.context import compose_sources
+from votesync_cli.errors import Inconclusive, check_range
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.lab.grade.card import CONTRACT, ScenarioResult, ScoreCard
+from votesync_cli.lab.grade.contract import ContractResult, check_contract
+from votesync_cli.lab.grade.judge import Grade, PromiseGrade
+from votesync_cli.lab.grade.play import play_scenario
+from votesync_cli.lab.grade.promises import PROMISES
+from votesync_cli.lab.grade.run_store import RunStore
+from votesync_cli.lab.grade.scenarios import SCENARIOS, scenarios_up_to
+from votesync_cli.lab.grade.setup import DEFAULT_NODES, DEFAULT_TIMEOUT, GradeSetup
+from votesync_cli.options import check_known, parse_timeout
+from votesync_cli.progress import print_progress
+from votesync_cli.project.project_files import write_file
+from votesync_cli.project.spec import MAX_CUSTOM_NODES
+from votesync_cli.runs.locate import find_runs_directory
+
+MIN_NODES = 3  # fewer have no minority that may fail
+MAX_REPEAT = 1000
+
+CommandArgument = Annotated[
+    list[str] | None,
+    typer.Argument(
+        metavar="[COMMAND]", help="Command that starts your node, in quotes if it has options; default: votesync's own node."
+    ),
+]
+LevelOption = Annotated[
+    Literal["calm", "rough", "cruel"] | None,
+    typer.Option(help="Play scenarios up to this level: no failures (calm), one node fails (rough), or worse (cruel)."),
+]
+ScenarioOption = Annotated[
+    str | None,
+    typer.Option(metavar="NAME", help="Play only this scenario.", autocompletion=completions.from_choices(*SCENARIOS)),
+]
+SeedOption = Annotated[int | None, typer.Option(metavar="N", min=1, help="Play only this variant of each scenario.")]
+NodesOption = Annotated[
+    int, typer.Option("--nodes", "-N", metavar="N", help=f"Number of nodes, {MIN_NODES} to {MAX_CUSTOM_NODES}.")
+]
+TimeoutOption = Annotated[
+    float,
+    typer.Option(
+        metavar="SECONDS", parser=parse_timeout, help="How long clients wait for an answer, and how long partitions last."
+    ),
+]
+RepeatOption = Annotated[int, typer.Option(metavar="N", help="Play each run N times, to find bugs that show only rarely.")]
+JunitOption = Annotated[Path | None, typer.Option("--junit", metavar="FILE", help="Also write the grades as JUnit XML.")]
+
+
+class PlannedRun(NamedTuple):
+    """A scenario with one of its seeds."""
+
+    scenario: str
+    seed: int
+
+
+def grade(
+    common: GlobalOptions,
+    node: CommandArgument = None,
+    only: LevelOption = None,
+    scenario: ScenarioOption = None,
+    seed: SeedOption = None,
+    nodes: NodesOption = DEFAULT_NODES,
+    timeout: TimeoutOption = DEFAULT_TIMEOUT,
+    repeat: RepeatOption = 1,
+    junit: JunitOption = None,
+) -> ScoreCard:
+    """Grade a node: check the contract, play increasingly hard scenarios, and show which promises it keeps or breaks.
+
+    Each run is a new cluster of local processes (containers on Windows, or with --engine docker). The smallest run that
+    breaks a promise is recorded: see `votesync runs`. The exit code is 1 if a promise or the contract is broken.
+
+    Examples:
+      votesync grade python my_node.py --only calm    the easiest scenarios
+      votesync grade python my_node.py                all, in about four minutes
+      votesync grade python my_node.py --nodes 5 --timeout 30
+      votesync grade python my_node.py --scenario twins --repeat 100
+    """
+    names = [scenario] if scenario is not None else list(scenarios_up_to(only))
+    check_known("scenario", names, SCENARIOS)
+    check_range("--nodes", nodes, MIN_NODES, MAX_CUSTOM_NODES)
+    check_range("--timeout", timeout, 1, 3600)
+    check_range("--repeat", repeat, 1, MAX_REPEAT)
+    command = node[0] if node and len(node) == 1 else shlex.join(node or ())
+    setup = GradeSetup(command or None, common.engine, nodes, timeout, repeat)
+    runs_directory = find_runs_directory(compose_sources(common))
+    with tempfile.TemporaryDirectory(prefix="votesync-grade-") as scratch:
+        runs = RunStore(Path(scratch))
+        card = runs.keep(_grade(setup, names, seed, runs), runs_directory)
+    if junit is not None:
+        write_file(junit, card.to_junit())
+    return card
+
+
+def _grade(setup: GradeSetup, names: Sequence[str], seed: int | None, runs: RunStore) -> ScoreCard:
+    checked = ContractResult(setup)
+    if setup.command is not None:
+        print_progress("Checking the contract …")
+        checked = check_contract(setup, runs)
+    breaches = tuple(breach.story for breach in checked.breaches)
+    if not checked.can_play:
+        return ScoreCard(checked.setup, (_contract_failure_as_run(checked),), breaches)
+    for breach in breaches:
+        print_progress(f"The contract is not kept: {breach.what}.")
+    plan = plan_runs(checked.setup, names, seed)
+    if not plan:
+        raise Inconclusive(f"The text protocol cannot express the scenario {names[0]}.", "Choose another one with --scenario.")
+    return ScoreCard(checked.setup, play_all(checked.setup, plan, runs), breaches, checked.notes)
+
+
+def _contract_failure_as_run(checked: ContractResult) -> ScenarioResult:
+    """Return a failed contract check as a run, so that programs find the promise that it broke."""
+    broken = {breach.promise: PromiseGrade(breach.promise, Grade.BROKEN, breach.story) for breach in checked.breaches}
+    findings = tuple(broken.get(promise, PromiseGrade(promise, Grade.NOT_EXERCISED)) for promise in PROMISES)
+    return ScenarioResult(CONTRACT, 1, findings, messages=checked.messages, run=checked.run)
+
+
+def plan_runs(setup: GradeSetup, names: Sequence[str], seed: int | None) -> list[PlannedRun]:
+    """Return the runs in the order in which they start: every scenario once, before any is played again."""
+    playable = [name for name in names if SCENARIOS[name].is_playable(setup)]
+    runs: list[PlannedRun] = []
+    for name in playable:
+        seeds = [seed] if seed else SCENARIOS[name].seeds_for(setup)
+        runs += [PlannedRun(name, number) for number in seeds]
+    return sorted(runs, key=lambda run: run.seed) * setup.repeat
+
+
+def play_all(setup: GradeSetup, plan: Sequence[PlannedRun], runs: RunStore) -> tuple[ScenarioResult, ...]:
+    """Play the runs, as many at a time as there are processors. Progress goes to stderr.
+
+    Raises: VotesyncError.
+    """
+    stop = threading.Event()
+    numbers = count(1)
+    stuck: set[str] = set()
+
+    def play(run: PlannedRun) -> ScenarioResult | None:
+        if stop.is_set() or run.scenario in stuck:  # another seed would wait just as long and show the same
+            next(numbers)
+            return None
+        played = play_scenario(setup, run.scenario, run.seed, stop, runs)
+        if played.is_stuck:
+            stuck.add(run.scenario)
+        outcome = f"breaks {', '.join(played.broken)}" if played.broken else "ok"
+        if not stop.is_set():
+            print_progress(f"{next(numbers):>3} of {len(plan)}  {run.scenario}, seed {run.seed}: {outcome}")
+        return played
+
+    with ThreadPoolExecutor(os.cpu_count() or 1) as pool:
+        try:
+            results = [played for played in pool.map(play, plan) if played is not None]
+        finally:
+            stop.set()
+    return tuple(sorted(results, key=lambda played: (list(SCENARIOS).index(played.scenario), played.seed)))

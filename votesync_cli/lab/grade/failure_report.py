@@ -1,0 +1,174 @@
+"""Describes a counterexample: what was sent, answered and expected, what the file contains, and what the nodes printed."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from node_runtime.protocol.block_parser import BODY_START
+from node_runtime.protocol.blocks import parse_body
+from votesync_cli.jsonlines import parse_json_object
+from votesync_cli.lab.grade.trial import Trial, TrialMessage
+from votesync_cli.verify.verdict import Place
+from votesync_cli.votelog.node_output import QuotedLine, describe_failure, quote_output
+from votesync_cli.votelog.sections import Overlap
+
+TEXT_LENGTH = 40  # characters of a message that are shown
+LINE_LENGTH = 160  # and of a line of the file
+MAX_SENT = 4
+MAX_REPLIES = 2
+
+
+@dataclass(frozen=True, slots=True)
+class FailureReport:
+    """A counterexample: `what` is wrong, the labeled `lines` that show it, and a `hint` at the solution.
+
+    `moment` is when it went wrong, and `subject` the line or message to ask `votesync explain` about.
+    """
+
+    what: str
+    lines: tuple[QuotedLine, ...] = ()
+    hint: str = ""
+    moment: int | None = None
+    subject: str = ""
+
+    def to_json(self) -> dict[str, Any]:
+        """Return it as an object for `--json`."""
+        hint = {"hint": self.hint} if self.hint else {}
+        return {"what": self.what, "lines": [{"kind": kind, "text": text} for kind, text in self.lines], **hint}
+
+
+class _Step(NamedTuple):
+    moment: int
+    kind: str
+    text: str
+
+
+def describe_violation(
+    trial: Trial,
+    what: str,
+    messages: Sequence[TrialMessage],
+    places: Iterable[Place] = (),
+    *,
+    expected: str,
+    until: int | None = None,
+) -> FailureReport:
+    """Describe what happened to these messages in order of time, and quote their blocks and `places` from the file."""
+    steps = [step for message in messages for step in _steps_of(message)]
+    start = min((step.moment for step in steps), default=0)
+    end = until or max((step.moment for step in steps), default=2**63)
+    in_file = [place for place in trial.blocks if any(_is_about(place, message) for message in messages)]
+    missing = [message for message in messages if not any(_is_about(place, message) for place in in_file)]
+    shown = sorted({*in_file, *(place for place in places if not place.source)}, key=lambda place: place.line)
+    nodes = [node for message in messages for _, node in message.attempts]
+    lines = (
+        *_timed_lines(trial, [*steps, *_fault_steps(trial, start, end)]),
+        *_numbered_lines(shown),
+        *(("file", f"no block for message {message.seq} of client {message.session}") for message in missing),
+        ("expected", expected),
+        *quote_output(trial.outputs, nodes or trial.outputs),
+    )
+    subjects = [f"{message.session}:{message.seq}" for message in messages if message.sent]
+    subjects += [str(place.line) for place in shown if place in trial.blocks]
+    moment = max((message.answered or message.sent[-1][0] for message in messages if message.sent), default=None)
+    return FailureReport(_with_failure(trial, what, nodes), lines, "", moment, next(iter(subjects), ""))
+
+
+def describe_overlap(trial: Trial, overlap: Overlap, count: int) -> FailureReport:
+    """Describe how two nodes were in the critical section at once. It happened `count` times in all."""
+    steps = []
+    for section in overlap:
+        steps.append(_Step(section.start, "enter", f"node {section.node}"))
+        if section.has_left:
+            steps.append(_Step(section.end, "leave", f"node {section.node}"))
+    moment = overlap.intruder.start
+    nodes = [section.node for section in overlap]
+    lines = (
+        *_timed_lines(trial, [*steps, *_fault_steps(trial, overlap.holder.start, moment)], digits=6),
+        ("expected", f"node {overlap.holder.node} leaves before node {overlap.intruder.node} enters"),
+        *quote_output(trial.outputs, nodes),
+    )
+    what = overlap.text
+    if count != 1:
+        what += f" (the first of {count:,} overlaps)"
+    waiting = (message for message in trial.messages if _is_waiting_at(message, overlap.intruder.node, moment))
+    subject = next((f"{message.session}:{message.seq}" for message in waiting), "")
+    return FailureReport(_with_failure(trial, what, nodes), lines, "", moment, subject)
+
+
+def _is_waiting_at(message: TrialMessage, node: int, moment: int) -> bool:
+    was_sent = any(when <= moment and asked == node for when, asked in message.sent)
+    return was_sent and (message.answered is None or message.answered >= moment)
+
+
+def _with_failure(trial: Trial, what: str, nodes: Sequence[int]) -> str:
+    failure = describe_failure(trial.outputs, nodes)
+    return f"{what}; {failure}" if failure else what
+
+
+def expected_answer(trial: Trial, message: TrialMessage) -> str:
+    """Return the answer that acknowledges a message."""
+    if trial.protocol == "text":
+        return "committed"
+    return json.dumps({"ok": True, "session": message.session, "seq": message.seq}, separators=(",", ":"))
+
+
+def _timed_lines(trial: Trial, steps: Iterable[_Step], digits: int = 2) -> list[QuotedLine]:
+    start = min((*(message.began for message in trial.messages), *(fault.began for fault in trial.faults)), default=0)
+    return [(step.kind, f"{(step.moment - start) / 1e6:.{digits}f} s  {step.text}") for step in sorted(steps)]
+
+
+def _numbered_lines(places: Iterable[Place]) -> Iterator[QuotedLine]:
+    """Yield the lines of these places with their numbers."""
+    for place in places:
+        for number, line in enumerate(place.text.split("\n"), place.line):
+            yield (f"line {number}" if number else "file"), _shorten(line, LINE_LENGTH)
+
+
+def _shorten(text: str, length: int) -> str:
+    return text if len(text) <= length else f"{text[:length]}…"
+
+
+def session_of(place: Place) -> str:
+    """Return the session of a block, or "" if the block is malformed."""
+    body = parse_body(place.text.partition(BODY_START.decode())[2])
+    return body.session if body is not None else ""
+
+
+def messages_at(trial: Trial, places: Iterable[Place]) -> list[TrialMessage]:
+    """Return the messages that these lines of the file or of a history refer to."""
+    involved = list(places)
+    return [message for message in trial.messages if any(_is_about(place, message) for place in involved)]
+
+
+def _is_about(place: Place, message: TrialMessage) -> bool:
+    if place.source:
+        line = parse_json_object(place.text)
+        return (line.get("session"), line.get("seq")) == (message.session, message.seq)
+    return place.text.endswith(message.line)
+
+
+def _steps_of(message: TrialMessage) -> Iterator[_Step]:
+    """Yield the first times that a message was sent, and the answers."""
+    for number, (moment, node) in enumerate(message.sent[:MAX_SENT]):
+        detail = " again" if number else f': "{_shorten(message.text, TEXT_LENGTH)}", time {message.time}'
+        if number == MAX_SENT - 1 and len(message.sent) > MAX_SENT:
+            detail += f" (and {len(message.sent) - MAX_SENT} more times)"
+        yield _Step(moment, "sent", f"client {message.session} to node {node}, message {message.seq}{detail}")
+    for reply in message.replies[:MAX_REPLIES]:
+        yield _Step(reply.moment, "answered", f"node {reply.node}: {reply.text}")
+    for silence in message.silences[:MAX_SENT]:
+        yield _Step(silence.moment, "no answer", f"node {silence.node} {silence.text}")
+    if message.answered is not None:
+        yield _Step(message.answered, "answered", f"node {message.answerer} says that message {message.seq} is in the file")
+
+
+def _fault_steps(trial: Trial, start: int, end: int) -> Iterator[_Step]:
+    """Yield the faults that were active between two moments, or else the last one before them."""
+    active = [fault for fault in trial.faults if fault.is_active(start, end)]
+    for fault in active or [fault for fault in trial.faults if fault.began < start][-1:]:
+        yield _Step(fault.began, "fault", fault.what)
+        if fault.ended is not None and fault.ended <= end:
+            yield _Step(fault.ended, "fault", f"{fault.what}: ended")

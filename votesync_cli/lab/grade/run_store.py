@@ -1,0 +1,76 @@
+"""Keeps the runs that broke a promise, so that `timeline`, `explain` and `live --run` can show them."""
+
+from __future__ import annotations
+
+import shutil
+import tempfile
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from votesync_cli.lab.grade.card import ScenarioResult, ScoreCard
+from votesync_cli.lab.grade.failure_report import FailureReport
+from votesync_cli.lab.grade.promises import RULES
+from votesync_cli.lab.testbed import TemporaryCluster
+from votesync_cli.project import project_files
+from votesync_cli.runs import store
+from votesync_cli.verify.verdict import Report
+
+
+class RunStore:
+    """Holds every failing run in `scratch` until the smallest ones are known. On an error, its methods only print a note."""
+
+    def __init__(self, scratch: Path) -> None:
+        self._scratch = scratch
+
+    def record(self, cluster: TemporaryCluster, report: Report | None, broken: Mapping[str, FailureReport]) -> Path | None:
+        """Remove the cluster, and return the directory of its recorded run, whose verdict includes the `broken` promises."""
+        with store.warn_on_failure("the run is not recorded"):
+            cluster.close(keep=True)
+            run = store.latest_run(cluster.directory / ".votesync" / store.RUNS)
+            if run is not None:
+                store.write_verdict(run, "verify", _verdict_rows(report, broken), store.now())
+                return Path(shutil.move(run.path, tempfile.mkdtemp(dir=self._scratch)))
+        return None
+
+    def keep(self, card: ScoreCard, runs: Path) -> ScoreCard:
+        """Move the runs that the card shows to the directory `runs`, and delete all others."""
+        kept: dict[Path | None, Path] = {}
+        with store.warn_on_failure("the failing runs are not kept"):
+            for source in _paths(row.smallest for row in card.rows if row.broken):
+                project_files.ensure_state_dir(runs.parent)
+                kept[source] = project_files.relative_to_cwd(_move_run(source, runs))
+                store.update_latest_link(runs)
+        return replace(card, played=tuple(replace(played, run=kept.get(played.run)) for played in card.played))
+
+
+def _paths(runs: Iterable[ScenarioResult]) -> list[Path]:
+    return list(dict.fromkeys(played.run for played in runs if played.run is not None))
+
+
+def _move_run(source: Path, runs: Path) -> Path:
+    """Copy a run into `runs` under an unused name, and return its directory. Raises: EnvironmentFault, OSError."""
+    target = store.create_run_directory(runs, store.now())
+    shutil.copytree(source, target, dirs_exist_ok=True)
+    run = store.read_run(target)
+    if run is not None:
+        store.write_run(run)  # run.json repeats the name of its directory
+    for path in target.rglob("*"):
+        project_files.chown_to_invoking_user(path)
+    return target
+
+
+def _verdict_rows(report: Report | None, broken: Mapping[str, FailureReport]) -> list[dict[str, Any]]:
+    """Return the rows of `verify --json`, with a failed rule for each broken promise that `verify` cannot see."""
+    rows = list(report.to_json()) if report is not None else [{}]
+    summary = rows.pop()
+    failed = [row["rule"] for row in rows if row["status"] == "FAIL"]
+    for promise, story in broken.items():
+        if set(RULES.get(promise, ())).isdisjoint(failed):
+            example = {"what": story.what, "places": [], "votes": [{"mono": story.moment}] if story.moment else []}
+            rows = [row for row in rows if row["rule"] != promise]
+            rows.append({"rule": promise, "status": "FAIL", "detail": story.what, "violations": 1, "counterexample": example})
+            failed.append(promise)
+    unchecked = [rule for rule in summary.get("not_checked", ()) if rule not in failed]
+    return [*rows, summary | {"verdict": "FAIL", "failed": failed, "not_checked": unchecked}]

@@ -1,0 +1,222 @@
+"""The cluster that a scenario is played on, with the faults that scenarios can inject into it."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import signal
+import sys
+import time
+from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from node_runtime.protocol.block_parser import find_blocks
+from node_runtime.protocol.config import Address
+from votesync_cli.engines.polling import poll_for
+from votesync_cli.errors import CommandFailed, EnvironmentFault
+from votesync_cli.lab.grade.setup import GradeSetup
+from votesync_cli.lab.testbed import TemporaryCluster
+from votesync_cli.progress import print_progress
+from votesync_cli.votelog.node_output import NodeOutput
+
+LINKS_LIMIT = 60.0  # seconds for the service that holds the links to start
+TIME_WAIT_LIMIT = 75.0  # seconds; Linux keeps a closed connection for 60
+REUSE_ADVICE = "Set SO_REUSEADDR on its sockets before bind(), so that it can listen again at once."
+
+_REQUIRED_STATE = {"kill": "running", "pause": "running", "unpause": "paused", "start": "exited"}
+
+
+class InjectedFault(NamedTuple):
+    """A description of an injected fault ("" if it had no effect), and the nodes that it separated from the others."""
+
+    text: str
+    victims: tuple[int, ...] = ()
+
+
+class TrialCluster:
+    """A cluster for one run, started by the constructor. `seed` makes the random choices of its links repeatable.
+
+    Raises: VotesyncError.
+    """
+
+    def __init__(self, setup: GradeSetup, seed: int = 1) -> None:
+        self.cluster = TemporaryCluster(setup.nodes, setup.command, setup.engine)
+        self.has_waited_for_ports = False
+        self._has_links = setup.command is not None
+        self._seed = seed
+        self._pids: dict[int, int] = {}
+        self._killed: set[int] = set()
+        self._exit_codes: dict[int, int] = {}
+        if self._has_links:
+            self.cluster.launch()
+        else:
+            self.cluster.up()
+        self.output: Path = self.cluster.output
+        self.addresses: Mapping[int, Address] = self.cluster.peers
+
+    def await_links(self) -> None:
+        """Wait until every node that listens for its peers can be reached through the links. Raises: EnvironmentFault."""
+        for _ in poll_for(LINKS_LIMIT, 0.05):
+            with contextlib.suppress(CommandFailed):  # the service is still starting
+                if not self._has_links or self.cluster.request_links("open")["ok"]:
+                    return
+        raise EnvironmentFault("The links between the nodes did not start.", "Run `votesync doctor` to check this machine.")
+
+    def inject(self, words: str) -> InjectedFault:
+        """Inject or end a fault, given in the syntax of the command line.
+
+        Raises: VotesyncError.
+        """
+        command, *rest = words.split()
+        if command in _REQUIRED_STATE:
+            return self._apply_action(command, rest[0])
+        if command == "fill-disk":
+            return InjectedFault(self._fill_disk(int(rest[0])))
+        try:
+            done = self.cluster.heal() if command == "heal" else self.cluster.fault(words, seed=self._seed)
+        except CommandFailed:
+            if any(row["state"] == "running" for row in self._refresh_nodes()):
+                raise
+            return InjectedFault("")  # all nodes have crashed, which the missing answers will show
+        return InjectedFault(done.text if done.applied else "", _isolated_nodes(command, rest))
+
+    def peer_messages(self) -> int | None:
+        """Count the messages that the nodes have sent each other; None for votesync's own, which have no links to ask."""
+        if not self._has_links:
+            return None
+        return sum(int(link["messages"]) for link in self.cluster.request_links("traffic")["links"])
+
+    def exit_codes(self) -> Mapping[int, int]:
+        """Return the exit codes of the nodes that have ended by themselves so far."""
+        self._refresh_nodes()
+        return self._exit_codes
+
+    def outputs(self) -> dict[int, NodeOutput]:
+        """Return what each node has printed so far."""
+        codes = self.exit_codes()
+        return {node: NodeOutput(tuple(lines), codes.get(node)) for node, lines in self.cluster.read_output().items()}
+
+    def unexpected_ports(self, node: int) -> list[int]:
+        """Return the ports on which a local node listens besides PORT and CLUSTER_PORT."""
+        from votesync_cli.engines.local.listening import unexpected_ports  # the local engine does not exist on Windows
+
+        return unexpected_ports(self._pids[node]) if node in self._pids else []
+
+    def lag(self) -> float:
+        """Return how many seconds the running nodes have waited for a processor so far, or 0 if the system does not tell."""
+        waited = 0
+        for pid in self._pids.values():
+            with contextlib.suppress(OSError):  # a process that has just ended
+                waited += sum(map(_waiting_time, Path(f"/proc/{pid}/task").glob("*/schedstat")))
+        return waited / 1e9
+
+    def stall_file(self, seconds: float) -> None:
+        """Make nodes that open the shared file for writing wait for a moment, as a slow disk would.
+
+        A critical section takes microseconds, so two nodes that may both enter it rarely meet there by chance. This holds the
+        first one inside until the second has come. It uses a lease (Linux), and does nothing while a node has the file open.
+        """
+        if sys.platform != "linux" or not self._has_links:
+            return
+        import fcntl
+
+        with contextlib.suppress(OSError), self.output.open("rb") as file:
+            fcntl.fcntl(file, fcntl.F_SETSIG, signal.SIGURG)  # ignored by default, unlike SIGIO, which would end this process
+            fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_RDLCK)
+            try:
+                time.sleep(seconds)
+            finally:
+                fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_UNLCK)  # a child that is being started may share the descriptor
+
+    def _apply_action(self, command: str, selector: str) -> InjectedFault:
+        """Act on those nodes that are in the right state: some may have ended by themselves."""
+        selected = self._select(selector)
+        nodes = self._in_state(_REQUIRED_STATE[command], selected)
+        if not nodes:
+            return InjectedFault("", tuple(selected))
+        if command == "start":
+            self._start(nodes)
+        else:
+            self._signal(command, nodes)
+        self._refresh_nodes()
+        return InjectedFault(f"{command} {' '.join(map(str, nodes))}", tuple(selected))
+
+    def _signal(self, command: str, nodes: Sequence[int]) -> None:
+        try:
+            getattr(self.cluster, command)(*nodes)
+        except CommandFailed:
+            if self._in_state(_REQUIRED_STATE[command], nodes):
+                raise
+            # Otherwise a node has crashed at the same moment.
+        if command == "kill":
+            self._killed.update(nodes)
+
+    def _start(self, nodes: Sequence[int]) -> None:
+        """Start nodes again. Without SO_REUSEADDR, their ports are blocked by their own old connections for a while."""
+        deadline = time.monotonic() + TIME_WAIT_LIMIT
+        for attempt, _ in enumerate(poll_for(TIME_WAIT_LIMIT + 1, 1.0)):
+            try:
+                exited = self._in_state("exited", nodes)
+                self.cluster.start(*(exited or nodes))
+                break
+            except EnvironmentFault:
+                if not (self._has_links and self.cluster.is_local) or time.monotonic() > deadline:
+                    raise
+            if attempt == 1:
+                self.has_waited_for_ports = True
+                print_progress(f"Waiting up to a minute for the ports of a node that was killed. {REUSE_ADVICE}")
+        self._killed.difference_update(nodes)
+
+    def _select(self, selector: str) -> list[int]:
+        if selector == "all":
+            return list(self.addresses)
+        return [self._last_writer() if selector == "writer" else int(selector)]
+
+    def _in_state(self, state: str, nodes: Sequence[int]) -> list[int]:
+        return [row["id"] for row in self._refresh_nodes() if row["state"] == state and row["id"] in nodes]
+
+    def _refresh_nodes(self) -> Sequence[Mapping[str, Any]]:
+        """Return the nodes as they are now, and remember their processes and exit codes."""
+        nodes = [row for row in self.cluster.ps() if row["role"] == "node"]
+        self._pids = {row["id"]: row["pid"] for row in nodes if row["pid"] is not None and row["engine"] == "local"}
+        for row in nodes:
+            if row["state"] == "exited" and row["exit_code"] is not None and row["id"] not in self._killed:
+                self._exit_codes[row["id"]] = row["exit_code"]
+        return nodes
+
+    def _last_writer(self) -> int:
+        """Return the node that wrote last."""
+        data = self.output.read_bytes() if self.output.exists() else b""
+        writers = [node for _, node, _ in find_blocks(data) if node in self.addresses]
+        return writers[-1] if writers else 0
+
+    def _fill_disk(self, free_bytes: int) -> str:
+        """Simulate a full disk: let no node write more than `free_bytes` past the current end of the shared file."""
+        self._refresh_nodes()
+        if sys.platform != "linux" or not self._pids:
+            return ""
+        import resource
+
+        size = self.output.stat().st_size if self.output.exists() else 0
+        for pid in self._pids.values():
+            with contextlib.suppress(ProcessLookupError):
+                _, hard_limit = resource.prlimit(pid, resource.RLIMIT_FSIZE)
+                resource.prlimit(pid, resource.RLIMIT_FSIZE, (size + free_bytes, hard_limit))
+        return f"the disk is full {free_bytes} bytes past the end of the file"
+
+
+def _waiting_time(schedstat: Path) -> int:
+    """Return the nanoseconds for which a thread has waited for a processor; 0 if it has just ended."""
+    try:
+        return int(schedstat.read_text("ascii").split()[1])
+    except (OSError, IndexError):
+        return 0
+
+
+def _isolated_nodes(command: str, arguments: Iterable[str]) -> tuple[int, ...]:
+    """Return the first side of a partition, or both ends of a cut link."""
+    if command not in ("partition", "cut"):
+        return ()
+    first_side = "".join(arguments).partition("/")[0]
+    return tuple(int(node) for node in re.findall(r"\d+", first_side))

@@ -1,0 +1,1 @@
+"""Reading, merging, validating and rendering compose files."""

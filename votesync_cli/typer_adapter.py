@@ -1,0 +1,267 @@
+"""Turns functions into commands: Typer parses their options, their results are printed, and errors become exit codes.
+
+A command is a function whose first parameter is `common: GlobalOptions`. Global options may come before or after
+the command's name. The other parameters are the command's own options. Options that several commands share can be
+fields of a dataclass.
+"""
+
+from __future__ import annotations
+
+import errno
+import inspect
+import os
+import sys
+import tempfile
+import traceback
+from collections.abc import Callable, Iterable, Iterator
+from copy import copy
+from dataclasses import fields, is_dataclass
+from itertools import takewhile
+from typing import Any
+
+import typer
+from typer.core import TyperCommand, TyperGroup
+
+from node_runtime import platform
+from votesync_cli.errors import EnvironmentFault, VotesyncError
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.progress import print_progress
+from votesync_cli.streams import configure_streams
+
+# A command's function returns a `Result`, an iterator of results, or an exit code.
+CommandFunction = Callable[..., Any]
+
+
+class VotesyncCommand(TyperCommand):
+    """A Click command that also accepts the global options."""
+
+    def get_params(self, ctx: Any) -> list[Any]:
+        """Return the command's own parameters and the global options."""
+        return _with_global_options(super().get_params(ctx), ctx)
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        """Parse the arguments, with a helpful error for a command line that lacks quotes: `--node python my_node.py`."""
+        if not self._arguments():  # otherwise the extra words may be positional arguments
+            for param in self.params:
+                if param.metavar == "COMMAND":
+                    _check_quoted(ctx, param.opts, args)
+        return super().parse_args(ctx, args)
+
+    def make_parser(self, ctx: Any) -> Any:
+        """Return a parser that treats words such as `- milk` and `-> done` as text: an option starts with a letter."""
+        parser: Any = super().make_parser(ctx)
+        process_option = parser._process_opts  # in every Click, though not documented
+
+        def process_word(word: str, state: Any) -> None:
+            if word.lstrip("-")[:1].isalpha():
+                process_option(word, state)
+            else:
+                state.largs.append(word)
+
+        parser._process_opts = process_word
+        return parser
+
+    def collect_usage_pieces(self, ctx: Any) -> list[str]:
+        """Return the parts of the usage line, such as `[OPTIONS] NODE...`, without the brackets that Typer would add."""
+        return ["[OPTIONS]", *(name for name, _ in self._arguments())]
+
+    def format_options(self, ctx: Any, formatter: Any) -> None:
+        """List the arguments, without their Python types, and the options."""
+        options = [param.get_help_record(ctx) for param in self.get_params(ctx) if param.param_type_name == "option"]
+        arguments = [(name, text) for name, text in self._arguments() if text]
+        for title, records in ("Arguments", arguments), ("Options", options):
+            if records:
+                with formatter.section(title):
+                    formatter.write_dl(records)
+
+    def _arguments(self) -> list[tuple[str, str]]:
+        """Return the metavar and the help text of each positional argument."""
+        params: list[Any] = self.params
+        return [(param.metavar, param.help or "") for param in params if param.param_type_name == "argument"]
+
+
+class VotesyncGroup(TyperGroup):
+    """A command with subcommands, such as `votesync runs show`. With `invoke_without_command`, the first is the default."""
+
+    def get_params(self, ctx: Any) -> list[Any]:
+        """Return the group's own parameters and the global options."""
+        return _with_global_options(super().get_params(ctx), ctx)
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        """Add the default subcommand if none is named. A subcommand's options may come before it: `runs --keep 5 prune`."""
+        if ctx.parent is not None and not ctx.resilient_parsing:
+            index = self._find_subcommand(ctx, args)
+            if index is not None:
+                args = [args[index], *args[:index], *args[index + 1 :]]
+            elif self.invoke_without_command:
+                args = [*args, next(iter(self.commands))]
+        return super().parse_args(ctx, args)
+
+    def _find_subcommand(self, ctx: Any, args: list[str]) -> int | None:
+        """Return the index of the first word that is neither an option nor an option's value, if it is a subcommand."""
+        options_with_values = set()
+        for command in (self, *self.commands.values()):
+            for param in command.get_params(ctx):
+                if not getattr(param, "is_flag", True):
+                    options_with_values.update(param.opts)
+        words = iter(enumerate(args))
+        for index, word in words:
+            if not word.startswith("-"):
+                return index if word in self.commands else None
+            if word in options_with_values:
+                next(words, None)
+        return None
+
+    def main(self, *args: Any, **settings: Any) -> Any:
+        """Run a command. This is the only place where errors are caught and printed."""
+        configure_streams()
+        try:
+            return super().main(*args, **settings)
+        except VotesyncError as error:
+            sys.exit(print_error(error))
+        except Exception as error:  # noqa: BLE001  # last resort: the traceback goes to a file
+            sys.exit(_report_crash(error))
+
+
+class CommandApp(typer.Typer):
+    """A Typer application whose commands are functions of the form described above."""
+
+    def __init__(self, cls: type[VotesyncGroup] = VotesyncGroup, **settings: Any) -> None:
+        defaults: dict[str, Any] = {"add_completion": False, "rich_markup_mode": None, "pretty_exceptions_enable": False}
+        super().__init__(cls=cls, **defaults, **settings)
+
+    def register(self, name: str | None = None, **settings: Any) -> Callable[[CommandFunction], CommandFunction]:
+        """Return a decorator that registers a function as a command; `settings` go to `typer.Typer.command`."""
+
+        def add(function: CommandFunction) -> CommandFunction:
+            self.command(name or function.__name__, cls=VotesyncCommand, **settings)(_as_callback(function))
+            return function
+
+        return add
+
+
+def _check_quoted(ctx: Any, option_names: list[str], args: list[str]) -> None:
+    """Fail if an option that takes a command line is followed by more than one word."""
+    index = next((index for index, word in enumerate(args) if word in option_names), len(args))
+    words = list(takewhile(lambda word: not word.startswith("-"), args[index + 1 :]))
+    if len(words) > 1:
+        ctx.fail(f'Put the whole command in quotes: {args[index]} "{" ".join(words)}"')
+
+
+def _with_global_options(own: list[Any], ctx: Any) -> list[Any]:
+    """Add the global options to a command's own, leaving out option names that the command uses itself (`tail -f`)."""
+    root = ctx.find_root().command
+    if root is ctx.command:
+        return own
+    taken = {name for param in own for name in param.opts}
+    global_names = {field.name for field in fields(GlobalOptions)}
+    shared = [copy(option) for option in root.params if option.name in global_names]
+    for option in shared:
+        option.opts = [name for name in option.opts if name not in taken]
+    return [*own[:-1], *shared, own[-1]]  # --help is the last one
+
+
+def _as_callback(function: CommandFunction) -> Callable[..., None]:
+    """Wrap a command's function for Typer: `common` becomes a context, and each field of a dataclass becomes an option."""
+    _, *own = inspect.signature(function, eval_str=True).parameters.values()
+    groups = {parameter.name: _group_options(parameter.annotation) for parameter in own}
+
+    def call(ctx: typer.Context, **values: Any) -> None:
+        for group in own:
+            if members := groups[group.name]:
+                values[group.name] = group.annotation(**{member.name: values.pop(member.name) for member in members})
+        raise typer.Exit(_run(function, ctx.obj, values))
+
+    text = inspect.cleandoc(function.__doc__ or "")
+    call.__doc__ = text.replace("Examples:", "\b\nExamples:")  # \b: Click keeps these lines as they are
+    options = [inspect.Parameter("ctx", inspect.Parameter.KEYWORD_ONLY, annotation=typer.Context)]
+    for parameter in own:
+        options += [option.replace(kind=option.KEYWORD_ONLY) for option in groups[parameter.name] or [parameter]]
+    call.__signature__ = inspect.Signature(options)  # type: ignore[attr-defined]  # what `inspect.signature` looks for first
+    return call
+
+
+def _group_options(annotation: Any) -> list[inspect.Parameter]:
+    """Return the options of a group, which is a dataclass or has a `parameters` method. Any other type has none."""
+    if hasattr(annotation, "parameters"):
+        return list(annotation.parameters())
+    if isinstance(annotation, type) and is_dataclass(annotation):
+        return list(inspect.signature(annotation, eval_str=True).parameters.values())
+    return []
+
+
+def _run(function: CommandFunction, common: GlobalOptions, own: dict[str, Any]) -> int:
+    """Call a command's function and print its results as they come. Return the first exit code that is not 0."""
+    configure_streams(json=common.json)
+    try:
+        outcome = function(common, **own)
+        if outcome is None or isinstance(outcome, int):
+            return int(outcome or 0)
+        results: Iterable[Any] = outcome if isinstance(outcome, Iterator) else (outcome,)
+        exit_codes = [_print_result(result, common) for result in results]
+        return next((code for code in exit_codes if code), 0)
+    except OSError as error:
+        if not platform.is_broken_pipe(error):
+            raise
+        # The reader closed the pipe: the interpreter's last flush must not fail too.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        return 0
+
+
+def _print_result(result: Any, common: GlobalOptions) -> int:
+    """Print a result as JSON Lines or as text. Return its exit code."""
+    if common.json:
+        import json
+
+        for row in result.to_json():
+            sys.stdout.write(json.dumps(row, ensure_ascii=False, default=str) + "\n")
+    else:
+        from votesync_cli.views import page
+
+        page.show_result(result, common)
+    sys.stdout.flush()
+    for line in getattr(result, "errors", ()):
+        print_progress(line)
+    return int(result.exit_code)
+
+
+def print_error(error: VotesyncError) -> int:
+    """Print an error and its hint. Return the exit code."""
+    text = f"votesync: {error.message}\n"
+    if error.hint:
+        text += f"{error.hint}\n"
+    sys.stderr.write(text)
+    return error.exit_code
+
+
+def _report_crash(error: Exception) -> int:
+    """Report an error that no command expected. Return the exit code."""
+    cause: BaseException | None = error
+    while cause is not None:
+        if isinstance(cause, KeyboardInterrupt):  # a second Ctrl-C can surface as an error from a lock
+            return 130
+        cause = cause.__cause__ or cause.__context__
+    if isinstance(error, OSError) and (fault := _explain_os_error(error)):
+        return print_error(fault)
+    with tempfile.NamedTemporaryFile(
+        "w", prefix="votesync-crash-", suffix=".txt", delete=False, encoding="utf-8"
+    ) as crash_file:
+        traceback.print_exception(error, file=crash_file)
+    what = "".join(traceback.format_exception_only(error)).strip()
+    sys.stderr.write(f"votesync: internal error: {what}\nPlease report it and attach {crash_file.name}.\n")
+    return 1
+
+
+def _explain_os_error(error: OSError) -> EnvironmentFault | None:
+    """Return an error with a hint for a common `OSError`, or None if there is nothing helpful to say."""
+    if error.errno in {errno.ENOSPC, errno.EDQUOT}:
+        return EnvironmentFault(f"Cannot write {error.filename or 'the output'}: {error.strerror}.", "Free some disk space.")
+    if isinstance(error, FileNotFoundError):
+        try:
+            os.getcwd()
+        except FileNotFoundError:
+            return EnvironmentFault("The current directory no longer exists.", "Change to another one: cd ~")
+        fault = EnvironmentFault(f"There is no {error.filename}.", "Check its name, or start a cluster with `votesync up`.")
+    else:
+        fault = EnvironmentFault(f"Cannot open {error.filename}: {error.strerror}.", "Check its name and permissions.")
+    return fault if error.filename else None

@@ -1,0 +1,122 @@
+"""The output and exit code of a custom node, and the excerpts that show why it failed. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+
+from node_runtime.protocol import votelog
+from votesync_cli.votelog.sections import is_section_marker
+
+LAST_LINES = 5  # lines to show of a node that printed no error
+ERROR_LINES = 14  # maximum number of lines to show of an error
+LINE_LENGTH = 200
+
+# The line that names an error in Python, JavaScript, Java, Go and Rust.
+_ERROR = re.compile(
+    r'(?:Exception in thread ".*?" )?(?P<error>(?:[\w.]*(?:Error|Exception|\.timeout|\.gaierror)(?::.*|$))'
+    r"|panic: .*|thread '.*' .*panicked at .*)"
+)
+_TRACEBACK = "Traceback (most recent call last):"
+# Scenarios kill nodes and close connections, so correct nodes print these too.
+_CONNECTION_ERRORS = ("BrokenPipeError", "ConnectionResetError", "ConnectionRefusedError", "ConnectionAbortedError")
+
+QuotedLine = tuple[str, str]  # a label, and the text
+
+
+@dataclass(frozen=True, slots=True)
+class PrintedError:
+    """An error that a node printed: the line that names it, and the lines around that, such as a traceback."""
+
+    message: str
+    lines: tuple[str, ...]
+
+    @property
+    def is_connection_error(self) -> bool:
+        """Whether it says no more than that the other end of a connection is gone."""
+        return self.message.startswith(_CONNECTION_ERRORS)
+
+
+@dataclass(frozen=True, slots=True)
+class NodeOutput:
+    """The lines of a node's stdout and stderr. `exit_code` is set if it ended although nobody had killed it."""
+
+    lines: tuple[str, ...] = ()
+    exit_code: int | None = None
+
+    def find_error(self) -> PrintedError | None:
+        """Return the most relevant error: the last one of a node that exited, or else the first that is not routine."""
+        messages: dict[int, str] = {}  # by line index
+        for index, line in enumerate(self.lines):
+            if match := _ERROR.match(line):
+                messages[index] = match["error"]
+        if not messages:
+            return None
+        if self.exit_code is not None:
+            chosen = max(messages)
+        else:
+            unusual = [index for index, message in messages.items() if not message.startswith(_CONNECTION_ERRORS)]
+            chosen = min(unusual or messages)
+        return PrintedError(escape_for_terminal(messages[chosen]), self._lines_around(chosen))
+
+    def _lines_around(self, index: int) -> tuple[str, ...]:
+        """Return an error with its stack trace, which Python prints above the error and other languages below it."""
+        start = index
+        while start > 0 and self.lines[start - 1].startswith(" "):
+            start -= 1
+        if start > 0 and self.lines[start - 1].endswith(_TRACEBACK):
+            stack = self.lines[start : index + 1]
+            if len(stack) < ERROR_LINES:
+                return (_TRACEBACK, *stack)
+            kept = ERROR_LINES - 2  # two lines are needed for the heading and the ellipsis
+            return (_TRACEBACK, "  …", *stack[-kept:])
+        return self.lines[start : index + ERROR_LINES // 2][-ERROR_LINES:]
+
+    def last_lines(self) -> tuple[str, ...]:
+        """Return the last lines, without those that are meant for votesync."""
+        lines: list[str] = []
+        for line in reversed(self.lines):
+            if line.strip() and not is_section_marker(line) and votelog.decode(line) is None:
+                lines.insert(0, line)
+            if len(lines) == LAST_LINES:
+                break
+        return tuple(lines)
+
+    def describe_failure(self, node: int) -> str:
+        """Return a clause about a node that exited or printed an unusual error, and "" for any other node."""
+        error = self.find_error()
+        if self.exit_code is not None:
+            reason = f" after {error.message}" if error is not None else ""
+            return f"node {node} exited with code {self.exit_code}{reason}"
+        if error is not None and not error.is_connection_error:
+            return f"node {node} printed {error.message}"
+        return ""
+
+
+def escape_for_terminal(text: str) -> str:
+    """Shorten a line of a node, and escape whatever a terminal would interpret."""
+    shown = "".join(char if char.isprintable() else repr(char)[1:-1] for char in text[:LINE_LENGTH].expandtabs(4))
+    return shown if len(text) <= LINE_LENGTH else f"{shown}…"
+
+
+def describe_failure(outputs: Mapping[int, NodeOutput], involved: Iterable[int]) -> str:
+    """Return a clause about the first node that failed, preferring the `involved` ones; "" if none did."""
+    clauses = (outputs[node].describe_failure(node) for node in (*involved, *outputs) if node in outputs)
+    return next(filter(None, clauses), "")
+
+
+def quote_output(outputs: Mapping[int, NodeOutput], involved: Iterable[int]) -> list[QuotedLine]:
+    """Quote what the `involved` nodes printed, and the errors of all others. The same lines are quoted only once."""
+    wanted = [node for node in dict.fromkeys(involved) if node in outputs]
+    failed = [node for node, output in outputs.items() if node not in wanted and output.describe_failure(node)]
+    quoted: list[QuotedLine] = []
+    seen: set[str | tuple[str, ...]] = set()
+    for node in (*wanted, *failed):
+        error = outputs[node].find_error()
+        lines = outputs[node].last_lines() if error is None else error.lines
+        key = lines if error is None else error.message
+        if key not in seen:
+            seen.add(key)
+            quoted += [(f"node {node}", escape_for_terminal(line)) for line in lines]
+    return quoted

@@ -1,0 +1,179 @@
+"""`votesync live`: the cluster of this directory, or a recorded run, as a page in the browser."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import secrets
+import socket
+import sys
+import time
+import webbrowser
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+from typing import Annotated, Any
+from urllib.parse import urlsplit
+
+import typer
+from starlette.types import ASGIApp
+
+from votesync_cli.actions.pages import render_page_data, render_whole_run
+from votesync_cli.analysis.timeline.diagram import Timeline
+from votesync_cli.analysis.timeline.page import build_page_data
+from votesync_cli.commands.up import up
+from votesync_cli.engines.base import Engine
+from votesync_cli.engines.context import compose_file_path, open_project, running_nodes
+from votesync_cli.errors import CommandFailed
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.options import ClusterOptions, RunOption
+from votesync_cli.progress import print_progress
+from votesync_cli.project.project_files import relative_to_cwd
+from votesync_cli.runs.case import open_run_evidence
+from votesync_cli.runs.following import VIEWER_NICENESS
+from votesync_cli.runs.locate import find_evidence_source
+from votesync_cli.web import page_actions, runner
+from votesync_cli.web.checker import FileChecker
+from votesync_cli.web.guard import Guard
+from votesync_cli.web.hub import EventHub
+from votesync_cli.web.lesson import LessonRunner
+from votesync_cli.web.lesson_plans import LESSON_SUMMARIES
+from votesync_cli.web.messages import MessageSender
+from votesync_cli.web.server import LiveHandlers, PageActions, build_page_app
+from votesync_cli.web.watch import ClusterWatcher
+
+DEFAULT_PORT = 8765
+PORTS_TO_TRY = 20  # if the first ports are in use
+
+ShareOption = Annotated[bool, typer.Option("--share", help="Let other devices in this network watch, and write messages.")]
+PortOption = Annotated[
+    int | None, typer.Option("--port", metavar="PORT", min=1, max=65535, help=f"Default: {DEFAULT_PORT}, or the next free one.")
+]
+AddressOption = Annotated[
+    str | None,
+    typer.Option("--address", metavar="HOST[:PORT]", help="Share the page under this address; default: the Wi-Fi address."),
+]
+OpenOption = Annotated[bool, typer.Option("--open/--no-open", help="Open the page in the browser.")]
+
+
+def live(
+    common: GlobalOptions,
+    share: ShareOption = False,
+    run: RunOption = None,
+    port: PortOption = None,
+    open_: OpenOption = True,
+    address: AddressOption = None,
+) -> int:
+    """Watch the cluster in the browser, in slow motion, and click on it to break things. Starts one if there is none.
+
+    Ctrl-C closes the page; the cluster keeps running.
+
+    Examples:
+      votesync live                 the cluster of this directory
+      votesync live --share         students follow on their phones
+      votesync live --run latest    a recorded run
+    """
+    from votesync_cli.web import network
+
+    is_shared = share or address is not None
+    server_socket = network.listen("0.0.0.0" if is_shared else "127.0.0.1", port, DEFAULT_PORT, PORTS_TO_TRY)
+    bound_port = server_socket.getsockname()[1]
+    own_url = f"http://127.0.0.1:{bound_port}/"
+    with server_socket, contextlib.ExitStack() as stack:
+        guest_url = None
+        if is_shared:
+            guest_url = network.build_guest_url(address or network.choose_address(network.list_adapters()), bound_port)
+        guard = Guard(_list_host_names(guest_url), secrets.token_urlsafe(12), is_shared, time.monotonic)
+        if run is not None:
+            text = render_recorded_page(common, run)
+            app = build_page_app(guard, lambda: text)
+            on_exit = None
+        else:
+            app, on_exit = stack.enter_context(_serve_cluster(common, guard, network.build_invitation(guest_url)))
+            own_url += f"#key={guard.key}"
+        _announce(common, own_url, guest_url, open_browser=open_)
+        network.serve_page(app, server_socket, on_exit)
+    return 0
+
+
+def _list_host_names(guest_url: str | None) -> frozenset[str]:
+    """Return the names under which the page answers."""
+    if guest_url is None:
+        return frozenset({"localhost"})
+    machine = socket.gethostname().lower()
+    return frozenset({"localhost", machine, f"{machine}.local", urlsplit(guest_url).hostname or machine})
+
+
+def render_recorded_page(common: GlobalOptions, run: Path) -> str:
+    """Return the page of a recorded run. Raises: VotesyncError."""
+    with open_run_evidence(common, find_evidence_source(common, run)) as case:
+        return "".join(render_whole_run(case, case.index_votes(), case.saved_verdict()))
+
+
+def _announce(common: GlobalOptions, own_url: str, guest_url: str | None, *, open_browser: bool) -> None:
+    """Print the URLs, and open the page if there is a display."""
+    if common.json:
+        sys.stdout.write(json.dumps({"url": own_url, "guests": guest_url}) + "\n")
+    else:
+        sys.stdout.write(f"Watch and act:  {own_url}\n")
+        if guest_url:
+            sys.stdout.write(f"Guests watch:   {guest_url}\n")
+    sys.stdout.flush()
+    has_screen = sys.platform in ("win32", "darwin") or "DISPLAY" in os.environ or "WAYLAND_DISPLAY" in os.environ
+    if open_browser and has_screen and not common.json:
+        webbrowser.open(own_url)
+    print_progress("Press Ctrl-C to close the page. The cluster keeps running.")
+
+
+@contextlib.contextmanager
+def _serve_cluster(
+    common: GlobalOptions, guard: Guard, invitation: dict[str, Any]
+) -> Iterator[tuple[ASGIApp, Callable[[], None]]]:
+    """Start the cluster if needed, and follow it. Yield the application, and a function that disconnects its viewers.
+
+    Raises: VotesyncError.
+    """
+    _ensure_cluster(common)
+    with open_project(common) as (engine, project):
+        running_nodes(engine, project)
+        hub = EventHub()
+        watcher = ClusterWatcher(common, engine, project, hub)
+        send_message = MessageSender(common, watcher, hub).send
+        actions = PageActions(
+            partial(page_actions.run_action, common), send_message, LessonRunner(common, watcher, hub).control
+        )
+        handlers = LiveHandlers(guard, hub, actions, invitation)
+        watcher.start()
+        FileChecker(partial(runner.run_votesync, common, ["verify", "--json"], nice=2 * VIEWER_NICENESS), watcher, hub).start()
+        try:
+            yield build_page_app(guard, partial(_render_page, engine, watcher, hub), handlers), hub.close
+        finally:
+            watcher.stopped.set()
+
+
+def _ensure_cluster(common: GlobalOptions) -> None:
+    """Start the cluster, unless some of its nodes run."""
+    if compose_file_path(common).exists():
+        with open_project(common) as (engine, project), contextlib.suppress(CommandFailed):
+            running_nodes(engine, project)
+            return
+    print_progress("There is no cluster here. Starting one.")
+    up(common, ClusterOptions())
+
+
+def _render_page(engine: Engine, watcher: ClusterWatcher, hub: EventHub) -> str:
+    cursor = hub.cursor  # read first: the page ignores updates that it gets twice, but it must not miss any
+    project = watcher.project
+    feed = watcher.feed
+    lessons = list(LESSON_SUMMARIES.items())
+    data = build_page_data(Timeline(), project.name) | watcher.describe_axis()
+    data |= {
+        "path": str(relative_to_cwd(project.output)),
+        "rounds": list(feed.rows),
+        "states": feed.states.to_json(),
+        "between": feed.between,
+        "proof": None,
+        "live": {"lessons": lessons, "engine": engine.name, "isForeign": project.links is not None, "cursor": cursor},
+    }
+    return render_page_data(data)

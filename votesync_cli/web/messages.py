@@ -1,0 +1,135 @@
+"""Sends the messages that people type on the page, and publishes the state of each to all viewers."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import secrets
+import threading
+import time
+from collections.abc import AsyncIterator
+from dataclasses import asdict, dataclass, replace
+
+from node_runtime.client.credentials import parse_access
+from node_runtime.load.send import SendJob, send_lines
+from node_runtime.protocol.blocks import SEND_SESSION_PREFIX
+from votesync_cli.actions.faults import start_fault
+from votesync_cli.actions.sending import LineBatch, Replies, exec_route
+from votesync_cli.engines.context import open_project
+from votesync_cli.errors import CommandFailed, VotesyncError
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.web.hub import EventHub
+from votesync_cli.web.runner import run_votesync
+from votesync_cli.web.watch import LOG_DELAY, ClusterWatcher
+
+TIMEOUT = 30.0  # seconds: long enough to explain why a message waits, and then to heal the cluster
+CONNECT_TIME = 0.7  # seconds that a client gets to connect before its node is cut off
+MAX_WAITING = 12
+MAX_LISTED = 40
+
+
+@dataclass(slots=True)
+class PageMessage:
+    """A message from the page. `state` is waiting, written or failed; `node` is None if any node may take it."""
+
+    id: str
+    text: str
+    node: int | None
+    cuts_off: bool  # the node is cut off just before it gets the message
+    state: str = "waiting"
+    round: int | None = None
+    reason: str = ""
+
+
+class MessageSender:
+    """Publishes the latest `messages`."""
+
+    def __init__(self, common: GlobalOptions, watcher: ClusterWatcher, hub: EventHub) -> None:
+        self._common = common
+        self._watcher = watcher
+        self._hub = hub
+        self._messages: list[PageMessage] = []
+        self._lock = threading.Lock()
+
+    def send(self, session: str, text: str, node: int | None, cuts_off: bool) -> str:
+        """Start sending a message, in a new session if `session` is empty. Return its id without waiting.
+
+        Raises: CommandFailed if too many messages wait.
+        """
+        message = PageMessage(secrets.token_hex(6), text, node, cuts_off)
+        with self._lock:
+            waiting_count = sum(1 for other in self._messages if other.state == "waiting")
+            if waiting_count >= MAX_WAITING:
+                raise CommandFailed("Too many messages are waiting.", "Try again in a moment.")
+            recent = self._messages[-MAX_LISTED:]
+            still_waiting = [other for other in self._messages[:-MAX_LISTED] if other.state == "waiting"]
+            self._messages = [*still_waiting, *recent, message]
+        self._publish()
+        threading.Thread(target=self._deliver, args=(message, session), name="message", daemon=True).start()
+        return message.id
+
+    def _deliver(self, message: PageMessage, session: str) -> None:
+        since = time.time()
+        try:
+            self._append(message, session)
+        except VotesyncError as error:
+            message.reason = f"Not confirmed. {error.message}"
+        finally:
+            if message.state == "waiting":
+                message.state = "failed"
+            self._publish()
+        if message.round is not None:
+            time.sleep(LOG_DELAY)  # otherwise the round would reach the page before the events that led to it
+            rows = self._watcher.find_rows_of_message(message.round, message.text, since)
+            self._hub.append("update", {"rows": rows, **self._watcher.describe_axis()})
+
+    def _send_next_to_node(self, message: PageMessage, session: str) -> Replies:
+        first_number = None if session else 1
+        batch = LineBatch(
+            f"{message.text}\n".encode(),
+            session or SEND_SESSION_PREFIX + message.id,
+            first_number,
+            time.time_ns() // 1000,
+            TIMEOUT,
+        )
+        node = None if message.node is None else str(message.node)
+        with open_project(self._common) as (engine, project):
+            return exec_route(engine, project, node, failover=node is None)(batch)
+
+    def _cut_off_and_send(self, message: PageMessage) -> Replies:
+        """Connect to a node, cut it off, and only then send, because a node without a majority accepts no new session."""
+        result = run_votesync(self._common, ["access", "--here", "--json"])
+        if result.returncode:
+            raise CommandFailed(result.stderr.strip().partition("\n")[0], "")
+        access_json = json.loads(result.stdout)
+        access = parse_access(access_json)
+        nodes = [entry for entry in access.nodes if entry[0] == message.node]
+        if not nodes:
+            raise CommandFailed(f"Node {message.node} has no address on this machine.", "")
+        shared_dir = str(self._watcher.project.shared_dir) if "history" in access_json else None
+        request = SendJob(nodes, SEND_SESSION_PREFIX + message.id, 1, timeout=TIMEOUT, shared_dir=shared_dir)
+        request = replace(request, cluster=access.cluster, credentials=access.credentials)
+
+        async def yield_text_after_cut() -> AsyncIterator[str]:
+            await asyncio.sleep(CONNECT_TIME)
+            await asyncio.to_thread(start_fault, self._common, ["partition", str(message.node)])
+            yield message.text
+
+        replies: Replies = []
+        asyncio.run(send_lines(request, yield_text_after_cut(), replies.append))
+        return replies
+
+    def _append(self, message: PageMessage, session: str) -> None:
+        replies = self._cut_off_and_send(message) if message.cuts_off else self._send_next_to_node(message, session)
+        reply = replies[0] if replies else {}
+        if reply.get("ok"):
+            message.round = reply.get("round")
+            message.state = "written"
+        elif reply.get("retry", True):
+            message.reason = "Not confirmed: no majority answered in time. It may still be written."
+        else:
+            message.reason = f"Not written: {reply.get('error')}."
+
+    def _publish(self) -> None:
+        with self._lock:
+            self._hub.publish("messages", [asdict(message) for message in self._messages])

@@ -1,0 +1,96 @@
+"""The actions behind the page's buttons and menus. Each runs one or more commands, and returns a sentence."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Sequence
+
+from votesync_cli.actions.faults import heal_faults, start_fault
+from votesync_cli.actions.services import apply_action
+from votesync_cli.deploy.readiness import agreed_leader
+from votesync_cli.engines.context import open_project
+from votesync_cli.engines.node_status import query_node_statuses
+from votesync_cli.engines.polling import POLL_INTERVAL
+from votesync_cli.errors import CommandFailed
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.votelog.text import format_nodes
+
+SLOW_LINKS = ("delay", "all", "300ms")  # covers most of the range of the election timeouts
+SLOW_FOR = 2.5  # seconds: two or three elections
+ELECTION_WAIT = 5.0  # seconds to wait for a leader
+MAX_LINKS = 64
+
+
+def run_action(common: GlobalOptions, command: str, arguments: Sequence[str]) -> str:
+    """Run the action that was clicked, and return a sentence on what was done.
+
+    Raises: VotesyncError.
+    """
+    match command, arguments:
+        case "kill" | "stop" | "start" | "pause" | "unpause", [_]:
+            return " ".join(f"{result.text}." for result in apply_action(common, command, arguments))
+        case "cut" | "delay", [_, *_] if len(arguments) <= MAX_LINKS:
+            amount = ["100ms"] if command == "delay" else []
+            for link in arguments:
+                start_fault(common, [command, link.replace("-", "<->"), *amount])
+            done = "Cut" if command == "cut" else "Slowed down"
+            return f"{done}: {', '.join(arguments)}."
+        case "skew", [node]:
+            start_fault(common, ["skew", node, "+10s"])
+            return f"The clock of node {node} is 10 seconds ahead."
+        case "partition", ["minority"]:
+            return _split_cluster(common)
+        case "partition", [node]:
+            start_fault(common, ["partition", node])
+            return f"Cut off node {node}."
+        case "heal", _:
+            heal_faults(common)
+            return "All faults are healed."
+        case "recover", _:
+            return _recover(common)
+        case "split-vote", _:
+            return _split_vote(common)
+    raise CommandFailed("The page asked for an action that does not exist.", "Reload the page.")
+
+
+def _split_cluster(common: GlobalOptions) -> str:
+    """Cut off the largest minority that includes the leader, if there is one."""
+    with open_project(common) as (engine, project):
+        ids = [node.id for node in project.nodes]
+        leader_id = agreed_leader(query_node_statuses(engine, project, 2.0)) or 0
+    others = [node for node in ids if node != leader_id]
+    minority_size = max(1, (len(ids) - 1) // 2)
+    minority = sorted([leader_id, *others[: minority_size - 1]])
+    start_fault(common, ["partition", ",".join(map(str, minority))])
+    return f"Cut off {format_nodes(minority)}."
+
+
+def _recover(common: GlobalOptions) -> str:
+    for command in ("unpause", "start"):
+        with contextlib.suppress(CommandFailed):  # there may be nothing to do
+            list(apply_action(common, command, ["all"]))
+    heal_faults(common)
+    return "All nodes are running, and all faults are healed."
+
+
+def _split_vote(common: GlobalOptions) -> str:
+    """Kill the leader while all links are slow, so that several nodes become candidates before they hear of each other."""
+    _, leader_id = wait_for_running_leader(common)
+    start_fault(common, SLOW_LINKS, SLOW_FOR)
+    list(apply_action(common, "kill", [str(leader_id)]))
+    return f"Killed node {leader_id} while all links are slow: several nodes will stand for election at once."
+
+
+def wait_for_running_leader(common: GlobalOptions) -> tuple[list[int], int]:
+    """Return the running nodes and the leader. If there is no leader, wait briefly for an election.
+
+    Raises: CommandFailed.
+    """
+    deadline = time.monotonic() + ELECTION_WAIT
+    with open_project(common) as (engine, project):
+        while (leader_id := agreed_leader(statuses := query_node_statuses(engine, project, 2.0))) is None:
+            if time.monotonic() > deadline:
+                raise CommandFailed("There is no leader now.", "Heal the cluster first.")
+            time.sleep(POLL_INTERVAL)
+    return [node.node for node in statuses if node.state == "running"], leader_id

@@ -1,0 +1,223 @@
+"""Follows a running cluster for the page: its vote logs, its processes, and its compose file."""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+import threading
+import time
+from collections import defaultdict, deque
+from collections.abc import Iterator, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from node_runtime import platform
+from node_runtime.client.history import now_mono
+from votesync_cli.engines.base import Engine, LogLine
+from votesync_cli.engines.context import read_project
+from votesync_cli.errors import VotesyncError
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.project.services import ComposeProject
+from votesync_cli.runs import store
+from votesync_cli.runs.following import VIEWER_NICENESS, start_of_last_rounds
+from votesync_cli.votelog.cluster_state import ProcessState
+from votesync_cli.votelog.events import LogReader, PeerDown, RoundEvent, Start
+from votesync_cli.votelog.recording import parse_manual_actions
+from votesync_cli.votelog.sampling import mentions_round
+from votesync_cli.web.feed import FeedUpdate, RoundFeed
+from votesync_cli.web.file_reader import SharedFileReader
+from votesync_cli.web.hub import EventHub
+from votesync_cli.web.log_filter import LogFilter, read_state_lines
+
+UPDATE_INTERVAL = 0.25  # seconds between two updates
+LOG_DELAY = 1.0  # seconds until what a node has logged is on the page
+OBSERVE_EVERY = 2.0  # seconds between two checks of the processes, unless a node reports that it has lost another
+PAST_ROUNDS = 200  # the number of earlier rounds that the page starts with
+REOPEN_AFTER = 0.5  # seconds after which logs that have ended are opened again
+
+_PROCESSES: dict[str, ProcessState] = {"running": "running", "paused": "paused"}  # by the engine's state; all others are down
+
+
+def read_file_stamp(path: Path) -> tuple[int, int]:
+    """Return the size of a file and the time of its last change; zeros if there is no file."""
+    try:
+        status = path.stat()
+    except OSError:
+        return (0, 0)
+    return (status.st_size, status.st_mtime_ns)
+
+
+class ClusterWatcher(threading.Thread):
+    """Keeps the `RoundFeed` up to date and publishes its updates, until `stopped` is set."""
+
+    def __init__(self, common: GlobalOptions, engine: Engine, project: ComposeProject, hub: EventHub) -> None:
+        super().__init__(name="watcher", daemon=True)
+        self.project = project
+        self.stopped = threading.Event()
+        self._common = common
+        self._engine = engine
+        self._hub = hub
+        self._lines: deque[LogLine] = deque()
+        self._followed: set[str] = set()
+        self._compose_stamp = read_file_stamp(project.file)
+        self._observe_at = 0.0
+        self._problem = ""
+        self._start_over()
+
+    def _start_over(self) -> None:
+        self.feed = RoundFeed(SharedFileReader(self.project.output).read_messages, [node.id for node in self.project.nodes])
+        self.log_filter = LogFilter()
+        self._reader = LogReader()
+        self._file_reader = SharedFileReader(self.project.output)
+        self._actions_stamp = (0, 0)
+
+    def run(self) -> None:
+        """Follow the cluster. If that fails unexpectedly, the page says that it is no longer live."""
+        if sys.platform == "linux":  # where this applies to the calling thread only
+            platform.lower_priority(VIEWER_NICENESS)
+        try:
+            since = start_of_last_rounds(self._engine, self.project, PAST_ROUNDS)
+            if since:
+                self._read_past(since)
+            self._follow_new_logs(since)
+            while not self.stopped.wait(UPDATE_INTERVAL):
+                self._step()
+        except Exception as error:
+            self._hub.publish("problem", f"votesync live no longer follows the cluster: {error}")
+            raise
+
+    def _read_past(self, until: float) -> None:
+        """Read the events before the first shown round, because elections, faults and crashes may still be in effect."""
+        for name in self.project.vote_loggers:
+            with contextlib.suppress(VotesyncError):  # a node on a host that is off
+                for line in read_state_lines(self._engine.raw_log(self.project, name), until):
+                    if (event := self._reader.read(line, time.monotonic())) is not None:
+                        self.feed.add_event(event, is_shown=False)
+
+    def _follow_new_logs(self, since: float) -> None:
+        names = [name for name in self.project.vote_loggers if name not in self._followed]
+        if names:
+            self._followed.update(names)
+            threading.Thread(target=self._follow_logs, args=(names, since), name="logs", daemon=True).start()
+
+    def _follow_logs(self, names: Sequence[str], since: float) -> None:
+        """Read these logs until the watcher stops. They end when all their nodes are down, and resume when one is started."""
+        while not self.stopped.is_set():
+            with contextlib.suppress(VotesyncError):  # `_observe` reports an engine that does not answer
+                present = [name for name in names if name in self.project.vote_loggers]
+                for line in self._engine.logs(
+                    self.project, present, follow=True, since=since or None, line_filter=self._filter_lines
+                ):
+                    self._lines.append(line)
+                    since = max(since, min(line.ts, time.time()) + 1e-6)
+            self.stopped.wait(REOPEN_AFTER)
+
+    def _filter_lines(self, text: bytes) -> bytes:
+        """Apply the current filter, which `_start_over` replaces while the logs are being read."""
+        return self.log_filter.filter_lines(text)
+
+    def _step(self) -> None:
+        now = time.monotonic()
+        self._reread_project()
+        for line in self._take_lines():
+            self._add_line(line, now)
+        self.log_filter.measure(now)
+        self._read_manual_actions(now)
+        if now >= self._observe_at:
+            self._observe(now)
+        if self.project.links is not None:
+            self.feed.add_file_rounds(self._file_reader.read_closed_rounds(), now_mono())
+        self._publish(self.feed.take_update(time.monotonic()))
+
+    def _reread_project(self) -> None:
+        """Follow the nodes that `up --nodes` has added."""
+        stamp = read_file_stamp(self.project.file)
+        if stamp != self._compose_stamp:
+            self._compose_stamp = stamp
+            with contextlib.suppress(VotesyncError):  # somebody is editing the file; the nodes that run are the same
+                self.project = read_project(self._common)
+                self._follow_new_logs(0.0)
+
+    def _take_lines(self) -> Iterator[bytes]:
+        """Yield the needed lines among those that were read. Not every engine applies the sieve itself."""
+        by_service: defaultdict[str, list[str]] = defaultdict(list)
+        for _ in range(len(self._lines)):
+            line = self._lines.popleft()
+            by_service[line.service].append(f"{line.line}\n")
+        for lines in by_service.values():
+            yield from self.log_filter.filter_lines("".join(lines).encode(errors="replace")).splitlines()
+
+    def _add_line(self, line: bytes, now: float) -> None:
+        event = self._reader.read(line, now)
+        if event is None:
+            return
+        if event.position_before.cluster:  # `up --fresh` has begun another cluster
+            self._start_over()
+            self._hub.reset()
+            self._add_line(line, now)
+            return
+        if isinstance(event, PeerDown | Start):
+            self._observe_at = now
+        self.feed.add_event(event, is_shown=isinstance(event, RoundEvent) and self.log_filter.is_shown(event))
+
+    def _read_manual_actions(self, now: float) -> None:
+        run = store.current_run(self.project)
+        if run is None:
+            return
+        path = run.path / store.MANUAL_ACTIONS
+        stamp = read_file_stamp(path)
+        if stamp != self._actions_stamp:
+            with contextlib.suppress(OSError):  # a run moves when it ends
+                self.feed.set_manual_actions(parse_manual_actions(path.read_bytes().splitlines()), now)
+            self._actions_stamp = stamp
+            self._observe_at = now
+
+    def _observe(self, now: float) -> None:
+        """Ask the engine which nodes are running, because no log shows a `kill -9` or the crash of the last node."""
+        self._observe_at = now + OBSERVE_EVERY
+        start_mono = now_mono()
+        start_wall = time.time()
+        try:
+            services = self._engine.observe(self.project)
+        except VotesyncError as error:
+            self._report_problem(error.message)
+            return
+        self._report_problem("")
+        processes: dict[int, ProcessState] = dict.fromkeys(self.feed.state.nodes, "down")
+        for service in services:
+            if service.role == "node":
+                processes[service.id] = _PROCESSES.get(service.state, "down")
+        # Running nodes are dated before the query and the others after it, so that no event in between contradicts them.
+        running = {node: process for node, process in processes.items() if process == "running"}
+        others = {node: process for node, process in processes.items() if process != "running"}
+        self.feed.record_processes(running, start_mono, start_wall, now)
+        self.feed.record_processes(others, now_mono(), time.time(), now)
+
+    def _report_problem(self, problem: str) -> None:
+        if problem != self._problem:
+            self._problem = problem
+            self._hub.publish("problem", problem)
+
+    def _publish(self, update: FeedUpdate) -> None:
+        if update.rows or update.states:
+            self._hub.append("update", {"rows": update.rows, "states": update.states.to_json(), **self.describe_axis()})
+        if update.between is not None:
+            self._hub.publish("between", {"between": update.between, **self.describe_axis()})
+
+    def describe_axis(self) -> dict[str, Any]:
+        """Return the lanes, when the page's time began, and where it ends."""
+        feed = self.feed
+        lanes = [f"node {node}" for node in range(feed.lane_count)]
+        return {"lanes": lanes, "nodes": len(lanes), "began": feed.began or time.time(), "end": feed.end}
+
+    def find_rows_of_message(self, number: int, text: str, since: float) -> list[list[Any]]:
+        """Return the row of the round that has this message, which the sample of a busy cluster would leave out."""
+        project = self.project
+        try:
+            logs = self._engine.logs(project, project.vote_loggers, follow=False, since=since)
+            lines = [line.line for line in logs if mentions_round(line.line, number)]
+        except VotesyncError:  # the message is written anyway
+            return []
+        events = list(filter(None, map(LogReader().read, lines)))
+        return self.feed.build_single_round(events, number, partial(SharedFileReader(project.output).read_messages, keep=text))
