@@ -81,7 +81,7 @@ imports: $(TESTS)
 	@$(BIN)/lint-imports --no-logo
 
 form: $(TESTS)
-	@$(PYTEST) tests/test_tidy.py tests/test_rules.py tests/test_docs.py
+	@$(PYTEST) tests/test_tidy.py tests/test_invariants.py tests/test_docs.py
 
 unit: ## Run one suite (the others: make released, scenarios, simulation, component, e2e)
 

@@ -5,8 +5,8 @@ import inspect
 
 import pytest
 
-from tests.component import local_projects as toy
-from tests.waiting import LOOPS, run, until
+from tests.support import local_projects as toy
+from tests.support.waiting import LOOPS, run, until
 from votesync_cli.engines.local.engine import LocalEngine
 from votesync_cli.project.compose.file import load, render
 from votesync_cli.project.compose.sources import find_sources

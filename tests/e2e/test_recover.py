@@ -8,9 +8,9 @@ import shutil
 import pytest
 
 from node_runtime import platform
-from tests.cli import python
 from tests.e2e.workspace import Workspace
-from tests.waiting import LIMIT
+from tests.support.cli import python
+from tests.support.waiting import LIMIT
 
 long = pytest.mark.long
 

@@ -10,7 +10,7 @@ import pytest
 
 from tests.e2e.workspace import Workspace
 from tests.released.versions import PRODUCT, ROOT, code_of
-from tests.waiting import LIMIT, until
+from tests.support.waiting import LIMIT, until
 from votesync_cli.progress import redirect_progress
 
 long = pytest.mark.long

@@ -5,7 +5,7 @@ import os
 import subprocess
 import sys
 
-from tests.cli import ROOT, votesync
+from tests.support.cli import ROOT, votesync
 from votesync_cli.project.compose.file import load
 from votesync_cli.project.compose.sources import find_sources
 

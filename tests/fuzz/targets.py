@@ -1,6 +1,6 @@
 """Fuzz targets: functions that must return a value or raise an error of their own class for any bytes.
 
-`make test` feeds them from Hypothesis (tests/unit/test_any_bytes.py), `make fuzz` from Atheris, which is led by coverage.
+`make test` feeds them from Hypothesis (tests/unit/node/test_any_bytes.py), `make fuzz` from Atheris, which is led by coverage.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from node_runtime.protocol import codec, round_codec, votelog
 from node_runtime.protocol.checkpoint import Checkpoint, decode_head, encode_head
 from node_runtime.protocol.config import NodeConfig
 from node_runtime.protocol.messages import GENESIS, Message, Policy
-from tests.component.disk_bench import SimulatedDiskFixture, make_rounds, open_journal, write_journal
+from tests.support.disks import SimulatedDiskFixture, make_rounds, open_journal, write_journal
 from votesync_cli.chaos.fault_parser import parse_fault
 from votesync_cli.errors import UsageError
 from votesync_cli.verify.reader import BlockBatch, FileEnd, read_blocks

@@ -4,7 +4,7 @@ import json
 import secrets
 import time
 
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 class Lab:

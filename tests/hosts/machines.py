@@ -9,9 +9,9 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from tests.cli import votesync
 from tests.conftest import unavailable
-from tests.waiting import until
+from tests.support.cli import votesync
+from tests.support.waiting import until
 
 SCRIPT = Path(__file__).with_name("hosts.sh")
 _CLONE_NEWNET = 0x40000000

@@ -6,9 +6,9 @@ import sys
 
 import pytest
 
-from tests.cli import ROOT, votesync
 from tests.hosts.machines import Machines, require_hosts
-from tests.sshd import ssh_server
+from tests.support.cli import ROOT, votesync
+from tests.support.sshd import ssh_server
 
 pytestmark = pytest.mark.long
 

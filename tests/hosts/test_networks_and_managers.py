@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.hosts.lab import Lab
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.xdist_group("hosts"), pytest.mark.long]
 

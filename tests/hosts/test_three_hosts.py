@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from tests.released.versions import code_of
-from tests.waiting import until
+from tests.support.waiting import until
 from votesync_cli.progress import redirect_progress
 
 pytestmark = pytest.mark.xdist_group("hosts")  # one set of hosts for all of them

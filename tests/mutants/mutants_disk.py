@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from tests.mutants.mutant import Mutant
 
-JOURNAL = "tests/component/test_journal.py"
-DISK = "tests/component/test_journal_disk.py"
-DAMAGE = "tests/component/test_journal_damage.py"
-SHARED = "tests/component/test_shared_file.py"
-HOSTILE = "tests/unit/test_codec_hostile.py"
+JOURNAL = "tests/component/node/disk/test_journal.py"
+DISK = "tests/component/node/disk/test_journal_disk.py"
+DAMAGE = "tests/component/node/disk/test_journal_damage.py"
+SHARED = "tests/component/node/disk/test_shared_file.py"
+HOSTILE = "tests/unit/node/protocol/test_codec_hostile.py"
 EFFECTS = "tests/scenarios/test_effects.py"
 
 MUTANTS = (
@@ -237,7 +237,7 @@ MUTANTS = (
         "disk/state_file.py",
         "        if self.members and self.members not in (members, members - {self._node}):\n",
         "        if False:\n",
-        ("tests/component/test_members.py",),
+        ("tests/component/node/test_members.py",),
     ),
     Mutant(
         "each node may fill the leader's whole budget",
@@ -263,7 +263,7 @@ MUTANTS = (
         "core/search.py",
         "        while self._scanning and self._spent",
         "        del self._scanning[:-8]\n        while self._scanning and self._spent",
-        ("tests/unit/test_search.py",),
+        ("tests/unit/node/core/test_search.py",),
     ),
     Mutant(
         "an empty journal needs an intact watermark",
@@ -271,7 +271,7 @@ MUTANTS = (
         "disk/segments.py",
         "if not has_segments(self._storage, self._directory):",
         "if not has_segments(self._storage, self._directory) and self._storage.stat(path) is None:",
-        ("tests/component/test_journal.py::test_rule_28_a_node_that_has_promised_nothing_needs_no_watermark",),
+        ("tests/component/node/disk/test_journal.py::test_rule_28_a_node_that_has_promised_nothing_needs_no_watermark",),
     ),
     Mutant(
         "a later format is called damaged",
@@ -279,6 +279,6 @@ MUTANTS = (
         "disk/state_file.py",
         "if zlib.crc32(corrected) == checksum:",
         "if True:",
-        ("tests/component/test_journal.py::test_a_file_of_a_later_version_is_not_taken_for_a_damaged_one",),
+        ("tests/component/node/disk/test_journal.py::test_a_file_of_a_later_version_is_not_taken_for_a_damaged_one",),
     ),
 )

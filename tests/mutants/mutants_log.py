@@ -9,10 +9,10 @@ ACKS = "tests/scenarios/test_sessions_and_acks.py"
 READS = "tests/scenarios/test_reads.py"
 LIVENESS = "tests/scenarios/test_liveness.py"
 TIME = "tests/scenarios/test_time.py"
-LOG = "tests/unit/test_log.py"
-ROUNDS = "tests/unit/test_rounds.py"
-SESSIONS = "tests/unit/test_sessions.py"
-INTAKE = "tests/unit/test_intake.py"
+LOG = "tests/unit/node/core/test_log.py"
+ROUNDS = "tests/unit/node/core/test_rounds.py"
+SESSIONS = "tests/unit/node/core/test_sessions.py"
+INTAKE = "tests/unit/node/core/test_intake.py"
 OUTAGE = "tests/simulation/test_long_outage.py"
 
 MUTANTS = (
@@ -346,7 +346,7 @@ MUTANTS = (
         "protocol/blocks.py",
         "if control is not None:",
         "if False:",
-        ("tests/unit/test_blocks.py",),
+        ("tests/unit/node/protocol/test_blocks.py",),
     ),
     Mutant(
         "unsorted rounds accepted",

@@ -6,13 +6,13 @@ from tests.mutants.mutant import Mutant
 
 BALLOTS = "tests/scenarios/test_rounds_and_ballots.py"
 LOAD = "tests/simulation/test_load.py"
-TRANSPORT = "tests/component/test_transport.py"
-TLS = "tests/component/test_transport_tls.py"
-LOG_WRITER = "tests/component/test_log_writer.py"
-TALK = "tests/unit/test_native_protocol.py"
-GATEWAY = "tests/component/test_gateway.py"
+TRANSPORT = "tests/component/node/net/peers/test_transport.py"
+TLS = "tests/component/node/net/peers/test_transport_tls.py"
+LOG_WRITER = "tests/component/node/test_log_writer.py"
+TALK = "tests/unit/node/net/test_json_protocol.py"
+GATEWAY = "tests/component/node/net/clients/test_gateway.py"
 READS = "tests/scenarios/test_reads.py"
-GATEWAY_READS = "tests/component/test_gateway_reads.py"
+GATEWAY_READS = "tests/component/node/net/clients/test_gateway_reads.py"
 
 MUTANTS = (
     Mutant(
@@ -111,7 +111,7 @@ MUTANTS = (
         "net/clients/pacing.py",
         "call_later(pause, self._end_pause)",
         "call_later(_MIN_SHARED_PAUSE_S, self._end_pause)",
-        ("tests/component/test_pacing.py",),
+        ("tests/component/node/net/clients/test_pacing.py",),
     ),
     Mutant(
         "all connections are accepted at once",
@@ -240,7 +240,7 @@ MUTANTS = (
         "net/clients/json_protocol.py",
         "if not hmac.compare_digest(",
         "if False and hmac.compare_digest(",
-        ("tests/component/test_gateway_tls.py",),
+        ("tests/component/node/net/clients/test_gateway_tls.py",),
     ),
     Mutant(
         "a single message needs no token", "87", "net/clients/json_protocol.py", " or not self._may_write or ", " or ", (TALK,)
@@ -251,7 +251,7 @@ MUTANTS = (
         "protocol/client_lines.py",
         " or not text.isprintable()",
         "",
-        ("tests/unit/test_client_lines.py",),
+        ("tests/unit/node/protocol/test_client_lines.py",),
     ),
     Mutant(
         "a single message is not compared with the log",
@@ -259,7 +259,7 @@ MUTANTS = (
         "core/settlement.py",
         "if not round_.encoded.startswith(block, position):",
         "if False:",
-        ("tests/unit/test_intake.py", "tests/scenarios/test_sessions_and_acks.py"),
+        ("tests/unit/node/core/test_intake.py", "tests/scenarios/test_sessions_and_acks.py"),
     ),
     Mutant(
         "unread replies have no common budget", "52", "net/clients/gateway.py", "if total <= REPLIES:", "if True:", (GATEWAY,)
@@ -278,7 +278,7 @@ MUTANTS = (
         "net/clients/pacing.py",
         "_PAUSE_S * requests",
         "_PAUSE_S * _LIMITED_SLICE",
-        ("tests/component/test_pacing.py",),
+        ("tests/component/node/net/clients/test_pacing.py",),
     ),
     Mutant(
         "a refused version is not named",
@@ -286,6 +286,6 @@ MUTANTS = (
         "net/peers/inbound.py",
         "self._server.incompatible_peers[self.sender] = str(error)",
         'self._server.incompatible_peers[self.sender] = ""',
-        ("tests/component/test_transport_hostile.py",),
+        ("tests/component/node/net/peers/test_transport_hostile.py",),
     ),
 )

@@ -9,8 +9,8 @@ FILE = "tests/scenarios/test_file.py"
 COPIES = "tests/scenarios/test_copies.py"
 DUTIES = "tests/scenarios/test_effects.py"
 BALLOTS = "tests/scenarios/test_rounds_and_ballots.py"
-ROUNDS = "tests/unit/test_rounds.py"
-SHARED = "tests/component/test_shared_file.py"
+ROUNDS = "tests/unit/node/core/test_rounds.py"
+SHARED = "tests/component/node/disk/test_shared_file.py"
 
 MUTANTS = (
     Mutant(

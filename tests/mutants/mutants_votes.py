@@ -8,7 +8,7 @@ VOTES = "tests/scenarios/test_terms_and_votes.py"
 LIVENESS = "tests/scenarios/test_liveness.py"
 TIME = "tests/scenarios/test_time.py"
 DUTIES = "tests/scenarios/test_effects.py"
-QUORUM = "tests/unit/test_quorum.py"
+QUORUM = "tests/unit/node/core/test_quorum.py"
 READ_INDEX = "tests/scenarios/test_read_index.py"
 SLOW_DISKS = "tests/scenarios/test_slow_disks.py"
 

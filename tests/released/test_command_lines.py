@@ -5,8 +5,8 @@ import json
 import pytest
 from typer.exceptions import TyperException
 
-from tests.cli import votesync
 from tests.released.replay import HERE, RELEASES, cases, parse, unpack, verb
+from tests.support.cli import votesync
 
 
 @pytest.mark.parametrize("release", RELEASES)

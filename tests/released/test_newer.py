@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from tests.cli import votesync
 from tests.released.replay import unpack
+from tests.support.cli import votesync
 
 NEWER = {
     "run.json": ('"format": 1', '"format": 9'),

@@ -8,8 +8,8 @@ import zipfile
 
 import pytest
 
-from tests.cli import votesync
 from tests.released.replay import HERE
+from tests.support.cli import votesync
 
 ROOT = HERE.parent.parent
 

@@ -6,8 +6,8 @@ import tarfile
 
 import pytest
 
-from tests.cli import votesync
 from tests.released.replay import HERE, unpack
+from tests.support.cli import votesync
 
 RUNS = ["1274c96/run", "1274c96/chaos-run", "549f58a/copies-run", "1274c96/turns", "549f58a/members", "549f58a/foreign"]
 RUNS += ["229abfe/compacted-run", "229abfe/defaults-run"]

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.ports import RESERVED
+from tests.support.ports import RESERVED
 
 ROOT = Path(__file__).resolve().parents[2]
 PRODUCT = ("node_runtime", "votesync_cli", "templates")

@@ -3,7 +3,7 @@
 from node_runtime.core.steps import LinkChanged
 from node_runtime.protocol.messages import Ballot
 from tests.scenarios.harness import Group
-from tests.unit.node_maker import make_message
+from tests.support.node_builders import make_message
 
 
 def absent_at_the_election(rounds: int, missed: int) -> Group:

@@ -10,7 +10,7 @@ from node_runtime.status import check_health
 from tests.scenarios.harness import Group
 from tests.scenarios.test_file import three, truth
 from tests.scenarios.transcript import dedent_transcript, turn_transcript
-from tests.unit.node_maker import make_message
+from tests.support.node_builders import make_message
 
 
 def seated(nodes: int = 3, policy: Policy = Policy.TURNS) -> Group:

@@ -20,7 +20,7 @@ from node_runtime.startup import open_node
 from node_runtime.status import check_health
 from tests.scenarios.harness import MILLISECOND, heartbeat
 from tests.simulation.disk import SimDisk
-from tests.unit.node_maker import chain_rounds, make_log, make_message
+from tests.support.node_builders import chain_rounds, make_log, make_message
 
 FILE = "/shared/output.txt"
 FSYNC = 1000  # ticks

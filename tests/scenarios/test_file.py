@@ -11,7 +11,7 @@ from node_runtime.protocol.round_codec import file_bytes_of
 from node_runtime.status import check_health
 from tests.scenarios.harness import MILLISECOND, Group, heartbeat, single_node, step
 from tests.scenarios.transcript import turn_transcript
-from tests.unit.node_maker import chain_rounds, make_log, make_message, make_noops
+from tests.support.node_builders import chain_rounds, make_log, make_message, make_noops
 
 
 def seated(nodes: int = 3) -> Group:

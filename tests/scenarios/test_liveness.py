@@ -8,7 +8,7 @@ from node_runtime.core.state import Candidate, Follower, Leader
 from node_runtime.protocol.messages import Ballot, PeerMessage, Vote, VoteReply, VoteRequest, VoteResult
 from tests.scenarios.harness import MILLISECOND, Group, heartbeat, single_node, step
 from tests.scenarios.transcript import dedent_transcript, transcript
-from tests.unit.node_maker import make_log, make_message
+from tests.support.node_builders import make_log, make_message
 
 Links = set[tuple[int, int]]
 

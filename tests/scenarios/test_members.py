@@ -22,7 +22,7 @@ from node_runtime.protocol.messages import (
 from node_runtime.protocol.round_codec import decode_round, encode_member_round
 from node_runtime.status import check_health
 from tests.scenarios.harness import Group, Peer, step
-from tests.unit.node_maker import make_message
+from tests.support.node_builders import make_message
 
 
 def member(seat: int, *, voter: bool = True, journal: bytes | None = None) -> Member:

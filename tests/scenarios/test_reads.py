@@ -6,7 +6,7 @@ from node_runtime.core.reads import LOG_END, readable_end
 from node_runtime.core.steps import Received
 from node_runtime.protocol.messages import Ballot, Grant, ReadReply, ReadRequest, Written
 from tests.scenarios.harness import MILLISECOND, Group
-from tests.unit.node_maker import make_message
+from tests.support.node_builders import make_message
 
 
 def seated(nodes: int = 3) -> Group:

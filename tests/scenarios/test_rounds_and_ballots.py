@@ -21,7 +21,7 @@ from node_runtime.protocol.messages import (
 )
 from tests.scenarios.harness import MILLISECOND, Group, Peer, heartbeat, single_node, step
 from tests.scenarios.transcript import dedent_transcript, transcript
-from tests.unit.node_maker import chain_rounds, make_log, make_message, make_noops
+from tests.support.node_builders import chain_rounds, make_log, make_message, make_noops
 
 
 def yes(index: int, term: int, request: int = 1) -> Vote:

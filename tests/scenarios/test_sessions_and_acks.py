@@ -8,7 +8,7 @@ from node_runtime.core.steps import Persisted, Submitted
 from node_runtime.protocol.budget import PENDING_MESSAGES
 from node_runtime.protocol.messages import Ballot, Forward, Grant, PeerMessage, Policy, Round, Vote, VoteResult, Written
 from tests.scenarios.harness import MILLISECOND, Group, Peer, heartbeat, single_node, step
-from tests.unit.node_maker import chain_rounds, make_log, make_message, make_noops
+from tests.support.node_builders import chain_rounds, make_log, make_message, make_noops
 
 
 def placed(group: Group) -> list[tuple[str, int]]:

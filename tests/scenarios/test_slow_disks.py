@@ -4,7 +4,7 @@ from node_runtime.core.state import Candidate, Follower, Leader
 from node_runtime.core.steps import Persisted
 from node_runtime.protocol.messages import VoteReply, VoteRequest
 from tests.scenarios.harness import MILLISECOND, Group, Peer, heartbeat, single_node, step
-from tests.unit.node_maker import make_log
+from tests.support.node_builders import make_log
 
 SLOW = Persisted(0, 0, 1000 * MILLISECOND)
 QUICK = Persisted(0, 0, 1 * MILLISECOND)

@@ -21,7 +21,7 @@ from node_runtime.protocol.messages import (
     Written,
 )
 from tests.scenarios.harness import MILLISECOND, Group, Peer, heartbeat, single_node, step
-from tests.unit.node_maker import make_log, make_message, make_noops
+from tests.support.node_builders import make_log, make_message, make_noops
 
 
 def ask(term: int, last_term: int = 0, last_index: int = 0) -> VoteRequest:

@@ -6,7 +6,7 @@ from node_runtime.core.state import Follower, Leader
 from node_runtime.core.steps import Received
 from node_runtime.protocol.messages import VoteRequest
 from tests.scenarios.harness import MILLISECOND, Group, heartbeat, single_node, step
-from tests.unit.node_maker import make_log, make_message
+from tests.support.node_builders import make_log, make_message
 
 
 def run(offset: int) -> list[str]:

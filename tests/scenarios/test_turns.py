@@ -10,7 +10,7 @@ from node_runtime.protocol.messages import Ballot, Grant, NodeId, PeerMessage, P
 from node_runtime.protocol.round_codec import file_bytes_of
 from tests.scenarios.harness import MILLISECOND, Group, Peer, heartbeat, single_node, step
 from tests.scenarios.transcript import dedent_transcript, transcript, turn_transcript
-from tests.unit.node_maker import chain_rounds, make_log, make_message
+from tests.support.node_builders import chain_rounds, make_log, make_message
 
 
 def seated(nodes: int = 3, policy: Policy = Policy.TURNS, **options: int) -> Group:

@@ -4,9 +4,9 @@ from itertools import permutations
 
 import pytest
 
-from tests.long import mostly_long
 from tests.simulation.graphs import Outcome, try_graph
 from tests.simulation.shapes import all_links, both_ways, connected_majority, directed_graphs, undirected_graphs
+from tests.support.long import mostly_long
 
 SLICES = 16
 

@@ -8,12 +8,12 @@ from node_runtime.core.health import diagnose
 from node_runtime.metrics import NodeStats, render_metrics
 from node_runtime.protocol.messages import Ballot, Forward, VoteReply, VoteRequest
 from node_runtime.status import check_health
-from tests.long import mostly_long
 from tests.simulation.clients import build_message
 from tests.simulation.damage import Snapshot
 from tests.simulation.long_lived import CheckpointingWorld, RecordingConnection
 from tests.simulation.plan import SECOND
 from tests.simulation.shapes import all_links, directed_graphs
+from tests.support.long import mostly_long
 
 
 def cluster(**changes):

@@ -46,12 +46,12 @@ def test_a_patch_that_does_not_apply_is_an_error(tmp_path):
 def test_the_table_shows_what_detected_each_mutant_and_which_survived():
     one, two, three = MUTANTS[:3]
     verdicts = [
-        Verdict(one, "unit/test_stream.py::test_a", "OneVote", 7, 8),
-        Verdict(two, "unit/test_stream.py::test_b[x|y]", seeds=400),
+        Verdict(one, "unit/cli/votelog/test_stream.py::test_a", "OneVote", 7, 8),
+        Verdict(two, "unit/cli/votelog/test_stream.py::test_b[x|y]", seeds=400),
         Verdict(three, seeds=400),
     ]
     rows = list(map(row, verdicts))
-    assert rows[0].endswith("unit/test_stream.py::test_a; OneVote at seed 7, the 8. tried")
-    assert rows[1].endswith("unit/test_stream.py::test_b[x|y]; nothing in 400 seeds")
+    assert rows[0].endswith("unit/cli/votelog/test_stream.py::test_a; OneVote at seed 7, the 8. tried")
+    assert rows[1].endswith("unit/cli/votelog/test_stream.py::test_b[x|y]; nothing in 400 seeds")
     assert rows[2].endswith("SURVIVED: nothing in 400 seeds")
     assert summary(verdicts) == "3 mutants: 1 noticed by the simulator, 2 by tests, 1 survived.\n"

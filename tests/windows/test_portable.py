@@ -5,7 +5,7 @@ import subprocess
 import sys
 from fnmatch import fnmatch
 
-from tests.cli import ROOT
+from tests.support.cli import ROOT
 
 MODULES = {"fcntl", "grp", "pty", "pwd", "resource", "syslog", "termios", "tty"}
 NAMES = {  # what these modules have on POSIX only

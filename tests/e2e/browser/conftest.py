@@ -1,4 +1,4 @@
-"""The browser of these tests, and pages made of runs that `tests/unit/run_maker.py` makes up."""
+"""The browser of these tests, and pages made of runs that `tests/support/run_builders.py` makes up."""
 
 import json
 import shutil
@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import ConsoleMessage, Page, sync_playwright
 
-from tests.unit.run_maker import FakeCluster, sample_run, verdict_rows
+from tests.support.run_builders import FakeCluster, sample_run, verdict_rows
 from votesync_cli.app import app
 
 Open = Callable[..., Page]

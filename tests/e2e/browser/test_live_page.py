@@ -13,7 +13,7 @@ from urllib.request import Request, urlopen
 import pytest
 from playwright.sync_api import expect
 
-from tests.waiting import until
+from tests.support.waiting import until
 from votesync_cli import Cluster
 from votesync_cli.web.lesson_plans import LESSON_SUMMARIES
 

@@ -4,8 +4,8 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.e2e.browser.conftest import make_page
-from tests.long import mostly_long
-from tests.unit.run_maker import FakeCluster, sample_run
+from tests.support.long import mostly_long
+from tests.support.run_builders import FakeCluster, sample_run
 
 READY = "body[data-ready]"
 

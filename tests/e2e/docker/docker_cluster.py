@@ -4,7 +4,7 @@ import json
 import subprocess
 
 from tests.e2e.workspace import Workspace
-from tests.waiting import until
+from tests.support.waiting import until
 from votesync_cli.errors import CommandFailed, TimedOut
 
 LABEL = "com.docker.compose.project"

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.long
 

@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from tests.cli import ROOT
+from tests.support.cli import ROOT
 
 EXAMPLE = ROOT / "examples" / "nodes" / "central_lock.py"
 UP = ("up", "--engine", "docker", "--nodes", "2", "--messages", "3")

@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.e2e.docker.docker_cluster import containers, docker
-from tests.sshd import ssh_server
-from tests.waiting import LIMIT, until
+from tests.support.sshd import ssh_server
+from tests.support.waiting import LIMIT, until
 from votesync_cli.engines.docker.connection import engine_address
 
 pytestmark = pytest.mark.long

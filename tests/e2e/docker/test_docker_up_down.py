@@ -8,8 +8,8 @@ import socket
 import pytest
 
 from tests.e2e.docker.docker_cluster import containers, docker, networks
-from tests.ports import RESERVED, free_port
-from tests.waiting import LIMIT, until
+from tests.support.ports import RESERVED, free_port
+from tests.support.waiting import LIMIT, until
 from votesync_cli.engines.docker.labels import container_name
 
 UP = ("up", "--engine", "docker", "--nodes", "1", "--messages", "3")

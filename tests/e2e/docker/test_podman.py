@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli import votesync
-from tests.waiting import until
+from tests.support.cli import votesync
+from tests.support.waiting import until
 
 # crun and the default limits need cgroups and rights that a sandbox may not have.
 _SETTINGS = """\

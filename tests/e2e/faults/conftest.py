@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from tests.e2e.faults.trio import Trio
-from tests.long import mostly_long
-from tests.waiting import until
+from tests.support.long import mostly_long
+from tests.support.waiting import until
 
 
 def _can_trace() -> bool:

@@ -11,8 +11,8 @@ import pytest
 
 from node_runtime.client.history import read_events
 from tests.e2e.faults.trio import MESSAGES, VICTIM, Trio
-from tests.long import mostly_long
-from tests.waiting import until
+from tests.support.long import mostly_long
+from tests.support.waiting import until
 
 
 @pytest.fixture(scope="module")

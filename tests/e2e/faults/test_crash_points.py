@@ -10,8 +10,8 @@ import pytest
 
 from tests.e2e.faults.conftest import points
 from tests.e2e.faults.trio import VICTIM, Trio
-from tests.long import mostly_long
-from tests.waiting import until
+from tests.support.long import mostly_long
+from tests.support.waiting import until
 
 RUN = {"write": 70, "pwrite64": 49, "fdatasync": 28}
 START = {"fsync": 6, "ftruncate": 4, "rename": 4, "fallocate": 1}  # of a node that has nothing yet

@@ -9,8 +9,8 @@ import pytest
 from node_runtime.disk.frames import SEGMENT_HEADER_BYTES, FrameReader, JournalOwner, read_segment_owner
 from node_runtime.disk.storage import OsStorage
 from tests.e2e.faults.trio import MESSAGES, VICTIM, Trio
-from tests.long import mostly_long
-from tests.waiting import until
+from tests.support.long import mostly_long
+from tests.support.waiting import until
 from votesync_cli.verify.check import Evidence, check
 
 Damage = Callable[[bytearray, list[tuple[int, int]], int], None]

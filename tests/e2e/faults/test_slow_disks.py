@@ -5,7 +5,7 @@ import signal
 import pytest
 
 from tests.e2e.faults.trio import Trio
-from tests.waiting import until
+from tests.support.waiting import until
 
 SLOW = ("-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:delay_exit=500000")  # microseconds
 

@@ -17,7 +17,7 @@ from node_runtime.protocol.budget import pending_bytes_per_node
 from node_runtime.protocol.codec import encode_hello
 from node_runtime.protocol.config import NodeConfig
 from tests.e2e.load.nodes import ROOT, Nodes
-from tests.waiting import LIMIT, LOOPS, until
+from tests.support.waiting import LIMIT, LOOPS, until
 
 KERNELS = Path(__file__).with_name("kernels")
 LONG = "x" * 12_000  # a few such messages fill a segment

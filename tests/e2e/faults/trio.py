@@ -12,8 +12,8 @@ from typing import Any
 
 from node_runtime.net import admin_client
 from node_runtime.protocol.config import Address, format_peers
-from tests.ports import free_ports
-from tests.waiting import LIMIT, until
+from tests.support.ports import free_ports
+from tests.support.waiting import LIMIT, until
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.verdict import Status

@@ -9,7 +9,7 @@ import pytest
 from tests.e2e.hostile import attacks
 from tests.e2e.hostile.attacks import Target
 from tests.e2e.local.cluster import Cluster
-from tests.waiting import until
+from tests.support.waiting import until
 
 # The bound that docs/reference/limits.md states. A connection may hold one line (64 KiB) and as much again that was read behind
 # it, a peer's connection one frame (8 MiB, of which a node takes 4 a peer): the largest attack below holds 500 half lines.

@@ -15,8 +15,8 @@ from typing import Any
 
 from node_runtime.net import admin_client
 from node_runtime.protocol.config import Address, format_peers
-from tests.ports import free_ports
-from tests.waiting import LIMIT, until
+from tests.support.ports import free_ports
+from tests.support.waiting import LIMIT, until
 
 ROOT = Path(__file__).resolve().parents[3]
 

@@ -11,7 +11,7 @@ from node_runtime.disk.shared_file import MARKER_DIR, REPLACED_MARKER
 from node_runtime.net import admin_client
 from node_runtime.protocol.config import Address
 from tests.e2e.load.nodes import Nodes
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 class Growing(Nodes):

@@ -10,7 +10,7 @@ import pytest
 
 from node_runtime.protocol.budget import MIB, max_memory
 from tests.e2e.load.nodes import Nodes
-from tests.waiting import LIMIT, until
+from tests.support.waiting import LIMIT, until
 
 LIMIT_OF_COMPOSE = 512 * MIB
 BYTES = 32 * MIB  # to be written while the clients go on pouring

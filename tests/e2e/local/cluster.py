@@ -12,8 +12,8 @@ from node_runtime.client.history import read_events
 from node_runtime.net import admin_client
 from node_runtime.protocol import votelog
 from tests.e2e.workspace import Workspace
-from tests.ports import free_port
-from tests.waiting import LIMIT, until
+from tests.support.ports import free_port
+from tests.support.waiting import LIMIT, until
 from votesync_cli.engines.local.engine import LocalEngine
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import read_histories

@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from tests.waiting import LIMIT, until
+from tests.support.waiting import LIMIT, until
 
 
 def test_messages_counted_by_bench_are_in_the_file(five):

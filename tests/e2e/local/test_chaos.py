@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.cli import votesync
+from tests.support.cli import votesync
 
 
 @pytest.mark.parametrize("seconds", [12, pytest.param(120, marks=pytest.mark.long)])

@@ -4,9 +4,9 @@ import signal
 
 import pytest
 
-from tests.cli import ROOT, python
 from tests.e2e.local.cluster import processes_of
-from tests.waiting import LIMIT, until
+from tests.support.cli import ROOT, python
+from tests.support.waiting import LIMIT, until
 from votesync_cli import Cluster
 from votesync_cli.errors import CommandFailed, TimedOut
 

@@ -7,7 +7,7 @@ import socket
 import pytest
 import yaml
 
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 @pytest.fixture

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.cli import ROOT, votesync
+from tests.support.cli import ROOT, votesync
 from votesync_cli.lab.compare.contenders import list_contenders
 from votesync_cli.lab.compare.measure import measure_cost
 

@@ -3,7 +3,7 @@
 import json
 import shutil
 
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 def test_a_cluster_with_copies_is_used_judged_and_repaired_like_any_other(make_cluster):

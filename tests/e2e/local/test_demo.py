@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli import ROOT, python
 from tests.e2e.local.cluster import Cluster, processes_of
-from tests.waiting import LIMIT, until
+from tests.support.cli import ROOT, python
+from tests.support.waiting import LIMIT, until
 from votesync_cli.lab.demo.process import RunningCommand
 from votesync_cli.lab.demo.scenarios import DEMOS
 

@@ -6,7 +6,7 @@ import secrets
 import pytest
 
 from tests.e2e.workspace import Workspace
-from tests.waiting import LIMIT, until
+from tests.support.waiting import LIMIT, until
 
 pytestmark = pytest.mark.long
 LOG_BYTES = 131_072

@@ -6,7 +6,7 @@ import socket
 import pytest
 
 from node_runtime.protocol.config import parse_peers
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 def test_with_tls_everything_works_as_without_it_and_wrong_tokens_and_plain_connections_are_refused(make_cluster, tmp_path):

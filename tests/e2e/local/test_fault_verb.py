@@ -5,7 +5,7 @@ import json
 import pytest
 
 from node_runtime.client.history import read_events
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 @pytest.fixture(scope="module")

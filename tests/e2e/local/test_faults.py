@@ -6,8 +6,8 @@ import signal
 import pytest
 
 from node_runtime.client.history import read_events
-from tests.long import mostly_long
-from tests.waiting import until
+from tests.support.long import mostly_long
+from tests.support.waiting import until
 
 
 @pytest.mark.parametrize("victim", ["leader", "follower"])

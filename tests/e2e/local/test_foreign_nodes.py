@@ -5,9 +5,9 @@ from functools import partial
 
 import pytest
 
-from tests.cli import ROOT, votesync
 from tests.e2e.workspace import Workspace
-from tests.waiting import until
+from tests.support.cli import ROOT, votesync
+from tests.support.waiting import until
 from votesync_cli import Cluster
 from votesync_cli.errors import CommandFailed
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.long import mostly_long
+from tests.support.long import mostly_long
 
 
 @pytest.mark.parametrize("nodes", mostly_long([1, 2, 3, 5, 7, 9], keep=1))

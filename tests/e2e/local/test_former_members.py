@@ -9,7 +9,7 @@ import pytest
 from node_runtime.protocol.codec import encode_hello, read_hello_answer
 from node_runtime.protocol.config import NodeConfig, TlsFiles
 from node_runtime.tls import client_context
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 def config_of(cluster, node):

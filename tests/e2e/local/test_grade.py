@@ -10,8 +10,8 @@ from functools import partial
 
 import pytest
 
-from tests.cli import ROOT, votesync
-from tests.ports import free_port
+from tests.support.cli import ROOT, votesync
+from tests.support.ports import free_port
 from votesync_cli.engines.local.ports import PortReservations
 
 NODES = ROOT / "tests" / "e2e" / "local" / "graded_nodes"

@@ -5,8 +5,8 @@ import re
 
 import yaml
 
-from tests.cli import ROOT
-from tests.waiting import until
+from tests.support.cli import ROOT
+from tests.support.waiting import until
 
 PAGE = (ROOT / "docs/guides/monitoring.md").read_text("utf-8")
 EXAMPLES = ROOT / "examples" / "monitoring"

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.ports import free_ports
 from tests.released.versions import code_of
-from tests.waiting import until
+from tests.support.ports import free_ports
+from tests.support.waiting import until
 
 ROOT = Path(__file__).resolve().parents[3]
 NODES = range(3)

@@ -12,8 +12,8 @@ import votesync
 from benchmarks import power
 from node_runtime.client.history import History
 from tests.e2e.local.cluster import Cluster
-from tests.long import mostly_long
-from tests.ports import free_port
+from tests.support.long import mostly_long
+from tests.support.ports import free_port
 from votesync_cli.verify.history import read_histories
 
 

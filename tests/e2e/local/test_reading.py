@@ -15,7 +15,7 @@ from node_runtime.client.entries import EntryParser
 from tests.e2e.local.cluster import use_own_ports
 from tests.e2e.local.test_older_versions import NODES, ROOT, mixed  # noqa: F401 - mixed is a fixture
 from tests.released.versions import code_of
-from tests.waiting import LIMIT, LOOPS, run, until
+from tests.support.waiting import LIMIT, LOOPS, run, until
 
 FAULTS = [
     ("kill {node}", "start {node}"),

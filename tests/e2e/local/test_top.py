@@ -1,6 +1,6 @@
 """`votesync top` on a real cluster: its leader is killed and started again with a key."""
 
-from tests.waiting import eventually, run
+from tests.support.waiting import eventually, run
 from votesync_cli.actions.watch import ClusterControls
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.views.tui.cluster import Nodes, TopApp

@@ -8,10 +8,10 @@ import sys
 
 import pytest
 
-from tests.cli import votesync
 from tests.e2e.local.cluster import end
-from tests.long import mostly_long
-from tests.waiting import LIMIT, until
+from tests.support.cli import votesync
+from tests.support.long import mostly_long
+from tests.support.waiting import LIMIT, until
 
 UP = ("up", "--engine", "local", "--nodes", "3", "--messages", "5")
 

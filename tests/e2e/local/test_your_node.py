@@ -11,8 +11,8 @@ import sys
 import pytest
 
 from tests.e2e.local.tour import ROOT, replay
-from tests.ports import free_port
-from tests.waiting import LIMIT, until
+from tests.support.ports import free_port
+from tests.support.waiting import LIMIT, until
 
 PAGE = ROOT / "docs/guides/your-node.md"
 PYTHON = re.compile(r"```python\n(.*?)```", re.DOTALL)

@@ -17,8 +17,8 @@ import textwrap
 import time
 from typing import NamedTuple
 
-from tests.cli import ROOT, install_script
-from tests.waiting import LIMIT
+from tests.support.cli import ROOT, install_script
+from tests.support.waiting import LIMIT
 from votesync_cli.lab.demo.scenarios import DEMOS
 
 TOUR = ROOT / "docs/guides/tour.md"

@@ -1,0 +1,169 @@
+"""Executing a schedule on an engine in memory: every fault is undone, whatever happens in between."""
+
+import json
+import os
+import signal
+import threading
+from dataclasses import replace
+
+import pytest
+
+from tests.support.memory_engine import MemoryEngine
+from tests.support.waiting import until
+from votesync_cli.chaos.evaluation import describe_progress
+from votesync_cli.chaos.plan import PlannedFault
+from votesync_cli.chaos.run import ChaosRun
+from votesync_cli.commands.chaos import require_all_nodes_running
+from votesync_cli.engines.base import NodeStatus
+from votesync_cli.errors import CommandFailed, Interrupted
+from votesync_cli.progress import redirect_progress
+from votesync_cli.project.services import ComposeProject
+
+
+def step(number: int, kind: str, target: str, at: float = 0.0, lasts: float = 0.0) -> PlannedFault:
+    return PlannedFault(number, at, lasts, kind, target, (4, 3, 2, 1, 0), 1, amount=10.0)
+
+
+def run(project: ComposeProject, *steps: PlannedFault) -> tuple[ChaosRun, MemoryEngine]:
+    engine = MemoryEngine(project, project.services, leader=1, holder={"writer": 2})
+    return ChaosRun(engine, project, steps, project.directory / "deeds.jsonl"), engine
+
+
+def all_run(engine: MemoryEngine) -> bool:
+    return {service.state for service in engine.services.values()} == {"running"}
+
+
+@pytest.mark.parametrize(
+    ("kind", "target", "calls"),
+    [
+        ("kill", "leader", ["kill cluster_sync_2", "start cluster_sync_2"]),
+        ("stop", "holder", ["stop cluster_sync_3", "start cluster_sync_3"]),
+        ("pause", "one", ["pause cluster_sync_5", "unpause cluster_sync_5"]),
+        ("client", "one", ["kill client_5", "start client_5"]),
+    ],
+)
+def test_each_fault_hits_its_targets_and_is_undone(project, kind, target, calls):
+    chaos, engine = run(project, step(1, kind, target))
+    chaos.execute()
+    assert engine.calls == calls
+    assert all_run(engine)
+    assert [outcome.skipped for outcome in chaos.outcomes] == [""]
+    assert [json.loads(line)["step"] for line in chaos.outcome_log.read_text().splitlines()] == [1]
+
+
+def test_link_faults_are_sent_to_every_node_and_healed_at_the_end(project):
+    chaos, engine = run(project, step(1, "drop", "minority"))
+    chaos.execute()
+    faults = [(name, request) for name, request in engine.asked if request["op"] == "fault"]
+    assert {name for name, _ in faults} == {f"cluster_sync_{number}" for number in range(1, 6)}
+    assert [request["from"] for _, request in faults[:2]] == [[3, 4], [0, 1, 2]]
+    assert {name for name, request in engine.asked[-5:] if request == {"op": "heal"}} == set(dict(faults))
+
+
+def test_a_target_that_is_already_down_is_skipped(project):
+    chaos, engine = run(project, step(1, "kill", "one", 0.0, 0.2), step(2, "pause", "one", 0.1, 0.3))
+    chaos.execute()
+    assert engine.calls == ["kill cluster_sync_5", "start cluster_sync_5"]
+    assert {outcome.number: outcome.skipped for outcome in chaos.outcomes} == {1: "", 2: "the target is already down"}
+
+
+def test_without_a_leader_a_fault_on_the_leader_is_skipped(project):
+    chaos, engine = run(project, step(1, "kill", "leader"))
+    engine.leader = None
+    chaos.execute()
+    assert engine.calls == []
+    assert [outcome.skipped for outcome in chaos.outcomes] == ["there is no leader right now"]
+
+
+def test_an_interrupted_run_heals_its_faults(project):
+    chaos, engine = run(
+        project,
+        step(1, "kill", "minority", 0.0, 60.0),
+        step(2, "pause", "leader", 0.0, 60.0),
+        step(3, "client", "one", 0.1, 1.0),
+    )
+    engine.faults["kill client_5"] = KeyboardInterrupt()
+    with pytest.raises(Interrupted, match="the faults are healed, and the cluster keeps running"):
+        chaos.execute()
+    assert all_run(engine)
+    assert [request["op"] for _, request in engine.asked] == ["heal"] * 5
+    assert {outcome.number for outcome in chaos.outcomes} == {1, 2, 3}
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
+def test_a_terminated_run_heals_its_faults(project, number):
+    chaos, engine = run(project, step(1, "pause", "minority", 0.0, 60.0))
+    inherited = signal.signal(number, signal.SIG_DFL)  # under `nohup` it would be ignored, by chaos too
+
+    def end():
+        until(lambda: len(engine.calls) >= 2, "both are paused")
+        os.kill(os.getpid(), number)
+
+    ending = threading.Thread(target=end)
+    ending.start()
+    try:
+        with pytest.raises(Interrupted):
+            chaos.execute()
+        assert signal.getsignal(number) == signal.SIG_DFL
+    finally:
+        signal.signal(number, inherited)
+    ending.join()
+    assert all_run(engine)
+
+
+def test_nodes_that_do_not_converge_are_reported_with_their_progress():
+    behind = NodeStatus("cluster_sync_1", 0, "running", {"decided": 7, "written": 99, "queue": -6})
+    text = describe_progress([behind, NodeStatus("cluster_sync_2", 1, "exited", None)])
+    assert text == "cluster_sync_1: round 7, byte 99, queue -6; cluster_sync_2: no answer"
+
+
+def test_a_fault_that_the_engine_cannot_inject_is_recorded_and_the_run_continues(project):
+    chaos, engine = run(project, step(1, "kill", "one"), step(2, "kill", "leader", 0.05))
+    engine.faults["kill cluster_sync_5"] = CommandFailed("The engine is on strike.", "Wait.")
+    chaos.execute()
+    assert {outcome.number: outcome.skipped for outcome in chaos.outcomes} == {1: "The engine is on strike.", 2: ""}
+
+
+def test_an_unexpected_node_exit_is_recorded_and_a_finished_client_is_restarted(project):
+    chaos, engine = run(project)
+    engine._call("exit", "cluster_sync_1", "exited", 1)
+    engine._call("exit", "client_2", "exited", 0)
+    engine.calls.clear()
+    chaos.execute()
+    assert chaos.unexpected_exits == {"cluster_sync_1": "cluster_sync_1 exited unexpectedly with exit code 1"}
+    assert engine.calls == ["start client_2"]
+
+
+def test_a_node_that_joined_during_the_run_may_leave_again(project):
+    chaos, engine = run(project)
+    engine.services["cluster_sync_6"] = replace(engine.services["cluster_sync_5"], service="cluster_sync_6", state="exited")
+    chaos.execute()
+    assert chaos.unexpected_exits == {}
+
+
+def test_a_failed_restart_of_a_node_is_retried_and_reported(project):
+    chaos, engine = run(project, step(1, "kill", "one"))
+    engine.faults["start cluster_sync_5"] = CommandFailed("Its port was taken.", "Wait.")
+    with redirect_progress(lambda line: "could not be started: Its port was taken." in line and engine.faults.clear()):
+        chaos.execute()
+    assert engine.calls == ["kill cluster_sync_5", "start cluster_sync_5", "start cluster_sync_5"]
+    assert chaos.start_errors == {}
+    assert all_run(engine)
+
+
+def test_chaos_refuses_a_cluster_with_a_node_down(project):
+    _, engine = run(project)
+    require_all_nodes_running(project, engine.observe(project))
+    engine.kill(project, "cluster_sync_2")
+    engine.remove(project, "cluster_sync_5")
+    with pytest.raises(CommandFailed, match=r"node 1 exited, node 4 missing") as caught:
+        require_all_nodes_running(project, engine.observe(project))
+    assert "votesync up" in caught.value.hint
+
+
+def test_the_end_of_a_delay_does_not_restart_a_killed_node(project):
+    chaos, engine = run(project, step(1, "kill", "one", 0.0, 0.5), step(2, "delay", "all", 0.0, 0.1))
+    chaos.execute()
+    ends = {outcome.number: outcome.ended for outcome in chaos.outcomes}
+    assert engine.calls == ["kill cluster_sync_5", "start cluster_sync_5"]
+    assert ends[2] < ends[1]

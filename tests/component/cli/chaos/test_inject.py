@@ -1,0 +1,59 @@
+"""Faults in an in-memory cluster of five nodes, which use the real fault code for their links."""
+
+import pytest
+
+from tests.support.memory_engine import MemoryEngine
+from tests.support.projects import generated
+from votesync_cli.chaos import inject
+from votesync_cli.errors import CommandFailed
+from votesync_cli.project.services import ComposeProject
+
+
+@pytest.fixture
+def lab(project):
+    return MemoryEngine(project, project.nodes, leader=3)
+
+
+def fault(lab: MemoryEngine, project: ComposeProject, *words: str) -> tuple[str, ...]:
+    return inject.inject_fault(lab, project, words, None, None).page
+
+
+def test_a_new_partition_replaces_the_previous_one(lab, project):
+    fault(lab, project, "partition", "0,1/2,3,4")
+    assert lab.reached(project, 0) == {1}
+    shown = fault(lab, project, "partition", "leader")
+    assert [lab.reached(project, node) for node in (0, 3)] == [{1, 2, 4}, set()]
+    assert shown[1] == "  node 3: no majority"
+    assert shown[2].endswith("node 4: majority")
+    rows = inject.active_faults(lab, project).rows
+    assert {tuple(row["from"]) for row in rows} == {(3,), (0, 1, 2, 4)}
+
+
+def test_a_partition_leaves_cuts_of_single_links_alone(lab, project):
+    fault(lab, project, "cut", "0:1")
+    fault(lab, project, "partition", "0,1/2,3,4")
+    fault(lab, project, "partition", "4")
+    assert lab.reached(project, 0) == {2, 3}
+
+
+def test_a_partition_without_a_majority_is_a_warning(lab, project):
+    assert "so nothing can be decided" in fault(lab, project, "partition", "0,1/2,3/4")[-1]
+    lab.kill(project, "cluster_sync_5")
+    shown = fault(lab, project, "partition", "0,1/2,3,4")
+    assert "No side has 3 running nodes" in shown[3], "a node that is down does not vote"
+    assert shown[-1] == "Skipped node 4: not running."
+
+
+def test_healing_some_kinds_leaves_the_others(lab, project):
+    fault(lab, project, "delay", "1", "80ms")
+    fault(lab, project, "cut", "0:1")
+    assert inject.heal_nodes(lab, project, ["cut"]).page == ("Healed cut.",)
+    assert {row["kind"] for row in inject.active_faults(lab, project).rows} == {"delay"}
+    assert inject.heal_nodes(lab, project, []).page == ("Healed all faults.",)
+    assert inject.active_faults(lab, project).page == ["No active faults."]
+    assert inject.heal_nodes(lab, project, []).changed is False
+
+
+def test_without_fault_injection_no_node_is_contacted(tmp_path, lab):
+    with pytest.raises(CommandFailed, match="Fault injection is off"):
+        fault(lab, generated(tmp_path, 5, faults=False), "cut", "0:1")

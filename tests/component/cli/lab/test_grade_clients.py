@@ -1,0 +1,41 @@
+"""The clients of `votesync grade` in their threads."""
+
+import threading
+
+from node_runtime.client.history import History
+from node_runtime.protocol.config import Address
+from tests.support.waiting import LIMIT
+from votesync_cli.lab.grade.client_group import ClientGroup
+from votesync_cli.lab.grade.clients import JsonClient
+from votesync_cli.lab.grade.reader import FileWatcher
+from votesync_cli.lab.grade.scenarios import Phase
+
+
+class AnsweredLate(JsonClient):
+    """Gets its answers at the moment when nobody waits for them any more."""
+
+    asked = threading.Semaphore(0)
+
+    def deliver(self, draft, halt, only=None):
+        self.asked.release()
+        return not halt.is_set() and halt.wait(LIMIT)
+
+
+def test_twins_can_be_stopped_between_two_messages(tmp_path):
+    nodes = {node: Address("127.0.0.1", 1) for node in range(3)}
+    reader = FileWatcher(tmp_path / "output.txt")
+    clients = [AnsweredLate(nodes, History(tmp_path / f"{node}.jsonl", f"c{node}"), reader, 1.5) for node in nodes]
+    crowd = ClientGroup(clients, Phase(behavior="twins"))
+    assert all(AnsweredLate.asked.acquire(timeout=LIMIT) for _ in range(2 * len(clients)))
+    assert [draft.seq for draft in crowd.stop()] == [2, 2, 2]
+    assert crowd.answers == 3
+    for client in clients:
+        client.close()
+
+
+def test_a_reader_names_the_first_byte_that_has_changed(tmp_path):
+    reader = FileWatcher(file := tmp_path / "output.txt")
+    for text in "abc", "abcdef", "abXdefg", "a":
+        file.write_text(text)
+        reader.check_prefix()
+    assert [sight.what.partition("from ")[2] for sight in reader.violations] == ["byte 2 on: 'cdef'", "byte 1 on: 'bXdefg'"]

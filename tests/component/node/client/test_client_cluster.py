@@ -1,0 +1,47 @@
+"""A client talks only to its own cluster: on a shared machine, another cluster's node may get the port of a dead node."""
+
+import asyncio
+
+import pytest
+
+from node_runtime.client.async_driver import ask_last_seq
+from node_runtime.client.client import Client
+from tests.component.node.client.test_client import texts
+from tests.support.gateway_node import FakeNode
+from tests.support.waiting import eventually
+
+
+async def test_promise_1_a_foreign_node_at_a_dead_nodes_address_gets_no_messages():
+    async with FakeNode(cluster="other") as stranger, FakeNode(cluster="mine") as node:
+        addresses = [stranger.address, node.address]
+        async with Client(addresses, "c1", last_seq=0, patience_s=0.1, cluster="mine") as client:
+            assert (await client.append("a")).node == 1
+        assert (texts(stranger), texts(node)) == ([], ["a"])
+        assert set(stranger.refused) == {"wrong_cluster"}
+
+
+async def test_a_client_ignores_the_numbers_of_another_cluster():
+    async with FakeNode(cluster="other") as stranger, FakeNode(cluster="mine") as node:
+        assert await ask_last_seq([node.address], "c1", "mine") == 0
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(0.5):
+                await ask_last_seq([stranger.address], "c1", "mine")
+        assert len(stranger.refused) > 0
+
+
+async def test_a_client_without_a_cluster_name_is_served_by_any_node():
+    async with FakeNode(cluster="other") as node, Client([node.address], "c1") as client:
+        assert (await client.append("a")).seq == 1
+    assert node.refused == []
+
+
+async def test_a_client_of_another_cluster_is_disconnected_with_a_reason():
+    async with FakeNode(cluster="other") as node:
+        reader, writer = await asyncio.open_connection(node.address.host, node.address.port)
+        writer.write(b'{"op":"hello","session":"c1","cluster":"mine"}\n{"op":"status"}\n')
+        answer = await reader.read()
+        assert answer.count(b"\n") == 1
+        assert b'"code":"wrong_cluster"' in answer
+        assert b"cluster other" in answer
+        writer.close()
+        await eventually(lambda: node.gateway.connections == 0)

@@ -1,0 +1,99 @@
+"""The load generator against a real client port."""
+
+import asyncio
+import json
+import sys
+from typing import Any
+
+import pytest
+
+from node_runtime.load import bench, bench_history
+from node_runtime.load.bench_clients import BenchPlan
+from node_runtime.load.bench_history import SessionRecord
+from tests.component.examples.test_example_client import verified
+from tests.support.gateway_node import FakeNode
+from votesync_cli.verify.verdict import Status
+
+HISTORY_RULES = {"no-loss", "no-duplicate", "no-invention", "real-time"}
+
+
+def load(plan: BenchPlan, nodes: list[FakeNode], name: str) -> Any:
+    return asyncio.to_thread(bench.run, plan, [node.address for node in nodes], name)
+
+
+@pytest.mark.parametrize(("clients", "in_flight"), [(1, 1), (5, 1), (3, 64)])
+async def test_counted_messages_are_in_the_file(clients, in_flight):
+    async with FakeNode(0) as first, FakeNode(1) as second:
+        plan = BenchPlan(clients, in_flight, 16, 0.3, 0.1)
+        report = await load(plan, [first, second], "b")
+        written = [*first.file, *second.file]
+        assert report["acked"] == len(written) > 0
+        assert report["unknown"] == 0
+        assert report["errors"] == {}
+        assert 0 < report["messages"] <= report["acked"]
+        assert sum(times for _, times in report["histogram"]) == report["messages"]
+        assert report["p50_us"] <= report["p99_us"] <= report["max_us"]
+        assert {message.session for message in written} == {f"b.{client}" for client in range(clients)}
+        assert all(f"- message: {message.seq:016}\n".encode() in message.block for message in written)
+
+
+async def test_a_client_continues_at_the_next_node_and_verify_knows_it(tmp_path):
+    async with FakeNode(1) as stays:
+        goes = FakeNode(0)
+        await goes.gateway.start()
+        stays.last = goes.last  # both nodes know the sessions, as a cluster does
+        plan = BenchPlan(1, 4, 16, 1.0, 0.0)
+        addresses = [goes.address, stays.address]
+        running = asyncio.ensure_future(asyncio.to_thread(bench.run, plan, addresses, "b", nodes=[0, 1], history=tmp_path))
+        while len(goes.file) < 20:
+            await asyncio.sleep(0.01)
+        await goes.gateway.close()
+        report = await running
+        assert sum(report["errors"].values()) >= 1
+        assert report["unknown"] == 0
+        assert len(stays.file) > 0
+        seqs = [message.seq for message in (*goes.file, *stays.file)]
+        assert sorted(set(seqs)) == list(range(1, report["acked"] + 1))
+        assert report["noted"] == report["acked"]
+        verification = verified(tmp_path, [message.block for message in (*goes.file, *stays.file)])
+        assert {verdict.status for verdict in verification.verdicts if verdict.rule in HISTORY_RULES} == {Status.PASS}
+
+
+def test_of_a_benchmark_that_wrote_too_much_the_first_messages_are_checked(tmp_path):
+    notes = SessionRecord("bench-1.0", 4, capacity=10)
+    for first in (1, 7, 13):
+        notes.record_sent(first, 6, first, 0)
+        notes.record_acked(first + 5)
+    bench_history.write(tmp_path, "bench-1", [notes])
+    blocks = [
+        f"Container 0 \nMensagem: client bench-1.0 time: {(seq - 1) // 6 * 6 + 1} - message: {seq:04}\n".encode()
+        for seq in range(1, 19)
+    ]
+    verdicts = {verdict.rule: verdict for verdict in verified(tmp_path, blocks).verdicts}
+    assert str(verdicts["no-loss"].coverage) == "10 of 18 messages"
+    assert verdicts["no-invention"].status is Status.NOT_CHECKED
+    assert "up to 64 MB of history" in verdicts["no-invention"].needs
+    del blocks[8]
+    assert "no-loss" in [verdict.rule for verdict in verified(tmp_path, blocks).failed]
+
+
+async def test_the_program_prints_one_json_line():
+    async with FakeNode(0) as node:
+        words = ["--node", str(node.address), "--clients", "2", "--for", "0.2", "--warm-up", "0"]
+        command = [sys.executable, "-m", "node_runtime", "bench", *words]
+        process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
+        out, _ = await asyncio.wait_for(process.communicate(), 30)
+        assert process.returncode == 0
+        report = json.loads(out)
+        assert report["clients"] == 2
+        assert report["acked"] == len(node.file)
+
+
+def test_without_any_node_bench_fails_with_a_reason(capsys):
+    assert bench.main(["--node", "127.0.0.1:1", "--for", "0.1"]) == 1
+    assert "cannot connect to a node" in capsys.readouterr().err
+
+
+def test_a_node_without_a_port_is_reported(capsys):
+    assert bench.main(["--node", "nowhere"]) == 2
+    assert "--node" in capsys.readouterr().err

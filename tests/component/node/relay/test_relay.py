@@ -1,0 +1,268 @@
+"""The links between nodes that are not votesync's own: real connections, bent by real faults."""
+
+import asyncio
+import contextlib
+import socket
+from collections.abc import AsyncIterator
+from typing import Any
+
+import pytest
+
+from node_runtime.clock import steady_ticks
+from node_runtime.net.faults.rules import FaultRequest
+from node_runtime.protocol.config import Address
+from node_runtime.relay.proxy import Relay
+from tests.support.peers import free_addresses
+from tests.support.waiting import eventually
+
+Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+
+
+class Link:
+    """Node 0 calls node 1, which sends back what it hears."""
+
+    def __init__(self) -> None:
+        self.peers = free_addresses(3)
+        self.begin = self.peers.pop(2)
+        self.relay = Relay(self.peers, {(0, 1): self.begin})
+        self.heard = bytearray()
+        self.ends = 0
+
+    async def __aenter__(self):
+        self.relay.start()
+        return self
+
+    async def __aexit__(self, *_):
+        await self.relay.close()
+
+    @contextlib.asynccontextmanager
+    async def node(self) -> AsyncIterator[None]:
+        """Node 1 is up."""
+        server = await asyncio.start_server(self._serve, "127.0.0.1", self.peers[1].port)
+        yield
+        server.close()
+
+    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self._last = writer
+        while data := await reader.read(65536):
+            self.heard += data
+            writer.write(data)
+        self.ends += 1
+        writer.close()
+
+    def hang_up(self) -> None:
+        """Node 1 closes its last connection, whatever still comes."""
+        self._last.transport.abort()
+
+    async def call(self) -> Streams:
+        """Connect as soon as the link lets node 0."""
+        while True:
+            with contextlib.suppress(ConnectionRefusedError):
+                return await asyncio.open_connection(self.begin.host, self.begin.port)
+            await asyncio.sleep(0.01)
+
+    def fault(self, kind: str, source: int, target: int, **more: Any) -> None:
+        wanted = FaultRequest.parse(
+            {"op": "fault", "kind": kind, "from": [source], "to": [target], "seed": 1, **more}, self.peers
+        )
+        self.relay.faults[source].add(wanted, steady_ticks())
+
+    def heal(self) -> None:
+        for faults in self.relay.faults.values():
+            faults.heal()
+        self.relay.resume_streams()
+
+
+async def test_a_link_refuses_connections_while_its_node_is_down():
+    async with Link() as link:
+        with pytest.raises(ConnectionRefusedError):
+            await asyncio.open_connection(link.begin.host, link.begin.port)
+        async with link.node():
+            _, writer = await link.call()
+            writer.close()
+        await eventually(lambda: refuses(link.begin))
+        async with link.node():
+            (await link.call())[1].close()
+
+
+def refuses(address: Address) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex((address.host, address.port)) != 0
+
+
+async def test_bytes_of_any_kind_arrive_in_order_and_so_does_the_end():
+    async with Link() as link:
+        async with link.node():
+            reader, writer = await link.call()
+            data = bytes(range(256)) * 20_000
+            writer.write(data)
+            writer.write_eof()
+            assert await reader.read() == data
+            assert link.ends == 1
+            writer.close()
+            await eventually(lambda: not link.relay.streams)
+        assert link.relay.traffic[0, 1].bytes == link.relay.traffic[1, 0].bytes == len(data)
+
+
+async def test_a_cut_holds_everything_back_until_it_is_healed():
+    async with Link() as link, link.node():
+        reader, writer = await link.call()
+        writer.write(b"before\n")
+        assert await reader.readline() == b"before\n"
+        link.fault("cut", 0, 1)
+        writer.write(b"during\n")
+        _, late = await link.call()  # opens, as far as the caller can tell
+        late.write(b"late\n")
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(reader.readline(), 0.2)
+        assert link.heard == b"before\n"
+        link.heal()
+        assert await reader.readline() == b"during\n"
+        await eventually(lambda: b"late\n" in link.heard)
+        writer.close()
+        late.close()
+
+
+async def test_a_cut_of_one_way_leaves_the_other():
+    async with Link() as link, link.node():
+        reader, writer = await link.call()
+        writer.write(b"1\n")
+        assert await reader.readline() == b"1\n"
+        link.fault("cut", 1, 0)
+        writer.write(b"2\n")
+        await eventually(lambda: link.heard == b"1\n2\n")
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(reader.readline(), 0.2)
+        link.heal()
+        assert await reader.readline() == b"2\n"
+        writer.close()
+
+
+@pytest.mark.parametrize(("kind", "amount"), [("drop", 50), ("dup", 50), ("reorder", 50)])
+async def test_whole_lines_are_lost_repeated_or_overtaken(kind, amount):
+    sent = [b"message %d\n" % number for number in range(200)]
+
+    async with Link() as link:
+        async with link.node():
+            _, writer = await link.call()
+            link.fault(kind, 0, 1, amount=amount)
+            for line in sent:
+                writer.write(line[:4])
+                await writer.drain()
+                writer.write(line[4:])
+            writer.write_eof()
+            await eventually(lambda: link.ends == 1)
+            writer.close()
+        lines = bytes(link.heard).splitlines(keepends=True)
+        assert set(lines) <= set(sent)
+        assert lines != sent
+        if kind == "drop":
+            assert 0 < len(lines) < len(sent)
+            assert lines == [line for line in sent if line in lines]
+        elif kind == "dup":
+            assert len(lines) > len(sent)
+            assert set(lines) == set(sent)
+        else:
+            assert sorted(lines) == sorted(sent)
+        assert link.relay.traffic[0, 1].messages == len(sent)
+
+
+async def test_a_narrow_link_delays_bytes_in_proportion_and_their_end():
+    async with Link() as link, link.node():
+        _, writer = await link.call()
+        link.fault("rate", 0, 1, amount=8)
+        data = bytes(range(256)) * 2000
+        started = steady_ticks()
+        writer.write(data)
+        writer.write_eof()
+        await eventually(lambda: link.ends == 1)
+        assert link.heard == data
+        assert steady_ticks() - started >= 500_000, "512 KB at 1 MB/s"
+        writer.close()
+
+
+async def forth(link):
+    """A connection, and its stream from node 0 to node 1."""
+    _, writer = await link.call()
+    await eventually(lambda: link.relay.streams)
+    return writer, next(stream for stream in link.relay.streams if stream._route == (0, 1))
+
+
+@pytest.mark.parametrize(("waiting", "reads"), [(500_000, True), (700_000, False)])
+async def test_a_narrow_link_with_a_delay_reads_on_before_it_runs_dry(waiting, reads):
+    """It carries 500 KB before what it reads now is due."""
+
+    async with Link() as link, link.node():
+        writer, stream = await forth(link)
+        link.fault("rate", 0, 1, amount=8)
+        link.fault("delay", 0, 1, amount=500)
+        stream._gate.write(bytes(waiting))
+        assert stream._source.is_reading() == reads
+        writer.close()
+
+
+async def test_room_on_a_narrow_link_does_not_let_more_through_to_a_node_that_reads_nothing():
+    async with Link() as link, link.node():
+        writer, stream = await forth(link)
+        link.fault("rate", 0, 1, amount=8)
+        stream.set_blocked(True)
+        stream.push(b"y")
+        await eventually(lambda: link.heard == b"y")
+        assert not stream._source.is_reading()
+        writer.close()
+
+
+async def test_a_delay_keeps_the_order_of_bytes_that_are_no_messages():
+    async with Link() as link, link.node():
+        reader, writer = await link.call()
+        link.fault("delay", 0, 1, amount=30)
+        link.fault("drop", 0, 1, amount=100)
+        data = [bytes([0, number]) for number in range(100)]
+        started = steady_ticks()
+        for piece in data:
+            writer.write(piece)
+            await asyncio.sleep(0)
+        assert await reader.readexactly(200) == b"".join(data)
+        assert steady_ticks() - started >= 30_000
+        writer.close()
+
+
+async def test_the_death_of_a_node_ends_its_connections():
+    async with Link() as link, link.node():
+        _, writer = await link.call()
+        writer.write(b"last words\n")
+        await writer.drain()
+        await eventually(lambda: link.heard == b"last words\n")
+        writer.transport.abort()
+        await eventually(lambda: not link.relay.streams)
+        assert link.ends == 1
+
+
+async def test_a_caller_that_speaks_and_ends_at_once_is_heard():
+    async with Link() as link, link.node():
+        (await link.call())[1].close()
+        for number in range(50):
+            with socket.create_connection((link.begin.host, link.begin.port)) as caller:
+                caller.sendall(b"%d\n" % number)
+        await eventually(lambda: sorted(link.heard.split()) == sorted(b"%d" % number for number in range(50)))
+
+
+async def test_a_node_that_hung_up_before_delayed_data_arrives_does_not_end_the_links():
+    async with Link() as link:
+        errors: list[dict[str, Any]] = []
+        asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
+        async with link.node():
+            _, writer = await link.call()
+            writer.write(b"1\n")
+            await eventually(lambda: link.heard == b"1\n")
+            link.fault("cut", 1, 0)  # so the link does not see that the node hangs up
+            link.fault("delay", 0, 1, amount=50)
+            link.relay.resume_streams()
+            link.close()
+            writer.write(b"2\n")
+            writer.write_eof()
+            await eventually(lambda: bool(errors) or len(link.relay.streams) < 2)
+            assert errors == [], "any of these ends the process"
+            link.heal()
+            await eventually(lambda: not link.relay.streams)
+            writer.close()

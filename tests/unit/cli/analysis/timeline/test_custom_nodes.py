@@ -1,0 +1,110 @@
+"""The critical sections that nodes of your own print, and what `timeline` and `explain` make of their recorded runs."""
+
+import json
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from node_runtime.protocol.blocks import SEPARATOR, native_block
+from tests.support.cli import votesync
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.votelog.sections import CriticalSection, find_overlaps, is_marker_without_time, read_sections
+from votesync_cli.web.command import render_recorded_page
+
+NOW = 1_800_000_000
+
+
+@pytest.mark.parametrize("time", ["1800000000.25", "1800000000250", "1800000000250000", "1800000000250000000"])
+def test_times_may_be_in_seconds_or_smaller_units(time):
+    assert read_sections(1, [f"ENTER {time}", f"[node 1] LEAVE: {time}\r"], -NOW * 10**6) == [
+        CriticalSection(250_000, 250_000, 1)
+    ]
+
+
+def test_a_node_that_died_in_its_section_holds_nothing_afterwards():
+    died = read_sections(0, [f"ENTER {NOW}", f"ENTER {NOW + 5}LEAVE {NOW + 6}", f"LEAVE {NOW + 9}"], -NOW * 10**6)
+    assert died == [CriticalSection(0, 0, 0, has_left=False), CriticalSection(5_000_000, 6_000_000, 0)]
+    assert find_overlaps([*died, CriticalSection(1_000_000, 2_000_000, 1), CriticalSection(7_000_000, 8_000_000, 1)]) == []
+    assert len(find_overlaps([*died, CriticalSection(-5, 5, 1)])) == 1
+
+
+def test_a_mark_without_a_unix_time_is_recognized():
+    assert [is_marker_without_time(line) for line in ("ENTER", "LEAVE 12.5", f"ENTER {NOW}", "ENTERING")] == [
+        True,
+        True,
+        False,
+        False,
+    ]
+
+
+@given(st.lists(st.tuples(st.integers(0, 30), st.integers(0, 5), st.integers(0, 2))))
+def test_an_overlap_is_found_exactly_if_two_nodes_were_inside_at_once(rows):
+    sections = [CriticalSection(start, start + length, node) for start, length, node in rows]
+    is_there = any(a.node != b.node and a.start < b.end and b.start < a.end for a in sections for b in sections)
+    assert bool(find_overlaps(sections)) == is_there
+
+
+@pytest.fixture
+def run(tmp_path):
+    """A recorded run: c0:1 is written twice by overlapping nodes, and c0:2 is acknowledged and lost. Times are milliseconds."""
+
+    def event(kind, at, **fields):
+        return json.dumps({"event": kind, "session": "c0", "mono": at * 1000, **fields})
+
+    history = [
+        event("begin", 0, ts=float(NOW), boot="b", to=None, **{"from": 1}),
+        event("invoke", 10, seq=1, time=7, text="a", node=0),
+        event("resend", 11, node=1, to=1, **{"from": 1}),
+        event("ok", 45, seq=1, round=None, offset=None),
+        event("invoke", 50, seq=2, time=8, text="b", node=0),
+        event("ok", 60, seq=2, round=None, offset=None),
+    ]
+    files = {
+        "history/client_0.jsonl": "\n".join(history),
+        "votes/cluster_sync_1.log": f"ENTER {NOW}.020\nLEAVE {NOW}.040\nKeyError: 'b'",
+        "votes/cluster_sync_2.log": f"ENTER {NOW}.030\nLEAVE {NOW}.050",
+        "clients/links.log": "",
+    }
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(text + "\n", "utf-8")
+    (tmp_path / "output.txt").write_bytes(b"".join(native_block(node, "c0", 7, "a") + SEPARATOR for node in (0, 1)))
+    return tmp_path
+
+
+def test_the_timeline_has_a_bar_for_each_section_and_marks_the_overlap(run):
+    votesync(run, "timeline", "--run", ".", "--svg", "a.svg")
+    assert "node 1 is in the critical section" in (run / "a.svg").read_text("utf-8")
+    head, *rows = map(json.loads, votesync(run, "timeline", "--run", ".", "--json").stdout.splitlines())
+    assert head["lanes"] == ["node 0", "node 1", "client c0"]
+    assert head["notes"] == ["Node 0 printed KeyError: 'b'"]
+    bars = [(row["lane"], row["start"], row["end"], row["round"]) for row in rows if row["is"] == "holds"]
+    assert bars == [("node 0", 10_000, 30_000, 1), ("node 1", 20_000, 40_000, 2)]
+    assert [(row["rule"], row["start"], row["end"]) for row in rows if row["is"] == "violation"] == [
+        ("one-writer", 20_000, 30_000)
+    ]
+
+
+def test_the_timeline_can_be_limited_to_rounds_of_the_file(run):
+    for choice in ("--last", "1"), ("--rounds", "2"):
+        shown = votesync(run, "timeline", "--run", ".", *choice).stdout
+        assert "node 1 is in the critical section for 20.0ms" in shown
+        assert "node 0 is in" not in shown
+
+
+def test_the_page_has_the_rounds_of_the_file_and_the_overlap(run):
+    page = render_recorded_page(GlobalOptions(), run)
+    assert "node 1 entered the critical section while node 0 was in it" in page
+    assert '[4,1,"c0","a"]' in page
+
+
+def test_explain_names_what_went_wrong_with_a_message(run):
+    for question in "c0:1", "4", "r2":
+        twice = votesync(run, "explain", question, "--run", ".").stdout
+        assert "Message c0:1 is in the file 2 times, in lines 1, 4." in twice
+        assert "node 1 entered the critical section while node 0 was in it" in twice
+    lost = votesync(run, "explain", "c0:2", "--run", ".").stdout
+    assert "Message c0:2 was acknowledged, but it is not in the file." in lost
+    assert "Node 0 printed KeyError: 'b'" in lost
+    assert "has no block or round r9" in votesync(run, "explain", "r9", "--run", ".", code=3).stderr

@@ -1,0 +1,165 @@
+"""What the page says of a cluster's state: captions, moments, and lessons that fit."""
+
+import pytest
+
+from node_runtime.protocol.votelog import encode
+from tests.support.run_builders import FakeCluster
+from votesync_cli.analysis.timeline.diagram import draw_timeline
+from votesync_cli.analysis.timeline.history import Frame, ProcessChange, Progress, StateHistory, StateRows, describe_frame
+from votesync_cli.analysis.timeline.page import build_page_data
+from votesync_cli.errors import CommandFailed
+from votesync_cli.votelog.events import LogReader
+from votesync_cli.web.lesson_plans import LESSON_SUMMARIES, plan_lesson
+
+SECOND = 1_000_000
+
+
+class Script:
+    """A cluster whose node 0 leads term 1, and whose logs end with round 3."""
+
+    def __init__(self, size=5):
+        self.history = StateHistory(origin=0)
+        self.now = 0
+        self._voters = list(range(size))
+        self._reader = LogReader()
+        for node in self._voters:
+            self.report(node, 1, 0, 3, [[1, 1]])
+        self.now += SECOND
+
+    def log(self, node, event, term=1, **fields):
+        self.now += 1000
+        line = encode({"ts": self.now / 1e6, "mono": self.now, "node": node, "event": event, "term": term, **fields})
+        self.history.add(self._reader.read(line))
+
+    def report(self, node, term, leader, last, terms, decided=3, **timer):
+        role = "leader" if leader == node else "follower"
+        log = {"last": last, "terms": terms, "decided": decided}
+        self.log(node, "state", term, role=role, leader=leader, voters=self._voters, learners=[], **log, **timer)
+
+    def kill(self, *nodes):
+        for node in nodes:
+            self.now += 1000
+            self.history.add(ProcessChange(self.now, node, "down"))
+
+    def split(self, *minority):
+        majority = [node for node in self._voters if node not in minority]
+        for node in self._voters:
+            for sources, targets in ((minority, majority), (majority, minority)):
+                self.log(node, "fault", fault="cut", detail={"kind": "cut", "from": sources, "to": targets})
+
+    def heal(self):
+        self.now += SECOND
+        for node in self._voters * 2:
+            self.log(node, "heal", fault="cut")
+
+    @property
+    def frame(self):
+        return describe_frame(self.history.current_state())
+
+    @property
+    def captions(self):
+        """After the one of the start."""
+        self.history.take_new_rows()
+        return [moment.text for moment in self.history.moment_finder.moments[1:]]
+
+
+@pytest.mark.parametrize(
+    ("dead", "caption", "outlook"),
+    [
+        ([3], "Node 3 is down.", "Four of five nodes are a majority, so the cluster keeps working."),
+        ([0], "The leader, node 0, is down.", "Nothing is decided until a leader is elected."),
+        ([2, 3, 4], "Nodes 2, 3 and 4 are down.", "A majority needs three of five nodes, so nothing can be decided."),
+        ([0, 1, 2, 3, 4], "Nodes 0, 1, 2, 3 and 4 are down.", "The cluster is down."),
+    ],
+)
+def test_deaths_get_one_caption_and_a_true_outlook(dead, caption, outlook):
+    script = Script()
+    script.kill(*dead)
+    assert script.captions == [caption]
+    assert script.frame["outlook"] == outlook
+
+
+def test_a_node_that_others_have_lost_is_not_called_down():
+    script = Script(3)
+    script.kill(1)
+    script.log(0, "peer_down", peer=2)
+    assert script.frame["nodes"][2]["process"] == "unknown"
+    assert script.frame["outlook"] == "Whether a majority is left is unknown."
+    script.log(0, "peer_up", peer=2)
+    assert script.frame["hasMajority"] is True
+
+
+def test_a_split_brain_is_told_from_the_cut_to_the_overwritten_round():
+    script = Script()
+    script.split(0, 1)
+    assert script.frame["outlook"] == "Node 0 still leads, but it cannot get a majority."
+    script.log(0, "ballot", round=4, count=1, offset=0, size=9, messages={})
+    script.log(1, "vote", first=4, round=4, ok=True)
+    script.report(2, 2, 2, 4, [[1, 1], [4, 2]], decided=4)
+    assert script.frame["leaders"] == [2, 0]
+    assert script.frame["outlook"] == "Node 0 still thinks that it leads term 1, but it cannot decide any rounds."
+    script.heal()
+    for node in (0, 1):
+        script.report(node, 2, 2, 4, [[1, 1], [4, 2]], decided=4)
+    split, stuck, healed, overwritten = script.captions
+    assert split == "The network is split: nodes 0 and 1 | nodes 2, 3 and 4."
+    assert stuck.startswith("Node 0 proposes round 4, but reaches only two of five nodes.")
+    assert [voter for voter, _ in script.history.moment_finder.moments[2].votes] == [1]
+    assert healed == "The network is healed."
+    assert overwritten.startswith("The leader overwrites the undecided round 4 of nodes 0 and 1.")
+
+
+def test_a_link_works_again_as_soon_as_both_of_its_ends_are_healed():
+    script = Script(3)
+    script.split(0)
+    for node in (0, 0, 1, 1):
+        script.log(node, "heal", fault="cut")
+    assert script.frame["links"] == {"0-2": "cut"}
+
+
+def test_an_election_timer_runs_from_the_last_heartbeat():
+    script = Script()
+    script.report(1, 1, None, 3, [[1, 1]], silent_us=500_000, timeout_us=600_000)
+    assert script.history.take_new_rows().timers == [(1, script.now - 500_000, script.now, 600_000)]
+
+
+def test_old_rows_are_forgotten_but_not_the_log_of_an_idle_node():
+    rows = StateRows([Frame(0, {})], [Progress(0, 1, 7)])
+    for t in range(1, 1000):
+        rows.extend(StateRows(progress=[Progress(t, 0, t)]), limit=100)
+    assert len(rows.progress) <= 102
+    assert [point.round for point in rows.progress if point.node == 1] == [7]
+
+
+def test_a_run_of_a_release_has_unknown_logs_and_elections_of_the_size_that_it_had_then():
+    maker = FakeCluster(5)
+    maker.round(0)
+    maker.log_event(0, "members", after=SECOND, round=3, voters=list(range(9)), learners=[])
+    data = build_page_data(draw_timeline(maker.recording()), "t")
+    (election,) = [moment[5] for moment in data["between"]["moments"] if moment[2] == "election"]
+    assert election == "Node 0 has three of five votes, and leads term 1."
+    assert set(data["states"]["progress"][1::3]) == {-1}, "only the decided round is known"
+    assert [len(frame["voters"]) for _, frame in data["states"]["frames"][-2:]] == [5, 9]
+
+
+@pytest.mark.parametrize(
+    ("size", "minority", "share", "dead"),
+    [(3, "0", "One of three", "0 1"), (4, "0", "One of four", "0 1 2"), (9, "0,1,2,3", "Four of nine", "0 1 2 3 4")],
+)
+def test_lessons_fit_the_size_of_the_cluster(size, minority, share, dead):
+    state = Script(size).history.current_state()
+    plans = {name: plan_lesson(name, state, "output.txt", "ab") for name in LESSON_SUMMARIES}
+    assert plans["split-brain"][0].command == f"votesync fault partition {minority}"
+    assert f"{share} is not a majority" in plans["split-brain"][1].conclusion
+    assert plans["lost-majority"][0].command == f"votesync kill {dead}"
+    for name in ("dead-leader", "split-brain", "lost-majority"):
+        assert not plans[name][0].state_check(state), "nothing has happened yet"
+
+
+def test_lessons_refuse_a_cluster_that_is_too_small_or_not_whole():
+    with pytest.raises(CommandFailed, match="at least three nodes"):
+        plan_lesson("vote", Script(2).history.current_state(), "output.txt", "ab")
+    script = Script()
+    script.kill(4)
+    with pytest.raises(CommandFailed, match="needs all nodes"):
+        plan_lesson("vote", script.history.current_state(), "output.txt", "ab")

@@ -1,0 +1,148 @@
+"""The score card over all runs, as a page, as JSON and as JUnit's XML; and the table of scenarios behind it."""
+
+import inspect
+import re
+from dataclasses import replace
+from pathlib import Path
+from xml.etree import ElementTree as Xml
+
+import pytest
+
+from votesync_cli.chaos.fault_parser import parse_fault
+from votesync_cli.lab.grade import command
+from votesync_cli.lab.grade.card import ScenarioResult, ScoreCard
+from votesync_cli.lab.grade.command import plan_runs
+from votesync_cli.lab.grade.failure_report import FailureReport
+from votesync_cli.lab.grade.judge import Grade, PromiseGrade
+from votesync_cli.lab.grade.promises import MINORITY, NO_DUPLICATE, NO_LOSS, PROMISES
+from votesync_cli.lab.grade.scenarios import BEHAVIORS, LEVELS, SCENARIOS, scenarios_up_to
+from votesync_cli.lab.grade.setup import GradeSetup
+from votesync_cli.views.page import render_page_text
+
+LOST = FailureReport("message 1 of client c0 is gone", (("sent", "message 1 <&>"),))
+
+
+def played(scenario, seed, **grades):
+    by_promise = {promise: grades.get(promise.replace("-", "_"), Grade.NOT_EXERCISED) for promise in PROMISES}
+    return ScenarioResult(
+        scenario, seed, tuple(PromiseGrade(p, g, LOST if g is Grade.BROKEN else None) for p, g in by_promise.items()), 1.5
+    )
+
+
+CARD = ScoreCard(
+    GradeSetup("python my node.py"),
+    (
+        played("restart", 1, no_loss=Grade.BROKEN, minority=Grade.KEPT),
+        played("one-client", 1, no_loss=Grade.KEPT),
+        played("dead-node", 2, no_loss=Grade.BROKEN),
+    ),
+)
+
+
+def test_a_promise_is_broken_if_one_run_breaks_it_and_kept_only_if_one_run_tried_it():
+    grades = {row.promise: row.grade for row in CARD.rows}
+    assert (grades[NO_LOSS], grades[MINORITY], grades[NO_DUPLICATE]) == (Grade.BROKEN, Grade.KEPT, Grade.NOT_EXERCISED)
+    assert CARD.exit_code == 1
+    assert ScoreCard(GradeSetup(), (played("restart", 1, minority=Grade.KEPT),)).exit_code == 0
+    assert ScoreCard(GradeSetup(), (played("restart", 1),)).exit_code == 3
+
+
+def test_the_page_shows_the_simplest_scenario_that_breaks_a_promise_and_how_to_repeat_it():
+    page = render_page_text(CARD.page)
+    assert page.count("message 1 of client c0 is gone") == 1
+    assert "votesync grade 'python my node.py' --scenario dead-node --seed 2" in page
+    assert page.splitlines()[-1] == "`python my node.py` keeps 1 promise and breaks 1; 9 not exercised (3 runs)."
+
+
+def test_json_has_a_line_for_each_run_and_promise_and_ends_with_the_sum():
+    rows = list(CARD.to_json())
+    assert len(rows) == 3 * len(PROMISES) + len(PROMISES) + 1
+    assert {"scenario": "restart", "seed": 1, "promise": NO_LOSS, "grade": "broken", "counterexample": LOST.to_json()} in rows
+    assert rows[-1]["exit_code"] == 1
+
+
+def test_junit_has_a_test_for_each_promise_and_scenario():
+    root = Xml.fromstring(CARD.to_junit())
+    assert len(root.findall("testsuite/testcase")) == 3 * len(PROMISES)
+    assert [case.get("name") for case in root.findall(f"testsuite/testcase[@classname='{NO_LOSS}'][failure]")] == [
+        "restart",
+        "dead-node",
+    ]
+    suite = next(suite for suite in root if suite.get("name") == "What was answered stands in the file")
+    assert (suite.get("tests"), suite.get("failures"), suite.get("skipped")) == ("3", "2", "0")
+    assert "message 1 <&>" in (suite.findtext("testcase/failure") or "")
+
+
+def test_the_page_names_the_recorded_run_with_the_fewest_messages_and_repeats_the_options():
+    story = replace(LOST, subject="c0:1")
+    runs = [
+        replace(played("twins", seed, no_loss=Grade.BROKEN), messages=messages, run=Path(f"runs/run-{seed}"))
+        for seed, messages in ((1, 30), (2, 12))
+    ]
+    runs = [
+        replace(run, findings=tuple(replace(f, counterexample=f.counterexample and story) for f in run.findings))
+        for run in runs
+    ]
+    card = ScoreCard(GradeSetup("node", nodes=5, timeout=30, repeat=50), (*runs, played("twins", 3, no_loss=Grade.KEPT)))
+    assert "by twins, in 2 of 3 runs" in render_page_text(card.page)
+    assert [line.strip() for line in render_page_text(card.page, 40).splitlines() if line.startswith("  votesync")] == [
+        "votesync grade node --scenario twins --seed 2 --nodes 5 --timeout 30 --repeat 50",
+        "votesync timeline --run run-2",
+        "votesync explain c0:1 --run run-2",
+        "votesync live --run run-2",
+    ]
+
+
+def test_a_breach_of_the_contract_fails_the_grading_although_all_promises_are_kept():
+    breach = FailureReport("node 0 answered last_seq 0", hint="Count.")
+    card = ScoreCard(GradeSetup("node"), (replace(played("restart", 1, no_loss=Grade.KEPT), breaches=(breach,)),))
+    assert card.exit_code == 1
+    assert "The node keeps the contract? No: node 0 answered last_seq 0.\nHint: Count.\n" in render_page_text(card.page)
+    assert card.sentence.endswith("it does not keep the contract (1 run).")
+    assert Xml.fromstring(card.to_junit()).find("testsuite/testcase[@classname='contract']/failure") is not None
+
+
+@pytest.mark.parametrize(("counts", "is_said"), [((0, 0), True), ((0, 4), False), ((None, None), False)])
+def test_nodes_that_never_talk_are_pointed_out(counts, is_said):
+    card = ScoreCard(
+        GradeSetup("node"), tuple(replace(played("retry", 1, no_loss=Grade.KEPT), peer_messages=n) for n in counts)
+    )
+    assert ("never exchanged a message" in card.sentence) == is_said
+
+
+def test_hints_name_only_options_of_grade():
+    sources = [path.read_text("utf-8") for path in Path(command.__file__).parent.glob("*.py") if path.name != "command.py"]
+    named = {option for source in sources for option in re.findall(r"(?:use|[Ww]ith) --([a-z-]+)", source)}
+    assert {"timeout", "nodes"} <= named <= {"engine", *inspect.signature(command.grade).parameters}
+
+
+def test_runs_are_repeated_and_those_that_need_json_are_left_out_for_the_text_protocol():
+    assert plan_runs(GradeSetup(repeat=2), ["twins", "any-text"], 3) == [("twins", 3), ("any-text", 3)] * 2
+    assert plan_runs(GradeSetup(protocol="text"), ["twins", "any-text"], None) == [("any-text", 1)]
+    assert "again" not in {phase.behavior for phase in SCENARIOS["restart"].phases_for(1, GradeSetup(protocol="text"))}
+
+
+@pytest.mark.parametrize("setup", [GradeSetup(), GradeSetup(nodes=5)])
+@pytest.mark.parametrize("name", SCENARIOS)
+def test_the_faults_of_a_scenario_are_words_of_the_command_line(name, setup):
+    scenario = SCENARIOS[name]
+    assert scenario.summary.endswith(".")
+    for phase in (phase for seed in scenario.seeds_for(setup) for phase in scenario.phases_for(seed, setup)):
+        assert phase.behavior in BEHAVIORS
+        assert phase.proves in {"", *PROMISES}
+        for action, *words in map(str.split, phase.faults):
+            if action not in {"kill", "start", "pause", "unpause", "heal", "fill-disk"}:
+                parse_fault([action, *words], range(setup.nodes), lambda _: [])
+
+
+def test_each_node_is_the_victim_of_one_seed():
+    scenario = SCENARIOS["dead-node"]
+    setup = GradeSetup(nodes=5)
+    victims = [scenario.phases_for(seed, setup)[0].faults for seed in scenario.seeds_for(setup)]
+    assert victims == [(f"kill {node}",) for node in range(5)]
+
+
+def test_a_level_includes_those_below_it():
+    calm, rough, cruel = (list(scenarios_up_to(level)) for level in LEVELS)
+    assert len(calm) < len(rough) < len(cruel) == len(SCENARIOS)
+    assert list(scenarios_up_to(None)) == cruel

@@ -1,0 +1,209 @@
+"""What one run says of each promise: kept only where it could have been broken, and broken with the lines that show it."""
+
+from dataclasses import replace
+
+from tests.support.grade_builders import SECOND, make_trial, resend, round_bytes, sent_message
+from votesync_cli.lab.grade import promises as named
+from votesync_cli.lab.grade.judge import Grade, judge_trial
+from votesync_cli.lab.grade.trial import PhaseOutcome, ReaderViolation, Reply, Trial, TrialFault, TrialMessage
+from votesync_cli.votelog.node_output import NodeOutput
+from votesync_cli.votelog.sections import CriticalSection
+
+FIRST, SECOND_ONE = sent_message("c0", 1, 0.0, 0.1), sent_message("c1", 1, 0.2, 0.3, node=1)
+GOOD = round_bytes(FIRST) + round_bytes(SECOND_ONE, node=1)
+
+
+def grades(run):
+    return {finding.promise: finding.grade for finding in judge_trial(run)}
+
+
+def broken(run, promise):
+    shown = next(finding.counterexample for finding in judge_trial(run) if finding.promise == promise)
+    assert shown is not None, f"{promise} is not broken"
+    return shown
+
+
+def lines_of(shown):
+    return [f"{kind}: {text}" for kind, text in shown.file_lines]
+
+
+def test_what_could_not_be_broken_is_not_exercised(tmp_path):
+    by_promise = grades(make_trial(tmp_path, GOOD, FIRST, SECOND_ONE))
+    kept = {named.NO_LOSS, named.NO_INVENTION, named.ORDER, named.REAL_TIME, named.PREFIX}
+    assert {promise for promise, grade in by_promise.items() if grade is Grade.KEPT} == kept
+    assert {grade for promise, grade in by_promise.items() if promise not in kept} == {Grade.NOT_EXERCISED}
+
+
+def test_without_any_answer_nothing_is_kept(tmp_path):
+    by_promise = grades(replace(make_trial(tmp_path, b"", sent_message("c0", 1, 0.0)), changes_seen=0))
+    assert set(by_promise.values()) == {Grade.NOT_EXERCISED}
+
+
+def test_a_message_that_was_answered_and_is_not_there_is_shown_with_its_fault(tmp_path):
+    run = make_trial(tmp_path, round_bytes(SECOND_ONE, node=1), FIRST, SECOND_ONE)
+    faults = (TrialFault("kill", "Killed node 0", SECOND // 20), TrialFault("kill", "Killed node 1", 5 * SECOND))
+    shown = broken(replace(run, faults=faults), named.NO_LOSS)
+    assert "acknowledged but is not in the file" in shown.description
+    assert lines_of(shown) == [
+        'sent: 0.00 s  client c0 to node 0, message 1: "1", time 1001',
+        "fault: 0.05 s  Killed node 0",
+        "answered: 0.10 s  node 0 says that message 1 is in the file",
+        "file: no block for message 1 of client c0",
+        "expected: the message is in the file when it is acknowledged, and stays there",
+        "verify: The file violates no-loss (1 block in 1 round).",
+    ]
+
+
+def test_a_second_copy_is_shown_with_both_places(tmp_path):
+    twice = resend(FIRST, 0.05, node=1)
+    shown = broken(make_trial(tmp_path, GOOD + round_bytes(FIRST, node=1), twice, SECOND_ONE), named.NO_DUPLICATE)
+    assert [line for line in lines_of(shown) if line.startswith("line")] == [
+        "line 1: Container 0 ",
+        "line 2: Mensagem: client c0 time: 1001 - message: 1",
+        "line 7: Container 1 ",
+        "line 8: Mensagem: client c0 time: 1001 - message: 1",
+    ]
+
+
+def test_a_message_that_was_sent_again_and_stands_there_once_proves_that_nothing_is_doubled(tmp_path):
+    assert grades(make_trial(tmp_path, GOOD, resend(FIRST, 0.05, node=1), SECOND_ONE))[named.NO_DUPLICATE] is Grade.KEPT
+
+
+def test_a_block_of_another_form_is_shown_with_the_right_form(tmp_path):
+    shown = broken(make_trial(tmp_path, b"Container 0 \nMensagem: 1\n" + b"#" * 56 + b"\n", FIRST), named.ORDER)
+    assert "`client <session> time: <time> - message: <text>`" in shown.description
+    assert "line 2: Mensagem: 1" in lines_of(shown)
+
+
+def test_a_block_of_a_client_that_does_not_exist_is_invented(tmp_path):
+    run = make_trial(tmp_path, GOOD + round_bytes(sent_message("c7", 1, 0.0)), FIRST, SECOND_ONE)
+    assert "names client c7" in broken(run, named.NO_INVENTION).description
+    assert grades(run)[named.NO_LOSS] is not Grade.BROKEN
+
+
+def test_a_missing_answer_breaks_the_promise_that_it_would_have_proven(tmp_path):
+    lost = sent_message("c0", 1, 0.0)
+    run = replace(
+        make_trial(tmp_path, GOOD, lost, SECOND_ONE),
+        faults=(TrialFault("kill", "Killed node 2", 0),),
+        phase_outcomes=(PhaseOutcome(named.MINORITY, 2, 10 * SECOND, 10.0, (("c0", 1),)),),
+    )
+    assert broken(run, named.MINORITY).description == "message 1 of client c0 got no answer within 10 s"
+    assert lines_of(broken(run, named.MINORITY))[-2:] == [
+        "line 2: Mensagem: client c0 time: 1001 - message: 1",
+        'expected: {"ok":true,"session":"c0","seq":1}',
+    ]
+    assert "waiting for the one that has failed" in broken(run, named.MINORITY).hint
+    assert grades(run)[named.ANSWERED] is Grade.NOT_EXERCISED
+
+
+def test_an_answer_without_a_message_in_the_file_is_no_answer(tmp_path):
+    run = replace(
+        make_trial(tmp_path, round_bytes(SECOND_ONE, node=1), FIRST, SECOND_ONE),
+        phase_outcomes=(PhaseOutcome(named.ANSWERED, 2, 10 * SECOND, 10.0, (("c0", 1),)),),
+    )
+    assert broken(run, named.ANSWERED).description == "message 1 of client c0 was answered, but not written within 10 s"
+
+
+def test_what_a_node_answered_instead_is_shown(tmp_path):
+    strange = replace(sent_message("c0", 1, 0.0), replies=[Reply(SECOND, 0, '{"ok": true}')])
+    run = replace(
+        make_trial(tmp_path, b"", strange), phase_outcomes=(PhaseOutcome(named.ANSWERED, 1, 2 * SECOND, 10.0, (("c0", 1),)),)
+    )
+    assert broken(run, named.ANSWERED).description == "message 1 of client c0 was not acknowledged"
+    assert 'answered: 1.00 s  node 0: {"ok": true}' in lines_of(broken(run, named.ANSWERED))
+
+
+def test_a_fault_that_hit_nothing_proves_nothing(tmp_path):
+    awaited = (PhaseOutcome(named.MINORITY, 2, SECOND, 10.0),)
+    for hit, grade in ((True, Grade.KEPT), (False, Grade.NOT_EXERCISED)):
+        run = replace(
+            make_trial(tmp_path, GOOD, FIRST, SECOND_ONE),
+            faults=(TrialFault("cut", "", 0, had_effect=hit),),
+            phase_outcomes=awaited,
+        )
+        assert grades(run)[named.MINORITY] is grade
+
+
+def test_an_answer_that_came_too_early_is_a_loss_that_was_lucky(tmp_path):
+    sight = ReaderViolation(named.NO_LOSS, "message 1 of client c0 was answered before it was in the file", ("c0", 1))
+    shown = broken(replace(make_trial(tmp_path, GOOD, FIRST, SECOND_ONE), reader_violations=(sight,)), named.NO_LOSS)
+    assert shown.description == sight.what
+    assert any(line.startswith("answered: 0.10 s") for line in lines_of(shown))
+
+
+def test_nodes_that_do_not_start_answer_nobody():
+    run = Trial(problem="Node 0 ended with exit code 1", outputs={0: NodeOutput(("NameError: name 'sys' is not defined",), 1)})
+    assert lines_of(broken(run, named.ANSWERED)) == ["node 0: NameError: name 'sys' is not defined"]
+    assert set(grades(run).values()) == {Grade.BROKEN, Grade.NOT_EXERCISED}
+
+
+def test_a_missing_answer_is_shown_with_the_error_of_another_node(tmp_path):
+    outputs = {0: NodeOutput(("waiting for node 2",)), 1: NodeOutput(("idle",)), 2: NodeOutput(("KeyError: 'x'",), 1)}
+    awaited = (PhaseOutcome(named.ANSWERED, 1, SECOND, 10.0, (("c0", 1),)),)
+    shown = broken(
+        replace(make_trial(tmp_path, b"", sent_message("c0", 1, 0.0)), phase_outcomes=awaited, outputs=outputs), named.ANSWERED
+    )
+    assert (
+        shown.description == "message 1 of client c0 got no answer within 10 s; node 2 exited with code 1 after KeyError: 'x'"
+    )
+    assert lines_of(shown)[-2:] == ["node 0: waiting for node 2", "node 2: KeyError: 'x'"]
+
+
+def test_a_message_that_could_not_even_be_sent_has_no_answer(tmp_path):
+    unsent = TrialMessage("c0", 1, 7, "1", silences=[Reply(SECOND, 0, "refused the connection")])
+    awaited = (PhaseOutcome(named.ANSWERED, 1, 2 * SECOND, 10.0, (("c0", 1),)),)
+    shown = broken(replace(make_trial(tmp_path, b""), messages=(unsent,), phase_outcomes=awaited), named.ANSWERED)
+    assert lines_of(shown)[0] == "no answer: 0.00 s  node 0 refused the connection"
+
+
+def test_printed_critical_sections_decide_whether_one_node_writes_at_a_time(tmp_path):
+    run = make_trial(tmp_path, GOOD, FIRST, SECOND_ONE)
+    assert (
+        grades(replace(run, sections=(CriticalSection(10, 20, 0), CriticalSection(20, 30, 1))))[named.ONE_WRITER] is Grade.KEPT
+    )
+    assert (
+        grades(replace(run, sections=(CriticalSection(10, 20, 0), CriticalSection(20, 30, 0))))[named.ONE_WRITER]
+        is Grade.NOT_EXERCISED
+    )
+    assert (
+        grades(replace(run, sections=(CriticalSection(10, 10, 0), CriticalSection(10, 10, 1))))[named.ONE_WRITER]
+        is Grade.NOT_EXERCISED
+    )
+    shown = broken(replace(run, sections=(CriticalSection(10, 25, 1), CriticalSection(20, 30, 0))), named.ONE_WRITER)
+    assert shown.description == "node 0 entered the critical section while node 1 was in it"
+    assert shown.subject == "c0:1"
+    assert lines_of(shown)[:3] == ["enter: 0.000010 s  node 1", "enter: 0.000020 s  node 0", "leave: 0.000025 s  node 1"]
+
+
+def test_nodes_that_never_talk_have_not_shown_that_they_survive_a_failure(tmp_path):
+    faults = (TrialFault("kill", "kill 2", 0),)
+    run = replace(
+        make_trial(tmp_path, GOOD, FIRST, SECOND_ONE),
+        faults=faults,
+        phase_outcomes=(PhaseOutcome(named.MINORITY, 2, SECOND, 10.0),),
+    )
+    assert grades(replace(run, peer_messages=3))[named.MINORITY] is Grade.KEPT
+    assert grades(replace(run, peer_messages=0))[named.MINORITY] is Grade.NOT_EXERCISED
+
+
+def test_committed_may_come_before_the_write_but_the_message_has_to_follow(tmp_path):
+    early = (ReaderViolation(named.NO_LOSS, "answered before it was in the file", ("c0", 1)),)
+    swapped = make_trial(
+        tmp_path, round_bytes(SECOND_ONE, node=1) + round_bytes(FIRST), resend(FIRST, 0.05, node=0), SECOND_ONE
+    )
+    by_promise = grades(replace(swapped, reader_violations=early, protocol="text"))
+    assert [by_promise[promise] for promise in (named.NO_LOSS, named.REAL_TIME, named.NO_DUPLICATE)] == [
+        Grade.KEPT,
+        Grade.NOT_EXERCISED,
+        Grade.NOT_EXERCISED,
+    ]
+    lost = make_trial(tmp_path, round_bytes(SECOND_ONE, node=1), FIRST, SECOND_ONE)
+    assert grades(replace(lost, reader_violations=early, protocol="text"))[named.NO_LOSS] is Grade.BROKEN
+
+
+def test_an_entry_that_a_full_disk_may_have_cut_off_proves_no_overlap(tmp_path):
+    sections = (CriticalSection(10, 30, 0), CriticalSection(20, 20, 1, has_left=False), CriticalSection(40, 50, 1))
+    run = replace(make_trial(tmp_path, GOOD, FIRST, SECOND_ONE), sections=sections)
+    assert grades(run)[named.ONE_WRITER] is Grade.BROKEN
+    assert grades(replace(run, faults=(TrialFault("fill-disk", "full", 0),)))[named.ONE_WRITER] is Grade.KEPT

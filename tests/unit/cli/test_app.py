@@ -1,0 +1,119 @@
+"""The entry point: commands in the docs exist, and exceptions become exit codes."""
+
+import errno
+import re
+import shlex
+
+import pytest
+from typer.testing import CliRunner
+
+from tests.support.cli import ROOT
+from votesync_cli.app import COMMANDS, app, load_command, suggest_command
+from votesync_cli.errors import TimedOut, UsageError
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.typer_adapter import CommandApp
+
+
+@pytest.mark.parametrize("verb", COMMANDS)
+def test_every_verb_has_help_with_examples_that_exist(verb):
+    help_ = CliRunner().invoke(app, [verb, "-h"], prog_name="votesync").output
+    assert help_.startswith(f"Usage: votesync {verb} [OPTIONS]")
+    examples = help_.partition("Examples:\n")[2].partition("\n\n")[0].splitlines()
+    assert all(f"votesync {verb}" in example for example in examples)
+    assert examples or verb in {"doctor", "fault", "runs"}, "the verbs of a group have examples of their own"
+    assert max(map(len, help_.splitlines())) <= 80
+    for words in commands_in("\n".join(examples)):
+        check_exists(words)
+
+
+def test_the_help_groups_all_commands_by_task_with_the_main_ones_first():
+    help_text = CliRunner().invoke(app, ["--help"], prog_name="votesync").output
+    sections = re.findall(r"(?m)^(\w.*):\n((?:  .*\n)+)", help_text)
+    groups = {title: re.findall(r"(?m)^  ([a-z]+) ", body) for title, body in sections}
+    assert next(iter(groups.items())) == ("Main commands", ["up", "tail", "verify"])
+    assert sorted(name for names in groups.values() for name in names) == sorted(COMMANDS)
+    assert max(map(len, groups.values())) <= 8
+    assert "--engine" in dict(sections)["Global options"]
+
+
+def check_exists(words):
+    """Check a verb and its options, without running it."""
+    place = words.index("--") if "--" in words else len(words)
+    done = CliRunner().invoke(app, [*words[:place], "--help", *words[place:]])
+    assert done.exit_code == 0, f"votesync {shlex.join(words)}: {done.output}"
+
+
+def commands_in(text):
+    """The words of every `votesync …` that begins a line, up to a comment, a description or the next command."""
+    lines = re.findall(r"(?m)^ *(?:[$>] )?votesync (.*)$", text)
+    return [shlex.split(re.split(r" {2,}|\t| [|&;<>#]", line)[0].replace("\\", "")) for line in lines]
+
+
+@pytest.mark.parametrize("page", [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))], ids=lambda page: page.name)
+def test_the_commands_in_the_docs_exist_with_their_options(page):
+    blocks = re.findall(r"(?s)```.*?\n(.*?)```", page.read_text("utf-8"))
+    for words in commands_in("".join(blocks)):
+        check_exists(words)
+
+
+def test_the_page_of_commands_has_each_one_with_an_example():
+    page = (ROOT / "docs/reference/commands.md").read_text("utf-8")
+    rows = re.findall(r"(?m)^\| `([a-z ]+)` \|.*\| `votesync ([^`]+)` \|$", page)
+    parts = {f"{group} {verb}" for group in ("fault", "runs") for verb in load_command(group).commands}
+    assert sorted(verb for verb, _ in rows) == sorted({*COMMANDS, *parts} - {"runs list"}), "`runs` alone lists them"
+    for verb, example in rows:
+        assert example.startswith(verb)
+        check_exists(shlex.split(example))
+
+
+def code_of(error, context=None):
+    """The exit code of a verb that raises this."""
+    app = CommandApp(context_settings={"obj": GlobalOptions()})
+    error.__context__ = context
+
+    @app.register()
+    def fail(common):
+        raise error
+
+    @app.register()
+    def another(common): ...
+
+    return CliRunner().invoke(app, ["fail"]).exit_code
+
+
+@pytest.mark.parametrize(
+    ("error", "code"),
+    [
+        (UsageError("a", "b"), 2),
+        (TimedOut("a", "b"), 124),
+        (KeyboardInterrupt(), 130),
+        (OSError(errno.ENOSPC, "No space left on device"), 4),
+    ],
+    ids=["usage", "time", "Ctrl-C", "full"],
+)
+def test_an_error_becomes_its_exit_code(error, code):
+    assert code_of(error) == code
+
+
+def test_a_second_ctrl_c_is_not_reported_as_a_crash():
+    """`Condition.wait` raises this when Ctrl-C comes twice: its lock is no longer held when it should be released."""
+    assert code_of(RuntimeError("release unlocked lock"), KeyboardInterrupt()) == 130
+
+
+@pytest.mark.parametrize(
+    ("word", "verb"),
+    [
+        ("dwon", "down"),
+        ("UP", "up"),
+        ("stat", "status"),
+        ("statsu", "status"),
+        ("heal", "fault heal"),
+        ("partition", "fault partition"),
+        ("partiton", "fault partition"),
+        ("logs", "tail"),
+        ("help", "--help"),
+        ("frobnicate", ""),
+    ],
+)
+def test_a_mistyped_verb_suggests_the_right_one(word, verb):
+    assert suggest_command(word) == verb

@@ -1,0 +1,157 @@
+"""`votesync verify` from the outside: exit codes, what is printed, and which evidence it finds by itself."""
+
+import json
+import re
+import tracemalloc
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+
+from node_runtime.disk.shared_file import MARKER_DIR
+from node_runtime.protocol.votelog import encode
+from tests.support.cli import ROOT, votesync
+from tests.support.verify_builders import closed, file_of, good_rounds, write_histories, write_output
+from tests.support.vote_builders import NODES, logs_of
+from votesync_cli.runs import store
+from votesync_cli.verify.check import Evidence, check
+from votesync_cli.verify.promises import PROMISES, RULES, promise_of
+
+ROUNDS = good_rounds(10, sessions=NODES)
+
+
+def run(directory: Path, *arguments: object, code: int | None = 0):
+    return votesync(directory, "verify", *map(str, arguments), code=code)
+
+
+def test_exit_code_0_if_all_rules_hold(tmp_path):
+    out = run(tmp_path, write_output(tmp_path, file_of(ROUNDS))).stdout
+    assert "passes 4 of 11 rules; 7 were not checked (50 blocks in 10 rounds)" in out
+
+
+def test_exit_code_1_for_a_violation(tmp_path):
+    out = run(tmp_path, write_output(tmp_path, closed((0, "a", 9, "1"), (0, "a", 5, "2"))), code=1).stdout
+    assert "violates order" in out
+    assert f"Broken promise: {PROMISES['order']}." in out
+
+
+def test_the_help_and_the_docs_explain_every_rule_in_the_same_words(tmp_path):
+    docs, help_ = (ROOT / "docs/reference/promises.md").read_text("utf-8"), run(tmp_path, "--help").stdout
+    assert re.findall(r"(?m)^\d+\. \*\*(.*?)\*\*", docs) == list(PROMISES.values())
+    for name, rule in RULES.items():
+        assert f"| `{name}` | {list(PROMISES).index(rule.promise) + 1} | {rule.checks} |" in docs
+        assert re.search(rf"{promise_of(name)}:\n(    .*\n)*    {name} +{rule.checks}\n", help_)
+
+
+def test_exit_code_2_for_an_invalid_option(tmp_path):
+    run(tmp_path, write_output(tmp_path, b""), "--nonsense", code=2)
+
+
+def test_exit_code_3_for_an_empty_file(tmp_path):
+    out = run(tmp_path, write_output(tmp_path, b""), code=3).stdout
+    assert "is empty, so there is nothing to check" in out
+
+
+def test_exit_code_4_for_an_unreadable_file(tmp_path):
+    for name in (str(tmp_path / "none.txt"), str(tmp_path)):
+        done = run(tmp_path, name, code=4)
+        assert (done.stdout, name in done.stderr) == ("", True)
+    assert "nowhere" in run(tmp_path, write_output(tmp_path, b""), "--history", "nowhere", code=4).stderr
+
+
+def test_the_default_is_the_projects_file(tmp_path):
+    (tmp_path / "shared_data").mkdir()
+    write_output(tmp_path / "shared_data", file_of(ROUNDS))
+    run(tmp_path)
+
+
+def test_histories_next_to_the_file_are_found(tmp_path):
+    (tmp_path / "history").mkdir()
+    write_histories(tmp_path / "history", ROUNDS)
+    out = run(tmp_path, write_output(tmp_path, file_of(ROUNDS))).stdout
+    assert "passes 8 of 11 rules; not checked: one-writer, majority, agreement" in out
+
+
+def test_votes_are_read_from_a_file_or_a_directory(tmp_path):
+    (tmp_path / "logs").mkdir()
+    for node, log in logs_of(ROUNDS).items():
+        (tmp_path / "logs" / f"cluster_sync_{node + 1}.log").write_bytes(b"".join(map(encode, log)))
+    together = tmp_path / "all.txt"
+    together.write_bytes(b"".join(path.read_bytes() for path in sorted((tmp_path / "logs").iterdir())))
+    for place in (tmp_path / "logs", together):
+        out = run(tmp_path, write_output(tmp_path, file_of(ROUNDS)), "--votes", str(place)).stdout
+        assert "passes 6 of 11 rules" in out
+
+
+def test_json_lines(tmp_path):
+    out = run(tmp_path, write_output(tmp_path, file_of(ROUNDS)), "--json").stdout
+    lines = [json.loads(line) for line in out.splitlines()]
+    assert len(lines) == 12
+    assert lines[-1]["verdict"] == "PASS"
+    assert lines[-1]["blocks"] == 50
+
+
+@pytest.mark.parametrize(
+    ("change", "difference"),
+    [
+        (lambda text: text.replace("\n", "\r\n").encode(), "Windows line ends"),
+        (lambda text: text.replace("\n", "\r\n").encode("utf-16"), "UTF-16 and Windows line ends"),
+        (lambda text: text.encode("utf-8-sig"), "a byte order mark"),
+        (lambda text: re.sub(r" +\n", "\n", text).encode(), "no trailing spaces"),
+        (lambda text: text.rstrip("\n").encode(), "no newline at its end"),
+        (lambda text: f"{text}\n\n".encode(), "empty lines at its end"),
+    ],
+)
+def test_a_copy_is_judged_by_what_it_says(tmp_path, change, difference):
+    write_histories(tmp_path, ROUNDS)
+    file = write_output(tmp_path, change(file_of(ROUNDS).decode()))
+    out = run(tmp_path, file, "--history", str(tmp_path)).stdout
+    assert f"This copy has {difference}, and is judged" in out
+    assert "passes 8 of 11 rules" in out
+    (tmp_path / MARKER_DIR).mkdir()  # that is where nodes write
+    assert "This copy" not in run(tmp_path, file, code=None).stdout
+
+
+def test_a_copy_that_says_something_else_fails_all_the_same(tmp_path):
+    text = closed((0, "a", 9, "1"), (0, "a", 5, "2")).replace(b"\n", b"\r\n")
+    out = run(tmp_path, write_output(tmp_path, text), code=1).stdout
+    assert "violates order (" in out
+
+
+def test_self_test(tmp_path):
+    out = run(tmp_path, write_output(tmp_path, file_of(ROUNDS)), "--self-test").stdout
+    assert "MISSED" not in out
+
+
+def test_memory_does_not_grow_with_the_file(tmp_path):
+    peaks = []
+    for count in (6_000, 60_000):
+        rounds = (closed((0, "a", 10**15 + n, str(n)), (1, "b", 10**15 + n, str(n))) for n in range(count))
+        path = write_output(tmp_path, b"".join(rounds))
+        tracemalloc.start()
+        assert check(path, Evidence()).exit_code == 0
+        peaks.append(tracemalloc.get_traced_memory()[1])
+        tracemalloc.stop()
+    assert peaks[1] < peaks[0] * 1.2
+
+
+def test_a_history_that_is_named_for_a_recorded_run_counts_as_a_whole(tmp_path):
+    """The run knows how much of its own histories the file covers, which says nothing about others of the same name."""
+    (kept, other) = (tmp_path / name for name in ("2026-11-24T00-00-00Z", "other"))
+    for place in (kept / "history", other):
+        place.mkdir(parents=True)
+        write_histories(place, ROUNDS)
+    write_output(kept, file_of(ROUNDS[:-1]))
+    at = datetime(2026, 11, 24, tzinfo=UTC)
+    sizes = {path.name: 0 for path in other.iterdir()}
+    store.write_run(store.Run(kept, "lab", "local", NODES, NODES, at, kept=at, ended=at, histories=sizes))
+    run(tmp_path, "--run", str(kept))
+    out = run(tmp_path, "--run", str(kept), "--history", str(other), code=1).stdout
+    assert "violates no-loss" in out
+
+
+def test_strict_exits_with_3_unless_every_rule_is_fully_checked(tmp_path):
+    file = write_output(tmp_path, file_of(ROUNDS))
+    assert "--strict requires every rule to be fully checked" in run(tmp_path, file, "--strict", code=3).stdout
+    assert json.loads(run(tmp_path, file, "--strict", "--json", code=3).stdout.splitlines()[-1])["verdict"] == "INCONCLUSIVE"
+    run(tmp_path, write_output(tmp_path, file_of(ROUNDS)[:-60]), "--strict", code=1)

@@ -1,0 +1,62 @@
+"""The self-test: a rule detects every damage, and undetected damage is reported."""
+
+from pathlib import Path
+
+from tests.support.verify_builders import closed, file_of, good_rounds, write_histories, write_output
+from tests.support.vote_builders import NODES, book_of, logs_of
+from votesync_cli.result import CommandResult
+from votesync_cli.verify.check import Evidence
+from votesync_cli.verify.history import read_histories
+from votesync_cli.verify.self_test import DAMAGES, HISTORY_DAMAGES, DamageTrial, self_test, trial_table
+from votesync_cli.verify.verdict import Report
+from votesync_cli.views.page import render_page_text as text_of
+
+ROUNDS = good_rounds(20, sessions=NODES)
+
+
+def tried(directory: Path, data: bytes, evidence: Evidence) -> CommandResult:
+    path = write_output(directory, data)
+    result = self_test(path, evidence)
+    assert isinstance(result, CommandResult)
+    assert path.read_bytes() == data
+    return result
+
+
+def test_with_all_evidence_every_damage_is_caught(tmp_path):
+    evidence = Evidence(read_histories(write_histories(tmp_path, ROUNDS)), votes=book_of(logs_of(ROUNDS)))
+    result = tried(tmp_path, file_of(ROUNDS), evidence)
+    assert [trial["damage"] for trial in result.rows] == [damage.name for damage in (*DAMAGES, *HISTORY_DAMAGES)]
+    assert not [trial for trial in result.rows if not trial["caught"] or trial["missed"]]
+    assert result.exit_code == 0
+    assert "20 of 20 kinds of damage detected" in text_of(result.page)
+
+
+def test_with_only_the_file_it_shows_which_damage_needs_more_evidence(tmp_path):
+    result = tried(tmp_path, file_of(ROUNDS), Evidence())
+    uncaught = [trial["damage"] for trial in result.rows if not trial["caught"]]
+    assert {"a block is removed", "a node id is altered", "a round is split in two"} <= set(uncaught)
+    assert "two blocks of a round are swapped" not in uncaught
+    assert result.exit_code == 0
+
+
+def test_a_file_with_violations_gets_a_normal_report(tmp_path):
+    result = self_test(write_output(tmp_path, file_of(ROUNDS)[:-1]), Evidence())
+    assert isinstance(result, Report)
+    assert result.exit_code == 1
+
+
+def test_a_file_without_a_pair_of_blocks_is_inconclusive(tmp_path):
+    assert tried(tmp_path, closed((0, "a", 5, "1")), Evidence()).exit_code == 3
+
+
+def test_rounds_of_one_block_are_enough(tmp_path):
+    rounds = [[row] for rows in ROUNDS for row in rows]
+    evidence = Evidence(read_histories(write_histories(tmp_path, rounds)), votes=book_of(logs_of(rounds)))
+    result = tried(tmp_path, file_of(rounds), evidence)
+    assert len(result.rows) == len(DAMAGES) + len(HISTORY_DAMAGES) - 4, "four of them need two blocks in a round"
+    assert not [trial for trial in result.rows if not trial["caught"] or trial["missed"]]
+
+
+def test_undetected_damage_fails_the_self_test():
+    result = trial_table("output.txt", [DamageTrial("a block is removed", possible=("no-loss",), caught=("framing",))])
+    assert (result.exit_code, result.rows[0]["missed"]) == (1, True)

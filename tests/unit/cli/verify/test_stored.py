@@ -1,0 +1,85 @@
+"""Stored runs and projects whose file was changed afterwards, and the words in which everything quotes their verdict."""
+
+import json
+from datetime import UTC, datetime
+
+import pytest
+
+from tests.support.cli import votesync
+from tests.support.verify_builders import closed, file_of, good_rounds, write_histories, write_output
+from votesync_cli.runs import store
+from votesync_cli.verify.summary import summarize
+
+ROUNDS = good_rounds(10)
+FILE = file_of(ROUNDS)
+
+
+@pytest.fixture
+def run(tmp_path):
+    """The directory of a recorded run with histories."""
+    directory = tmp_path / "2026-11-24T00-00-00Z"
+    (directory / "history").mkdir(parents=True)
+    write_histories(directory / "history", ROUNDS)
+    write_output(directory, FILE)
+    at = datetime(2026, 11, 24, tzinfo=UTC)
+    store.write_run(store.Run(directory, "lab", "local", 3, 3, at, kept=at, ended=at, size=len(FILE), messages=30))
+    return directory
+
+
+def verify(run, *words, code):
+    return votesync(run.parent, "verify", "--run", str(run), *words, code=code).stdout
+
+
+def test_garbage_after_the_recorded_bytes_fails(run):
+    write_output(run, FILE + b"Container 0 \nMensagem: client 0 time: 1 - message: forged\ngarbage\n")
+    assert "framing: line 73: not a block and not a separator" in verify(run, code=1)
+
+
+def test_a_round_after_the_recorded_bytes_is_reported_as_not_checked(run):
+    forged = closed((0, "0", 1, "forged"))
+    write_output(run, FILE + forged)
+    assert f"the evidence does not cover the {len(forged)} bytes after them." in verify(run, code=0)
+    assert json.loads(verify(run, "--json", code=0).splitlines()[-1])["unchecked_bytes"] == len(forged)
+
+
+def test_a_recorded_file_that_has_become_shorter_fails_without_other_evidence(run):
+    for history in run.glob("history/*"):
+        history.unlink()
+    write_output(run, file_of(ROUNDS[:-1]))
+    assert f"but had {len(FILE):,} when the run was recorded" in verify(run, code=1)
+
+
+def test_a_file_that_was_deleted_from_a_run_fails(run):
+    (run / "output.txt").unlink()
+    assert "violates complete, no-loss" in verify(run, code=1)
+
+
+def test_a_deleted_file_of_a_project_fails_only_if_messages_were_acknowledged(tmp_path):
+    votesync(tmp_path, "generate", "--nodes", "3")
+    assert "There is no" in votesync(tmp_path, "--engine", "local", "verify", code=3).stderr
+    (tmp_path / "shared_data" / "history").mkdir(parents=True, exist_ok=True)
+    write_histories(tmp_path / "shared_data" / "history", ROUNDS)
+    out = votesync(tmp_path, "--engine", "local", "verify", code=1).stdout
+    assert "output.txt does not exist." in out
+    assert "violates no-loss" in out
+    assert "The file violates no-loss" in votesync(tmp_path, "--engine", "local", "report").stdout
+
+
+def test_the_report_and_stored_rows_say_what_verify_says(run):
+    (run / "history" / "client_2.jsonl").unlink()
+    summary = (
+        "passes 4 of 11 rules; no-loss, no-duplicate, no-invention, real-time checked for only 20 of 30 messages; "
+        "not checked: one-writer, majority, agreement (30 blocks in 10 rounds)."
+    )
+    assert verify(run, code=0).endswith(f"output.txt {summary}\n")
+    assert summarize(list(map(json.loads, verify(run, "--json", code=0).splitlines()))) == ("PASS", f"The file {summary}")
+    report = " ".join(votesync(run.parent, "report", "--run", str(run)).stdout.split())
+    assert summary in report
+    assert "Nothing was lost" not in report
+
+
+def test_rows_of_an_earlier_version_are_summarized():
+    rows = [{"rule": "order", "status": "PASS"}, {"rule": "no-loss", "status": "NOT CHECKED"}]
+    assert summarize(rows) is None
+    summary = summarize([*rows, {"verdict": "PASS", "size": 99, "blocks": 1, "rounds": 1}])
+    assert summary.text == "The file passes 1 of 2 rules; not checked: no-loss (1 block in 1 round)."
