@@ -138,7 +138,7 @@ async def top() -> None:
             elected = [each for each in board.cluster_events if each.kind == "leader"]
             app.query_one(Nodes).move_cursor(row=board.leader)
             await pilot.press("ctrl+k")
-            while not any(each.kind == "leader" and each not in elected for each in (app.snapshot or board).event_lines):
+            while not any(each.kind == "leader" and each not in elected for each in (app.snapshot or board).cluster_events):
                 await pilot.pause(0.1)
             await pilot.pause()
             save("top", app.export_screenshot(title="votesync top"))
@@ -148,8 +148,8 @@ def session(console: Console) -> None:
     """What the picture shows."""
 
     def show(command: str, written: str) -> None:
-        console.print_selected(Text(f"$ {command}", style="bold"))
-        console.print_selected(Text.from_ansi(written.rstrip()), end="\n\n")
+        console.print(Text(f"$ {command}", style="bold"))
+        console.print(Text.from_ansi(written.rstrip()), end="\n\n")
 
     text = Screen("up", "--engine", "local", "--nodes", "5").text()
     show("votesync up --nodes 5", text.split("\n")[0])

@@ -1,4 +1,4 @@
-"""A node's clocks. No other module reads a clock (invariant 48), so the `set_skew` fault is applied here.
+"""A node's clocks. No other module reads a clock (invariant 48), so the `skew` fault is applied here.
 
 Ticks are integer microseconds of the monotonic clock. They never decrease: after a skew into the past, they pause for the
 length of the skew, but for at most two seconds, and then continue from the same value.

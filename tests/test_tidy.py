@@ -166,7 +166,7 @@ def test_pure_modules_import_little():
 
 def test_no_module_imports_a_format_that_executes_data():
     imports = [(source.name, module.partition(".")[0]) for source in CODE for module in source.imports()]
-    runs_bytes = {"pickle", "marshal", "shelve"}  # rule 51: nothing that runs code from what was received
+    runs_bytes = {"pickle", "marshal", "shelve"}  # invariant 51: nothing that runs code from what was received
     none((f"{name} imports {package}" for name, package in imports if package in runs_bytes), "these execute data:")
 
 

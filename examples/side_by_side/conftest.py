@@ -24,7 +24,7 @@ def pytest_configure() -> None:
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
     """The results stand among the records of the programs."""
     if report.when == "call" and WORKER != "main":
-        log.fstat("%s %s", report.outcome, report.nodeid)
+        log.info("%s %s", report.outcome, report.nodeid)
 
 
 def pytest_unconfigure() -> None:

@@ -11,5 +11,5 @@ log = logging.getLogger("shop")
 
 @pytest.mark.parametrize("item", ["apples", "bread", "cheese", "dates", "eggs", "flour"])
 def test_an_item_is_in_stock(item: str) -> None:
-    log.fstat("looking for %s", item)
+    log.info("looking for %s", item)
     assert len(item) > 3

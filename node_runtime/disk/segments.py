@@ -1,6 +1,6 @@
 """Appends frames to a journal's segments, which are preallocated files. Each frame takes one write and one fdatasync.
 
-The frame's number is then written to the watermark (the file `watermark`), so that a replay can tell a torn write from damage.
+The frame's number is then written to the watermark (the file `promised`), so that a replay can tell a torn write from damage.
 """
 
 from __future__ import annotations

@@ -67,7 +67,7 @@ def lose_majority_ahead_of_survivor(project, *options):
 
 
 @pytest.mark.parametrize("project", ["local", pytest.param("docker", marks=long)], indirect=True)
-def test_rules_110_and_112_the_file_is_continued_from_one_journal(project):
+def test_invariants_110_and_112_the_file_is_continued_from_one_journal(project):
     lose_majority_ahead_of_survivor(project)
     before = project.output.read_bytes()
     assert "votesync recover" in project.up(code=1).stderr
@@ -110,7 +110,7 @@ def test_acknowledged_messages_that_are_lost_are_named_and_sent_again(project):
 
 
 @long
-def test_rule_111_old_members_that_come_back_do_not_start(project):
+def test_invariant_111_old_members_that_come_back_do_not_start(project):
     lose_majority_ahead_of_survivor(project)
     old_environment = dict(project.project.nodes[0].environment)
     project.cli("recover", "--yes")
@@ -155,7 +155,7 @@ def test_an_edited_compose_file_has_to_name_the_generation(project):
 
 
 @long
-def test_rule_112_a_recovery_is_finished_after_an_interruption_at_any_step(project, tmp_path, monkeypatch):
+def test_invariant_112_a_recovery_is_finished_after_an_interruption_at_any_step(project, tmp_path, monkeypatch):
     lose_majority_ahead_of_survivor(project, "--copies", "--tls")
     project.cli("down", "--no-keep")
     copy = project.directory / "shared_data/node_2/output.txt"

@@ -49,7 +49,7 @@ class FakeNode:
             assert message.block.count(b"\n") == 2, "a message never forges a block"
         self.submitted += messages
 
-    def outage(self) -> str:
+    def outage_reason(self) -> str:
         return ""
 
     def ask_last_seq(self, session: str, answer: Callable[[int | None], None]) -> None:
@@ -62,7 +62,7 @@ class FakeNode:
         """Accept everything."""
         return True
 
-    def waiting(self) -> int:
+    def queue_length(self) -> int:
         """Report no waiting messages."""
         return 0
 
@@ -88,7 +88,7 @@ class FakeNode:
         self.reply(text)
         self.is_closed = True
 
-    def again(self) -> None:
+    def schedule_processing(self) -> None:
         """Do nothing: no input is ever held back."""
 
 

@@ -13,7 +13,7 @@ from tests.mutants.mutant import PatchError
 from tests.mutants.runner import BaselineError, Limits, Verdict, check_baseline, run_mutant
 
 NAME_WIDTH = max(len(mutant.name) for mutant in MUTANTS)
-RULE_WIDTH = max(len(mutant.rule) for mutant in MUTANTS)
+INVARIANT_WIDTH = max(len(mutant.invariant) for mutant in MUTANTS)
 
 
 def row(verdict: Verdict) -> str:
@@ -28,7 +28,7 @@ def row(verdict: Verdict) -> str:
     outcome = "; ".join(details)
     if not verdict.caught:
         outcome = f"-- SURVIVED: {outcome}"
-    return f"{mutant.name:{NAME_WIDTH}}  {mutant.rule:{RULE_WIDTH}}  {outcome}"
+    return f"{mutant.name:{NAME_WIDTH}}  {mutant.invariant:{INVARIANT_WIDTH}}  {outcome}"
 
 
 def main(arguments: list[str]) -> int:
@@ -47,7 +47,9 @@ def main(arguments: list[str]) -> int:
         parser.error(f"there is no mutant {', '.join(sorted(unknown))}; --list names them")
     chosen = [mutant for mutant in MUTANTS if not options.names or mutant.name in options.names]
     if options.list:
-        print("\n".join(f"{mutant.name:{NAME_WIDTH}}  {mutant.rule:{RULE_WIDTH}}  {mutant.file}" for mutant in chosen))
+        print(
+            "\n".join(f"{mutant.name:{NAME_WIDTH}}  {mutant.invariant:{INVARIANT_WIDTH}}  {mutant.file}" for mutant in chosen)
+        )
         return 0
     limits = Limits(options.seeds, options.seconds, not options.quick, not options.no_tests)
     try:

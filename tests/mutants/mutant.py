@@ -11,7 +11,7 @@ class Mutant:
     """Replaces `old`, which occurs exactly once in `file` (below node_runtime/), with `new`. `tests` should catch it."""
 
     name: str
-    rule: str
+    invariant: str
     file: str
     old: str
     new: str

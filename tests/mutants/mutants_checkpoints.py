@@ -16,7 +16,7 @@ MUTANTS = (
         "checkpoints/creation.py",
         "round_.index > upto or self.last.end >= self.target_offset",
         "round_.index > upto",
-        noticed_by("rule_90_all_nodes_make_the_same_bytes_whenever_they_make_them"),
+        noticed_by("invariant_90_all_nodes_make_the_same_bytes_whenever_they_make_them"),
     ),
     Mutant(
         "sessions are stored in the order of their arrival",
@@ -24,7 +24,7 @@ MUTANTS = (
         "core/sessions.py",
         "for prefix in sorted(self._buckets)",
         "for prefix in self._buckets",
-        noticed_by("rule_90_all_nodes_make_the_same_bytes_whenever_they_make_them"),
+        noticed_by("invariant_90_all_nodes_make_the_same_bytes_whenever_they_make_them"),
     ),
     Mutant(
         "undecided rounds get into a checkpoint",
@@ -32,7 +32,7 @@ MUTANTS = (
         "checkpoints/creation.py",
         "min(core.upto.answered, core.upto.persisted)",
         "core.upto.persisted",
-        noticed_by("rule_91_nothing_undecided_gets_into_a_checkpoint"),
+        noticed_by("invariant_91_nothing_undecided_gets_into_a_checkpoint"),
     ),
     Mutant(
         "idle sessions are left out of a checkpoint",
@@ -40,7 +40,7 @@ MUTANTS = (
         "checkpoints/creation.py",
         "() if previous is None else _read_verified_sessions(context, previous)",
         "()",
-        noticed_by("rule_91_a_start_reads_only_the_last_segments_and_knows_every_session"),
+        noticed_by("invariant_91_a_start_reads_only_the_last_segments_and_knows_every_session"),
     ),
     Mutant(
         "the members are left out of a checkpoint",
@@ -48,7 +48,7 @@ MUTANTS = (
         "checkpoints/creation.py",
         "elif round_.members:",
         "elif False:",
-        noticed_by("rule_91_a_start_reads_only_the_last_segments_and_knows_every_session"),
+        noticed_by("invariant_91_a_start_reads_only_the_last_segments_and_knows_every_session"),
     ),
     Mutant(
         "damage is passed on to the next checkpoint",
@@ -56,7 +56,7 @@ MUTANTS = (
         "checkpoints/creation.py",
         "if seal(hasher) != file.seal:",
         "if False:",
-        noticed_by("rule_91_damage_in_a_checkpoint_is_not_passed_on_to_the_next"),
+        noticed_by("invariant_91_damage_in_a_checkpoint_is_not_passed_on_to_the_next"),
     ),
     Mutant(
         "a checkpoint is not fsynced",
@@ -64,7 +64,7 @@ MUTANTS = (
         "disk/checkpoint_files.py",
         "                self._storage.fdatasync(handle)\n",
         "",
-        noticed_by("rule_92_a_node_may_die_at_every_write_of_a_transfer_a_checkpoint_and_a_compaction"),
+        noticed_by("invariant_92_a_node_may_die_at_every_write_of_a_transfer_a_checkpoint_and_a_compaction"),
     ),
     Mutant(
         "the name of the base is not fsynced",
@@ -72,7 +72,7 @@ MUTANTS = (
         "disk/checkpoint_files.py",
         "renamed.path)\n        self._storage.fsync_dir(self.directory)",
         "renamed.path)",
-        noticed_by("rule_92_a_node_may_die_at_every_write_of_a_transfer_a_checkpoint_and_a_compaction"),
+        noticed_by("invariant_92_a_node_may_die_at_every_write_of_a_transfer_a_checkpoint_and_a_compaction"),
     ),
     Mutant(
         "a damaged checkpoint is used",
@@ -80,7 +80,7 @@ MUTANTS = (
         "disk/checkpoint_files.py",
         " or storage.pread(handle, SEAL_BYTES, end) != seal(hasher)",
         "",
-        noticed_by("rule_92_a_damaged_checkpoint_costs_time_and_nothing_else"),
+        noticed_by("invariant_92_a_damaged_checkpoint_costs_time_and_nothing_else"),
     ),
     Mutant(
         "the segment of the base is deleted",
@@ -88,7 +88,7 @@ MUTANTS = (
         "disk/journal.py",
         "self._oldest_segment >= self._first_needed_segment",
         "self._oldest_segment > self._first_needed_segment",
-        noticed_by("rule_92_a_damaged_checkpoint_costs_time_and_nothing_else"),
+        noticed_by("invariant_92_a_damaged_checkpoint_costs_time_and_nothing_else"),
     ),
     Mutant(
         "rounds are forgotten before the copy is fsynced",
@@ -96,7 +96,7 @@ MUTANTS = (
         "core/compaction.py",
         "min(core.upto.synced, core.upto.copied,",
         "min(core.upto.copied,",
-        noticed_by("rule_93_the_journal_stays_small"),
+        noticed_by("invariant_93_the_journal_stays_small"),
     ),
     Mutant(
         "rounds are forgotten though nobody asked",
@@ -104,7 +104,7 @@ MUTANTS = (
         "core/compaction.py",
         "not state.is_enabled or ",
         "",
-        noticed_by("rule_93_nothing_is_forgotten_unless_the_operator_asks"),
+        noticed_by("invariant_93_nothing_is_forgotten_unless_the_operator_asks"),
     ),
     Mutant(
         "rounds are forgotten that a member is about to need",
@@ -112,7 +112,7 @@ MUTANTS = (
         "core/compaction.py",
         " or _is_needed_by_peer(core, base)",
         "",
-        noticed_by("rule_93_a_leader_keeps_what_a_member_is_about_to_need_but_not_for_ever"),
+        noticed_by("invariant_93_a_leader_keeps_what_a_member_is_about_to_need_but_not_for_ever"),
     ),
     Mutant(
         "a slow member fills the leader's disk",
@@ -120,7 +120,7 @@ MUTANTS = (
         "core/compaction.py",
         "if core.log.last.end - base.end > core.compaction.max_retained_bytes:",
         "if False:",
-        noticed_by("rule_93_a_leader_keeps_what_a_member_is_about_to_need_but_not_for_ever"),
+        noticed_by("invariant_93_a_leader_keeps_what_a_member_is_about_to_need_but_not_for_ever"),
     ),
     Mutant(
         "a compacted journal serves a shared file",
@@ -128,7 +128,7 @@ MUTANTS = (
         "startup.py",
         "if log.base.index and not config.has_copy:",
         "if False:",
-        noticed_by("rule_93_a_compacted_journal_cannot_serve_a_shared_file"),
+        noticed_by("invariant_93_a_compacted_journal_cannot_serve_a_shared_file"),
     ),
     Mutant(
         "fetched bytes are written unchecked",
@@ -136,7 +136,7 @@ MUTANTS = (
         "checkpoints/fetching.py",
         "            if is_correct:\n",
         "            if True:\n",
-        noticed_by("rule_94_what_one_node_cannot_deliver_comes_from_another"),
+        noticed_by("invariant_94_what_one_node_cannot_deliver_comes_from_another"),
     ),
     Mutant(
         "fetched bytes are not fsynced",
@@ -144,7 +144,7 @@ MUTANTS = (
         "disk/shared_file.py",
         "            file.sync()\n",
         "",
-        noticed_by("rule_94_a_node_that_was_away_fetches_only_what_it_lacks_and_spares_the_leader"),
+        noticed_by("invariant_94_a_node_that_was_away_fetches_only_what_it_lacks_and_spares_the_leader"),
     ),
     Mutant(
         "an undecided list outlives a checkpoint",
@@ -152,7 +152,7 @@ MUTANTS = (
         "core/log.py",
         "        self.member_lists = []\n        self.revoked_keys = []\n        self.level_round = 0\n",
         "",
-        noticed_by("rule_95_a_checkpoint_replaces_an_undecided_list_of_members"),
+        noticed_by("invariant_95_a_checkpoint_replaces_an_undecided_list_of_members"),
     ),
     Mutant(
         "a checkpoint replaces decided rounds",
@@ -160,7 +160,7 @@ MUTANTS = (
         "core/compaction.py",
         "index > core.log.decided and ",
         "",
-        noticed_by("rule_95_a_checkpoint_never_replaces_a_log_that_has_its_round"),
+        noticed_by("invariant_95_a_checkpoint_never_replaces_a_log_that_has_its_round"),
     ),
     Mutant(
         "a checkpoint replaces rounds that were voted for",
@@ -168,7 +168,7 @@ MUTANTS = (
         "core/compaction.py",
         " and find_matching_round(core, index, digest) is None",
         "",
-        noticed_by("rule_95_a_checkpoint_never_replaces_a_log_that_has_its_round"),
+        noticed_by("invariant_95_a_checkpoint_never_replaces_a_log_that_has_its_round"),
     ),
     Mutant(
         "a checkpoint ends a recovery",
@@ -176,7 +176,7 @@ MUTANTS = (
         "core/compaction.py",
         "    out.install.append(base.index)\n",
         "    out.install.append(base.index)\n    core.recovering = False\n",
-        noticed_by("rule_95_a_node_that_is_recovering_does_not_vote_because_of_an_old_checkpoint"),
+        noticed_by("invariant_95_a_node_that_is_recovering_does_not_vote_because_of_an_old_checkpoint"),
     ),
     Mutant(
         "clients that wait during a transfer are forgotten",
@@ -192,7 +192,7 @@ MUTANTS = (
         "core/members.py",
         "if members_below_level(core, members):",
         "if False:",
-        noticed_by("rule_96_the_level_waits_for_every_member"),
+        noticed_by("invariant_96_the_level_waits_for_every_member"),
     ),
     Mutant(
         "rounds are forgotten below the level",
@@ -200,7 +200,7 @@ MUTANTS = (
         "core/compaction.py",
         " or not log.level",
         "",
-        noticed_by("rule_96_the_level_waits_for_every_member"),
+        noticed_by("invariant_96_the_level_waits_for_every_member"),
     ),
     Mutant(
         "older versions may open a compacted journal",
@@ -208,7 +208,7 @@ MUTANTS = (
         "disk/state_file.py",
         "self.is_compacted = True",
         "self.is_compacted = False",
-        noticed_by("rule_96_the_level_waits_for_every_member"),
+        noticed_by("invariant_96_the_level_waits_for_every_member"),
     ),
     Mutant(
         "the old part of a copy is never checked",
@@ -216,7 +216,7 @@ MUTANTS = (
         "checkpoints/fetching.py",
         "if hasher.digest() != file_range.sha256:",
         "if False:",
-        noticed_by("rule_97_the_old_part_of_a_copy_is_repaired_from_the_other_copies"),
+        noticed_by("invariant_97_the_old_part_of_a_copy_is_repaired_from_the_other_copies"),
     ),
     Mutant(
         "any text is acknowledged under an old number",
@@ -224,7 +224,7 @@ MUTANTS = (
         "checkpoints/lookup.py",
         "frozenset(cursor.unmatched)",
         "frozenset()",
-        noticed_by("rule_98_old_messages_are_compared_with_the_file"),
+        noticed_by("invariant_98_old_messages_are_compared_with_the_file"),
     ),
     Mutant(
         "old messages are compared with a damaged copy",
@@ -232,6 +232,6 @@ MUTANTS = (
         "checkpoints/lookup.py",
         "offsets if hasher.digest() == file_range.sha256 else None",
         "offsets",
-        noticed_by("rule_98_a_damaged_copy_is_repaired_before_it_is_believed"),
+        noticed_by("invariant_98_a_damaged_copy_is_repaired_before_it_is_believed"),
     ),
 )

@@ -5,10 +5,10 @@ from __future__ import annotations
 from tests.mutants.mutant import Mutant
 
 
-def mutant(name, rule, file, old, new):
+def mutant(name, invariant, file, old, new):
     """Return a mutant that the tests of its invariant should detect."""
-    tests = "tests/simulation/test_health.py" if int(rule) <= 101 else "tests/simulation/test_damage.py"
-    return Mutant(name, rule, file, old, new, (tests,))
+    tests = "tests/simulation/test_health.py" if int(invariant) <= 101 else "tests/simulation/test_damage.py"
+    return Mutant(name, invariant, file, old, new, (tests,))
 
 
 MUTANTS = (

@@ -245,7 +245,7 @@ MUTANTS = (
         "protocol/budget.py",
         "PENDING_MESSAGES // max(nodes, 1)",
         "PENDING_MESSAGES",
-        ("tests/scenarios/test_sessions_and_acks.py::test_rule_65_what_waits_on_all_nodes_fits_into_the_leader",),
+        ("tests/scenarios/test_sessions_and_acks.py::test_invariant_65_what_waits_on_all_nodes_fits_into_the_leader",),
     ),
     Mutant(
         "a full disk ends the node",
@@ -254,7 +254,7 @@ MUTANTS = (
         "            if error.errno not in platform.DISK_FULL_ERRORS:\n",
         "            if True:\n",
         (
-            "tests/e2e/faults/test_surroundings.py::test_rule_25_a_node_whose_disk_is_full_says_so_and_goes_on_when_there_is_room",
+            "tests/e2e/faults/test_surroundings.py::test_invariant_25_a_node_whose_disk_is_full_says_so_and_goes_on_when_there_is_room",
         ),
     ),
     Mutant(
@@ -271,7 +271,7 @@ MUTANTS = (
         "disk/segments.py",
         "if not has_segments(self._storage, self._directory):",
         "if not has_segments(self._storage, self._directory) and self._storage.stat(path) is None:",
-        ("tests/component/node/disk/test_journal.py::test_rule_28_a_node_that_has_promised_nothing_needs_no_watermark",),
+        ("tests/component/node/disk/test_journal.py::test_invariant_28_a_node_that_has_promised_nothing_needs_no_watermark",),
     ),
     Mutant(
         "a later format is called damaged",

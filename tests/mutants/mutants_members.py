@@ -1,4 +1,4 @@
-"""Rules 75 to 83, and 86, switched off: who the members are."""
+"""Invariants 75 to 83, and 86, switched off: who the members are."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rules 39 to 45 switched off: turns, grants, and what is written where in the shared file."""
+"""Invariants 39 to 45 switched off: turns, grants, and what is written where in the shared file."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rules 1 to 8, 18, 21 and 29 to 31, 48, 49 and 66 switched off: terms, votes, elections, time."""
+"""Invariants 1 to 8, 18, 21 and 29 to 31, 48, 49 and 66 switched off: terms, votes, elections, time."""
 
 from __future__ import annotations
 

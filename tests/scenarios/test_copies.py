@@ -1,4 +1,4 @@
-"""A copy of the file on every node: when it grows, when clients are answered, how it is repaired (rules 71 to 73)."""
+"""A copy of the file on every node: when it grows, when clients are answered, how it is repaired (invariants 71 to 73)."""
 
 import pytest
 
@@ -26,7 +26,7 @@ def sizes(group: Group) -> list[int]:
     return [len(file) for file in group.files]
 
 
-def test_rule_71_a_turn_lets_its_writer_write_what_comes_before_it_and_the_last_report_everybody():
+def test_invariant_71_a_turn_lets_its_writer_write_what_comes_before_it_and_the_last_report_everybody():
     group = seated()
     group.drop = lambda sender, receiver, message: isinstance(message, Written)
     three(group)
@@ -49,7 +49,7 @@ def test_rule_71_a_turn_lets_its_writer_write_what_comes_before_it_and_the_last_
 
 
 @pytest.mark.parametrize("policy", list(Policy))
-def test_rule_71_the_last_report_fills_all_copies_without_a_word_from_the_leader(policy):
+def test_invariant_71_the_last_report_fills_all_copies_without_a_word_from_the_leader(policy):
     group = seated(policy=policy)
     three(group)
     group.advance(10)
@@ -58,7 +58,7 @@ def test_rule_71_the_last_report_fills_all_copies_without_a_word_from_the_leader
     assert group.files == [truth(group)] * 3
 
 
-def test_rule_71_a_decided_round_is_in_no_copy_before_it_is_granted():
+def test_invariant_71_a_decided_round_is_in_no_copy_before_it_is_granted():
     group = seated()
     group.drop = lambda sender, receiver, message: isinstance(message, Grant)
     group.submit(2, make_message("c", 1, 5, 2))
@@ -67,7 +67,7 @@ def test_rule_71_a_decided_round_is_in_no_copy_before_it_is_granted():
     assert sizes(group) == [0, 0, 0]
 
 
-def test_rule_71_a_copy_that_is_repaired_grows_no_further_than_permission_has_gone():
+def test_invariant_71_a_copy_that_is_repaired_grows_no_further_than_permission_has_gone():
     group = seated()
     three(group)
     group.advance(100)
@@ -83,7 +83,7 @@ def test_rule_71_a_copy_that_is_repaired_grows_no_further_than_permission_has_go
     assert group.files[1] == written
 
 
-def test_rule_72_a_client_is_answered_when_the_copy_of_its_node_has_the_message():
+def test_invariant_72_a_client_is_answered_when_the_copy_of_its_node_has_the_message():
     group = seated()
     behind = group.peers[2]
     behind.file_error = "no space left"
@@ -99,7 +99,7 @@ def test_rule_72_a_client_is_answered_when_the_copy_of_its_node_has_the_message(
     assert check_health(behind.state) == (True, "")
 
 
-def test_rule_72_a_node_whose_copy_is_far_behind_takes_no_turn_until_it_is_repaired():
+def test_invariant_72_a_node_whose_copy_is_far_behind_takes_no_turn_until_it_is_repaired():
     group = seated()
     group.paused.add(2)
     for seq in range(1, 2 * MAX_ROUNDS_PER_COPY):
@@ -115,7 +115,7 @@ def test_rule_72_a_node_whose_copy_is_far_behind_takes_no_turn_until_it_is_repai
 
 @pytest.mark.parametrize("node", [0, 2], ids=["leader", "follower"])
 @pytest.mark.parametrize("harm", ["cut", "gone", "changed", "continued"])
-def test_rule_73_a_damaged_copy_is_repaired_while_the_node_runs(node, harm):
+def test_invariant_73_a_damaged_copy_is_repaired_while_the_node_runs(node, harm):
     group = seated()
     three(group)
     group.advance(2500)
@@ -130,7 +130,7 @@ def test_rule_73_a_damaged_copy_is_repaired_while_the_node_runs(node, harm):
     assert group.files == [truth(group)] * 3
 
 
-def test_rule_73_a_damaged_copy_is_repaired_when_the_node_starts_even_alone():
+def test_invariant_73_a_damaged_copy_is_repaired_when_the_node_starts_even_alone():
     group = seated()
     three(group)
     group.advance(2500)

@@ -124,17 +124,17 @@ def alone(disk: SimDisk) -> Process:
     return process
 
 
-def test_rule_01_both_copies_of_the_vote_are_fsynced_before_it_is_sent(disk):
+def test_invariant_01_both_copies_of_the_vote_are_fsynced_before_it_is_sent(disk):
     done = Process(disk).run(Received(1, VoteRequest(3, 0, 0, pre=False)))
     assert done == ["pwrite state", "fdatasync state"] * 2 + ["say VoteReply"]
 
 
-def test_rule_66_the_first_timer_starts_when_the_disk_is_done(disk):
+def test_invariant_66_the_first_timer_starts_when_the_disk_is_done(disk):
     process = Process(disk)
     assert process.core.state.now == process.fsyncs * FSYNC > 0
 
 
-def test_rule_66_the_core_learns_how_long_the_disk_took(disk):
+def test_invariant_66_the_core_learns_how_long_the_disk_took(disk):
     process = Process(disk)
     process.run(Received(1, VoteRequest(1, 0, 0, pre=False)))
     assert process.core.state.election.slack == 2 * 2 * FSYNC, "the vote is fsynced twice"
@@ -142,7 +142,7 @@ def test_rule_66_the_core_learns_how_long_the_disk_took(disk):
     assert process.core.state.election.slack == 2 * FSYNC
 
 
-def test_rule_01_a_vote_survives_a_power_failure_right_after_it_was_sent(disk):
+def test_invariant_01_a_vote_survives_a_power_failure_right_after_it_was_sent(disk):
     process = Process(disk)
     process.run(Received(1, VoteRequest(3, 0, 0, pre=False)))
     disk.crash()
@@ -151,7 +151,7 @@ def test_rule_01_a_vote_survives_a_power_failure_right_after_it_was_sent(disk):
     assert again.said == [VoteReply(3, 3, False, False, again.journal.identity)]
 
 
-def test_rule_01_rounds_are_fsynced_before_the_vote_for_them_is_sent(disk):
+def test_invariant_01_rounds_are_fsynced_before_the_vote_for_them_is_sent(disk):
     done = Process(disk).run(from_leader(chain_rounds((1, []), (1, [make_message("b", 1, 1, 1)]))))
     assert [step for step in done if "state" not in step] == [
         "flush",
@@ -171,7 +171,7 @@ def test_promise_1_accepted_rounds_survive_a_power_failure(disk):
     assert [log.round(index) for index in (1, 2)] == rounds
 
 
-def test_rule_08_a_leader_sends_its_ballots_before_its_own_fsync(disk):
+def test_invariant_08_a_leader_sends_its_ballots_before_its_own_fsync(disk):
     process = Process(disk)
     process.run(after=1000)
     process.run(Received(1, VoteReply(0, 1, True, True)))
@@ -179,7 +179,7 @@ def test_rule_08_a_leader_sends_its_ballots_before_its_own_fsync(disk):
     assert done == ["say Ballot", "say Ballot", "flush", "pwrite journal", "fdatasync journal"]
 
 
-def test_rule_37_a_message_is_acknowledged_after_journal_and_file_are_written(disk):
+def test_invariant_37_a_message_is_acknowledged_after_journal_and_file_are_written(disk):
     process = alone(disk)
     process.run(Submitted([make_message()], process))
     done = process.run(after=20)
@@ -189,7 +189,7 @@ def test_rule_37_a_message_is_acknowledged_after_journal_and_file_are_written(di
     assert disk.content(FILE) == file_bytes_of(process.core.state.log.last)
 
 
-def test_rule_24_after_a_journal_error_nothing_is_sent_and_the_journal_is_not_used_again(disk):
+def test_invariant_24_after_a_journal_error_nothing_is_sent_and_the_journal_is_not_used_again(disk):
     process = Process(disk)
     disk.fail("fdatasync", errno.EIO, path="/journal/")
     rounds = chain_rounds((1, []), (1, [make_message()]))
@@ -200,7 +200,7 @@ def test_rule_24_after_a_journal_error_nothing_is_sent_and_the_journal_is_not_us
     assert not [message for message in process.said if isinstance(message, Vote)]
 
 
-def test_rule_21_a_node_with_a_damaged_journal_starts_in_a_new_term(disk):
+def test_invariant_21_a_node_with_a_damaged_journal_starts_in_a_new_term(disk):
     process = Process(disk)
     process.run(from_leader(chain_rounds((1, []), (1, [make_message()]))))
     process.storage.kill()
@@ -213,7 +213,7 @@ def test_rule_21_a_node_with_a_damaged_journal_starts_in_a_new_term(disk):
     assert again.said == [Vote(2, 1, 0, VoteResult.STALE_TERM, again.journal.identity)]
 
 
-def test_rule_45_after_a_failed_fsync_the_file_is_rewritten_and_the_node_continues(disk):
+def test_invariant_45_after_a_failed_fsync_the_file_is_rewritten_and_the_node_continues(disk):
     process = alone(disk)
     process.run(Submitted([make_message()], process))
     process.run(after=20)
@@ -229,7 +229,7 @@ def test_rule_45_after_a_failed_fsync_the_file_is_rewritten_and_the_node_continu
 
 
 @pytest.mark.parametrize("call", ["pwrite", "pread", "info_at", "open"])
-def test_rule_60_a_failing_disk_of_the_shared_file_delays_acks_until_it_recovers(disk, call):
+def test_invariant_60_a_failing_disk_of_the_shared_file_delays_acks_until_it_recovers(disk, call):
     process = alone(disk)
     disk.fail(call, errno.ENOSPC, times=1 << 30, path="output")
     disk.fail("fdatasync", errno.ENOSPC, path="output")
@@ -244,7 +244,7 @@ def test_rule_60_a_failing_disk_of_the_shared_file_delays_acks_until_it_recovers
     assert process.core.state.file_error == ""
 
 
-def test_rule_60_a_new_leader_does_not_see_earlier_write_back_errors(disk):
+def test_invariant_60_a_new_leader_does_not_see_earlier_write_back_errors(disk):
     process = Process(disk, nodes=1)
     other = disk.mount()
     handle = other.open(FILE)
@@ -261,7 +261,7 @@ def test_rule_60_a_new_leader_does_not_see_earlier_write_back_errors(disk):
     assert "file_errors" not in process.core.state.counters
 
 
-def test_rule_44_a_new_leader_completes_the_unfinished_writes_of_the_last_one(disk):
+def test_invariant_44_a_new_leader_completes_the_unfinished_writes_of_the_last_one(disk):
     process = alone(disk)
     process.run(Submitted([make_message("a", seq, seq) for seq in range(1, 30)], process))
     process.run(after=20)
@@ -294,7 +294,7 @@ def test_a_file_longer_than_the_decided_log_is_rejected_as_foreign(disk):
     assert disk.content(FILE) == b"my diary\n"
 
 
-def test_rule_40_bytes_after_the_decided_ones_are_left_alone(disk):
+def test_invariant_40_bytes_after_the_decided_ones_are_left_alone(disk):
     process = alone(disk)
     process.run(Submitted([make_message()], process))
     process.run(after=20)
@@ -325,7 +325,7 @@ def test_a_comparison_is_split_so_that_messages_are_handled_in_between(disk):
 
 
 @pytest.mark.parametrize("harm", ["changed", "cut", "continued", "as it was"])
-def test_rule_73_a_node_repairs_its_copy_when_it_starts(disk, harm):
+def test_invariant_73_a_node_repairs_its_copy_when_it_starts(disk, harm):
     process = Process(disk, nodes=1, has_copy=True)
     process.run(after=1000)
     process.run(Submitted([make_message("a", 1), make_message("b", 1, 2)], process))
@@ -345,7 +345,7 @@ def test_rule_73_a_node_repairs_its_copy_when_it_starts(disk, harm):
     assert disk.content(FILE) == right
 
 
-def test_rule_73_a_new_node_does_not_cut_the_copy_of_its_predecessor(disk):
+def test_invariant_73_a_new_node_does_not_cut_the_copy_of_its_predecessor(disk):
     disk.put("/shared/.votesync/duties/node_0", REPLACED_MARKER)
     disk.put(FILE, b"decided long ago\n")
     process = Process(disk, has_copy=True)

@@ -1,4 +1,4 @@
-"""The shared file: found too short, compared again, continued by the next leader (rules 41 and 44)."""
+"""The shared file: found too short, compared again, continued by the next leader (invariants 41 and 44)."""
 
 from dataclasses import replace
 
@@ -34,7 +34,7 @@ def truth(group: Group, node: int = 0) -> bytes:
     return b"".join(file_bytes_of(log.round(index)) for index in range(1, log.decided + 1))
 
 
-def test_rule_41_a_file_that_is_too_short_is_reported_and_compared_again():
+def test_invariant_41_a_file_that_is_too_short_is_reported_and_compared_again():
     group = seated()
     three(group)
     group.advance(100)
@@ -47,7 +47,7 @@ def test_rule_41_a_file_that_is_too_short_is_reported_and_compared_again():
     assert group.file.startswith(whole)
 
 
-def test_rule_41_a_leader_that_finds_the_file_too_short_compares_again():
+def test_invariant_41_a_leader_that_finds_the_file_too_short_compares_again():
     group = seated()
     three(group)
     group.advance(100)
@@ -58,7 +58,7 @@ def test_rule_41_a_leader_that_finds_the_file_too_short_compares_again():
     assert b"\0" not in group.file
 
 
-def test_rule_41_after_a_report_of_a_short_file_the_leader_compares_immediately():
+def test_invariant_41_after_a_report_of_a_short_file_the_leader_compares_immediately():
     group = seated()
     group.drop = lambda sender, receiver, message: isinstance(message, Grant)
     group.submit(2, make_message("c", 1, 5, 2))
@@ -69,7 +69,7 @@ def test_rule_41_after_a_report_of_a_short_file_the_leader_compares_immediately(
     assert (out.writes, leader.leader_state.absent_until) == ([], {})
 
 
-def test_rule_44_a_new_leader_compares_from_the_fsynced_point_not_from_the_file_size():
+def test_invariant_44_a_new_leader_compares_from_the_fsynced_point_not_from_the_file_size():
     rounds = chain_rounds((1, [make_message("a", 1)]), (1, [make_message("a", 2, 2)]), (1, [make_message("a", 3, 3)]))
     group = Group(3)
     for me in range(3):
@@ -82,7 +82,7 @@ def test_rule_44_a_new_leader_compares_from_the_fsynced_point_not_from_the_file_
     assert [event["start"] for event in group.peers[0].events if event["event"] == "repair"] == [rounds[0].end]
 
 
-def test_rule_44_unsynced_writes_of_the_last_leader_are_compared_too():
+def test_invariant_44_unsynced_writes_of_the_last_leader_are_compared_too():
     rounds = chain_rounds((1, []), (1, [make_message("a", 1)]), (1, [make_message("a", 2, 2)]))
     peer = single_node(term=1, journal=rounds, decided=3)
     ballot = heartbeat(make_log(rounds), 1, decided=3, written=3)
@@ -96,14 +96,14 @@ def test_rule_44_unsynced_writes_of_the_last_leader_are_compared_too():
     assert step(peer, (1, Vote(2, 1, 4, VoteResult.YES))).compare == [Compare(2, 4, reopen=True)]
 
 
-def test_rule_44_a_follower_learns_from_the_leader_what_is_fsynced():
+def test_invariant_44_a_follower_learns_from_the_leader_what_is_fsynced():
     group = seated()
     three(group)
     group.advance(3000)
     assert [peer.state.upto.synced for peer in group.peers] == [2, 2, 2]
 
 
-def test_rule_44_a_new_leader_grants_no_turn_before_the_file_is_compared():
+def test_invariant_44_a_new_leader_grants_no_turn_before_the_file_is_compared():
     rounds = chain_rounds((1, [make_message("a", 1), make_message("b", 1, 2, 1)]), (1, [make_message("a", 2, 2)]))
     group = Group(1)
     peer = group.restart(0, journal=rounds, hard=HardState(1, 0), decided=2, synced=1)
@@ -161,7 +161,7 @@ def test_noops_are_skipped():
     assert group.peers[0].state.upto.written == 5
 
 
-def test_rule_68_a_leader_paused_during_a_comparison_accepts_the_bytes_of_a_newer_leader():
+def test_invariant_68_a_leader_paused_during_a_comparison_accepts_the_bytes_of_a_newer_leader():
     group = Group(3)
     first = group.peers[0]
     first.delayed_comparisons = []
@@ -179,7 +179,7 @@ def test_rule_68_a_leader_paused_during_a_comparison_accepts_the_bytes_of_a_newe
     assert isinstance(first.state.role, Follower)
 
 
-def test_rule_71_who_stops_leading_in_a_step_writes_nothing_more_as_the_leader():
+def test_invariant_71_who_stops_leading_in_a_step_writes_nothing_more_as_the_leader():
     group = Group(3)
     first = group.peers[0]
     first.delayed_comparisons = []
@@ -196,14 +196,14 @@ def test_rule_71_who_stops_leading_in_a_step_writes_nothing_more_as_the_leader()
     assert out.compare == []
 
 
-def test_rule_68_a_confirmed_leader_reports_foreign_bytes():
+def test_invariant_68_a_confirmed_leader_reports_foreign_bytes():
     group = Group(3)
     group.file += b"my diary\n"
     first = group.elect(0)
     assert first.foreign[0] == 0
 
 
-def test_rule_60_a_leader_that_cannot_write_the_file_steps_down_for_another():
+def test_invariant_60_a_leader_that_cannot_write_the_file_steps_down_for_another():
     group = seated()
     first = group.peers[0]
     first.file_error = "the mount is gone"
@@ -220,7 +220,7 @@ def test_rule_60_a_leader_that_cannot_write_the_file_steps_down_for_another():
     assert (first.state.file_error, len(first.acks)) == ("", 2)
 
 
-def test_rule_60_the_leader_writes_for_a_node_that_cannot_write_the_file():
+def test_invariant_60_the_leader_writes_for_a_node_that_cannot_write_the_file():
     group = seated()
     group.peers[2].file_error = "the mount is gone"
     three(group)

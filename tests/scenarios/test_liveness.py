@@ -1,4 +1,4 @@
-"""Rules 29 to 33: who may disturb a leader, when a leader steps down, and progress with partial connectivity."""
+"""Invariants 29 to 33: who may disturb a leader, when a leader steps down, and progress with partial connectivity."""
 
 from itertools import combinations, permutations
 
@@ -43,7 +43,7 @@ def test_candidates_that_split_the_votes_wait_for_different_times():
 # --- PreVote ---
 
 
-def test_rule_29_a_pre_vote_changes_no_term_no_vote_and_no_timer():
+def test_invariant_29_a_pre_vote_changes_no_term_no_vote_and_no_timer():
     peer = single_node(term=4)
     before = peer.deadline
     peer.group.now += 10 * MILLISECOND
@@ -54,7 +54,7 @@ def test_rule_29_a_pre_vote_changes_no_term_no_vote_and_no_timer():
     assert step(peer, (2, VoteRequest(5, 9, 9, pre=True))).early == [(2, VoteReply(4, 5, True, True))]
 
 
-def test_rule_29_a_node_that_cannot_win_does_not_raise_its_term():
+def test_invariant_29_a_node_that_cannot_win_does_not_raise_its_term():
     group = Group(3)
     group.elect(0)
     group.drop = lambda sender, receiver, message: 2 in (sender, receiver)
@@ -68,7 +68,7 @@ def test_rule_29_a_node_that_cannot_win_does_not_raise_its_term():
     assert group.peers[2].state.term == 1, "it comes back without a disturbance"
 
 
-def test_rule_29_no_pre_vote_for_the_current_term():
+def test_invariant_29_no_pre_vote_for_the_current_term():
     peer = single_node(term=5)
     assert step(peer, (1, VoteRequest(5, 9, 9, pre=True))).early == [(1, VoteReply(5, 5, True, False))]
 
@@ -76,7 +76,7 @@ def test_rule_29_no_pre_vote_for_the_current_term():
 # --- CheckQuorum ---
 
 
-def test_rule_30_a_leader_without_contact_to_a_majority_steps_down():
+def test_invariant_30_a_leader_without_contact_to_a_majority_steps_down():
     group = Group(5)
     leader = group.elect(0)
     group.advance(100)
@@ -88,7 +88,7 @@ def test_rule_30_a_leader_without_contact_to_a_majority_steps_down():
     assert [event["event"] for event in leader.events if event["event"] == "step_down"] == ["step_down"]
 
 
-def test_rule_30_a_leader_with_contact_to_a_majority_stays():
+def test_invariant_30_a_leader_with_contact_to_a_majority_stays():
     group = Group(5)
     leader = group.elect(0)
     group.drop = lambda sender, receiver, message: bool({3, 4} & {sender, receiver})
@@ -100,7 +100,7 @@ def test_rule_30_a_leader_with_contact_to_a_majority_stays():
 # --- stickiness ---
 
 
-def test_rule_31_a_node_with_a_live_leader_ignores_vote_requests():
+def test_invariant_31_a_node_with_a_live_leader_ignores_vote_requests():
     peer = single_node()
     step(peer, (1, heartbeat(make_log([]), 1)))
     peer.group.now += 399 * MILLISECOND
@@ -113,7 +113,7 @@ def test_rule_31_a_node_with_a_live_leader_ignores_vote_requests():
     assert out.early == [(2, VoteReply(7, 7, False, True))]
 
 
-def test_rule_31_a_vote_request_alone_does_not_unseat_a_leader():
+def test_invariant_31_a_vote_request_alone_does_not_unseat_a_leader():
     group = Group(3)
     leader = group.elect(0)
     step(leader, (2, VoteRequest(9, 9, 9, pre=False)))
@@ -121,7 +121,7 @@ def test_rule_31_a_vote_request_alone_does_not_unseat_a_leader():
     assert leader.state.term == 1
 
 
-def test_rule_31_a_node_with_a_higher_term_is_not_stuck():
+def test_invariant_31_a_node_with_a_higher_term_is_not_stuck():
     """Its term came from an election that nobody else noticed: the leader learns it from the answer to its heartbeat."""
     group = Group(3)
     group.elect(0)
@@ -135,7 +135,7 @@ def test_rule_31_a_node_with_a_higher_term_is_not_stuck():
     assert [peer.state.log.sessions.last_seq("c") for peer in group.peers] == [1, 1, 1]
 
 
-def test_rule_31_an_outdated_ballot_and_pre_vote_are_answered():
+def test_invariant_31_an_outdated_ballot_and_pre_vote_are_answered():
     peer = single_node(term=9)
     out = step(peer, (1, heartbeat(make_log([]), 2)), (2, VoteRequest(3, 0, 0, pre=True)))
     assert out.replies == [(1, Vote(9, 1, 0, VoteResult.STALE_TERM))]
@@ -165,7 +165,7 @@ def pairs(links: Links, nodes: int) -> list[tuple[int, int]]:
 
 
 @pytest.mark.parametrize("links", GRAPHS, ids=lambda links: " ".join(f"{a}>{b}" for a, b in sorted(links)) or "none")
-def test_rule_32_three_nodes_make_progress_whenever_their_links_allow(links):
+def test_invariant_32_three_nodes_make_progress_whenever_their_links_allow(links):
     """Two that hear each other are a majority: one of them leads and their messages are decided and written."""
     group = only(links)
     group.advance(3000)
@@ -195,7 +195,7 @@ FIVE: dict[str, list[tuple[int, int]]] = {
 
 
 @pytest.mark.parametrize("shape", FIVE)
-def test_rule_32_five_nodes_with_partial_links_make_progress(shape):
+def test_invariant_32_five_nodes_with_partial_links_make_progress(shape):
     links = {pair for one, other in FIVE[shape] for pair in ((one, other), (other, one))}
     group = Group(5)
     group.elect(0)
@@ -227,7 +227,7 @@ def test_a_dead_leader_is_replaced_and_nothing_is_lost():
     assert group.peers[0].state.log.last == group.peers[1].state.log.last
 
 
-def test_rule_33_a_leader_with_a_blocked_loop_sends_no_heartbeat():
+def test_invariant_33_a_leader_with_a_blocked_loop_sends_no_heartbeat():
     group = Group(3)
     group.elect(0)
     group.paused.add(0)

@@ -1,4 +1,4 @@
-"""Members change one at a time, through the log (rules 75 to 83)."""
+"""Members change one at a time, through the log (invariants 75 to 83)."""
 
 import pytest
 
@@ -60,14 +60,14 @@ def test_a_cluster_grows_and_shrinks_and_all_know_it():
     assert {peer.state.voters for peer in made.peers} == {(0, 2, 3, 4)}, "the one that was removed is told too"
 
 
-def test_rule_75_a_node_that_is_only_invited_votes_for_nobody():
+def test_invariant_75_a_node_that_is_only_invited_votes_for_nobody():
     guest = group().peers[3]
     step(guest, (0, Invite(1, (member(0), member(1), member(2), member(3)))))
     ((_, reply),) = step(guest, (1, VoteRequest(9, 9, 9, False))).early
     assert not reply.granted
 
 
-def test_rule_75_a_node_that_is_no_first_member_is_silent_until_it_is_invited():
+def test_invariant_75_a_node_that_is_no_first_member_is_silent_until_it_is_invited():
     made = group()
     outsider = made.peers[3]
     last = made.peers[0].state.log.last
@@ -79,7 +79,7 @@ def test_rule_75_a_node_that_is_no_first_member_is_silent_until_it_is_invited():
     assert not any(sender == 3 for sender, _, _ in made.sent), "it stands for no election either"
 
 
-def test_rule_75_a_new_node_elects_nobody_before_its_log_names_it():
+def test_invariant_75_a_new_node_elects_nobody_before_its_log_names_it():
     """Node 2 was away when it was removed. With the new node 1 it would be two of three, while node 0 is one of one."""
     made = group(4)
     made.drop = without(2)
@@ -95,7 +95,7 @@ def test_rule_75_a_new_node_elects_nobody_before_its_log_names_it():
     assert made.leaders == [0]
 
 
-def test_rule_76_a_removed_journal_never_returns():
+def test_invariant_76_a_removed_journal_never_returns():
     made = group()
     add(made, 3)
     made.peers[0].feed(RemoveMember(3))
@@ -105,7 +105,7 @@ def test_rule_76_a_removed_journal_never_returns():
     assert 3 not in [each.node_id for each in made.peers[0].state.members]
 
 
-def test_rule_21_a_new_member_whose_journal_lost_the_list_is_let_in_again():
+def test_invariant_21_a_new_member_whose_journal_lost_the_list_is_let_in_again():
     made = group(4)
     add(made, 3)
     damaged = HardState(made.peers[3].state.term + 1, None, recovering=True)
@@ -114,7 +114,7 @@ def test_rule_21_a_new_member_whose_journal_lost_the_list_is_let_in_again():
     assert not made.peers[3].state.recovering
 
 
-def test_rule_76_a_node_whose_list_was_cut_off_can_still_join():
+def test_invariant_76_a_node_whose_list_was_cut_off_can_still_join():
     made = group(4)
     made.drop = lambda sender, receiver, message: (sender in (1, 2)) != (receiver in (1, 2))
     made.peers[0].feed(AddMember(3, "node:3"))
@@ -127,7 +127,7 @@ def test_rule_76_a_node_whose_list_was_cut_off_can_still_join():
     add(made, 3, leader=made.leaders[-1])
 
 
-def test_rule_76_votes_of_another_journal_in_the_seat_do_not_count():
+def test_invariant_76_votes_of_another_journal_in_the_seat_do_not_count():
     made = group(4)
     add(made, 3)
     made.drop = lambda sender, receiver, message: True
@@ -145,7 +145,7 @@ def test_rule_76_votes_of_another_journal_in_the_seat_do_not_count():
     assert standing.state.term == term
 
 
-def test_rule_77_a_list_counts_when_it_is_appended_and_no_longer_when_it_is_cut_off():
+def test_invariant_77_a_list_counts_when_it_is_appended_and_no_longer_when_it_is_cut_off():
     made = group(4)
     made.drop = without(0)
     made.peers[0].leader_state.change = MemberChange(2, None)
@@ -162,7 +162,7 @@ def test_rule_77_a_list_counts_when_it_is_appended_and_no_longer_when_it_is_cut_
 @pytest.mark.parametrize(
     "first", [MemberChange(1, None), MemberChange(5, "node:5", bytes(range(1, 17)))], ids=["remove", "add"]
 )
-def test_rule_78_two_leaders_of_different_terms_never_change_the_same_list(first, second):
+def test_invariant_78_two_leaders_of_different_terms_never_change_the_same_list(first, second):
     """The mistake that was found in Raft's single-server changes in 2015: each builds on a list the other one has left."""
     made = group(6, first=4)
     made.advance(100)
@@ -183,7 +183,7 @@ def test_rule_78_two_leaders_of_different_terms_never_change_the_same_list(first
     assert len(new.state.log.member_lists) == 1, "nothing of its own term is decided yet"
 
 
-def test_rule_78_nothing_else_is_proposed_until_a_list_is_decided():
+def test_invariant_78_nothing_else_is_proposed_until_a_list_is_decided():
     made = group(4)
     made.drop = lambda sender, receiver, message: isinstance(message, Vote)
     made.peers[0].leader_state.change = MemberChange(3, "node:3", bytes([4]) * 16)
@@ -195,7 +195,7 @@ def test_rule_78_nothing_else_is_proposed_until_a_list_is_decided():
     assert rejection_reason(made.peers[0].state, RemoveMember(1)) == "another membership change is in progress"
 
 
-def test_rule_79_a_list_that_is_more_than_one_voter_away_is_refused():
+def test_invariant_79_a_list_that_is_more_than_one_voter_away_is_refused():
     made = group(5)
     follower, leader = made.peers[1], made.peers[0].state
     for members, reason in ((range(5), VoteResult.MEMBERS), (range(4), VoteResult.YES)):
@@ -208,14 +208,14 @@ def test_rule_79_a_list_that_is_more_than_one_voter_away_is_refused():
         assert vote.reason is reason
 
 
-def test_rule_79_a_voter_is_never_exchanged_in_one_step():
+def test_invariant_79_a_voter_is_never_exchanged_in_one_step():
     old = (member(0), member(1), member(2, journal=ANY_JOURNAL))
     assert is_single_change(old, (member(0), member(1), member(2))), "naming a journal changes nobody"
     assert not is_single_change(old, (member(0), member(1, journal=b"x" * 16), member(2)))
     assert not is_single_change(old, (member(0), member(1), member(3)))
 
 
-def test_rule_80_a_learner_votes_only_when_it_keeps_up():
+def test_invariant_80_a_learner_votes_only_when_it_keeps_up():
     made = group(4)
     made.peers[0].feed(AddMember(3, "node:3"))
     made.advance(200)
@@ -231,7 +231,7 @@ def test_rule_80_a_learner_votes_only_when_it_keeps_up():
     assert 3 in made.peers[0].state.voters
 
 
-def test_rule_80_a_learner_keeps_up_with_rounds_that_are_split_for_each_writer():
+def test_invariant_80_a_learner_keeps_up_with_rounds_that_are_split_for_each_writer():
     made = group(6, first=5)
     made.peers[0].feed(AddMember(5, "node:5"))
     made.advance(200)
@@ -245,7 +245,7 @@ def test_rule_80_a_learner_keeps_up_with_rounds_that_are_split_for_each_writer()
     assert 5 in made.peers[0].state.voters
 
 
-def test_rule_81_nobody_is_removed_without_whom_there_is_no_majority():
+def test_invariant_81_nobody_is_removed_without_whom_there_is_no_majority():
     made = group(3)
     made.paused = {2}
     made.advance(1500)
@@ -254,7 +254,7 @@ def test_rule_81_nobody_is_removed_without_whom_there_is_no_majority():
     assert "is the leader" in rejection_reason(made.peers[0].state, RemoveMember(0))
 
 
-def test_rule_17_a_learner_that_is_slow_to_read_holds_up_nobody():
+def test_invariant_17_a_learner_that_is_slow_to_read_holds_up_nobody():
     made = group(2, first=1)
     made.peers[0].feed(AddMember(1, "node:1"))
     made.advance(200)
@@ -265,7 +265,7 @@ def test_rule_17_a_learner_that_is_slow_to_read_holds_up_nobody():
     assert made.peers[0].acks
 
 
-def test_rule_82_a_voter_that_is_behind_votes_for_a_member_it_does_not_know():
+def test_invariant_82_a_voter_that_is_behind_votes_for_a_member_it_does_not_know():
     made = group(5)
     made.drop = without(2)
     add(made, 3)
@@ -276,7 +276,7 @@ def test_rule_82_a_voter_that_is_behind_votes_for_a_member_it_does_not_know():
     assert any(isinstance(message, Invite) and receiver == 2 for _, receiver, message in made.sent)
 
 
-def test_rule_81_nobody_is_removed_before_the_others_have_caught_up():
+def test_invariant_81_nobody_is_removed_before_the_others_have_caught_up():
     made = group(4)
     made.drop = lambda sender, receiver, message: receiver == 1 and isinstance(message, Ballot) and bool(message.rounds)
     for seq in range(1, 31):
@@ -305,7 +305,7 @@ def test_a_turn_of_a_dead_node_that_is_removed_is_written_by_the_leader_at_once(
 
 
 @pytest.mark.parametrize("change", [AddMember(3, "node:3"), RemoveMember(2)])
-def test_rules_80_and_81_members_change_under_load_though_a_disk_is_slow(change):
+def test_invariants_80_and_81_members_change_under_load_though_a_disk_is_slow(change):
     """The answers of a node take 100 ms, in which the others decide twenty rounds."""
     made = group(4)
     slow = 3 if isinstance(change, AddMember) else 1
@@ -327,7 +327,7 @@ def test_rules_80_and_81_members_change_under_load_though_a_disk_is_slow(change)
     assert made.peers[0].state.voters == ((0, 1, 2, 3) if isinstance(change, AddMember) else (0, 1))
 
 
-def test_rule_86_the_key_of_a_removed_member_is_expelled_for_good():
+def test_invariant_86_the_key_of_a_removed_member_is_expelled_for_good():
     made = group()
     key = b"k" * 32
     made.peers[0].feed(RemoveMember(2, key))
@@ -341,7 +341,7 @@ def test_rule_86_the_key_of_a_removed_member_is_expelled_for_good():
     assert revoked_keys_in_effect(made.peers[3].state) == {key}, "members that come later know it too"
 
 
-def test_rule_86_a_key_is_expelled_only_if_its_removal_is_decided():
+def test_invariant_86_a_key_is_expelled_only_if_its_removal_is_decided():
     made = group()
     made.drop = without(0)
     made.peers[0].feed(RemoveMember(2, b"k" * 32))
@@ -354,7 +354,7 @@ def test_rule_86_a_key_is_expelled_only_if_its_removal_is_decided():
     assert not made.peers[0].state.log.revoked_keys, "another leader cut it off"
 
 
-def test_rule_86_a_follower_does_not_expel_a_key_before_it_knows_the_decision():
+def test_invariant_86_a_follower_does_not_expel_a_key_before_it_knows_the_decision():
     made = group()
     made.drop = lambda sender, receiver, message: isinstance(message, Vote)
     made.peers[0].feed(RemoveMember(2, b"k" * 32))
@@ -363,7 +363,7 @@ def test_rule_86_a_follower_does_not_expel_a_key_before_it_knows_the_decision():
     assert not revoked_keys_in_effect(made.peers[1].state)
 
 
-def test_rule_86_a_withdrawn_invitation_expels_the_key_too():
+def test_invariant_86_a_withdrawn_invitation_expels_the_key_too():
     made = group()
     made.drop = without(3)
     made.peers[0].feed(AddMember(3, "node:3"))
@@ -381,7 +381,7 @@ def empty(made: Group, seat: int) -> Peer:
     return peer
 
 
-def test_rule_84_the_first_leader_names_the_journals_before_any_message():
+def test_invariant_84_the_first_leader_names_the_journals_before_any_message():
     made = group(4)
     made.submit(0, make_message("a", 1, 1, 0))
     made.advance(200)
@@ -390,7 +390,7 @@ def test_rule_84_the_first_leader_names_the_journals_before_any_message():
     assert log.round(3).count == 1
 
 
-def test_rule_84_a_node_without_its_disk_elects_nobody():
+def test_invariant_84_a_node_without_its_disk_elects_nobody():
     """Host 1 is off when 0 and 2 decide. Then 2 loses its disk, and starts with 1 while 0 restarts."""
     made = group(4)
     made.advance(200)
@@ -410,7 +410,7 @@ def test_rule_84_a_node_without_its_disk_elects_nobody():
     assert "votesync replace 2" in why
 
 
-def test_rule_84_a_node_that_is_late_is_named_when_it_comes():
+def test_invariant_84_a_node_that_is_late_is_named_when_it_comes():
     made = Group(4, first=3)
     made.drop = without(2)
     made.elect()
@@ -421,7 +421,7 @@ def test_rule_84_a_node_that_is_late_is_named_when_it_comes():
     assert ANY_JOURNAL not in [each.journal for each in made.peers[0].state.log.members]
 
 
-def test_rule_84_nobody_writes_a_list_that_a_member_of_an_older_version_could_not_read():
+def test_invariant_84_nobody_writes_a_list_that_a_member_of_an_older_version_could_not_read():
     made = Group(4, first=3)
     made.peers[1].state.identity.journal = ANY_JOURNAL  # a node that does not name its journal
     made.elect()
@@ -434,7 +434,7 @@ def test_rule_84_nobody_writes_a_list_that_a_member_of_an_older_version_could_no
     assert made.peers[0].state.log.members
 
 
-def test_rule_88_a_former_member_says_nothing_about_its_successor():
+def test_invariant_88_a_former_member_says_nothing_about_its_successor():
     made = group()
     made.advance(200)
     former = made.peers[1].state.members
@@ -455,14 +455,14 @@ def heir_of(made: Group) -> Peer:
     return made.peers[1]
 
 
-def test_rule_83_a_leader_hands_over_within_a_moment():
+def test_invariant_83_a_leader_hands_over_within_a_moment():
     made = group(3)
     heir = heir_of(made)
     assert heir.state.is_ready_leader
     assert heir.state.term == 2
 
 
-def test_rule_83_a_leader_goes_on_if_its_successor_does_not_stand():
+def test_invariant_83_a_leader_goes_on_if_its_successor_does_not_stand():
     made = group(3)
     made.drop = lambda sender, receiver, message: isinstance(message, TimeoutNow)
     assert not heir_of(made).state.is_ready_leader
@@ -472,7 +472,7 @@ def test_rule_83_a_leader_goes_on_if_its_successor_does_not_stand():
     assert made.peers[0].acks
 
 
-def test_rule_83_a_successor_has_everything_before_it_stands():
+def test_invariant_83_a_successor_has_everything_before_it_stands():
     made = group(3)
     made.drop = lambda sender, receiver, message: receiver == 1 and isinstance(message, Ballot) and bool(message.rounds)
     made.submit(0, make_message("a", 1, 1, 0))

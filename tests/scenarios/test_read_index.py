@@ -1,4 +1,4 @@
-"""Rule 57: what a leader says of itself is confirmed by a majority after it was asked (`Leader.request_confirmation`)."""
+"""Invariant 57: what a leader says of itself is confirmed by a majority after it was asked (`Leader.request_confirmation`)."""
 
 import pytest
 
@@ -11,7 +11,7 @@ def beats(group: Group) -> int:
     return sum(receiver == 1 and isinstance(message, Ballot) for _, receiver, message in group.sent)
 
 
-def test_rule_57_a_leader_is_confirmed_by_a_round_trip_after_the_question():
+def test_invariant_57_a_leader_is_confirmed_by_a_round_trip_after_the_question():
     group = Group(5)
     leader = group.elect(0)
     number = leader.leader_state.request_confirmation()
@@ -22,7 +22,7 @@ def test_rule_57_a_leader_is_confirmed_by_a_round_trip_after_the_question():
     assert leader.leader_state.confirmed_request >= number
 
 
-def test_rule_57_without_a_majority_nothing_is_confirmed():
+def test_invariant_57_without_a_majority_nothing_is_confirmed():
     group = Group(5)
     leader = group.elect(0)
     group.drop = lambda sender, receiver, message: bool({2, 3, 4} & {sender, receiver})
@@ -31,7 +31,7 @@ def test_rule_57_without_a_majority_nothing_is_confirmed():
     assert leader.leader_state.confirmed_request < number
 
 
-def test_rule_57_a_leader_replaced_during_a_pause_is_never_confirmed():
+def test_invariant_57_a_leader_replaced_during_a_pause_is_never_confirmed():
     group = Group(3)
     old = group.elect(0)
     role = old.leader_state
@@ -45,7 +45,7 @@ def test_rule_57_a_leader_replaced_during_a_pause_is_never_confirmed():
     assert role.confirmed_request < number
 
 
-def test_rule_57_a_reply_to_an_older_ballot_does_not_confirm_the_leader():
+def test_invariant_57_a_reply_to_an_older_ballot_does_not_confirm_the_leader():
     leader = Group(3).elect(0)
     before = leader.leader_state.request
     number = leader.leader_state.request_confirmation()
@@ -56,7 +56,7 @@ def test_rule_57_a_reply_to_an_older_ballot_does_not_confirm_the_leader():
     assert leader.leader_state.confirmed_request >= number
 
 
-def test_rule_57_a_single_node_confirms_itself():
+def test_invariant_57_a_single_node_confirms_itself():
     group = Group(1)
     group.advance(1000)
     leading = group.peers[0].leader_state

@@ -1,4 +1,4 @@
-"""Rules 57 and 113: a node's answer about a session or the end of the log is current, or the node says that it cannot know."""
+"""Invariants 57 and 113: a node's answer about a session or the end of the log is current, or it is an error."""
 
 import pytest
 
@@ -31,7 +31,7 @@ def test_every_node_knows_the_last_number_of_a_session_immediately():
     assert [peer.query_answers for peer in group.peers] == [[("client", 2), ("client", 0)]] * 3
 
 
-def test_rule_57_a_lagging_node_answers_once_it_has_caught_up():
+def test_invariant_57_a_lagging_node_answers_once_it_has_caught_up():
     group = seated()
     group.drop = lambda sender, receiver, message: receiver == 2 and isinstance(message, Ballot)
     group.submit(1, make_message("m", 1, 5, 1))
@@ -45,7 +45,7 @@ def test_rule_57_a_lagging_node_answers_once_it_has_caught_up():
     assert group.peers[2].query_answers == [("client", 1)]
 
 
-def test_rule_57_a_leader_replaced_during_a_pause_gives_no_stale_answer():
+def test_invariant_57_a_leader_replaced_during_a_pause_gives_no_stale_answer():
     group = seated()
     group.paused.add(0)
     group.advance(3000)
@@ -60,7 +60,7 @@ def test_rule_57_a_leader_replaced_during_a_pause_gives_no_stale_answer():
     assert group.peers[0].query_answers in ([("client", 1)], [("client", None)])
 
 
-def test_rule_57_a_new_leader_reports_what_the_old_one_decided():
+def test_invariant_57_a_new_leader_reports_what_the_old_one_decided():
     group = seated()
     group.drop = lambda sender, receiver, message: receiver == 2 and isinstance(message, Ballot)
     group.submit(0, make_message("m", 1, 5, 0))
@@ -79,7 +79,7 @@ def test_rule_57_a_new_leader_reports_what_the_old_one_decided():
 
 
 @pytest.mark.parametrize("node", [0, 2])
-def test_rule_57_without_a_majority_the_answer_is_no_quorum(node):
+def test_invariant_57_without_a_majority_the_answer_is_no_quorum(node):
     group = seated()
     group.drop = lambda sender, receiver, message: 1 in (sender, receiver) or 2 in (sender, receiver)
     group.ask(node, "m")
@@ -90,7 +90,7 @@ def test_rule_57_without_a_majority_the_answer_is_no_quorum(node):
     assert (group.peers[node].state.intake.held, bool(group.peers[node].state.reads)) == (0, False)
 
 
-def test_rule_57_a_session_can_continue_at_a_lagging_node():
+def test_invariant_57_a_session_can_continue_at_a_lagging_node():
     group = seated()
     group.drop = lambda sender, receiver, message: receiver == 2 and isinstance(message, Ballot)
     group.submit(1, make_message("m", 1, 5, 1))
@@ -143,7 +143,7 @@ def test_a_lost_request_is_repeated(lost):
     assert group.peers[2].query_answers == [("client", 0)]
 
 
-def test_rule_37_the_last_number_is_already_in_the_file():
+def test_invariant_37_the_last_number_is_already_in_the_file():
     group = seated()
     group.drop = lambda sender, receiver, message: isinstance(message, Grant | Written)
     group.submit(1, make_message("m", 1, 5, 1))
@@ -157,7 +157,7 @@ def test_rule_37_the_last_number_is_already_in_the_file():
     assert b"client m" in group.file
 
 
-def test_rule_57_a_reply_to_a_question_from_before_a_restart_answers_no_new_one():
+def test_invariant_57_a_reply_to_a_question_from_before_a_restart_answers_no_new_one():
     group = seated()
     late: list[ReadReply] = []
 
@@ -181,7 +181,7 @@ def test_rule_57_a_reply_to_a_question_from_before_a_restart_answers_no_new_one(
     assert group.peers[2].query_answers == [("client", 1)]
 
 
-def test_rule_113_a_lagging_node_names_the_end_of_the_log_once_its_file_has_what_was_acknowledged():
+def test_invariant_113_a_lagging_node_names_the_end_of_the_log_once_its_file_has_what_was_acknowledged():
     group = seated()
     group.drop = lambda sender, receiver, message: receiver == 2 and isinstance(message, Ballot)
     group.submit(1, make_message("m", 1, 5, 1))
@@ -198,7 +198,7 @@ def test_rule_113_a_lagging_node_names_the_end_of_the_log_once_its_file_has_what
     assert readable_end(group.peers[2].state) == end
 
 
-def test_rule_113_a_node_without_a_majority_names_no_end():
+def test_invariant_113_a_node_without_a_majority_names_no_end():
     group = seated()
     group.drop = lambda sender, receiver, message: 0 in (sender, receiver)
     group.ask(0, LOG_END)
@@ -206,7 +206,7 @@ def test_rule_113_a_node_without_a_majority_names_no_end():
     assert group.peers[0].query_answers == [("client", None)]
 
 
-def test_rule_113_a_round_that_is_not_written_is_not_readable():
+def test_invariant_113_a_round_that_is_not_written_is_not_readable():
     group = seated()
     group.drop = lambda sender, receiver, message: isinstance(message, Grant)
     group.submit(1, make_message("m", 1, 5, 1))

@@ -1,4 +1,4 @@
-"""Rules 9 to 18: proposing, matching, deciding; with a single core that gets chosen inputs, or with a few that communicate."""
+"""Invariants 9 to 18: proposing, matching, deciding; on a single core with chosen inputs, or on a group."""
 
 from dataclasses import replace
 
@@ -63,7 +63,7 @@ def propose(peer: Peer, *messages: Message) -> list[Round]:
 # --- deciding ---
 
 
-def test_rule_09_a_round_of_an_older_term_is_not_decided_by_counting_copies():
+def test_invariant_09_a_round_of_an_older_term_is_not_decided_by_counting_copies():
     """Raft's figure 8: round 2 of term 2 is with a majority, and yet it may still be replaced."""
     peer = lead(single_node(nodes=5, term=3, journal=chain_rounds((1, []), (2, [make_message()]))))
     step(peer, (1, yes(2, 4)), (2, yes(2, 4)), (3, yes(2, 4)), (4, yes(2, 4)))
@@ -72,12 +72,12 @@ def test_rule_09_a_round_of_an_older_term_is_not_decided_by_counting_copies():
     assert peer.state.log.decided == 3
 
 
-def test_rule_10_a_new_leader_proposes_a_noop_of_its_term():
+def test_invariant_10_a_new_leader_proposes_a_noop_of_its_term():
     peer = lead(single_node(term=3, journal=make_noops(1, 2)))
     assert (peer.state.log.last.index, peer.state.log.last.term, peer.state.log.round(3).count) == (3, 4, 0)
 
 
-def test_rule_10_a_new_leader_grants_no_turn_before_its_noop_is_decided():
+def test_invariant_10_a_new_leader_grants_no_turn_before_its_noop_is_decided():
     rounds = chain_rounds((1, [make_message("b", 1, node=1)]))
     peer = lead(single_node(term=1, journal=rounds, decided=1))
     out = step(peer)
@@ -87,7 +87,7 @@ def test_rule_10_a_new_leader_grants_no_turn_before_its_noop_is_decided():
     assert len(out.compare) == 1
 
 
-def test_rule_13_a_follower_decides_only_up_to_the_confirmed_round():
+def test_invariant_13_a_follower_decides_only_up_to_the_confirmed_round():
     rounds = make_noops(1, 1, 1)
     peer = single_node(term=1, journal=[*rounds[:2], build_round(rounds[1], 1, Policy.TURNS, [make_message()])])
     step(peer, (1, heartbeat(make_log(rounds[:1]), 2, decided=3)))
@@ -96,7 +96,7 @@ def test_rule_13_a_follower_decides_only_up_to_the_confirmed_round():
     assert peer.state.log.decided == 2
 
 
-def test_rule_18_a_majority_is_of_the_configured_nodes_not_the_connected_ones():
+def test_invariant_18_a_majority_is_of_the_configured_nodes_not_the_connected_ones():
     peer = seated(nodes=5)
     peer.core.step(peer.group.now, [LinkChanged(node, False) for node in (2, 3, 4)])
     propose(peer, make_message())
@@ -107,7 +107,7 @@ def test_rule_18_a_majority_is_of_the_configured_nodes_not_the_connected_ones():
     assert peer.state.log.decided == 2
 
 
-def test_rule_18_a_majority_of_four_nodes_is_three():
+def test_invariant_18_a_majority_of_four_nodes_is_three():
     peer = lead(single_node(nodes=4))
     step(peer, (1, yes(1, 1)))
     assert peer.state.log.decided == 0
@@ -118,7 +118,7 @@ def test_rule_18_a_majority_of_four_nodes_is_three():
 # --- a follower's log ---
 
 
-def test_rule_11_a_delayed_matching_ballot_does_not_truncate_the_log():
+def test_invariant_11_a_delayed_matching_ballot_does_not_truncate_the_log():
     rounds = make_noops(1, 1, 1)
     peer = single_node()
     step(peer, (1, heartbeat(make_log([]), 1, *rounds)))
@@ -128,7 +128,7 @@ def test_rule_11_a_delayed_matching_ballot_does_not_truncate_the_log():
     assert [vote for _, vote in out.replies] == [yes(1, 1), yes(0, 1)]
 
 
-def test_rule_11_a_follower_truncates_only_from_the_first_conflict():
+def test_invariant_11_a_follower_truncates_only_from_the_first_conflict():
     old, new = make_noops(1, 1, 1, 1), make_noops(1, 1)
     new += make_noops(2, 2, after=new[-1])
     peer = single_node(term=1, journal=old)
@@ -138,7 +138,7 @@ def test_rule_11_a_follower_truncates_only_from_the_first_conflict():
     assert peer.state.upto.persisted == 2
 
 
-def test_rule_11_rounds_replaced_within_a_step_are_not_written():
+def test_invariant_11_rounds_replaced_within_a_step_are_not_written():
     old = make_noops(1, 1)
     new = [old[0], *make_noops(2, after=old[0])]
     peer = single_node()
@@ -146,7 +146,7 @@ def test_rule_11_rounds_replaced_within_a_step_are_not_written():
     assert out.rounds == new
 
 
-def test_rule_12_a_conflict_below_the_decided_index_stops_the_process():
+def test_invariant_12_a_conflict_below_the_decided_index_stops_the_process():
     ours, theirs = make_noops(1, 1), make_noops(2, 2)
     for ballot in (heartbeat(make_log(theirs), 2), heartbeat(make_log([]), 2, *theirs)):
         peer = single_node(term=1, journal=ours, decided=2)
@@ -160,7 +160,7 @@ def test_a_gap_is_rejected_with_the_end_of_the_log():
     assert out.replies == [(1, Vote(1, 1, 1, VoteResult.GAP))]
 
 
-def test_rule_16_a_different_digest_is_a_conflict_even_if_index_and_term_match():
+def test_invariant_16_a_different_digest_is_a_conflict_even_if_index_and_term_match():
     ours, theirs = chain_rounds((1, [make_message(text="ours")])), chain_rounds((1, [make_message(text="theirs")]))
     peer = single_node(term=1, journal=ours)
     out = step(peer, (1, heartbeat(make_log(theirs), 1)))
@@ -168,7 +168,7 @@ def test_rule_16_a_different_digest_is_a_conflict_even_if_index_and_term_match()
     assert peer.state.log.decided == 0
 
 
-def test_rule_16_a_round_with_another_parent_is_rejected():
+def test_invariant_16_a_round_with_another_parent_is_rejected():
     ours, theirs = make_noops(1), chain_rounds((1, [make_message()]))
     stranger = replace(build_round(theirs[0], 1, Policy.TURNS, []), offset=0)
     out = step(single_node(term=1, journal=ours), (1, replace(heartbeat(make_log(ours), 1), rounds=(stranger,))))
@@ -200,7 +200,7 @@ def test_a_leader_finds_the_last_common_round_and_sends_the_rest():
 # --- what the leader believes ---
 
 
-def test_rule_14_the_match_index_never_decreases():
+def test_invariant_14_the_match_index_never_decreases():
     peer = seated()
     propose(peer, make_message())
     step(peer, (1, yes(2, 1)))
@@ -209,7 +209,7 @@ def test_rule_14_the_match_index_never_decreases():
     assert peer.leader_state.peers[1].next_index == 3
 
 
-def test_rule_14_a_rejection_never_revokes_a_confirmation():
+def test_invariant_14_a_rejection_never_revokes_a_confirmation():
     peer = seated()
     propose(peer, make_message())
     step(peer, (1, yes(2, 1)))
@@ -217,7 +217,7 @@ def test_rule_14_a_rejection_never_revokes_a_confirmation():
     assert (peer.leader_state.peers[1].match_index, peer.leader_state.peers[1].next_index) == (2, 3)
 
 
-def test_rule_14_a_stale_rejection_is_ignored():
+def test_invariant_14_a_stale_rejection_is_ignored():
     peer = lead(single_node(journal=make_noops(*[1] * 9), term=1))
     progress = peer.leader_state.peers[1]
     asked = peer.leader_state.request
@@ -229,13 +229,13 @@ def test_rule_14_a_stale_rejection_is_ignored():
     assert progress.next_index == 4
 
 
-def test_rule_14_a_vote_for_unknown_rounds_is_ignored():
+def test_invariant_14_a_vote_for_unknown_rounds_is_ignored():
     peer = seated()
     step(peer, (1, yes(9, 1)))
     assert peer.leader_state.peers[1].match_index == 1
 
 
-def test_rule_15_a_durable_point_has_an_index_and_a_term():
+def test_invariant_15_a_durable_point_has_an_index_and_a_term():
     old = make_noops(1, 1)
     new = [old[0], *make_noops(2, after=old[0])]
     peer = single_node()
@@ -250,7 +250,7 @@ def test_rule_15_a_durable_point_has_an_index_and_a_term():
 # --- bounds ---
 
 
-def test_rule_17_rounds_in_flight_are_limited():
+def test_invariant_17_rounds_in_flight_are_limited():
     peer = seated(rounds_in_flight=2)
     for seq in range(1, 6):
         propose(peer, make_message(seq=seq, time=seq))
@@ -258,7 +258,7 @@ def test_rule_17_rounds_in_flight_are_limited():
     assert peer.leader_state.pending.count == 3
 
 
-def test_rule_17_decided_but_unwritten_rounds_are_limited_too():
+def test_invariant_17_decided_but_unwritten_rounds_are_limited_too():
     group = Group(3, rounds_in_flight=2)
     group.elect(0)
     group.drop = lambda sender, receiver, message: isinstance(message, Grant)
@@ -274,7 +274,7 @@ def sent_to(group: Group, peer: int) -> list[int]:
     return [round_.index for ballot in ballots for round_ in ballot.rounds]
 
 
-def test_rule_62_the_bytes_in_flight_to_a_peer_are_limited():
+def test_invariant_62_the_bytes_in_flight_to_a_peer_are_limited():
     group = Group(3, rounds_in_flight=64)
     leader = group.elect(0)
     group.advance(100)
@@ -294,7 +294,7 @@ def test_rule_62_the_bytes_in_flight_to_a_peer_are_limited():
     assert sent == sorted(set(sent)), "a slow answer is no reason to send anything again"
 
 
-def test_rule_62_a_peer_with_an_unknown_log_gets_no_rounds_before_it_answers():
+def test_invariant_62_a_peer_with_an_unknown_log_gets_no_rounds_before_it_answers():
     group = Group(3)
     leader = group.elect(0)
     group.drop = lambda sender, receiver, message: sender == 1 and isinstance(message, Vote)
@@ -309,7 +309,7 @@ def test_rule_62_a_peer_with_an_unknown_log_gets_no_rounds_before_it_answers():
     assert group.peers[1].state.log.last == leader.state.log.last
 
 
-def test_rule_62_a_reply_about_earlier_rounds_does_not_end_a_probe():
+def test_invariant_62_a_reply_about_earlier_rounds_does_not_end_a_probe():
     peer = seated()
     for seq in (1, 2):
         propose(peer, make_message(seq=seq, time=seq))
@@ -322,7 +322,7 @@ def test_rule_62_a_reply_about_earlier_rounds_does_not_end_a_probe():
     assert not progress.probing
 
 
-def test_rule_63_heartbeats_overtake_rounds_in_flight():
+def test_invariant_63_heartbeats_overtake_rounds_in_flight():
     group = Group(3)
     leader = group.elect(0)
     group.drop = lambda sender, receiver, message: isinstance(message, Ballot) and bool(message.rounds)
@@ -336,7 +336,7 @@ def test_rule_63_heartbeats_overtake_rounds_in_flight():
     assert [(ballot.prev_index, ballot.rounds) for _, ballot in out.bulk if isinstance(ballot, Ballot)] == [(2, ())] * 2
 
 
-def test_rule_62_a_peer_with_a_busy_link_gets_only_heartbeats():
+def test_invariant_62_a_peer_with_a_busy_link_gets_only_heartbeats():
     group = Group(3)
     leader = group.elect(0)
     leader.feed(LinkBusy(1, True))
@@ -359,7 +359,7 @@ def test_a_reply_proves_that_a_link_reported_as_down_works():
     assert group.peers[1].state.log.last == leader.state.log.last
 
 
-def test_rule_69_messages_are_forwarded_once_and_only_while_the_link_has_capacity():
+def test_invariant_69_messages_are_forwarded_once_and_only_while_the_link_has_capacity():
     group = Group(3)
     group.elect(0)
     group.peers[1].feed(LinkBusy(0, True))
@@ -373,7 +373,7 @@ def test_rule_69_messages_are_forwarded_once_and_only_while_the_link_has_capacit
     assert sent == list(range(1, 41))
 
 
-def test_rule_69_no_round_is_proposed_while_the_links_to_a_majority_are_busy():
+def test_invariant_69_no_round_is_proposed_while_the_links_to_a_majority_are_busy():
     group = Group(3)
     leader = group.elect(0)
     leader.feed(LinkBusy(1, True), LinkBusy(2, True))

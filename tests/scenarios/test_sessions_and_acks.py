@@ -1,4 +1,4 @@
-"""Rules 34 to 38: exactly once by (session, seq), and what an answer to a client means."""
+"""Invariants 34 to 38: exactly once by (session, seq), and what an answer to a client means."""
 
 import pytest
 
@@ -41,7 +41,7 @@ def seated(nodes: int = 3) -> Group:
 # --- the table is part of the log ---
 
 
-def test_rule_34_all_nodes_have_the_same_session_table_even_after_a_restart():
+def test_invariant_34_all_nodes_have_the_same_session_table_even_after_a_restart():
     group = seated()
     for seq in range(1, 4):
         group.submit(1, make_message("b", seq, seq, 1))
@@ -51,7 +51,7 @@ def test_rule_34_all_nodes_have_the_same_session_table_even_after_a_restart():
     assert table(group.restart(2)) == {"b": 3, "c": 3}
 
 
-def test_rule_34_truncated_rounds_are_removed_from_the_session_table():
+def test_invariant_34_truncated_rounds_are_removed_from_the_session_table():
     first = make_noops(1)[0]
     ours = [first, *chain_rounds((1, [make_message("a", 1)]), (1, [make_message("a", 2, 2)]), after=make_log([first]).last)]
     theirs = [first, *chain_rounds((2, [make_message("b", 1)]), after=make_log([first]).last)]
@@ -67,7 +67,7 @@ def test_rule_34_truncated_rounds_are_removed_from_the_session_table():
 # --- identity ---
 
 
-def test_rule_35_a_message_sent_through_two_nodes_is_written_once():
+def test_invariant_35_a_message_sent_through_two_nodes_is_written_once():
     group = seated()
     group.submit(1, make_message("m", 1, 5, 1), client="first")
     group.submit(2, make_message("m", 1, 5, 2), client="second")
@@ -76,7 +76,7 @@ def test_rule_35_a_message_sent_through_two_nodes_is_written_once():
     assert acked(group.peers[1]) == acked(group.peers[2]) == [("m", 1)]
 
 
-def test_rule_35_two_messages_with_equal_text_and_time_are_both_written():
+def test_invariant_35_two_messages_with_equal_text_and_time_are_both_written():
     group = seated()
     group.submit(1, make_message("m", 1, 5, 1, "hello"), make_message("m", 2, 5, 1, "hello"))
     group.submit(2, make_message("n", 1, 5, 2, "hello"))
@@ -84,7 +84,7 @@ def test_rule_35_two_messages_with_equal_text_and_time_are_both_written():
     assert sorted(placed(group)) == [("m", 1), ("m", 2), ("n", 1)]
 
 
-def test_rule_35_a_duplicate_is_acknowledged_but_not_decided_again():
+def test_invariant_35_a_duplicate_is_acknowledged_but_not_decided_again():
     group = seated()
     group.submit(1, make_message("m", 1, 5, 1))
     group.advance(1200)
@@ -96,7 +96,7 @@ def test_rule_35_a_duplicate_is_acknowledged_but_not_decided_again():
 
 
 @pytest.mark.parametrize("when", ["in the file", "decided", "under way"])
-def test_rule_58_a_different_message_with_a_used_number_is_rejected(when):
+def test_invariant_58_a_different_message_with_a_used_number_is_rejected(when):
     group = seated()
     if when == "decided":
         group.drop = lambda sender, receiver, message: isinstance(message, Grant | Written)
@@ -112,7 +112,7 @@ def test_rule_58_a_different_message_with_a_used_number_is_rejected(when):
     assert (placed(group), b"other words" in group.file) == ([("m", 1)], False)
 
 
-def test_rule_35_an_early_duplicate_is_written_once_and_answered_on_both_connections():
+def test_invariant_35_an_early_duplicate_is_written_once_and_answered_on_both_connections():
     group = seated()
     group.submit(1, make_message("m", 1, 5, 1), client="old")
     group.submit(1, make_message("m", 1, 5, 1), client="new")
@@ -121,7 +121,7 @@ def test_rule_35_an_early_duplicate_is_written_once_and_answered_on_both_connect
     assert [row[:3] for row in group.peers[1].acks] == [("old", "m", 1), ("new", "m", 1)]
 
 
-def test_rule_35_a_duplicate_of_a_decided_message_waits_until_it_is_written():
+def test_invariant_35_a_duplicate_of_a_decided_message_waits_until_it_is_written():
     group = seated()
     group.drop = lambda sender, receiver, message: isinstance(message, Grant | Written)
     group.submit(1, make_message("m", 1, 5, 1))
@@ -185,7 +185,7 @@ def test_a_lost_forward_is_repeated():
 # --- gaps ---
 
 
-def test_rule_36_a_gap_is_rejected_with_the_expected_number():
+def test_invariant_36_a_gap_is_rejected_with_the_expected_number():
     group = seated()
     group.submit(1, make_message("m", 1, 1, 1), make_message("m", 3, 3, 1))
     group.submit(2, make_message("n", 5, 5, 2))
@@ -195,7 +195,7 @@ def test_rule_36_a_gap_is_rejected_with_the_expected_number():
     assert placed(group) == [("m", 1)]
 
 
-def test_rule_36_a_message_that_overtakes_an_earlier_one_waits_for_it():
+def test_invariant_36_a_message_that_overtakes_an_earlier_one_waits_for_it():
     group = seated()
     group.peers[0].feed()
     group.send(1, [(0, Forward(1, (make_message("m", 2, 2, 1),)))])
@@ -207,7 +207,7 @@ def test_rule_36_a_message_that_overtakes_an_earlier_one_waits_for_it():
 
 
 @pytest.mark.parametrize("seq", [1, 3])
-def test_rule_36_a_ballot_with_a_duplicate_or_a_gap_is_rejected(seq):
+def test_invariant_36_a_ballot_with_a_duplicate_or_a_gap_is_rejected(seq):
     rounds = chain_rounds((1, [make_message("m", 1)]))
     bad = build_round(make_log(rounds).last, 1, Policy.TURNS, [make_message("m", seq, 9)])
     peer = single_node(term=1, journal=rounds)
@@ -219,7 +219,7 @@ def test_rule_36_a_ballot_with_a_duplicate_or_a_gap_is_rejected(seq):
 # --- what an answer means ---
 
 
-def test_rule_37_no_ack_before_the_decision():
+def test_invariant_37_no_ack_before_the_decision():
     group = seated()
     group.drop = lambda sender, receiver, message: isinstance(message, Vote)
     group.submit(0, make_message())
@@ -230,7 +230,7 @@ def test_rule_37_no_ack_before_the_decision():
     assert acked(group.peers[0]) == [("a", 1)]
 
 
-def test_rule_37_no_ack_before_the_message_is_in_the_file():
+def test_invariant_37_no_ack_before_the_message_is_in_the_file():
     group = seated()
     group.drop = lambda sender, receiver, message: isinstance(message, Grant)
     group.submit(2, make_message("c", 1, 1, 2))
@@ -242,7 +242,7 @@ def test_rule_37_no_ack_before_the_message_is_in_the_file():
     assert b"client c " in group.file
 
 
-def test_rule_37_an_ack_has_the_round_and_the_offset():
+def test_invariant_37_an_ack_has_the_round_and_the_offset():
     group = seated()
     group.submit(1, make_message("b", 1, 7, 1), make_message("b", 2, 9, 1))
     group.submit(2, make_message("c", 1, 8, 2))
@@ -255,7 +255,7 @@ def test_rule_37_an_ack_has_the_round_and_the_offset():
             assert round_ == 2
 
 
-def test_rule_37_without_a_majority_the_answer_is_retry_and_the_message_may_still_be_decided():
+def test_invariant_37_without_a_majority_the_answer_is_retry_and_the_message_may_still_be_decided():
     group = seated()
     group.drop = lambda sender, receiver, message: True
     group.submit(0, make_message("a", 1), make_message("a", 2, 2))
@@ -270,7 +270,7 @@ def test_rule_37_without_a_majority_the_answer_is_retry_and_the_message_may_stil
     assert placed(group) == [("a", 1), ("a", 2)]
 
 
-def test_rule_37_a_follower_answers_once_the_leader_confirms_the_write():
+def test_invariant_37_a_follower_answers_once_the_leader_confirms_the_write():
     peer = single_node(2)
     rounds = chain_rounds((1, []), (1, [make_message("c", 1, 1, 2)]))
     peer.core.step(0, [Submitted([make_message("c", 1, 1, 2)], "x")])
@@ -281,7 +281,7 @@ def test_rule_37_a_follower_answers_once_the_leader_confirms_the_write():
     assert out.answers == [Accepted("x", "c", [(1, 2, 0)])]
 
 
-def test_rule_37_a_write_report_does_not_acknowledge_undecided_rounds():
+def test_invariant_37_a_write_report_does_not_acknowledge_undecided_rounds():
     """The leader's `written` may be ahead of what this ballot confirmed: another round may stand here."""
     ours = chain_rounds((1, []), (1, [make_message("c", 1, 1, 2)]))
     peer = single_node(2, term=1, journal=ours)
@@ -290,7 +290,7 @@ def test_rule_37_a_write_report_does_not_acknowledge_undecided_rounds():
     assert out.answers == []
 
 
-def test_rule_38_an_impossible_ballot_is_rejected_without_harm():
+def test_invariant_38_an_impossible_ballot_is_rejected_without_harm():
     peer = single_node()
     bad = build_round(make_log([]).last, 1, Policy.TURNS, [make_message("a", 1, 9), make_message("b", 1, 3)])
     out = step(peer, (1, heartbeat(make_log([]), 1, bad)))
@@ -299,7 +299,7 @@ def test_rule_38_an_impossible_ballot_is_rejected_without_harm():
     assert [vote for _, vote in out.replies] == [Vote(1, 2, 1, VoteResult.YES)]
 
 
-def test_rule_17_a_full_queue_applies_backpressure_and_reopens():
+def test_invariant_17_a_full_queue_applies_backpressure_and_reopens():
     group = Group(3, queue_messages=3)
     group.submit(1, *(make_message("b", seq, seq, 1) for seq in range(1, 4)))
     assert not group.peers[1].state.intake.has_room()
@@ -308,7 +308,7 @@ def test_rule_17_a_full_queue_applies_backpressure_and_reopens():
     assert group.peers[1].state.intake.has_room()
 
 
-def test_rule_65_what_waits_on_all_nodes_fits_into_the_leader():
+def test_invariant_65_what_waits_on_all_nodes_fits_into_the_leader():
     """Each node's queue is a part of what the leader may gather: with whole queues of its own, seven nodes would end it."""
     group = Group(7)
     text = "x" * 16_000

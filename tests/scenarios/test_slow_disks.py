@@ -1,4 +1,4 @@
-"""Rule 66: while a disk is at work nobody can be heard or can answer, so that time counts against nobody."""
+"""Invariant 66: while a disk is at work nobody can be heard or can answer, so that time counts against nobody."""
 
 from node_runtime.core.state import Candidate, Follower, Leader
 from node_runtime.core.steps import Persisted
@@ -26,14 +26,14 @@ def asks(peer: Peer, after: int) -> list[VoteRequest]:
     return [message for _, message in step(peer).early if isinstance(message, VoteRequest)]
 
 
-def test_rule_66_a_candidate_waits_from_when_its_request_has_left_and_as_long_as_voters_need():
+def test_invariant_66_a_candidate_waits_from_when_its_request_has_left_and_as_long_as_voters_need():
     peer = candidate()
     peer.core.step(peer.group.now + 1000 * MILLISECOND, [SLOW])
     assert asks(peer, after=1000 + 1000 + 399) == []
     assert asks(peer, after=401) != []
 
 
-def test_rule_66_a_vote_counts_however_long_the_voters_disk_takes():
+def test_invariant_66_a_vote_counts_however_long_the_voters_disk_takes():
     peer = candidate()
     for _ in range(5):
         assert asks(peer, after=800) == [VoteRequest(2, 0, 0, pre=True)] * 2, "it asks whether it could win the next term"
@@ -42,7 +42,7 @@ def test_rule_66_a_vote_counts_however_long_the_voters_disk_takes():
     assert peer.state.term == 1
 
 
-def test_rule_66_a_late_vote_counts_only_while_its_candidate_stands():
+def test_invariant_66_a_late_vote_counts_only_while_its_candidate_stands():
     """It followed a leader of the term meanwhile; who led a term may never take it a second time."""
     peer = candidate()
     step(peer, (2, heartbeat(make_log([]), 1)))
@@ -51,7 +51,7 @@ def test_rule_66_a_late_vote_counts_only_while_its_candidate_stands():
     assert isinstance(peer.state.role, Candidate)
 
 
-def test_rule_66_who_has_voted_encourages_nobody_else_before_the_winner_could_be_heard():
+def test_invariant_66_who_has_voted_encourages_nobody_else_before_the_winner_could_be_heard():
     peer = single_node()
     step(peer, (1, VoteRequest(1, 0, 0, pre=False)))
     peer.core.step(peer.group.now + 1000 * MILLISECOND, [SLOW])
@@ -60,7 +60,7 @@ def test_rule_66_who_has_voted_encourages_nobody_else_before_the_winner_could_be
         assert (2, VoteReply(1, 2, True, granted)) in step(peer, (2, VoteRequest(2, 0, 0, pre=True))).early
 
 
-def test_rule_66_a_follower_with_a_slow_disk_is_patient_until_its_disk_is_quick_again():
+def test_invariant_66_a_follower_with_a_slow_disk_is_patient_until_its_disk_is_quick_again():
     peer = single_node()
     step(peer, (1, heartbeat(make_log([]), 1)))
     peer.core.step(peer.group.now, [SLOW])
@@ -69,7 +69,7 @@ def test_rule_66_a_follower_with_a_slow_disk_is_patient_until_its_disk_is_quick_
     assert peer.core.step(peer.group.now, [QUICK]).early == [(node, VoteRequest(2, 0, 0, pre=True)) for node in (1, 2)]
 
 
-def test_rule_66_a_leader_gives_the_others_as_long_as_its_own_disk_takes():
+def test_invariant_66_a_leader_gives_the_others_as_long_as_its_own_disk_takes():
     group = Group(3)
     leader = group.elect(0)
     group.now += 2500 * MILLISECOND
@@ -80,7 +80,7 @@ def test_rule_66_a_leader_gives_the_others_as_long_as_its_own_disk_takes():
     assert not isinstance(leader.state.role, Leader), "but not for ever"
 
 
-def test_rule_66_a_node_that_was_paused_in_an_fsync_does_not_wait_for_an_hour():
+def test_invariant_66_a_node_that_was_paused_in_an_fsync_does_not_wait_for_an_hour():
     peer = single_node()
     peer.core.step(peer.group.now, [Persisted(0, 0, 3600 * 1000 * MILLISECOND)])
     assert asks(peer, after=5000) != []

@@ -1,4 +1,4 @@
-"""Rules 48 to 50: the core gets its time from outside, late timers first wait for messages, and the order is total."""
+"""Invariants 48 to 50: the core gets its time from outside, late timers first wait for messages, and the order is total."""
 
 import random
 
@@ -23,7 +23,7 @@ def run(offset: int) -> list[str]:
     return [f"{sender}>{receiver} {message}" for sender, receiver, message in group.sent]
 
 
-def test_rule_48_the_core_uses_no_clock_and_no_random_source():
+def test_invariant_48_the_core_uses_no_clock_and_no_random_source():
     random.seed(1)
     first = run(0)
     random.seed(2)
@@ -31,11 +31,11 @@ def test_rule_48_the_core_uses_no_clock_and_no_random_source():
     assert len(first) > 100
 
 
-def test_rule_48_the_origin_of_the_ticks_does_not_matter():
+def test_invariant_48_the_origin_of_the_ticks_does_not_matter():
     assert run(987_654_321_000) == run(0)
 
 
-def test_rule_48_time_never_runs_backwards():
+def test_invariant_48_time_never_runs_backwards():
     peer = single_node()
     peer.core.step(100 * MILLISECOND, [])
     deadline = peer.deadline
@@ -44,7 +44,7 @@ def test_rule_48_time_never_runs_backwards():
     assert peer.deadline >= deadline
 
 
-def test_rule_49_a_follower_that_wakes_up_late_reads_its_messages_first():
+def test_invariant_49_a_follower_that_wakes_up_late_reads_its_messages_first():
     peer = single_node()
     step(peer, (1, heartbeat(make_log([]), 1)))
     peer.group.now += 60_000 * MILLISECOND
@@ -54,7 +54,7 @@ def test_rule_49_a_follower_that_wakes_up_late_reads_its_messages_first():
     assert peer.state.role.leader == 1
 
 
-def test_rule_49_a_leader_that_wakes_up_late_checks_the_term_first():
+def test_invariant_49_a_leader_that_wakes_up_late_checks_the_term_first():
     group = Group(3)
     leader = group.elect(0)
     group.submit(0, make_message())
@@ -64,7 +64,7 @@ def test_rule_49_a_leader_that_wakes_up_late_checks_the_term_first():
     assert (out.rounds, out.writes, out.compare) == ([], [], [])
 
 
-def test_rule_49_a_paused_leader_does_not_step_down_immediately():
+def test_invariant_49_a_paused_leader_does_not_step_down_immediately():
     group = Group(3)
     leader = group.elect(0)
     group.paused.add(0)
@@ -76,7 +76,7 @@ def test_rule_49_a_paused_leader_does_not_step_down_immediately():
     assert isinstance(leader.state.role, Leader)
 
 
-def test_rule_50_equal_times_give_the_same_order_on_all_nodes():
+def test_invariant_50_equal_times_give_the_same_order_on_all_nodes():
     files = set()
     for order in ((0, 1, 2), (2, 1, 0), (1, 2, 0)):
         group = Group(3)

@@ -1,4 +1,4 @@
-"""Turns and the shared file: rules 39 and 41 to 44, and how the permission to write passes between nodes."""
+"""Turns and the shared file: invariants 39 and 41 to 44, and how the permission to write passes between nodes."""
 
 from dataclasses import replace
 
@@ -123,7 +123,7 @@ def test_clients_of_a_writer_are_answered_when_its_turn_is_written():
     assert [len(peer.acks) for peer in group.peers] == [0, 0, 1]
 
 
-def test_rule_37_a_turn_acknowledges_only_its_own_messages():
+def test_invariant_37_a_turn_acknowledges_only_its_own_messages():
     rounds = chain_rounds((1, [make_message("b", 1, 1, 1), make_message("c", 1, 2, 2), make_message("b", 2, 3, 1)]))
     peer = single_node(1, term=1, journal=rounds)
     peer.core.step(0, [Submitted([make_message("b", 1, 1, 1), make_message("b", 2, 3, 1)], "x")])
@@ -149,7 +149,7 @@ def test_a_grant_that_arrives_before_its_round_waits_for_it():
     assert peer.state.writer.early_grant is None
 
 
-def test_rule_42_a_waiting_grant_of_an_older_term_is_dropped():
+def test_invariant_42_a_waiting_grant_of_an_older_term_is_dropped():
     rounds = chain_rounds((1, []), (1, [make_message("b", 1, 1, 1)]))
     peer = follower(rounds[0])
     step(peer, (0, grant(rounds[1])))
@@ -158,7 +158,7 @@ def test_rule_42_a_waiting_grant_of_an_older_term_is_dropped():
     assert peer.state.writer.early_grant is None
 
 
-def test_rule_42_a_grant_of_an_older_term_is_ignored():
+def test_invariant_42_a_grant_of_an_older_term_is_ignored():
     rounds = chain_rounds((1, [make_message("b", 1, 1, 1)]))
     peer = follower(*rounds)
     step(peer, (2, heartbeat(make_log(rounds), 2)))
@@ -166,7 +166,7 @@ def test_rule_42_a_grant_of_an_older_term_is_ignored():
     assert len(step(peer, (2, grant(rounds[0], term=2))).writes) == 1
 
 
-def test_rule_42_a_writer_with_an_outdated_term_does_not_pass_the_permission_on():
+def test_invariant_42_a_writer_with_an_outdated_term_does_not_pass_the_permission_on():
     rounds = chain_rounds((1, [make_message("b", 1, 1, 1), make_message("c", 1, 2, 2)]))
     peer = follower(*rounds)
     order = step(peer, (0, grant(rounds[0]))).writes[0]
@@ -175,14 +175,14 @@ def test_rule_42_a_writer_with_an_outdated_term_does_not_pass_the_permission_on(
     assert (out.replies, out.answers) == ([], [])
 
 
-def test_rule_39_a_grant_for_a_different_version_of_the_round_is_ignored():
+def test_invariant_39_a_grant_for_a_different_version_of_the_round_is_ignored():
     ours, theirs = chain_rounds((1, [make_message("b", 1, 1, 1)])), chain_rounds((1, [make_message("b", 1, 1, 1, "theirs")]))
     out = step(follower(*ours), (0, grant(theirs[0])))
     assert out.writes == []
     assert out.replies == [(0, TurnRefused(1, 1, 0, 0, False))]
 
 
-def test_rule_39_no_turn_of_a_round_is_granted_or_written_before_the_round_is_decided():
+def test_invariant_39_no_turn_of_a_round_is_granted_or_written_before_the_round_is_decided():
     group = seated()
     group.drop = lambda sender, receiver, message: isinstance(message, Vote)
     three(group)
@@ -191,7 +191,7 @@ def test_rule_39_no_turn_of_a_round_is_granted_or_written_before_the_round_is_de
     assert (turn_transcript(group), bytes(group.file)) == ("", b"")
 
 
-def test_rule_39_a_turn_is_written_at_its_agreed_offset():
+def test_invariant_39_a_turn_is_written_at_its_agreed_offset():
     rounds = chain_rounds(
         (1, [make_message("a", 1)]), (1, [make_message("a", 2, 2, 0), make_message("b", 1, 3, 1), make_message("c", 1, 4, 2)])
     )
@@ -227,7 +227,7 @@ def test_a_nonexistent_turn_is_ignored(turn):
 # --- a turn that stalls ---
 
 
-def test_rule_43_the_leader_replaces_a_stalled_writer_after_the_turn_timeout():
+def test_invariant_43_the_leader_replaces_a_stalled_writer_after_the_turn_timeout():
     group = seated()
     group.submit(1, make_message("b", 1, 5, 1))
     group.submit(2, make_message("c", 1, 7, 2))

@@ -60,13 +60,13 @@ def test_promise_4_detects_a_decided_round_that_changes(world):
         world.notify.on_decided(node_in(1), replace(known, digest=b"another digest!!"))
 
 
-def test_rule_23_detects_a_node_that_starts_with_more_than_was_decided(world):
+def test_invariant_23_detects_a_node_that_starts_with_more_than_was_decided(world):
     log = SimpleNamespace(decided=len(world.truth.rounds) + 1)
     with pytest.raises(Violation, match="starts with"):
         world.notify.on_boot(node_in(99, log=log), {})
 
 
-def test_rule_2_detects_two_leaders_and_two_votes(world):
+def test_invariant_2_detects_two_leaders_and_two_votes(world):
     term = world.nodes[0].state.term
     with pytest.raises(Violation, match="OneLeaderATerm"):
         world.notify.on_trace(node_in(term), {"event": "leader", "term": term})
@@ -77,7 +77,7 @@ def test_rule_2_detects_two_leaders_and_two_votes(world):
         world.notify.on_send(node_in(50), 0, VoteReply(50, 50, False, True))
 
 
-def test_rules_1_and_5_detect_terms_that_decrease_or_are_not_saved(world):
+def test_invariants_1_and_5_detect_terms_that_decrease_or_are_not_saved(world):
     world.notify.on_send(node_in(50), 2, VoteRequest(50, 1, 1, False))
     with pytest.raises(Violation, match="fell from 50 to 49"):
         world.notify.on_send(node_in(50), 2, VoteRequest(49, 1, 1, False))
@@ -88,7 +88,7 @@ def test_rules_1_and_5_detect_terms_that_decrease_or_are_not_saved(world):
         world.notify.on_boot(node_in(49, log=log), {})
 
 
-def test_rule_16_detects_two_rounds_with_the_same_index_and_term(world):
+def test_invariant_16_detects_two_rounds_with_the_same_index_and_term(world):
     known = world.truth.rounds[0]
     with pytest.raises(Violation, match="LogMatching"):
         world.notify.on_durable(node_in(1), [replace(known, digest=b"another digest!!")])
@@ -100,7 +100,7 @@ def test_detects_a_leader_without_a_decided_round(world):
         world.notify.on_trace(node_in(99, log=log), {"event": "leader", "term": 99})
 
 
-def test_rule_18_detects_a_decided_round_that_only_one_node_has(world):
+def test_invariant_18_detects_a_decided_round_that_only_one_node_has(world):
     last = world.truth.rounds[-1]
     round_ = encode_round(last.index + 1, last.term, last.digest, last.policy, last.end, [])
     world.nodes[0].durable[round_.index] = round_.digest
@@ -108,7 +108,7 @@ def test_rule_18_detects_a_decided_round_that_only_one_node_has(world):
         world.notify.on_decided(node_in(last.term), round_)
 
 
-def test_rule_18_counts_the_vote_of_a_corrupted_node_but_not_of_a_forgetful_one(world):
+def test_invariant_18_counts_the_vote_of_a_corrupted_node_but_not_of_a_forgetful_one(world):
     checker, last = MajorityHolds(), world.truth.rounds[-1]
     leader: Any = node_in(last.term)
     round_ = encode_round(last.index + 1, last.term, last.digest, last.policy, last.end, [])
@@ -125,7 +125,7 @@ def test_rule_18_counts_the_vote_of_a_corrupted_node_but_not_of_a_forgetful_one(
     checker.on_decided(world, leader, round_)
 
 
-def test_rules_20_and_21_detect_a_lost_durable_round(world):
+def test_invariants_20_and_21_detect_a_lost_durable_round(world):
     node = world.nodes[0]
     before = {**node.durable, len(node.durable) + 1: b"x" * 16}
     with pytest.raises(Violation, match=r"DurableStays.*starts without it"):
@@ -139,7 +139,7 @@ def test_rules_20_and_21_detect_a_lost_durable_round(world):
         world.notify.on_send(node, 1, VoteRequest(node.state.term, 1, 1, True))
 
 
-def test_rules_39_and_41_detect_wrong_bytes_and_holes(world):
+def test_invariants_39_and_41_detect_wrong_bytes_and_holes(world):
     with pytest.raises(Violation, match="FileFollowsLog: node 0 wrote at 3 what is not decided there"):
         world.notify.on_write(world.nodes[0], 3, b"anything")
     end = world.file_size()
@@ -149,14 +149,14 @@ def test_rules_39_and_41_detect_wrong_bytes_and_holes(world):
 
 
 @pytest.mark.parametrize("call", ["truncate", "allocate"])
-def test_rule_40_detects_a_call_that_may_resize_the_file(world, call):
+def test_invariant_40_detects_a_call_that_may_resize_the_file(world, call):
     storage = world.nodes[0].storage
     handle = storage.open(OUTPUT)
     with pytest.raises(Violation, match="OnlyWrites"):
         getattr(storage, call)(handle, 4)
 
 
-def test_rule_40_detects_a_rename_over_the_file(world):
+def test_invariant_40_detects_a_rename_over_the_file(world):
     with pytest.raises(Violation, match="OnlyWrites"):
         world.nodes[0].storage.rename("/shared/other", OUTPUT)
 
@@ -195,7 +195,7 @@ def test_promise_6_detects_turns_out_of_order_and_with_two_writers(world):
         world.notify.on_turn(first, turn(4, attempt=2))
 
 
-def test_rule_44_detects_a_wrong_written_or_synced_point(world):
+def test_invariant_44_detects_a_wrong_written_or_synced_point(world):
     node, rounds = world.nodes[0], len(world.truth.rounds)
     with pytest.raises(Violation, match="WrittenIsTrue"):
         world.notify.on_written(node, rounds + 1, 0)
@@ -210,7 +210,7 @@ def test_rule_44_detects_a_wrong_written_or_synced_point(world):
         world.notify.on_written(node, rounds, 0)
 
 
-def test_rule_37_detects_false_acknowledgements(world):
+def test_invariant_37_detects_false_acknowledgements(world):
     client = world.clients[0]
     line, placed = client.connection, world.truth.placed[client.session, 2]
     line.answered.clear()

@@ -42,7 +42,7 @@ def harm(node, offset):
 # --- making them, and starting from them ---
 
 
-def test_rule_90_all_nodes_make_the_same_bytes_whenever_they_make_them():
+def test_invariant_90_all_nodes_make_the_same_bytes_whenever_they_make_them():
     world = running(5, keep="all", crowd=80)
     late = world.followers[0]
     late.kill()
@@ -57,7 +57,7 @@ def test_rule_90_all_nodes_make_the_same_bytes_whenever_they_make_them():
     world.end()
 
 
-def test_rule_91_nothing_undecided_gets_into_a_checkpoint():
+def test_invariant_91_nothing_undecided_gets_into_a_checkpoint():
     world = running(0, window=60)
     leader = world.leader
     before = files(leader, ".checkpoint")
@@ -69,7 +69,7 @@ def test_rule_91_nothing_undecided_gets_into_a_checkpoint():
 
 
 @pytest.mark.parametrize("keep", ["all", "recent"])
-def test_rule_91_a_start_reads_only_the_last_segments_and_knows_every_session(keep):
+def test_invariant_91_a_start_reads_only_the_last_segments_and_knows_every_session(keep):
     world = running(300, keep=keep, crowd=80)
     node = world.nodes[0]
     node.kill()
@@ -81,7 +81,7 @@ def test_rule_91_a_start_reads_only_the_last_segments_and_knows_every_session(ke
     assert (len(log.sessions), log.member_lists) == (81, world.truth.lists)
 
 
-def test_rule_91_damage_in_a_checkpoint_is_not_passed_on_to_the_next():
+def test_invariant_91_damage_in_a_checkpoint_is_not_passed_on_to_the_next():
     world = running(keep="all")
     node = world.nodes[0]
     newest = node.journal.checkpoints.newest
@@ -96,7 +96,7 @@ def test_rule_91_damage_in_a_checkpoint_is_not_passed_on_to_the_next():
 @pytest.mark.parametrize("keep", ["all", "recent"])
 @pytest.mark.parametrize("ending", [".checkpoint", ".index", ".base"])
 @pytest.mark.parametrize("is_removed", [False, True])
-def test_rule_92_a_damaged_checkpoint_costs_time_and_nothing_else(keep, ending, is_removed):
+def test_invariant_92_a_damaged_checkpoint_costs_time_and_nothing_else(keep, ending, is_removed):
     world = running(keep=keep)
     node = world.followers[0]
     node.kill()
@@ -110,7 +110,7 @@ def test_rule_92_a_damaged_checkpoint_costs_time_and_nothing_else(keep, ending, 
     assert not node.state.recovering
 
 
-def test_rule_21_damage_before_a_checkpoint_is_repaired_once_it_is_read():
+def test_invariant_21_damage_before_a_checkpoint_is_repaired_once_it_is_read():
     world = running(keep="all")
     node = world.followers[0]
     node.kill()
@@ -155,7 +155,7 @@ def test_terms_ascend_in_the_vote_log_of_a_leader_that_steps_down_while_it_makes
 # --- forgetting ---
 
 
-def test_rule_93_nothing_is_forgotten_unless_the_operator_asks():
+def test_invariant_93_nothing_is_forgotten_unless_the_operator_asks():
     world = running(keep="all")
     assert all(files(node, ".log")[0].endswith("/00000001.log") and not node.state.log.level for node in world.nodes)
     assert world.nodes[0].disk.content("/data/state")[4] == 2, "released versions can still open it"
@@ -167,7 +167,7 @@ def test_rule_93_nothing_is_forgotten_unless_the_operator_asks():
     assert files(node, ".base") == base
 
 
-def test_rule_93_the_journal_stays_small():
+def test_invariant_93_the_journal_stays_small():
     world = running(300)
     for node in world.nodes:
         assert len(files(node, ".log")) <= 3
@@ -175,14 +175,14 @@ def test_rule_93_the_journal_stays_small():
     world.end()
 
 
-def test_rule_93_a_compacted_journal_cannot_serve_a_shared_file():
+def test_invariant_93_a_compacted_journal_cannot_serve_a_shared_file():
     world = running()
     world.plan = replace(world.plan, keep="all", copies=False)
     with pytest.raises(ConfigError, match="this journal is compacted"):
         restart(world.nodes[0])
 
 
-def test_rule_93_a_leader_keeps_what_a_member_is_about_to_need_but_not_for_ever():
+def test_invariant_93_a_leader_keeps_what_a_member_is_about_to_need_but_not_for_ever():
     world = running(0)
     leader, slow = world.leader, world.followers[-1]
     world.network.lose = lambda link, message: (
@@ -194,7 +194,7 @@ def test_rule_93_a_leader_keeps_what_a_member_is_about_to_need_but_not_for_ever(
     assert leader.state.log.base.index > slow.state.log.last.index
 
 
-def test_rule_96_the_level_waits_for_every_member():
+def test_invariant_96_the_level_waits_for_every_member():
     world = CheckpointingWorld()
     old = world.nodes[2]
     old.level, old.is_dead = 0, True
@@ -214,7 +214,7 @@ def test_rule_96_the_level_waits_for_every_member():
 # --- catching up ---
 
 
-def test_rule_94_a_node_that_was_away_fetches_only_what_it_lacks_and_spares_the_leader():
+def test_invariant_94_a_node_that_was_away_fetches_only_what_it_lacks_and_spares_the_leader():
     world = running()
     world.write(1)
     away, other = world.followers
@@ -228,7 +228,7 @@ def test_rule_94_a_node_that_was_away_fetches_only_what_it_lacks_and_spares_the_
 
 
 @pytest.mark.parametrize("trouble", ["file", "checkpoint", "silence"])
-def test_rule_94_what_one_node_cannot_deliver_comes_from_another(trouble):
+def test_invariant_94_what_one_node_cannot_deliver_comes_from_another(trouble):
     world = running(0)
     away, other = world.followers
     world.leave_behind(away)
@@ -246,7 +246,7 @@ def test_rule_94_what_one_node_cannot_deliver_comes_from_another(trouble):
     world.end()
 
 
-def test_rule_95_a_new_member_joins_from_a_checkpoint_and_knows_who_was_expelled():
+def test_invariant_95_a_new_member_joins_from_a_checkpoint_and_knows_who_was_expelled():
     world = running(nodes=4, spares=1)
     world.leader.enqueue_input(RemoveMember(world.followers[-1].id, KEY))
     world.write(60)
@@ -260,7 +260,7 @@ def test_rule_95_a_new_member_joins_from_a_checkpoint_and_knows_who_was_expelled
     world.end()
 
 
-def test_rule_95_a_checkpoint_replaces_an_undecided_list_of_members():
+def test_invariant_95_a_checkpoint_replaces_an_undecided_list_of_members():
     world = running(0)
     away, other = world.followers
     state = away.state
@@ -279,7 +279,7 @@ def test_rule_95_a_checkpoint_replaces_an_undecided_list_of_members():
 
 
 @pytest.mark.parametrize("is_decided", [True, False])
-def test_rule_95_a_checkpoint_never_replaces_a_log_that_has_its_round(is_decided):
+def test_invariant_95_a_checkpoint_never_replaces_a_log_that_has_its_round(is_decided):
     world = running()
     node = world.followers[0]
     checkpoint = node.journal.checkpoints.newest.checkpoint
@@ -292,7 +292,7 @@ def test_rule_95_a_checkpoint_never_replaces_a_log_that_has_its_round(is_decided
     assert node.state.log.last is last
 
 
-def test_rule_95_a_node_that_is_recovering_does_not_vote_because_of_an_old_checkpoint():
+def test_invariant_95_a_node_that_is_recovering_does_not_vote_because_of_an_old_checkpoint():
     world = running()
     node = world.followers[0]
     node.kill()
@@ -326,7 +326,7 @@ def test_a_client_that_waits_at_a_node_which_catches_up_is_answered():
         *(pytest.param(call, marks=pytest.mark.long) for call in ("pwrite", "fdatasync", "fsync_dir", "truncate", "unlink")),
     ],
 )
-def test_rule_92_a_node_may_die_at_every_write_of_a_transfer_a_checkpoint_and_a_compaction(call, loses_power):
+def test_invariant_92_a_node_may_die_at_every_write_of_a_transfer_a_checkpoint_and_a_compaction(call, loses_power):
     for number in count():
         world = running(0)
         node = world.followers[-1]
@@ -355,7 +355,7 @@ def test_rule_92_a_node_may_die_at_every_write_of_a_transfer_a_checkpoint_and_a_
 @pytest.mark.parametrize("is_running", [True, False])
 @pytest.mark.parametrize("role", ["leader", "follower"])
 @pytest.mark.parametrize("damage", ["changed", "cut", "removed"])
-def test_rule_97_the_old_part_of_a_copy_is_repaired_from_the_other_copies(damage, role, is_running):
+def test_invariant_97_the_old_part_of_a_copy_is_repaired_from_the_other_copies(damage, role, is_running):
     world = running()
     node = world.leader if role == "leader" else world.followers[0]
     harm(node, 1500)
@@ -369,7 +369,7 @@ def test_rule_97_the_old_part_of_a_copy_is_repaired_from_the_other_copies(damage
     world.end()
 
 
-def test_rule_97_a_node_says_what_it_lacks_if_no_other_copy_has_it():
+def test_invariant_97_a_node_says_what_it_lacks_if_no_other_copy_has_it():
     world = running(nodes=1)
     world.file_was_cut = True
     world.nodes[0].disk.mount().unlink(COPY)
@@ -377,7 +377,7 @@ def test_rule_97_a_node_says_what_it_lacks_if_no_other_copy_has_it():
     assert "output.txt lacks bytes 0 to" in check_health(world.nodes[0].state)[1]
 
 
-def test_rule_98_old_messages_are_compared_with_the_file():
+def test_invariant_98_old_messages_are_compared_with_the_file():
     world = running(clients=2)
     world.write(40, client=1)
     world.write(3)
@@ -392,7 +392,7 @@ def test_rule_98_old_messages_are_compared_with_the_file():
     assert len(world.truth.file) == size
 
 
-def test_rule_98_a_damaged_copy_is_repaired_before_it_is_believed():
+def test_invariant_98_a_damaged_copy_is_repaired_before_it_is_believed():
     world = running()
     node, placed = world.nodes[0], world.truth.placed["c0", 3]
     harm(node, placed.offset + len(placed.block) - 2)

@@ -64,7 +64,7 @@ DAMAGE = {
 
 
 @pytest.mark.parametrize("damage", DAMAGE)
-def test_rule_102_a_running_node_finds_and_repairs_damage_and_a_replay_of_everything_passes_it(damage):
+def test_invariant_102_a_running_node_finds_and_repairs_damage_and_a_replay_of_everything_passes_it(damage):
     world = running(40, **NO_CHECKPOINTS)
     node, term = world.leader, world.leader.state.term
     DAMAGE[damage](node)
@@ -78,7 +78,7 @@ def test_rule_102_a_running_node_finds_and_repairs_damage_and_a_replay_of_everyt
 
 
 @pytest.mark.parametrize("ending", [".index", ".patch", "bad sector"])
-def test_rule_102_an_old_index_a_patch_and_a_sector_that_cannot_be_read_are_replaced_too(ending):
+def test_invariant_102_an_old_index_a_patch_and_a_sector_that_cannot_be_read_are_replaced_too(ending):
     world = running(keep="all", checkpoint_bytes=2048)
     node = world.followers[0]
     if ending == ".patch":
@@ -98,7 +98,7 @@ def test_rule_102_an_old_index_a_patch_and_a_sector_that_cannot_be_read_are_repl
 
 
 @pytest.mark.parametrize("keep", ["all", "recent"])
-def test_rule_102_a_checkpoint_may_lie_inside_a_patch(keep):
+def test_invariant_102_a_checkpoint_may_lie_inside_a_patch(keep):
     world = running(0, keep=keep, kept_bytes=1 << 20)
     node = world.followers[0]
     node.disk.fail("pwrite", errno.ENOSPC, times=1 << 30, path="made.tmp")
@@ -114,7 +114,7 @@ def test_rule_102_a_checkpoint_may_lie_inside_a_patch(keep):
     world.end()
 
 
-def test_rule_102_rounds_that_do_not_lead_to_the_known_digest_are_never_stored():
+def test_invariant_102_rounds_that_do_not_lead_to_the_known_digest_are_never_stored():
     world = running(5, **NO_CHECKPOINTS)
     node, last = world.followers[0], world.truth.rounds[-3]
     forged = list(world.truth.rounds[: last.index])
@@ -142,7 +142,7 @@ def test_rule_102_rounds_that_do_not_lead_to_the_known_digest_are_never_stored()
     assert has_whole_log(node)
 
 
-def test_rule_102_a_patch_does_not_outlive_the_frames_that_it_points_to():
+def test_invariant_102_a_patch_does_not_outlive_the_frames_that_it_points_to():
     world = running(40, **NO_CHECKPOINTS)
     node = world.followers[0]
     flip_round(node, 30)
@@ -157,7 +157,7 @@ def test_rule_102_a_patch_does_not_outlive_the_frames_that_it_points_to():
 
 @pytest.mark.long
 @pytest.mark.parametrize("call", ["pwrite", "fdatasync", "rename", "fsync_dir"])
-def test_rule_102_a_node_may_lose_power_at_every_write_of_a_repair(call):
+def test_invariant_102_a_node_may_lose_power_at_every_write_of_a_repair(call):
     for number in range(100):
         world = running(10, **NO_CHECKPOINTS)
         node = world.followers[0]
@@ -176,7 +176,7 @@ def test_rule_102_a_node_may_lose_power_at_every_write_of_a_repair(call):
 # --- changes of members ---
 
 
-def test_rules_102_and_103_a_leader_with_old_damage_replaces_a_follower():
+def test_invariants_102_and_103_a_leader_with_old_damage_replaces_a_follower():
     world = running(keep="all", copies=False)
     leader, replaced = world.leader, world.followers[0]
     leader.enqueue_input(RemoveMember(replaced.id, KEY))
@@ -191,7 +191,7 @@ def test_rules_102_and_103_a_leader_with_old_damage_replaces_a_follower():
     world.end()
 
 
-def test_rule_103_a_leader_with_damage_keeps_the_members_that_may_have_the_sound_copy():
+def test_invariant_103_a_leader_with_damage_keeps_the_members_that_may_have_the_sound_copy():
     world = running(10, nodes=5, **NO_CHECKPOINTS)
     leader, (alive, dead, *_) = world.leader, world.followers
     serve_no_rounds(world, range(5))
@@ -205,7 +205,7 @@ def test_rule_103_a_leader_with_damage_keeps_the_members_that_may_have_the_sound
     assert not rejection_reason(leader.state, RemoveMember(alive.id))
 
 
-def test_rule_103_a_leader_that_cannot_get_rounds_for_a_member_hands_over():
+def test_invariant_103_a_leader_that_cannot_get_rounds_for_a_member_hands_over():
     world = running(10, spares=1, **NO_CHECKPOINTS)
     leader = world.leader
     serve_no_rounds(world, range(4))
@@ -219,7 +219,7 @@ def test_rule_103_a_leader_that_cannot_get_rounds_for_a_member_hands_over():
 # --- events and counters ---
 
 
-def test_rules_104_and_106_damage_in_all_copies_is_reported_and_a_client_that_meets_it_is_answered():
+def test_invariants_104_and_106_damage_in_all_copies_is_reported_and_a_client_that_meets_it_is_answered():
     world = running()
     offset = world.truth.placed["c0", 3].offset + 30
     for node in world.nodes:
@@ -241,7 +241,7 @@ def test_rules_104_and_106_damage_in_all_copies_is_reported_and_a_client_that_me
     world.end()
 
 
-def test_rule_104_damage_that_is_repaired_at_once_or_found_at_a_start_counts_too():
+def test_invariant_104_damage_that_is_repaired_at_once_or_found_at_a_start_counts_too():
     world = running(10, **NO_CHECKPOINTS)
     node = world.followers[0]
     harm(node, 100)
@@ -254,7 +254,7 @@ def test_rule_104_damage_that_is_repaired_at_once_or_found_at_a_start_counts_too
     assert (count(node, "damage_journal"), node.state.recovering) == (1, False)
 
 
-def test_rule_106_a_repeated_message_whose_round_is_damaged_is_answered():
+def test_invariant_106_a_repeated_message_whose_round_is_damaged_is_answered():
     world = running(10, nodes=1, **NO_CHECKPOINTS)
     node = world.nodes[0]
     flip_round(node, world.truth.placed["c0", 3].round)
@@ -268,7 +268,7 @@ def test_rule_106_a_repeated_message_whose_round_is_damaged_is_answered():
 # --- deleting ---
 
 
-def test_rule_105_a_copy_is_repaired_from_the_journal_before_its_rounds_are_deleted():
+def test_invariant_105_a_copy_is_repaired_from_the_journal_before_its_rounds_are_deleted():
     world = running(0, nodes=1, window=1)
     node = world.nodes[0]
     node.state.file.sync_at = node.state.now  # from here on, the copy is fsynced but never compared with the journal
@@ -280,7 +280,7 @@ def test_rule_105_a_copy_is_repaired_from_the_journal_before_its_rounds_are_dele
     world.end()
 
 
-def test_rule_105_a_copy_is_checked_before_a_fetched_checkpoint_replaces_the_journal():
+def test_invariant_105_a_copy_is_checked_before_a_fetched_checkpoint_replaces_the_journal():
     world = running(40)
     world.write(1)
     away = world.followers[0]
@@ -293,7 +293,7 @@ def test_rule_105_a_copy_is_checked_before_a_fetched_checkpoint_replaces_the_jou
     assert world.content(away.id)[: offset + 1] == world.truth.file[: offset + 1]
 
 
-def test_rule_109_damaged_rounds_that_the_peers_have_deleted_do_not_stop_compaction():
+def test_invariant_109_damaged_rounds_that_the_peers_have_deleted_do_not_stop_compaction():
     world = running(0)
     node = world.followers[0]
     node.disk.fail("pwrite", errno.ENOSPC, times=1 << 30, path="made.tmp")
@@ -310,7 +310,7 @@ def test_rule_109_damaged_rounds_that_the_peers_have_deleted_do_not_stop_compact
     world.end()
 
 
-def test_rule_109_a_compacted_journal_keeps_few_broken_files():
+def test_invariant_109_a_compacted_journal_keeps_few_broken_files():
     world = running(0, nodes=1)
     node = world.nodes[0]
     storage = node.disk.mount()
@@ -326,7 +326,7 @@ def test_rule_109_a_compacted_journal_keeps_few_broken_files():
 
 
 @pytest.mark.parametrize(("nodes", "ending"), [(3, ".base"), (1, ".checkpoint"), (1, ".index")])
-def test_rule_108_a_damaged_checkpoint_gets_its_bytes_back(nodes, ending):
+def test_invariant_108_a_damaged_checkpoint_gets_its_bytes_back(nodes, ending):
     world = running(nodes=nodes)
     node = world.nodes[0]
     name = files(node, ending)[-1]
@@ -337,7 +337,7 @@ def test_rule_108_a_damaged_checkpoint_gets_its_bytes_back(nodes, ending):
 
 
 @pytest.mark.parametrize("copies", [True, False])
-def test_rule_107_a_start_replays_few_rounds_however_small_they_are(copies):
+def test_invariant_107_a_start_replays_few_rounds_however_small_they_are(copies):
     world = running(70, keep="all", copies=copies, window=1, checkpoint_bytes=32_768, kept_bytes=1 << 20)
     node = world.followers[0]
     assert not files(node, ".checkpoint")
@@ -349,7 +349,7 @@ def test_rule_107_a_start_replays_few_rounds_however_small_they_are(copies):
     assert has_whole_log(node)
 
 
-def test_rule_107_restart_points_leave_checkpoints_as_they_are():
+def test_invariant_107_restart_points_leave_checkpoints_as_they_are():
     world = running(20, keep="all", window=1, checkpoint_bytes=4096)
     node = world.followers[0]
     assert files(node, "/restart")
@@ -362,7 +362,7 @@ def test_rule_107_restart_points_leave_checkpoints_as_they_are():
     world.end()
 
 
-def test_rule_107_a_restart_point_from_before_the_newest_checkpoint_is_deleted():
+def test_invariant_107_a_restart_point_from_before_the_newest_checkpoint_is_deleted():
     world = running(20, keep="all", window=1, checkpoint_bytes=4096)
     node = world.followers[0]
     assert files(node, "/restart")
@@ -373,7 +373,7 @@ def test_rule_107_a_restart_point_from_before_the_newest_checkpoint_is_deleted()
 
 
 @pytest.mark.parametrize("ending", ["/restart", "/restart.index"])
-def test_rule_107_a_damaged_restart_point_costs_time_and_nothing_else(ending):
+def test_invariant_107_a_damaged_restart_point_costs_time_and_nothing_else(ending):
     world = running(20, keep="all", window=1, checkpoint_bytes=4096)
     node = world.followers[0]
     node.kill()

@@ -1,4 +1,4 @@
-"""All graphs of links (rule 32): with a connected majority the cluster makes progress in time, without one it reports that."""
+"""All graphs of links (invariant 32): with a connected majority the cluster makes progress, without one it says so."""
 
 from itertools import permutations
 

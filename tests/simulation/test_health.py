@@ -61,13 +61,13 @@ GRAPHS = list(directed_graphs(3))
 
 
 @pytest.mark.parametrize("number", mostly_long(range(len(GRAPHS)), 4))
-def test_rule_99_on_every_network_the_healthy_nodes_are_those_that_write(number):
+def test_invariant_99_on_every_network_the_healthy_nodes_are_those_that_write(number):
     world = cluster()
     world.network.cut(all_links(3) - GRAPHS[number])
     assert set(check_law(world).values()) <= {"no_quorum"}
 
 
-def test_rule_99_a_follower_that_the_leader_does_not_hear_knows_it_without_a_message():
+def test_invariant_99_a_follower_that_the_leader_does_not_hear_knows_it_without_a_message():
     world = cluster()
     node, leader = world.followers[0], world.leader
     world.network.cut({(node.id, leader.id)})
@@ -76,7 +76,7 @@ def test_rule_99_a_follower_that_the_leader_does_not_hear_knows_it_without_a_mes
 
 
 @pytest.mark.parametrize("copies", [False, True])
-def test_rule_99_no_node_is_healthy_while_none_can_write_the_file(copies):
+def test_invariant_99_no_node_is_healthy_while_none_can_write_the_file(copies):
     world = cluster(copies=copies)
     for node in world.nodes:
         fail_writes(world, node)
@@ -92,7 +92,7 @@ def test_rule_99_no_node_is_healthy_while_none_can_write_the_file(copies):
     assert check_law(world) == {}
 
 
-def test_rule_99_a_node_is_as_healthy_as_the_file_that_its_clients_depend_on():
+def test_invariant_99_a_node_is_as_healthy_as_the_file_that_its_clients_depend_on():
     shared = cluster()
     shared.followers[0].storage.break_mount(True)
     send(shared.followers[0])
@@ -104,7 +104,7 @@ def test_rule_99_a_node_is_as_healthy_as_the_file_that_its_clients_depend_on():
     assert check_law(copies) == {node.id: "unavailable"}
 
 
-def test_rule_99_a_follower_that_gets_no_rounds_says_how_far_behind_it_is():
+def test_invariant_99_a_follower_that_gets_no_rounds_says_how_far_behind_it_is():
     world = cluster()
     node = world.followers[0]
     had = node.state.log.decided
@@ -117,7 +117,7 @@ def test_rule_99_a_follower_that_gets_no_rounds_says_how_far_behind_it_is():
     assert f"votesync_lag_rounds {decided - had}\n" in metrics
 
 
-def test_rule_99_a_node_whose_messages_get_lost_says_so_before_it_gives_them_up():
+def test_invariant_99_a_node_whose_messages_get_lost_says_so_before_it_gives_them_up():
     world = cluster()
     node = world.followers[0]
     world.network.lose = lambda link, message: isinstance(message, Forward)
@@ -127,7 +127,7 @@ def test_rule_99_a_node_whose_messages_get_lost_says_so_before_it_gives_them_up(
 
 
 @pytest.mark.parametrize("copies", [False, True])
-def test_rule_100_a_follower_that_returns_from_a_snapshot_catches_up(copies):
+def test_invariant_100_a_follower_that_returns_from_a_snapshot_catches_up(copies):
     world = cluster(copies=copies)
     node, leader = world.followers[0], world.leader
     snapshot = Snapshot(node)
@@ -138,7 +138,7 @@ def test_rule_100_a_follower_that_returns_from_a_snapshot_catches_up(copies):
     world.end()
 
 
-def test_rule_101_a_follower_from_a_snapshot_helps_nobody_to_win_without_the_decided_rounds():
+def test_invariant_101_a_follower_from_a_snapshot_helps_nobody_to_win_without_the_decided_rounds():
     world = cluster()
     leader, (restored, behind) = world.leader, world.followers
     snapshot = Snapshot(restored)

@@ -1,4 +1,4 @@
-"""Load is not a fault (rules 62, 63 and 69): on narrow links a cluster keeps its leader and serves its clients, and a node
+"""Load is not a fault (invariants 62, 63 and 69): on narrow links a cluster keeps its leader and serves its clients, and a node
 that was away catches up while the load goes on."""
 
 import pytest
@@ -46,7 +46,7 @@ def terms(world: World) -> set[int]:
 
 
 @pytest.mark.parametrize(("nodes", "clients", "mbit"), [(3, 1, 20), (5, 5, 20), (3, 3, 5)])
-def test_rule_63_load_alone_changes_no_leader_and_stops_no_client(nodes, clients, mbit):
+def test_invariant_63_load_alone_changes_no_leader_and_stops_no_client(nodes, clients, mbit):
     world = loaded(nodes, clients, 200, mbit=mbit, latency_ms=5)
     pass_time(world, 2)
     before = terms(world)
@@ -61,7 +61,7 @@ def test_rule_63_load_alone_changes_no_leader_and_stops_no_client(nodes, clients
 
 
 @pytest.mark.parametrize(("mbit", "latency_ms"), [(10, 5), (50, 20), (200, 100)])
-def test_rule_62_a_returning_node_catches_up_at_seventy_percent_of_the_link_capacity(mbit, latency_ms):
+def test_invariant_62_a_returning_node_catches_up_at_seventy_percent_of_the_link_capacity(mbit, latency_ms):
     """The load takes a fifth of the bandwidth meanwhile."""
     rate = mbit * MBIT
     world = loaded(3, 2, max(1, round(rate / 1_600_000)))

@@ -9,7 +9,7 @@ from tests.simulation.world import World
 MANY = 90
 
 
-def test_rule_59_a_journal_can_be_opened_after_many_undecided_rounds_were_cut():
+def test_invariant_59_a_journal_can_be_opened_after_many_undecided_rounds_were_cut():
     """One of three nodes is down and one has a full disk: it can vote but store no round, so nothing is decided for long."""
     plan = Plan.calm(1, messages=5, window=2 * MANY, round_window_ms=0, round_messages=1, rounds_in_flight=64)
     world = World(plan)

@@ -1,4 +1,4 @@
-"""Rule 113 under the simulator's faults: reads at random nodes are compared with what was acknowledged and decided."""
+"""Invariant 113 under the simulator's faults: reads at random nodes are compared with what was acknowledged and decided."""
 
 import random
 
@@ -58,6 +58,6 @@ def run_with_reads(plan):
 
 @pytest.mark.parametrize("copies", [False, True], ids=["shared", "copies"])
 @pytest.mark.parametrize("seeds", [range(4), pytest.param(range(4, 40), marks=pytest.mark.long)], ids=["few", "many"])
-def test_rule_113_reads_are_linearizable_under_faults(seeds, copies):
+def test_invariant_113_reads_are_linearizable_under_faults(seeds, copies):
     answered = sum(run_with_reads(Plan.draw(seed, copies=copies)) for seed in seeds)
     assert answered > 10 * len(seeds)

@@ -1,4 +1,4 @@
-"""A cluster that has lost its majority goes on with what is left (rules 110 to 112)."""
+"""A cluster that has lost its majority goes on with what is left (invariants 110 to 112)."""
 
 from itertools import pairwise
 
@@ -35,11 +35,11 @@ def finish(world, messages):
 
 
 @pytest.mark.parametrize("seed", [*range(6), 132])
-def test_rules_110_and_111_a_recovery_among_random_faults_keeps_all_promises(seed):
+def test_invariants_110_and_111_a_recovery_among_random_faults_keeps_all_promises(seed):
     run_with_recovery(draw_plan(seed))
 
 
-def test_rule_110_messages_that_only_the_file_has_are_kept_and_stay_duplicates():
+def test_invariant_110_messages_that_only_the_file_has_are_kept_and_stay_duplicates():
     world, _, behind, _ = calm_world()
     behind.kill()
     send_more(world, 7)
@@ -48,7 +48,7 @@ def test_rule_110_messages_that_only_the_file_has_are_kept_and_stay_duplicates()
     finish(new, 12)
 
 
-def test_rule_110_the_furthest_of_the_surviving_journals_is_continued():
+def test_invariant_110_the_furthest_of_the_surviving_journals_is_continued():
     world, leader, behind, *_ = calm_world(nodes=5)
     behind.kill()
     send_more(world, 7)
@@ -65,7 +65,7 @@ def cut_off_leader_with_a_proposal(world, leader):
     leader.kill()
 
 
-def test_rule_110_a_round_that_the_lost_nodes_may_have_decided_is_kept():
+def test_invariant_110_a_round_that_the_lost_nodes_may_have_decided_is_kept():
     world, leader, *_ = calm_world()
     cut_off_leader_with_a_proposal(world, leader)
     new, salvage = recover(world, [leader.id])
@@ -73,7 +73,7 @@ def test_rule_110_a_round_that_the_lost_nodes_may_have_decided_is_kept():
     finish(new, 6)
 
 
-def test_rule_110_the_file_overrules_a_round_that_was_never_decided():
+def test_invariant_110_the_file_overrules_a_round_that_was_never_decided():
     world, leader, *_ = calm_world()
     cut_off_leader_with_a_proposal(world, leader)
     until(world, lambda: world.totals.acked == 6, "the others decide the message in another round")
@@ -82,7 +82,7 @@ def test_rule_110_the_file_overrules_a_round_that_was_never_decided():
     finish(new, 6)
 
 
-def test_rule_110_a_compacted_journal_keeps_its_sessions_and_takes_old_bytes_from_a_copy_that_matches():
+def test_invariant_110_a_compacted_journal_keeps_its_sessions_and_takes_old_bytes_from_a_copy_that_matches():
     world, first, second, *_ = calm_world(nodes=5, copies=True, keep="recent", checkpoint_bytes=1024, messages=60)
     until(world, lambda: first.state.log.base.index and second.state.log.base.index, "the journals are compacted")
     first.disk.flip("/copy/output.txt", 30)
@@ -93,7 +93,7 @@ def test_rule_110_a_compacted_journal_keeps_its_sessions_and_takes_old_bytes_fro
 
 
 @pytest.mark.parametrize(("old", "new"), [([0], [0]), ([1], [0]), ([0], [0, 1, 2]), ([0, 2], [0, 1, 2]), (range(5), range(3))])
-def test_rule_111_the_new_members_replace_the_old_ones_one_at_a_time(old, new):
+def test_invariant_111_the_new_members_replace_the_old_ones_one_at_a_time(old, new):
     before = tuple([Member(node, b"o" * 16, True) for node in old])
     after = tuple([Member(node, b"n" * 16, True) for node in new])
     lists = [before, *membership_steps(before, after)]
@@ -101,7 +101,7 @@ def test_rule_111_the_new_members_replace_the_old_ones_one_at_a_time(old, new):
     assert all(later and is_single_change(earlier, later) for earlier, later in pairwise(lists))
 
 
-def test_rule_112_only_intact_journals_of_members_count_as_a_majority():
+def test_invariant_112_only_intact_journals_of_members_count_as_a_majority():
     world, first, second, third = calm_world()
     for node in world.nodes:
         node.kill()
@@ -118,7 +118,7 @@ def test_rule_112_only_intact_journals_of_members_count_as_a_majority():
     assert quorum_of(world, [first.id, third.id]).able_to_vote == (first.id,), "an empty journal is another voter"
 
 
-def test_rule_112_examining_and_rebuilding_change_nothing_of_the_old_cluster():
+def test_invariant_112_examining_and_rebuilding_change_nothing_of_the_old_cluster():
     world, survivor, *_ = calm_world()
     survivor.kill()
     journal = survivor.disk.names.items()

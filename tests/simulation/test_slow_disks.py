@@ -1,4 +1,4 @@
-"""Slow disks (rule 66): a cluster finds a leader, keeps it under load, and replaces it when it dies."""
+"""Slow disks (invariant 66): a cluster finds a leader, keeps it under load, and replaces it when it dies."""
 
 import pytest
 
@@ -51,7 +51,7 @@ def serve(world: World, seconds: int) -> None:
 
 @pytest.mark.parametrize(("fsync_ms", "to_lead", "to_replace"), [(1, 1, 1), (50, 1, 1.5), (200, 3, 4), (500, 6, 8)])
 @pytest.mark.parametrize("nodes", [3, 5])
-def test_rule_66_a_leader_is_found_kept_and_replaced(nodes, fsync_ms, to_lead, to_replace):
+def test_invariant_66_a_leader_is_found_kept_and_replaced(nodes, fsync_ms, to_lead, to_replace):
     world = cluster(*[fsync_ms] * nodes)
     assert time_to_lead(world) < to_lead
     world.run_until(lambda: world.totals.acked > 0)
@@ -61,7 +61,7 @@ def test_rule_66_a_leader_is_found_kept_and_replaced(nodes, fsync_ms, to_lead, t
 
 
 @pytest.mark.parametrize("fsync_ms", [(500, 1, 1), (1000, 1, 1, 1, 1), (500, 500, 1), (500, 500, 500, 1, 1)])
-def test_rule_66_disks_of_different_speed_do_not_stand_in_each_others_way(fsync_ms):
+def test_invariant_66_disks_of_different_speed_do_not_stand_in_each_others_way(fsync_ms):
     """Most are quick: the slow one is not noticed. Most are slow: the quick ones do not outbid each other while those vote."""
     most = sorted(fsync_ms)[len(fsync_ms) // 2]
     world = cluster(*fsync_ms)
@@ -70,7 +70,7 @@ def test_rule_66_disks_of_different_speed_do_not_stand_in_each_others_way(fsync_
     serve(world, 20)
 
 
-def test_rule_66_disks_that_are_quick_again_leave_no_patience_behind():
+def test_invariant_66_disks_that_are_quick_again_leave_no_patience_behind():
     world = cluster(500, 500, 500)
     time_to_lead(world)
     world.run_until(lambda: world.totals.acked > 0)

@@ -1,4 +1,4 @@
-"""Rule 78: two leaders of different terms never change the same list of members, whatever each of them does to it."""
+"""Invariant 78: two leaders of different terms never change the same list of members, whatever each of them does to it."""
 
 import pytest
 
@@ -8,7 +8,7 @@ from tests.simulation.two_leaders import HISTORIES, plan
 
 
 @pytest.mark.parametrize("history", HISTORIES)
-def test_rule_78_two_leaders_change_the_members(history):
+def test_invariant_78_two_leaders_change_the_members(history):
     for seed in range(5):
         result = run_plan(plan(seed, history))
         if result.broken:

@@ -50,6 +50,6 @@ def _history(session, messages):
         lines.append({"event": "invoke", **key, "time": message.time, "text": message.text, "node": node, "mono": mono})
         for mono, node in resends:
             lines.append({"event": "resend", "session": session, "from": seq, "to": seq, "node": node, "mono": mono})
-        if message.answered_at is not None:
-            lines.append({"event": "ok", **key, "mono": message.answered_at})
+        if message.answered is not None:
+            lines.append({"event": "ok", **key, "mono": message.answered})
     return [*lines, {"event": "done", "session": session, "mono": 0}]

@@ -1,7 +1,7 @@
 """Recorded runs on disk: `.votesync/runs/<UTC time>/`.
 
 A run is a directory with `run.json`, its summary; other directories are ignored. `up` opens a run, `down` fills and
-ends it. `latest_run` is a relative link to the newest one.
+ends it. `latest` is a relative link to the newest one.
 """
 
 from __future__ import annotations
@@ -226,7 +226,7 @@ def runs_of_removed_cluster(project: ComposeProject) -> list[Run]:
 
 
 def update_latest_link(runs: Path) -> None:
-    """Point `latest_run` to the newest run. If the file system has no links, `latest_run` still finds that run.
+    """Point `latest` to the newest run. If the file system has no links, `latest_run` still finds that run.
 
     A file or directory of this name is left alone.
     """
@@ -246,7 +246,7 @@ def update_latest_link(runs: Path) -> None:
 
 
 def latest_run(runs: Path) -> Run | None:
-    """Return the run that `latest_run` points to, or else the newest."""
+    """Return the run that `latest` points to, or else the newest."""
     with contextlib.suppress(OSError):
         target = Path(os.readlink(runs / LATEST))
         run = read_run(runs / target.name) if is_run_name(target.name) else None
@@ -257,7 +257,7 @@ def latest_run(runs: Path) -> Run | None:
 
 
 def find_run(text: str, runs: Path) -> Run:
-    """Find a run by its name, by a prefix of its name, or as `latest_run`.
+    """Find a run by its name, by a prefix of its name, or as `latest`.
 
     Raises: UsageError, EnvironmentFault if a later version recorded it.
     """

@@ -28,7 +28,7 @@ from votesync_cli.verify.verdict import Place
 
 NEVER = 2**63 - 1  # no acknowledgement
 UNTIMED = NEVER - 1  # an acknowledgement whose time cannot be compared with that of the sending
-NO_CLOCK = 0  # the id of the clock of lines whose `on_begin` may be missing
+NO_CLOCK = 0  # the id of the clock of lines whose `begin` may be missing
 _MAX_GAP = 1_000_000  # a line is ignored if its sequence number is further than this from the recorded ones
 _OBJECT_START = re.compile(rb'\{\s*"\w+"\s*:')
 
@@ -84,7 +84,7 @@ class Proof(IntEnum):
     """What a history proves about the message with a certain number. Each level includes those before it."""
 
     NOTHING = 0  # it may be in the file or not, and somebody else may have used the number
-    TEXT = 1  # its `on_invoke` and its `on_ok` are in one section, so this text is in the file under this number
+    TEXT = 1  # its `invoke` and its `ok` are in one section, so this text is in the file under this number
     EVERY_ATTEMPT = 2  # the section is numbered, so the block has the time and the node of a recorded attempt
 
 
@@ -92,7 +92,7 @@ class Proof(IntEnum):
 class Section:
     """A run of lines of one file with no known gap. If it `is_numbered`, line numbers prove that it has none."""
 
-    clock: int  # the clock id for sessions that have no `on_begin` in this section
+    clock: int  # the clock id for sessions that have no `begin` in this section
     is_numbered: bool = False
 
 
@@ -114,7 +114,7 @@ class SessionHistory:
         self.failed: set[int] = set()  # indexes of refused messages
         self.late: set[int] = set()  # indexes of messages that were acknowledged after the file was measured
         self.versions: dict[int, list[MessageVersion]] = {}  # by index, if there are several; an answer refers to the last one
-        self.holes: set[int] = set()  # indexes without an `on_invoke`
+        self.holes: set[int] = set()  # indexes without an `invoke`
         self.resends: set[Resend] = set()
         self.clock_zeros: list[
             tuple[int, int]
@@ -122,8 +122,8 @@ class SessionHistory:
         self.highest_acked = 0  # the file must have at least this many blocks of the session
         self.is_exclusive = False  # no other client writes under this name
         self._last_seq_at_done: int | None = None
-        self._batch_start = first  # the highest `from` of any `on_begin`
-        self._last_begin_ts = 0.0  # Unix seconds; distinguishes a new batch from an old `on_begin` that was read twice
+        self._batch_start = first  # the highest `from` of any `begin`
+        self._last_begin_ts = 0.0  # Unix seconds; distinguishes a new batch from an old `begin` that was read twice
         self._last_done_ts = 0.0
         self._clock = NO_CLOCK
         self._section: Section | None = None
@@ -200,10 +200,10 @@ class SessionHistory:
     # --- adding events ---
 
     def enter_section(self, section: Section) -> None:
-        """Note in which section the next line is. An answer refers only to an `on_invoke` of its own section."""
+        """Note in which section the next line is. An answer refers only to an `invoke` of its own section."""
         if section is self._section:
             return
-        if section.clock == NO_CLOCK:  # one of the missing lines may be a `on_begin` after a reboot
+        if section.clock == NO_CLOCK:  # one of the missing lines may be a `begin` after a reboot
             for index in reversed(range(self._section_start, len(self))):
                 if self.was_acked(index):
                     break
@@ -252,7 +252,7 @@ class SessionHistory:
             return
         if event.node != self.nodes[index] or event.mono != self.invoked[index]:
             self.resends.add(Resend(event.seq, event.seq, event.node, str(event.mono)))
-        if event.mono == self.invoked[index]:  # the same line once more, maybe with its `on_begin` this time
+        if event.mono == self.invoked[index]:  # the same line once more, maybe with its `begin` this time
             self.clocks[index] = max(self.clocks[index], self._clock, key=_rank_clock)
         elif self.clocks[index] != self._clock:
             self.clocks[index] = NO_CLOCK
@@ -271,7 +271,7 @@ class SessionHistory:
         self.versions[index] = [*(version for version in versions if version is not latest), latest]
 
     def on_ok(self, seq: int, mono: int, is_late: bool) -> None:
-        """Record an acknowledgement. Its time is kept only if it is from the same clock as the `on_invoke`."""
+        """Record an acknowledgement. Its time is kept only if it is from the same clock as the `invoke`."""
         index = seq - self.first
         if not is_late and seq > self.highest_acked:
             self.highest_acked = seq
@@ -395,7 +395,7 @@ class Histories:
                         self._add_rare_event(line, measured < 0)
 
     def find_message_lines(self, session: bytes, seq: int, sent: SentMessage) -> tuple[Place, ...]:
-        """Read the files again, and return the `on_invoke` line and the `on_ok` line of a message."""
+        """Read the files again, and return the `invoke` line and the `ok` line of a message."""
         places: list[Place] = []
         is_same_message = False
         for name in self.files:
@@ -467,7 +467,7 @@ class Histories:
         return session
 
     def _begin(self, name: str, first: int, event: dict[str, Any]) -> None:
-        """Add a `on_begin` event."""
+        """Add a `begin` event."""
         clock = -len(self.files)  # a clock without a name gets an id that no other file has
         if boot := event.get("boot"):
             clock = self._clock_ids.setdefault(str(boot), len(self._clock_ids) + 1)

@@ -1,4 +1,4 @@
-"""The writer of the vote log with real pipes and devices: bounded, in order, and patient only for a while (rule 70)."""
+"""The writer of the vote log with real pipes and devices: bounded, in order, and patient only for a while (invariant 70)."""
 
 import contextlib
 import os
@@ -22,7 +22,7 @@ from tests.support.waiting import eventually, run
 LINE = b"x" * 999 + b"\n"
 
 
-def test_rule_70_unread_lines_are_buffered_up_to_a_limit_and_in_order():
+def test_invariant_70_unread_lines_are_buffered_up_to_a_limit_and_in_order():
     reader, writer = os.pipe()
     log = LogWriter(writer, max_buffered=200_000)
     accepted = [number for number in range(1000) if log.write(b"%06d" % number + LINE)]
@@ -55,7 +55,7 @@ def test_what_can_be_written_without_waiting_is_written_at_once(kind, tmp_path):
     os.close(reader)
 
 
-def test_rule_70_a_pipe_that_is_non_blocking_is_written_as_fast_as_it_is_read():
+def test_invariant_70_a_pipe_that_is_non_blocking_is_written_as_fast_as_it_is_read():
     """Some launchers make their own stdout non-blocking, and so that of a node that shares it."""
     reader, writer = os.pipe()
     os.set_blocking(writer, False)
@@ -73,7 +73,7 @@ def test_rule_70_a_pipe_that_is_non_blocking_is_written_as_fast_as_it_is_read():
     os.close(writer)
 
 
-def test_rule_70_close_waits_for_a_reader_only_while_it_makes_progress():
+def test_invariant_70_close_waits_for_a_reader_only_while_it_makes_progress():
     reader, writer = os.pipe()
     log = LogWriter(writer)
     for _ in range(200):
@@ -86,7 +86,7 @@ def test_rule_70_close_waits_for_a_reader_only_while_it_makes_progress():
 
 
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs a device that is always full")
-def test_rule_70_a_full_disk_is_retried_without_blocking(tmp_path):
+def test_invariant_70_a_full_disk_is_retried_without_blocking(tmp_path):
     output = os.open("/dev/full", os.O_WRONLY)
     log = LogWriter(output, retry_seconds=0.001)
     assert log.write(LINE)
@@ -113,7 +113,7 @@ def events_of(chunks: list[bytes]) -> list[votelog.Event]:
     return [event for line in b"".join(chunks).splitlines() if (event := votelog.decode(line))]
 
 
-def test_rule_70_a_node_counts_dropped_events_and_reports_them_later(tmp_path):
+def test_invariant_70_a_node_counts_dropped_events_and_reports_them_later(tmp_path):
     accepted: list[bytes] = []
     refused: list[bytes] = []
     has_room = False

@@ -1,4 +1,4 @@
-"""The journals store the members of a cluster: addresses may change, members may not (rule 64)."""
+"""The journals store the members of a cluster: addresses may change, members may not (invariant 64)."""
 
 import os
 import subprocess
@@ -38,17 +38,17 @@ def refused(directory: Path, members: int) -> None:
 
 
 @pytest.mark.parametrize("members", [2, 5])
-def test_rule_64_a_node_that_has_never_voted_remembers_its_members(tmp_path, members):
+def test_invariant_64_a_node_that_has_never_voted_remembers_its_members(tmp_path, members):
     assert opened(tmp_path, 3).state.term == 0
     refused(tmp_path, members)
 
 
-def test_rule_64_addresses_may_change(tmp_path):
+def test_invariant_64_addresses_may_change(tmp_path):
     opened(tmp_path, 3)
     assert opened(tmp_path, 3, port=7000).state.voters == (0, 1, 2)
 
 
-def test_rule_64_a_journal_without_members_adopts_the_configured_ones(tmp_path):
+def test_invariant_64_a_journal_without_members_adopts_the_configured_ones(tmp_path):
     with tarfile.open(OLD) as archive:
         archive.extractall(tmp_path, filter="data")
     log = opened(tmp_path, 3).state.log
@@ -64,7 +64,7 @@ def test_the_only_first_member_is_still_replaced_after_a_restart(tmp_path):
     assert [opened(tmp_path, 1, node=0).state.identity.is_new for _ in range(2)] == [True, True]
 
 
-def test_rule_64_restarts_cannot_enlarge_a_cluster(tmp_path):
+def test_invariant_64_restarts_cannot_enlarge_a_cluster(tmp_path):
     """Node 2 and two new nodes would be a majority of five, while nodes 0 and 1 are one of three."""
     with Nodes(tmp_path, 5) as nodes:
         everybody = nodes.peer_ports

@@ -63,7 +63,7 @@ def equal(trio: Trio) -> bool:
 
 @pytest.mark.parametrize("stopped", [False, True], ids=["running", "stopped"])
 @pytest.mark.parametrize("harm", mostly_long(list(HARM), keep=1))
-def test_rule_73_a_damaged_copy_becomes_equal_to_the_others(trio, harm, stopped):
+def test_invariant_73_a_damaged_copy_becomes_equal_to_the_others(trio, harm, stopped):
     before = trio.outputs[1].read_bytes()
     if stopped:
         trio.end(VICTIM, signal.SIGKILL)
@@ -107,7 +107,7 @@ class Reader:
                 self.found += 1
 
 
-def test_rule_72_a_client_finds_what_was_acknowledged_in_the_copy_of_its_node(trio):
+def test_invariant_72_a_client_finds_what_was_acknowledged_in_the_copy_of_its_node(trio):
     for node in range(3):
         trio.send(node)  # so that there are histories
     readers = [Reader(trio, client) for client in range(3)]
@@ -128,7 +128,7 @@ def test_rule_72_a_client_finds_what_was_acknowledged_in_the_copy_of_its_node(tr
 
 
 @pytest.mark.long
-def test_rule_73_a_copy_on_a_full_disk_is_completed_when_there_is_room(strace, tmp_path):
+def test_invariant_73_a_copy_on_a_full_disk_is_completed_when_there_is_room(strace, tmp_path):
     trio = Trio(tmp_path / "full", copies=True)
     try:
         trio.start(1)

@@ -90,7 +90,7 @@ def test_a_leader_is_killed_at_this_call_and_another_continues(led, tally, call,
 
 @pytest.mark.parametrize("error", mostly_long(["ENOSPC", "EIO"], keep=1))
 @pytest.mark.parametrize(("call", "number"), points({"pwrite64": 49, "fdatasync": 28} | AGAIN, keep=2))
-def test_rules_24_25_a_followers_disk_fails_at_this_call(followed, tally, call, number, error):
+def test_invariants_24_25_a_followers_disk_fails_at_this_call(followed, tally, call, number, error):
     tally.note("follower's disk failed", failed(followed, call, number, error))
 
 
@@ -98,7 +98,7 @@ def test_rules_24_25_a_followers_disk_fails_at_this_call(followed, tally, call, 
 @pytest.mark.parametrize(
     ("call", "number"), points({"pwrite64": 49, "fdatasync": 28, "fsync": 6, "rename": 4, "fallocate": 1}, keep=2)
 )
-def test_rules_24_25_a_leaders_disk_fails_at_this_call(led, tally, call, number, error):
+def test_invariants_24_25_a_leaders_disk_fails_at_this_call(led, tally, call, number, error):
     led.start(1)
     led.start(2)
     tally.note("leader's disk failed", failed(led, call, number, error))
@@ -106,7 +106,7 @@ def test_rules_24_25_a_leaders_disk_fails_at_this_call(led, tally, call, number,
 
 
 @pytest.mark.parametrize("error", mostly_long(["ENOSPC", "EIO"], keep=1))
-def test_rule_60_temporary_errors_of_the_shared_file_stop_no_node(led, error):
+def test_invariant_60_temporary_errors_of_the_shared_file_stop_no_node(led, error):
     led.start(1)
     led.start(2)
     fault = f"inject=pwrite64,fdatasync:error={error}:when=3..5"

@@ -90,7 +90,7 @@ def write_rounds(trio: Trio) -> None:
 @pytest.mark.parametrize(
     ("name", "number"), mostly_long([(name, number) for name in HARM for number in range(1, MESSAGES)], keep=1)
 )
-def test_rules_20_21_a_damaged_journal_is_recovered_or_the_node_stops_with_an_error(trio, name, number):
+def test_invariants_20_21_a_damaged_journal_is_recovered_or_the_node_stops_with_an_error(trio, name, number):
     path = trio.data(VICTIM) / "journal" / "00000001.log"
     write_rounds(trio)  # what was fetched after the last damage lies in few large records
     places = records(str(path))[-MESSAGES:]

@@ -11,7 +11,7 @@ SLOW = ("-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:delay_exit=
 
 
 @pytest.mark.long
-def test_rule_66_nodes_on_slow_disks_find_a_leader_and_replace_it(strace, tmp_path):
+def test_invariant_66_nodes_on_slow_disks_find_a_leader_and_replace_it(strace, tmp_path):
     trio = Trio(tmp_path / "slow")
     try:
         for node in range(3):

@@ -85,7 +85,7 @@ def test_a_node_works_on_another_kernel(name, tmp_path):
     assert len(list((tmp_path / "data0" / "journal").glob("*.log"))) > 2
 
 
-def test_rule_25_a_node_whose_disk_is_full_says_so_and_goes_on_when_there_is_room(tmp_path):
+def test_invariant_25_a_node_whose_disk_is_full_says_so_and_goes_on_when_there_is_room(tmp_path):
     full = tmp_path / "full"
     with Nodes(tmp_path, 3, kernel("full", FULL=full) | SMALL) as nodes:
         for node in range(3):
@@ -116,7 +116,7 @@ def test_rule_25_a_node_whose_disk_is_full_says_so_and_goes_on_when_there_is_roo
 
 
 @pytest.mark.parametrize("lost", ["data0", "data0/journal"])
-def test_rule_28_a_node_ends_when_its_journal_is_removed(lost, tmp_path):
+def test_invariant_28_a_node_ends_when_its_journal_is_removed(lost, tmp_path):
     with Nodes(tmp_path, 1) as nodes:
         process = nodes.start(0)
         nodes.leader()

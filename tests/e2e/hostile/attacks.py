@@ -138,7 +138,7 @@ def frames(target: Target, sender: int) -> Iterator[tuple[str, bytes]]:
 
 
 def stale(target: Target, sender: int, term: int) -> list[bytes]:
-    """Valid frames of terms that are over, as somebody would replay them in the name of a peer (rule 6: they do nothing)."""
+    """Replay valid frames of past terms in the name of a peer (invariant 6: they do nothing)."""
     messages: list[PeerMessage] = []
     for old in range(term):
         messages += [

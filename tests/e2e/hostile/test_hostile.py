@@ -65,7 +65,7 @@ def refused(cluster: Cluster, node: int = 0) -> int:
     return sum(cluster.status(node).get("refused", {}).values())
 
 
-def test_rule_38_every_invalid_request_gets_an_error_and_none_is_written(calm):
+def test_invariant_38_every_invalid_request_gets_an_error_and_none_is_written(calm):
     for name, data in attacks.REQUESTS.items():
         before = refused(calm)
         answer = attacks.push(target(calm).client, data, read=True).decode()
@@ -73,7 +73,7 @@ def test_rule_38_every_invalid_request_gets_an_error_and_none_is_written(calm):
         until(lambda before=before: refused(calm) > before, f"{name} is counted")
 
 
-def test_rule_51_every_invalid_frame_is_rejected_counted_and_logged(calm):
+def test_invariant_51_every_invalid_frame_is_rejected_counted_and_logged(calm):
     for name, data in attacks.frames(target(calm), sender=1):
         before = refused(calm)
         attacks.push(target(calm).peer, data, read=True)
@@ -83,7 +83,7 @@ def test_rule_51_every_invalid_frame_is_rejected_counted_and_logged(calm):
     assert all(event["reason"] and event["count"] >= 1 for event in lines)
 
 
-def test_rule_51_truncated_frames_and_requests_have_no_effect(calm):
+def test_invariant_51_truncated_frames_and_requests_have_no_effect(calm):
     there = target(calm)
     for data in attacks.truncations(there, sender=1):
         attacks.push(there.peer, data)
@@ -93,7 +93,7 @@ def test_rule_51_truncated_frames_and_requests_have_no_effect(calm):
     until(lambda: calm.status(0).get("healthy"), "it is well")
 
 
-def test_rule_6_replayed_frames_of_old_terms_have_no_effect(calm):
+def test_invariant_6_replayed_frames_of_old_terms_have_no_effect(calm):
     first = calm.leader()
     calm.cli("fault", "cut", "leader")
     until(lambda: calm.leader() != first, "there is a second term, so that there are frames of an old one")
@@ -110,7 +110,7 @@ def test_rule_6_replayed_frames_of_old_terms_have_no_effect(calm):
     assert calm.status(leader)["term"] == term
 
 
-def test_rule_52_a_line_of_a_gib_is_rejected_early(calm):
+def test_invariant_52_a_line_of_a_gib_is_rejected_early(calm):
     there = target(calm)
     for piece in (b"x" * 65536, b'{"op":"append","message":"' + b"y" * 65536, b"client/" + b"z" * 65536):
         taken = attacks.flood(there.client, piece, attacks.GIB)
@@ -120,7 +120,7 @@ def test_rule_52_a_line_of_a_gib_is_rejected_early(calm):
     assert attacks.flood(there.peer, b"x" * 65536, attacks.GIB) < 16 * 1024 * 1024
 
 
-def test_rule_52_slow_loris_on_every_port_locks_nobody_out(calm):
+def test_invariant_52_slow_loris_on_every_port_locks_nobody_out(calm):
     there = target(calm)
     half = b'{"op":"append","session":"slow","seq":1,"time":1,"message":"' + b"s" * 60_000
     before = refused(calm)
@@ -141,7 +141,7 @@ def codec_start(there: Target) -> bytes:
     return b"VS\x01\x04" + there.tag[:4]
 
 
-def test_rule_52_thousands_of_connections_are_limited_and_released(calm):
+def test_invariant_52_thousands_of_connections_are_limited_and_released(calm):
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = 4300
     if hard < wanted + 500:
@@ -162,7 +162,7 @@ def test_rule_52_thousands_of_connections_are_limited_and_released(calm):
     until(lambda: b'"ok":true' in attacks.push(there.client, b'{"op":"status"}\n', read=True), "others get in again")
 
 
-def test_rule_38_garbage_at_the_admin_socket_is_answered_with_errors(calm):
+def test_invariant_38_garbage_at_the_admin_socket_is_answered_with_errors(calm):
     there = target(calm)
     for data in (
         b"\xff\xfe\x00\n",

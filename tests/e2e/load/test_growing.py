@@ -91,7 +91,7 @@ def test_a_cluster_grows_and_shrinks_while_clients_write(nodes):
     assert text.count("Mensagem") == 20
 
 
-def test_rule_76_a_lost_journal_is_replaced_and_never_taken_for_the_old_voter(nodes):
+def test_invariant_76_a_lost_journal_is_replaced_and_never_taken_for_the_old_voter(nodes):
     assert nodes.append(0, "a", 5)[-1]["ok"]
     lost = next(node for node in range(3) if nodes.status(node)["role"] != "leader")
     nodes.end(lost, signal.SIGKILL)

@@ -1,4 +1,4 @@
-"""Nodes with the memory that they say they need go on, however much their clients pour in (rule 65)."""
+"""Nodes with the memory that they say they need go on, however much their clients pour in (invariant 65)."""
 
 import json
 import resource
@@ -63,7 +63,7 @@ def peak(pid: int) -> int:
 
 @pytest.mark.long
 @pytest.mark.parametrize("count", [3, 7])
-def test_rule_65_large_messages_poured_into_every_node_end_none(tmp_path, count):
+def test_invariant_65_large_messages_poured_into_every_node_end_none(tmp_path, count):
     """It prints how much the nodes took, for docs/reference/limits.md."""
     with Nodes(tmp_path, count) as nodes:
         for node in range(count):

@@ -1,4 +1,4 @@
-"""The vote log is best effort: nobody has to read a node's stdout, and the disk behind it may be full (rule 70)."""
+"""The vote log is best effort: nobody has to read a node's stdout, and the disk behind it may be full (invariant 70)."""
 
 import fcntl
 import os
@@ -21,7 +21,7 @@ def small_pipe():
     return reader, writer
 
 
-def test_rule_70_a_node_with_unread_output_keeps_running(tmp_path):
+def test_invariant_70_a_node_with_unread_output_keeps_running(tmp_path):
     reader, writer = small_pipe()
     with Nodes(tmp_path, 1) as nodes, os.fdopen(reader, "rb") as output:
         nodes.start(0, stdout=writer)
@@ -36,7 +36,7 @@ def test_rule_70_a_node_with_unread_output_keeps_running(tmp_path):
         assert nodes.end(0) == 0
 
 
-def test_rule_70_a_node_with_unread_output_can_stop(tmp_path):
+def test_invariant_70_a_node_with_unread_output_can_stop(tmp_path):
     reader, writer = small_pipe()
     with Nodes(tmp_path, 1) as nodes, os.fdopen(reader, "rb"):
         nodes.start(0, stdout=writer)
@@ -47,7 +47,7 @@ def test_rule_70_a_node_with_unread_output_can_stop(tmp_path):
 
 
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs a device that is always full")
-def test_rule_70_a_full_disk_behind_the_vote_log_does_not_stop_the_node(tmp_path):
+def test_invariant_70_a_full_disk_behind_the_vote_log_does_not_stop_the_node(tmp_path):
     with Nodes(tmp_path, 1) as nodes, open("/dev/full", "wb") as full:
         nodes.start(0, stdout=full)
         nodes.leader()

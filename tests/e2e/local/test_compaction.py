@@ -43,7 +43,7 @@ def append(cluster, node, seq, text):
                 return reply
 
 
-def test_rule_94_a_replaced_node_joins_from_a_checkpoint_and_verify_still_finds_a_changed_byte(cluster):
+def test_invariant_94_a_replaced_node_joins_from_a_checkpoint_and_verify_still_finds_a_changed_byte(cluster):
     assert all(append(cluster, 0, seq, f"paid {seq}")["ok"] for seq in (1, 2))
     await_compaction(cluster, range(3))
     cluster.kill(2)

@@ -33,7 +33,7 @@ def answer(cluster, node, keys):
     return reply.problem
 
 
-def test_rule_86_the_key_of_a_node_that_was_replaced_opens_nothing_any_more(make_cluster, tmp_path):
+def test_invariant_86_the_key_of_a_node_that_was_replaced_opens_nothing_any_more(make_cluster, tmp_path):
     cluster = make_cluster("former", 3)
     cluster.up("--messages", "100", "--rate", "50", "--tls")
     current, stolen = cluster.directory / ".votesync" / "tls" / "node_2", tmp_path / "stolen"
@@ -56,7 +56,7 @@ def test_rule_86_the_key_of_a_node_that_was_replaced_opens_nothing_any_more(make
 
 
 @pytest.mark.long
-def test_rule_86_the_key_of_a_node_that_left_opens_nothing_any_more(make_cluster, tmp_path):
+def test_invariant_86_the_key_of_a_node_that_left_opens_nothing_any_more(make_cluster, tmp_path):
     cluster = make_cluster("left", 3)
     cluster.up("--clients", "0", "--tls")
     stolen = tmp_path / "stolen"

@@ -86,7 +86,7 @@ def mixed(tmp_path):
 
 @pytest.mark.long
 @pytest.mark.parametrize("version", ["1274c96", "549f58a", "229abfe"])
-def test_rule_89_nodes_are_updated_one_after_the_other_while_clients_write(version, mixed, tmp_path):
+def test_invariant_89_nodes_are_updated_one_after_the_other_while_clients_write(version, mixed, tmp_path):
     old = code_of(version, tmp_path / "old")
     for node in NODES:
         mixed.start(node, old)

@@ -57,7 +57,7 @@ def texts(entries):
     return [entry.text for entry in entries]
 
 
-def test_rule_113_every_node_shows_what_was_just_acknowledged(access):
+def test_invariant_113_every_node_shows_what_was_just_acknowledged(access):
     with votesync.open(access(), timeout=LIMIT) as log:
         before = log.append("before")
         for node in range(3):
@@ -101,7 +101,7 @@ def test_readers_go_on_when_their_node_dies_and_the_furthest_copy_is_read_when_a
     cluster.cli("start", "all")
 
 
-def test_rule_114_an_access_file_without_the_read_token_only_writes_and_one_without_the_token_only_reads(cluster, access):
+def test_invariant_114_an_access_file_without_the_read_token_only_writes_and_one_without_the_token_only_reads(cluster, access):
     of_an_earlier_version = access(read_token=...)
     with votesync.open(of_an_earlier_version, timeout=LIMIT) as writer:
         writer.append("secret")
@@ -234,7 +234,7 @@ def follow_until(where, last_text):
 
 @pytest.mark.long
 @pytest.mark.parametrize("words", [(), ("--copies",)], ids=["shared", "copies"])
-def test_rule_113_reads_are_linearizable_while_nodes_fail(make_cluster, words):
+def test_invariant_113_reads_are_linearizable_while_nodes_fail(make_cluster, words):
     """Readers have addresses only, so they cannot fall back on the file. Three of them are bound to one node each."""
     cluster = start(make_cluster("faults", 3), *words)
     addresses = list(json.loads(cluster.cli("access").stdout)["nodes"].values())

@@ -1,4 +1,4 @@
-"""Every decoder, fed with any bytes: a value, or an error of its own class (rules 38, 51). `make fuzz` goes deeper."""
+"""Every decoder, fed with any bytes: a value, or an error of its own class (invariants 38, 51). `make fuzz` goes deeper."""
 
 import pytest
 from hypothesis import given, settings

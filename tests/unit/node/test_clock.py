@@ -1,4 +1,4 @@
-"""The node's clock is monotonic under all circumstances (rule 48)."""
+"""The node's clock is monotonic under all circumstances (invariant 48)."""
 
 import time
 
@@ -24,7 +24,7 @@ def test_a_skew_moves_both_clocks_and_zero_restores_them():
     assert before - 1 < wall < after + 1
 
 
-def test_rule_48_ticks_never_run_backwards():
+def test_invariant_48_ticks_never_run_backwards():
     clock = Clock()
     first = clock.ticks()
     clock.set_skew(-3_600_000_000)
@@ -37,7 +37,7 @@ def test_rule_48_ticks_never_run_backwards():
 
 
 @pytest.mark.parametrize("hours", [1, -1])
-def test_rule_48_a_clock_that_is_set_back_continues_soon(hours):
+def test_invariant_48_a_clock_that_is_set_back_continues_soon(hours):
     now = [10_000_000_000]
     clock = Clock(lambda: now[0])
     clock.set_skew(hours * 3_600_000_000)

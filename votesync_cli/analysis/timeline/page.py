@@ -1,7 +1,7 @@
 """Builds the data of the interactive page from a run, and assembles the page as one file. Pure.
 
 The same page (templates/page) shows a recorded run and a running cluster. It gets `build_page_data` once. A live page then
-gets more `rounds` and `states`, and all of `describe_between_rounds` again whenever that changes. Times are in microseconds.
+gets more `rounds` and `states`, and all of `between` again whenever that changes. Times are in microseconds.
 """
 
 from __future__ import annotations

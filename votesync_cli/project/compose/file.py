@@ -58,7 +58,7 @@ def template_file(name: str = "compose.yml.j2") -> Path:
 
     Raises: EnvironmentFault if neither has it.
     """
-    here = Path(__file__).resolve().parent.parent
+    here = Path(__file__).resolve().parents[2]
     for directory in (here / "templates", here.parent / "templates"):
         if (directory / name).is_file():
             return directory / name

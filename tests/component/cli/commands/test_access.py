@@ -48,7 +48,9 @@ def test_the_file_that_gets_the_token_is_closed_to_others(tmp_path):
         (("--listen", "0.0.0.0", "--insecure"), 'environment: {OPEN_READS: "1"}', "1"),
     ],
 )
-def test_rule_114_reads_without_a_token_are_for_this_machine_unless_the_operator_says_so(tmp_path, words, override, open_reads):
+def test_invariant_114_reads_without_a_token_are_for_this_machine_unless_the_operator_says_so(
+    tmp_path, words, override, open_reads
+):
     workspace = Workspace(tmp_path / "lab")
     if override:
         (workspace.directory / "compose.override.yml").write_text(f"services:\n  cluster_sync_1:\n    {override}\n")

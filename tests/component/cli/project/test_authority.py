@@ -143,7 +143,7 @@ def test_a_directory_that_another_thread_renames_meanwhile_is_no_error(authority
     assert open_authority(tmp_path, "lab").ca_file == authority.ca_file
 
 
-def test_rule_114_nodes_of_an_earlier_version_get_a_read_token_that_clients_do_not_have(tmp_path):
+def test_invariant_114_nodes_of_an_earlier_version_get_a_read_token_that_clients_do_not_have(tmp_path):
     authority = open_authority(tmp_path, "lab")
     node = Path(authority.node_certificate(0).key).parent
     write_token = authority.token_file.read_bytes()

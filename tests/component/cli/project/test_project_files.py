@@ -68,7 +68,7 @@ def test_a_cluster_continues_with_its_own_output(project):
     journals.check_journals(project)
 
 
-def test_rule_28_a_lost_journal_is_reported(project):
+def test_invariant_28_a_lost_journal_is_reported(project):
     has_run(project, b"ours")
     for path in project.nodes[1].data_dir.iterdir():
         path.rename(path.with_name(f"lost-{path.name}"))
@@ -90,7 +90,7 @@ def test_a_cluster_starts_without_the_journals_of_a_minority_which_replace_needs
 
 
 @pytest.mark.parametrize("nodes", [2, 5])
-def test_rule_18_a_different_number_of_nodes_is_rejected(project, tmp_path, nodes):
+def test_invariant_18_a_different_number_of_nodes_is_rejected(project, tmp_path, nodes):
     has_run(project, b"ours")
     with pytest.raises(CheckFailed) as caught:
         journals.check_journals(generated(tmp_path, nodes))

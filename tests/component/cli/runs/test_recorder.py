@@ -113,7 +113,7 @@ def test_a_run_whose_cluster_has_grown_is_complete(lab, engine):
 
 
 @pytest.mark.parametrize("differs", [False, True])
-def test_rule_71_is_judged_in_a_recorded_run_which_stores_only_a_copy_that_differs(tmp_path, differs):
+def test_invariant_71_is_judged_in_a_recorded_run_which_stores_only_a_copy_that_differs(tmp_path, differs):
     made = project(tmp_path, *[node(tmp_path, each, FILE="copies", SHARED_DIR=f"/shared/node_{each}") for each in range(4)])
     texts = [BLOCK * 3, BLOCK * 2, BLOCK.replace("Container 0", "Container 7") if differs else BLOCK]  # node 3 has none yet
     for path, text in zip(made.outputs.values(), texts, strict=False):

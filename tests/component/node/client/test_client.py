@@ -73,7 +73,7 @@ async def test_append_waits_for_the_ack():
         assert node.file[0].time == 5
 
 
-async def test_rule_38_an_invalid_message_is_rejected_locally_and_uses_no_number():
+async def test_invariant_38_an_invalid_message_is_rejected_locally_and_uses_no_number():
     async with FakeNode() as node, Client([node.address], "c1") as client:
         for text in ("a\nb", "\ud800", "x" * 20_000):
             with pytest.raises(ClientProtocolError):
@@ -181,7 +181,7 @@ async def test_a_second_client_continues_the_sessions_numbers():
                 assert (await client.append(str(number))).seq == number + 1
 
 
-async def test_rule_37_without_an_answer_the_outcome_is_unknown_not_failed(tmp_path):
+async def test_invariant_37_without_an_answer_the_outcome_is_unknown_not_failed(tmp_path):
     history = History(tmp_path / "h.jsonl", "c1")
     async with FakeNode() as node:
         node.is_deciding = False

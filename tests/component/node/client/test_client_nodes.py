@@ -128,7 +128,7 @@ async def test_five_clients_and_the_seeds_client_at_the_same_time(tmp_path):
     assert sum(b"client 9 time" in block for block in blocks) == 10
 
 
-async def test_rule_52_clients_leave_descriptors_for_healthchecks_and_peers(tmp_path):
+async def test_invariant_52_clients_leave_descriptors_for_healthchecks_and_peers(tmp_path):
     address, peer = (Address("127.0.0.1", port) for port in free_ports(2))
     config = NodeConfig(0, "test", address, peer, {0: peer}, str(tmp_path / "shared"), str(tmp_path / "data"))
     command = ("sh", "-c", 'ulimit -n 200; exec "$0" -m node_runtime node', sys.executable)

@@ -61,7 +61,7 @@ atexit.register(logging.warning, "last words to {where}")
 
 def test_a_logger_whose_name_only_begins_with_votesync_is_written(cluster):
     handler = votesync.LogHandler(cluster.directory)
-    logger_with(handler, "votesync_demo").insecure_warning("from the demo")
+    logger_with(handler, "votesync_demo").warning("from the demo")
     handler.close()
     assert "from the demo" in texts(cluster.directory)
 
@@ -69,7 +69,7 @@ def test_a_logger_whose_name_only_begins_with_votesync_is_written(cluster):
 def test_a_handler_without_a_cluster_says_so_once(tmp_path, capsys, monkeypatch):
     monkeypatch.setattr(background, "EXIT_TIMEOUT_S", 0.05)
     handler = votesync.LogHandler(tmp_path / "nowhere")
-    logger_with(handler).insecure_warning("lost")
+    logger_with(handler).warning("lost")
     handler.flush()
     handler.close()
     (complaint,) = capsys.readouterr().err.splitlines()
@@ -149,11 +149,11 @@ def test_a_handler_and_a_log_follow_their_cluster_through_down_and_up(tmp_path, 
     votesync_in(tmp_path, *up, port)
     handler, log = votesync.LogHandler(tmp_path), votesync.open(tmp_path, timeout=LIMIT)
     try:
-        logger_with(handler).insecure_warning("before")
+        logger_with(handler).warning("before")
         handler.flush()
         log.append("before")
         votesync_in(tmp_path, "down")
-        logger_with(handler).insecure_warning("meanwhile")
+        logger_with(handler).warning("meanwhile")
         votesync_in(tmp_path, *up, *([other_port] if change == "other ports" else [port, "--fresh"]))
         log.append("afterwards")
         until(lambda: "meanwhile" in texts(tmp_path), "the record that waited")

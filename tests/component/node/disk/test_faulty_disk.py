@@ -21,7 +21,7 @@ def test_a_slow_fsync_delays_the_journal_until_the_fault_ends(tmp_path):
     journal.close()
 
 
-def test_rule_45_a_failed_sync_of_the_shared_file_is_reported_and_the_next_succeeds(tmp_path):
+def test_invariant_45_a_failed_sync_of_the_shared_file_is_reported_and_the_next_succeeds(tmp_path):
     disks = FaultyDisks()
     file = SharedFile.open(disks.shared, str(tmp_path))
     disks.set_faults(0, fails=True)

@@ -53,7 +53,7 @@ def test_rounds_and_hints_survive_a_restart(bench):
     journal.close()
 
 
-def test_rule_01_term_and_vote_survive(bench):
+def test_invariant_01_term_and_vote_survive(bench):
     journal, _ = open_journal(bench.mount(), bench.root)
     for state in (HardState(3, None), HardState(3, 2), HardState(7, None, True)):
         journal.save_state(state)
@@ -63,14 +63,14 @@ def test_rule_01_term_and_vote_survive(bench):
     journal.close()
 
 
-def test_rule_05_a_term_never_decreases(bench):
+def test_invariant_05_a_term_never_decreases(bench):
     journal, _ = open_journal(bench.mount(), bench.root)
     journal.save_state(HardState(3, 1))
     with pytest.raises(AssertionError, match="invariant 5"):
         journal.save_state(HardState(2, 1))
 
 
-def test_rule_22_a_gap_in_the_journal_is_rejected(bench):
+def test_invariant_22_a_gap_in_the_journal_is_rejected(bench):
     rounds = make_rounds(3)
     journal, _ = open_journal(bench.mount(), bench.root)
     journal.append(0, rounds[:1], 0, 0)
@@ -78,7 +78,7 @@ def test_rule_22_a_gap_in_the_journal_is_rejected(bench):
         journal.append(2, rounds[2:], 0, 0)
 
 
-def test_rule_23_the_stored_decided_index_is_never_above_the_last_round(bench):
+def test_invariant_23_the_stored_decided_index_is_never_above_the_last_round(bench):
     rounds = make_rounds(5)
     journal, _ = open_journal(bench.mount(), bench.root)
     journal.save_state(HardState(1))
@@ -156,7 +156,7 @@ def test_a_frame_larger_than_a_segment_gets_a_larger_one(bench):
     journal.close()
 
 
-def test_rule_27_a_second_process_is_rejected(bench):
+def test_invariant_27_a_second_process_is_rejected(bench):
     journal, _ = open_journal(bench.mount(), bench.root)
     with pytest.raises(JournalError, match="in use"):
         open_journal(bench.mount(), bench.root)
@@ -164,7 +164,7 @@ def test_rule_27_a_second_process_is_rejected(bench):
     open_journal(bench.mount(), bench.root)[0].close()
 
 
-def test_rule_27_another_cluster_or_node_is_refused(bench):
+def test_invariant_27_another_cluster_or_node_is_refused(bench):
     write_journal(bench.mount(), bench.root, make_rounds(2))
     with pytest.raises(JournalError, match="another cluster"):
         open_journal(bench.mount(), bench.root, tag=b"cluster2")
@@ -173,7 +173,7 @@ def test_rule_27_another_cluster_or_node_is_refused(bench):
     open_journal(bench.mount(), bench.root)[0].close()
 
 
-def test_rule_27_a_foreign_segment_is_refused(bench):
+def test_invariant_27_a_foreign_segment_is_refused(bench):
     write_journal(bench.mount(), bench.root, make_rounds(2))
     other = SimulatedDiskFixture(2)
     journal, _ = open_journal(other.mount(), other.root, tag=b"cluster2")
@@ -183,7 +183,7 @@ def test_rule_27_a_foreign_segment_is_refused(bench):
         open_journal(bench.mount(), bench.root)
 
 
-def test_rule_28_a_missing_file_stops_the_node(bench):
+def test_invariant_28_a_missing_file_stops_the_node(bench):
     write_journal(bench.mount(), bench.root, make_rounds(2))
     state, segment = f"{bench.root}/state", f"{bench.root}/journal/00000001.log"
     kept = bench.get(state)
@@ -201,7 +201,7 @@ def test_rule_28_a_missing_file_stops_the_node(bench):
 
 @pytest.mark.parametrize("lost", ["state", "journal/00000001.log"])
 @pytest.mark.parametrize("is_replaced", [True, False])
-def test_rule_28_a_journal_that_is_removed_or_replaced_while_in_use_promises_nothing_more(bench, lost, is_replaced):
+def test_invariant_28_a_journal_that_is_removed_or_replaced_while_in_use_promises_nothing_more(bench, lost, is_replaced):
     journal, _ = open_journal(bench.mount(), bench.root)
     journal.save_state(HardState(1))
     journal.append(0, make_rounds(1), 0, 0)
@@ -219,7 +219,7 @@ def test_rule_28_a_journal_that_is_removed_or_replaced_while_in_use_promises_not
     journal.close()
 
 
-def test_rule_28_a_node_that_has_promised_nothing_needs_no_watermark(bench):
+def test_invariant_28_a_node_that_has_promised_nothing_needs_no_watermark(bench):
     """Its disk was full at the first start, so there is no segment yet; then a bit of the watermark changed."""
     journal, _ = open_journal(bench.mount(), bench.root)
     journal.close()
@@ -255,7 +255,7 @@ def test_a_damaged_version_number_is_damage(bench):
     assert open_journal(bench.mount(), bench.root)[0].recovering
 
 
-def test_rule_28_one_damaged_state_slot_is_repaired_and_two_stop_the_node(bench):
+def test_invariant_28_one_damaged_state_slot_is_repaired_and_two_stop_the_node(bench):
     write_journal(bench.mount(), bench.root, make_rounds(2))
     path = f"{bench.root}/state"
     good = bench.get(path)
@@ -282,7 +282,7 @@ def test_an_outdated_state_file_is_detected(bench):
 
 
 def test_a_valid_frame_after_a_gap_stops_replay(bench):
-    """Rule 22: such a frame can only come from a bug, so the test writes it itself."""
+    """Invariant 22: such a frame can only come from a bug, so the test writes it itself."""
     rounds = make_rounds(4)
     end = write_journal(bench.mount(), bench.root, rounds[:2])[-1]
     plant(bench, encode_frame(JournalOwner(CLUSTER_TAG, 0).checksum_seed, 3, 0, 0, 3, 1, pack_rounds(rounds[3:])), end)

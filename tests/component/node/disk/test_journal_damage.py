@@ -1,4 +1,4 @@
-"""Every kind of damage to a journal: torn writes are truncated (rule 20), corruption makes the node recover (rule 21)."""
+"""Damaged journals: torn writes are truncated (invariant 20), corruption makes the node recover (invariant 21)."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -78,7 +78,7 @@ def test_a_journal_with_a_round_of_a_later_version_is_left_as_it_is(bench):
     assert not broken_files(bench)
 
 
-def test_rule_20_a_torn_tail_is_cut_at_every_byte(bench):
+def test_invariant_20_a_torn_tail_is_cut_at_every_byte(bench):
     rounds = make_rounds(4)
     ends = write_journal(bench.mount(), bench.root, rounds)
     path = segment(bench)
@@ -101,7 +101,7 @@ def test_rule_20_a_torn_tail_is_cut_at_every_byte(bench):
             bench.remove(f"{bench.root}/journal/{name}")
 
 
-def test_rule_20_a_torn_tail_with_its_first_sector_missing_is_cut(bench):
+def test_invariant_20_a_torn_tail_with_its_first_sector_missing_is_cut(bench):
     rounds = make_rounds(4, messages=40)
     ends = write_journal(bench.mount(), bench.root, rounds)
     data = bench.get(segment(bench))
@@ -112,7 +112,7 @@ def test_rule_20_a_torn_tail_with_its_first_sector_missing_is_cut(bench):
     assert len(broken_files(bench)) == 1
 
 
-def test_rule_21_a_torn_promised_tail_is_corruption(bench):
+def test_invariant_21_a_torn_promised_tail_is_corruption(bench):
     rounds = make_rounds(4)
     ends = write_journal(bench.mount(), bench.root, rounds)
     data = bench.get(segment(bench))
@@ -120,7 +120,7 @@ def test_rule_21_a_torn_promised_tail_is_corruption(bench):
     check(bench, rounds, 3, recovering=True)
 
 
-def test_rule_21_a_flipped_bit_in_any_record_is_corruption(bench):
+def test_invariant_21_a_flipped_bit_in_any_record_is_corruption(bench):
     rounds = make_rounds(4)
     ends = [64, *write_journal(bench.mount(), bench.root, rounds)]
     path = segment(bench)
@@ -139,7 +139,7 @@ def test_rule_21_a_flipped_bit_in_any_record_is_corruption(bench):
             journal.close()
 
 
-def test_rule_21_corruption_with_an_old_watermark_is_detected_by_the_next_frame(bench):
+def test_invariant_21_corruption_with_an_old_watermark_is_detected_by_the_next_frame(bench):
     rounds = make_rounds(4)
     ends = write_journal(bench.mount(), bench.root, rounds)
     bench.put(f"{bench.root}/promised", encode_watermark(JournalOwner(CLUSTER_TAG, 0).checksum_seed, 0))
@@ -166,7 +166,7 @@ def flip_header(data: bytes) -> bytes:
 
 @pytest.mark.parametrize("damage", [truncate_in_frame, zero_sector, empty, flip_header])
 @pytest.mark.parametrize("number", [1, 2, 3])
-def test_rule_21_damage_to_a_segment_preserves_everything_before_it(bench, damage, number):
+def test_invariant_21_damage_to_a_segment_preserves_everything_before_it(bench, damage, number):
     rounds = make_rounds(60, text="z" * 1500)
     write_journal(bench.mount(), bench.root, rounds)
     assert len(bench.names(f"{bench.root}/journal")) >= 3
@@ -187,7 +187,7 @@ def test_rule_21_damage_to_a_segment_preserves_everything_before_it(bench, damag
     assert open_journal(bench.mount(), bench.root)[1].rounds == rounds
 
 
-def test_rule_21_a_missing_middle_segment_is_corruption(bench):
+def test_invariant_21_a_missing_middle_segment_is_corruption(bench):
     rounds = make_rounds(60, text="z" * 1500)
     write_journal(bench.mount(), bench.root, rounds)
     bench.remove(segment(bench, 2))
@@ -199,7 +199,7 @@ def test_rule_21_a_missing_middle_segment_is_corruption(bench):
     journal.close()
 
 
-def test_rule_21_swapped_records_are_detected(bench):
+def test_invariant_21_swapped_records_are_detected(bench):
     rounds = make_rounds(5)
     ends = write_journal(bench.mount(), bench.root, rounds)
     data = bench.get(segment(bench))
@@ -209,7 +209,7 @@ def test_rule_21_swapped_records_are_detected(bench):
     check(bench, rounds, 1, recovering=True)
 
 
-def test_rule_21_a_restored_older_copy_is_detected_by_the_watermark(bench):
+def test_invariant_21_a_restored_older_copy_is_detected_by_the_watermark(bench):
     rounds = make_rounds(6)
     write_journal(bench.mount(), bench.root, rounds[:3])
     old = bench.get(segment(bench))
@@ -221,7 +221,7 @@ def test_rule_21_a_restored_older_copy_is_detected_by_the_watermark(bench):
     check(bench, rounds, 3, recovering=True)
 
 
-def test_rule_21_without_a_watermark_any_damage_counts_as_corruption(bench):
+def test_invariant_21_without_a_watermark_any_damage_counts_as_corruption(bench):
     rounds = make_rounds(3)
     write_journal(bench.mount(), bench.root, rounds)
     bench.remove(f"{bench.root}/promised")
@@ -236,7 +236,7 @@ def test_an_empty_last_segment_with_a_damaged_header_is_recreated(bench):
     assert broken_files(bench) == ["00000002.log.broken"]
 
 
-def test_rule_19_a_length_beyond_the_segment_takes_no_memory(bench):
+def test_invariant_19_a_length_beyond_the_segment_takes_no_memory(bench):
     rounds = make_rounds(3)
     ends = write_journal(bench.mount(), bench.root, rounds)
     data = bytearray(bench.get(segment(bench)))

@@ -106,7 +106,7 @@ def test_a_crash_during_creation_leaves_a_fresh_journal(seed):
 @pytest.mark.parametrize("kind", ["open", "pwrite", "fdatasync", "rename", "fsync_dir", "allocate"])
 @pytest.mark.parametrize("after", range(1, 14))
 def test_a_crash_during_recovery_is_recoverable(kind, after):
-    """Rule 21: `recovering` is durable before anything is truncated, so a second crash cannot hide the corruption."""
+    """Invariant 21: `recovering` is durable before anything is truncated, so a second crash cannot hide the corruption."""
     bench = SimulatedDiskFixture(after)
     rounds = make_rounds(60, text="z" * 1500)
     journal, _ = open_journal(bench.mount(), bench.root)
@@ -129,7 +129,7 @@ def test_a_crash_during_recovery_is_recoverable(kind, after):
 
 
 @pytest.mark.parametrize("kind", ["pwrite", "fdatasync"])
-def test_rule_24_a_failed_write_is_never_retried(kind):
+def test_invariant_24_a_failed_write_is_never_retried(kind):
     bench = SimulatedDiskFixture(3)
     rounds = make_rounds(4)
     journal, _ = open_journal(bench.mount(), bench.root)
@@ -148,7 +148,7 @@ def test_rule_24_a_failed_write_is_never_retried(kind):
     assert len(bench.disk.calls) == calls
 
 
-def test_rule_24_a_restart_rewrites_the_uncertain_tail():
+def test_invariant_24_a_restart_rewrites_the_uncertain_tail():
     """After a failed fsync the page cache shows bytes that the disk does not have, and says that they are clean."""
     bench = SimulatedDiskFixture(4)
     rounds = make_rounds(3)
@@ -168,7 +168,7 @@ def test_rule_24_a_restart_rewrites_the_uncertain_tail():
     assert not journal.recovering
 
 
-def test_rule_24_a_restart_rewrites_the_uncertain_vote():
+def test_invariant_24_a_restart_rewrites_the_uncertain_vote():
     bench = SimulatedDiskFixture(5)
     storage = bench.disk.mount()
     journal, _ = open_journal(storage, bench.root)
@@ -181,7 +181,7 @@ def test_rule_24_a_restart_rewrites_the_uncertain_vote():
     assert open_state(bench) == HardState(4, 2)
 
 
-def test_rule_25_a_full_disk_stops_the_node_with_a_hint_and_a_restart_continues():
+def test_invariant_25_a_full_disk_stops_the_node_with_a_hint_and_a_restart_continues():
     bench = SimulatedDiskFixture(6)
     storage = bench.disk.mount()
     rounds = make_rounds(200, text="w" * 900)
@@ -208,7 +208,7 @@ def test_rule_25_a_full_disk_stops_the_node_with_a_hint_and_a_restart_continues(
 
 
 @pytest.mark.parametrize("error", [errno.ENOSPC, errno.EDQUOT])
-def test_rule_25_without_room_for_a_segment_the_same_call_may_be_made_again(error):
+def test_invariant_25_without_room_for_a_segment_the_same_call_may_be_made_again(error):
     bench = SimulatedDiskFixture(6)
     rounds = make_rounds(200, text="w" * 900)
     journal, _ = open_journal(bench.mount(), bench.root)
@@ -231,7 +231,7 @@ def test_rule_25_without_room_for_a_segment_the_same_call_may_be_made_again(erro
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_rule_25_short_writes_are_completed(seed):
+def test_invariant_25_short_writes_are_completed(seed):
     bench = SimulatedDiskFixture(seed)
     rounds = make_rounds(30)
     journal, _ = open_journal(bench.mount(), bench.root)
@@ -247,7 +247,7 @@ def test_rule_25_short_writes_are_completed(seed):
     assert not journal.recovering
 
 
-def test_rule_26_the_name_of_a_new_segment_is_durable_before_its_use():
+def test_invariant_26_the_name_of_a_new_segment_is_durable_before_its_use():
     bench = SimulatedDiskFixture(8)
     journal, _ = open_journal(bench.mount(), bench.root)
     journal.save_state(HardState(1))
@@ -276,7 +276,7 @@ def test_an_append_is_one_write_and_one_fdatasync():
     ]
 
 
-def test_rule_01_the_second_copy_of_the_vote_is_written_after_the_first_is_durable():
+def test_invariant_01_the_second_copy_of_the_vote_is_written_after_the_first_is_durable():
     bench = SimulatedDiskFixture(13)
     journal, _ = open_journal(bench.mount(), bench.root)
     bench.disk.calls.clear()
@@ -331,7 +331,7 @@ def test_replay_keeps_memory_flat():
     assert len(journal._map) <= entries
 
 
-def test_rule_24_a_node_whose_disk_has_failed_says_nothing_more(tmp_path):
+def test_invariant_24_a_node_whose_disk_has_failed_says_nothing_more(tmp_path):
     """Its log in memory is ahead of its journal; another vote before the process ends would promise what is lost."""
 
     async def work():

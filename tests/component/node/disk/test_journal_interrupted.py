@@ -28,7 +28,7 @@ def append_all(journal: Journal, rounds: list[Round]) -> None:
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_rule_26_a_restart_syncs_the_name_of_an_unsynced_segment(seed):
+def test_invariant_26_a_restart_syncs_the_name_of_an_unsynced_segment(seed):
     bench = SimulatedDiskFixture(seed)
     rounds = make_rounds(60, text="z" * 1500)
     storage = bench.disk.mount()
@@ -50,7 +50,7 @@ def test_rule_26_a_restart_syncs_the_name_of_an_unsynced_segment(seed):
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_rule_26_a_restart_syncs_the_name_of_the_state_file(seed):
+def test_invariant_26_a_restart_syncs_the_name_of_the_state_file(seed):
     bench = SimulatedDiskFixture(seed)
     for after in (2, 1):  # the first process dies at its second one, for the state file; the next one at its first
         storage = bench.disk.mount()
@@ -68,7 +68,7 @@ def test_rule_26_a_restart_syncs_the_name_of_the_state_file(seed):
 
 @pytest.mark.parametrize("kind", ["open", "pwrite", "fdatasync", "rename", "fsync_dir", "allocate"])
 @pytest.mark.parametrize("after", range(1, 12))
-def test_rule_21_an_interrupted_recovery_is_resumed(kind, after):
+def test_invariant_21_an_interrupted_recovery_is_resumed(kind, after):
     bench = SimulatedDiskFixture(after)
     storage = bench.disk.mount()
     journal, _ = open_journal(storage, bench.root)
@@ -92,7 +92,7 @@ def test_rule_21_an_interrupted_recovery_is_resumed(kind, after):
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_rule_26_opening_the_shared_file_syncs_its_name(seed):
+def test_invariant_26_opening_the_shared_file_syncs_its_name(seed):
     disk = SimDisk(random.Random(seed))
     first = disk.mount()
     disk.add_directory("/shared")

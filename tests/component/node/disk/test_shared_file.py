@@ -31,14 +31,14 @@ def test_the_file_is_created_empty_and_world_readable(tmp_path):
     file.close()
 
 
-def test_rule_40_opening_does_not_change_the_file(bench):
+def test_invariant_40_opening_does_not_change_the_file(bench):
     bench.put(output(bench), b"old bytes")
     file = SharedFile.open(bench.mount(), bench.root)
     assert file.size() == 9
     assert bench.get(output(bench)) == b"old bytes"
 
 
-def test_rule_39_writes_go_to_their_offset(bench):
+def test_invariant_39_writes_go_to_their_offset(bench):
     one = SharedFile.open(bench.mount(), bench.root)
     two = SharedFile.open(bench.mount(), bench.root)
     assert one.write(0, b"aaaa") is None
@@ -47,7 +47,7 @@ def test_rule_39_writes_go_to_their_offset(bench):
     assert bench.get(output(bench)) == b"aaaabbbb"
 
 
-def test_rule_41_a_write_past_the_end_is_rejected(bench):
+def test_invariant_41_a_write_past_the_end_is_rejected(bench):
     file = SharedFile.open(bench.mount(), bench.root)
     file.write(0, b"12345")
     assert file.write(6, b"x") == 5
@@ -82,7 +82,7 @@ def chunks(data: bytes, size: int) -> Iterator[bytes]:
 
 
 @pytest.mark.parametrize("size", [7, 4096, 10_000, 1 << 20])
-def test_rule_44_a_repair_writes_only_the_differences(bench, size):
+def test_invariant_44_a_repair_writes_only_the_differences(bench, size):
     truth = b"".join(file_bytes_of(round_) for round_ in make_rounds(300))
     wrong = bytearray(truth[: len(truth) - 5000])
     wrong[9000] ^= 1
@@ -97,14 +97,14 @@ def test_rule_44_a_repair_writes_only_the_differences(bench, size):
     assert file.repair(0, chunks(truth, size)) == RepairResult(0, len(truth), 0)
 
 
-def test_rule_40_a_repair_leaves_later_bytes_alone(bench):
+def test_invariant_40_a_repair_leaves_later_bytes_alone(bench):
     bench.put(output(bench), b"abXdef more that this node does not know")
     file = SharedFile.open(bench.mount(), bench.root)
     assert file.repair(0, [b"abc", b"def"]) == RepairResult(0, 6, 1)
     assert bench.get(output(bench)) == b"abcdef more that this node does not know"
 
 
-def test_rule_41_a_repair_never_leaves_a_hole(bench):
+def test_invariant_41_a_repair_never_leaves_a_hole(bench):
     bench.put(output(bench), b"abc")
     file = SharedFile.open(bench.mount(), bench.root)
     assert file.repair(5, [b"fgh"]) == RepairResult(5, 5, 0, truncated_size=3)
@@ -169,7 +169,7 @@ def take(
     )
 
 
-def test_rule_28_a_node_without_its_journal_is_rejected(bench):
+def test_invariant_28_a_node_without_its_journal_is_rejected(bench):
     SharedFile.open(bench.mount(), bench.root)
     take(bench, 1, b"a" * 16, fresh=True)
     take(bench, 1, b"a" * 16, fresh=True)
@@ -259,7 +259,7 @@ def test_a_file_replaced_during_fsync_is_closed_afterwards(tmp_path, ends):
 # --- a disk that fails ---
 
 
-def test_rule_25_short_writes_are_completed():
+def test_invariant_25_short_writes_are_completed():
     bench = SimulatedDiskFixture(2)
     file = SharedFile.open(bench.mount(), bench.root)
     bench.disk.fail("pwrite", 0, times=100)
@@ -268,7 +268,7 @@ def test_rule_25_short_writes_are_completed():
     assert bench.get(output(bench)) == b"y" * 1000
 
 
-def test_rule_60_a_reopened_file_does_not_report_earlier_failures():
+def test_invariant_60_a_reopened_file_does_not_report_earlier_failures():
     bench = SimulatedDiskFixture(3)
     files = [SharedFile.open(bench.mount(), bench.root) for _ in range(3)]
     files[0].write(0, b"abc")
@@ -286,7 +286,7 @@ def test_rule_60_a_reopened_file_does_not_report_earlier_failures():
     files[1].sync()
 
 
-def test_rule_60_a_file_with_an_unusable_descriptor_is_reopened():
+def test_invariant_60_a_file_with_an_unusable_descriptor_is_reopened():
     bench = SimulatedDiskFixture(3)
     file = SharedFile.open(bench.mount(), bench.root)
     bench.disk.fail("pwrite", errno.ESTALE)
@@ -297,7 +297,7 @@ def test_rule_60_a_file_with_an_unusable_descriptor_is_reopened():
     assert ("open", output(bench)) in bench.disk.calls
 
 
-def test_rule_45_a_rewriting_repair_restores_what_a_failed_fsync_lost():
+def test_invariant_45_a_rewriting_repair_restores_what_a_failed_fsync_lost():
     for rewrite in (False, True):
         bench = SimulatedDiskFixture(4)
         storage = bench.disk.mount()
@@ -316,7 +316,7 @@ def test_rule_45_a_rewriting_repair_restores_what_a_failed_fsync_lost():
         assert (bench.get(output(bench)) == b"durable doubtful") is rewrite
 
 
-def test_rule_26_a_new_file_survives_a_crash():
+def test_invariant_26_a_new_file_survives_a_crash():
     for seed in range(10):
         bench = SimulatedDiskFixture(seed)
         SharedFile.open(bench.mount(), bench.root)

@@ -184,7 +184,7 @@ NONSENSE = [b"hello", b"[]", b"7", b"null", b'{"op":[]}', b'{"op":"melt"}', b'{"
 NONSENSE += [b"[" * 50_000, b"\xff\xfe", b"9" * 9000]
 
 
-async def test_rule_38_an_invalid_request_gets_an_error_and_the_connection_stays_open(tmp_path):
+async def test_invariant_38_an_invalid_request_gets_an_error_and_the_connection_stays_open(tmp_path):
     async with Bench(tmp_path) as bench:
         reader, writer = await bench.open()
         for line in NONSENSE:
@@ -200,7 +200,7 @@ async def test_rule_38_an_invalid_request_gets_an_error_and_the_connection_stays
         writer.close()
 
 
-async def test_rule_52_an_endless_line_is_rejected(tmp_path):
+async def test_invariant_52_an_endless_line_is_rejected(tmp_path):
     async with Bench(tmp_path) as bench:
         reader, writer = await bench.open()
         writer.write(b"x" * (MAX_LINE + 1))
@@ -209,7 +209,7 @@ async def test_rule_52_an_endless_line_is_rejected(tmp_path):
         writer.close()
 
 
-async def test_rule_52_an_incomplete_line_has_a_deadline(tmp_path):
+async def test_invariant_52_an_incomplete_line_has_a_deadline(tmp_path):
     async with Bench(tmp_path, line_seconds=0.05) as bench:
         reader, writer = await bench.open()
         writer.write(b'{"op":')
@@ -217,7 +217,7 @@ async def test_rule_52_an_incomplete_line_has_a_deadline(tmp_path):
         writer.close()
 
 
-async def test_rule_52_idle_connections_are_limited_and_lock_nobody_out(tmp_path):
+async def test_invariant_52_idle_connections_are_limited_and_lock_nobody_out(tmp_path):
     async with Bench(tmp_path, line_seconds=3600) as bench:
         idle = [await bench.open() for _ in range(3 * MAX_CONNECTIONS)]
         assert (await bench.ask(op="status"))["ok"] is True
@@ -228,7 +228,7 @@ async def test_rule_52_idle_connections_are_limited_and_lock_nobody_out(tmp_path
 
 @each_loop
 @pytest.mark.parametrize("error", [ValueError("a bug"), OSError(5, "Input/output error")], ids=["bug", "disk"])
-async def test_rule_54_exceptions_of_the_driver_reach_the_loops_handler(error, tmp_path):
+async def test_invariant_54_exceptions_of_the_driver_reach_the_loops_handler(error, tmp_path):
     caught: list[object] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: caught.append(context.get("exception")))
     async with Bench(tmp_path) as bench:

@@ -95,7 +95,7 @@ def test_status_is_printed_as_one_json_line(tmp_path, capsys):
     assert json.loads(line)["role"] == "leader"
 
 
-def test_rule_55_health_exits_with_0_or_1(tmp_path, capsys):
+def test_invariant_55_health_exits_with_0_or_1(tmp_path, capsys):
     driver = Driver()
     assert ctl_in(tmp_path, driver, "health") == 0
     driver.healthy = False

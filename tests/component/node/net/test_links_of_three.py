@@ -1,4 +1,4 @@
-"""Directed graphs of links between three real nodes (rule 32), one cluster for all of them, links cut by its admin.
+"""Directed graphs of links between three real nodes (invariant 32), one cluster for all of them, links cut by its admin.
 
 With a connected majority (some node exchanges messages both ways with another) clients that reach it are served; without
 one, every node says so and nothing is decided. After healing all agree.
@@ -161,7 +161,7 @@ async def agree(trio: Trio) -> None:
 
 
 @pytest.mark.parametrize(("step", "expected"), [(9, (5, 3)), pytest.param(1, (37, 27), marks=pytest.mark.long)])
-def test_rule_32_directed_graphs_of_three_real_nodes(tmp_path, step, expected):
+def test_invariant_32_directed_graphs_of_three_real_nodes(tmp_path, step, expected):
     async def work():
         async with Trio(tmp_path) as trio:
             counts = await try_graphs(trio, step)

@@ -258,7 +258,7 @@ async def test_a_node_that_hung_up_before_delayed_data_arrives_does_not_end_the_
             link.fault("cut", 1, 0)  # so the link does not see that the node hangs up
             link.fault("delay", 0, 1, amount=50)
             link.relay.resume_streams()
-            link.close()
+            link.hang_up()
             writer.write(b"2\n")
             writer.write_eof()
             await eventually(lambda: bool(errors) or len(link.relay.streams) < 2)

@@ -304,16 +304,16 @@ class OneService:
         self.services = [service]
         self.marked = set[str]()
 
-    def deployed(self, project: ComposeProject, patience: float) -> list[SwarmService]:
+    def list_services(self, project: ComposeProject, timeout: float) -> list[SwarmService]:
         return self.services
 
-    def marks(self, project: ComposeProject, kind: str) -> set[str]:
+    def list_markers(self, project: ComposeProject, kind: str) -> set[str]:
         return set()
 
-    def mark(self, project: ComposeProject, name: str, *_: str) -> None:
+    def add_marker(self, project: ComposeProject, name: str, *_: str) -> None:
         self.marked.add(name)
 
-    def unmark(self, project: ComposeProject, names: list[str]) -> None:
+    def remove_markers(self, project: ComposeProject, names: list[str]) -> None:
         self.marked -= set(names)
 
     def remove(self, project: ComposeProject, name: str) -> None:

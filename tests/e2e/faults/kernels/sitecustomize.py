@@ -96,7 +96,7 @@ def musl() -> None:
 
 
 def full() -> None:
-    """A disk that is full as long as there is a file `DISK_FULL_ERRORS`."""
+    """A disk that is full as long as there is a file `FULL`."""
     is_full = os.environ["FULL"]
     change(os, "posix_fallocate", lambda original: lambda *to: fail(errno.ENOSPC) if os.path.exists(is_full) else original(*to))
 

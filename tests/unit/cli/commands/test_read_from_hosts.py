@@ -19,7 +19,7 @@ class Hosts:
         self.growth = growth
         self.requests = 0
 
-    def news(self, project, offset, wait):
+    def read_remote_output(self, project, offset, wait):
         self.requests += 1
         assert self.requests < 20, "it chases the writers"
         self.copies = [copy + self.growth for copy in self.copies]

@@ -33,7 +33,7 @@ def test_nodes_come_before_others_go():
 def test_a_leader_hands_over_to_a_node_that_can_lead_before_it_goes():
     now = members(0, 1, 2, 3, leader=3)
     assert asked(now, WANTED) == {"op": "lead", "node": 0}
-    assert asked(now, WANTED, unfit={0}) == {"op": "lead", "node": 1}
+    assert asked(now, WANTED, cannot_lead={0}) == {"op": "lead", "node": 1}
 
 
 def test_a_lost_journal_goes_before_its_successor_comes():
@@ -46,12 +46,12 @@ def test_an_invitation_that_is_no_longer_wanted_is_withdrawn():
     assert asked(members(0, 1, 2) | {"joining": 3}, WANTED, lost=[2]) == {"op": "members", "remove": 3}
 
 
-def test_rule_103_a_silent_member_goes_before_one_that_works():
+def test_invariant_103_a_silent_member_goes_before_one_that_works():
     assert asked(members(0, 1, 2, 3, 4), WANTED) == {"op": "members", "remove": 4}
     assert asked(members(0, 1, 2, 3, 4) | {"silent": [3]}, WANTED) == {"op": "members", "remove": 3}
 
 
-def test_rule_103_a_healthy_node_is_replaced_only_while_the_others_are_sound():
+def test_invariant_103_a_healthy_node_is_replaced_only_while_the_others_are_sound():
     def risk(*statuses):
         nodes = [NodeStatus(f"n{number}", number, "running", status, "not running") for number, status in enumerate(statuses)]
         return replacement_risk(nodes, 0)

@@ -55,23 +55,23 @@ class Seats:
     def __init__(self):
         self.deeds = []
 
-    def mark(self, project, name, kind):
+    def add_marker(self, project, name, kind):
         self.deeds.append(f"{kind} {name}")
 
-    def deployed(self, project, patience):
+    def list_services(self, project, timeout):
         return []
 
     def hosts(self):
         return [host(1, {"votesync.demo.cluster_sync_2": "0123", "votesync.demo.client_2": "4567"})]
 
-    def label(self, host, changes):
+    def label_host(self, host, changes):
         self.deeds.append(f"label {changes}")
 
-    def unmark(self, project, names):
+    def remove_markers(self, project, names):
         self.deeds.append(f"unmark {names}")
 
 
-def test_rule_76_a_seat_is_marked_as_left_before_its_journal_may_begin_anew(project):
+def test_invariant_76_a_seat_is_marked_as_left_before_its_journal_may_begin_anew(project):
     seats = Seats()
     notes = SwarmEngine(seats).discard_remote_data(project, ["cluster_sync_2"])
     assert seats.deeds == [
@@ -155,7 +155,7 @@ def test_a_manager_that_leads_has_its_address_from_the_managers():
 
 def test_the_journals_of_a_namesake_are_not_taken_over(tmp_path):
     project = generated(tmp_path, cluster="demo", nodes=3, copies=True, listen="0.0.0.0")
-    manager = SimpleNamespace(deployed=lambda *_: [], owners=lambda _: {"another"})  # nothing runs, but their journals are left
+    manager = SimpleNamespace(list_services=lambda *_: [], journal_owners=lambda _: {"another"})  # nothing runs, but their journals are left
     with pytest.raises(EnvironmentFault, match="from another directory"):
         SwarmEngine(manager).prepare(project)
 
@@ -246,4 +246,4 @@ def test_services_are_remembered_while_the_managers_have_no_majority(project):
 
     service = SwarmService.from_api(item(), [task("running")], host(1))
     for deployed in lambda *_: [service], leaderless:
-        assert Supervisors(SimpleNamespace(deployed=deployed)).list_services(project) == {"cluster_sync_1": service}
+        assert Supervisors(SimpleNamespace(list_services=deployed)).list_services(project) == {"cluster_sync_1": service}

@@ -11,7 +11,7 @@ import pytest
 from node_runtime.disk.shared_file import MARKER_DIR
 from node_runtime.protocol.votelog import encode
 from tests.support.cli import ROOT, votesync
-from tests.support.verify_builders import closed, file_of, good_rounds, write_histories, write_output
+from tests.support.verify_builders import closed_round, file_of, good_rounds, write_histories, write_output
 from tests.support.vote_builders import NODES, logs_of
 from votesync_cli.runs import store
 from votesync_cli.verify.check import Evidence, check
@@ -30,7 +30,7 @@ def test_exit_code_0_if_all_rules_hold(tmp_path):
 
 
 def test_exit_code_1_for_a_violation(tmp_path):
-    out = run(tmp_path, write_output(tmp_path, closed((0, "a", 9, "1"), (0, "a", 5, "2"))), code=1).stdout
+    out = run(tmp_path, write_output(tmp_path, closed_round((0, "a", 9, "1"), (0, "a", 5, "2"))), code=1).stdout
     assert "violates order" in out
     assert f"Broken promise: {PROMISES['order']}." in out
 
@@ -113,7 +113,7 @@ def test_a_copy_is_judged_by_what_it_says(tmp_path, change, difference):
 
 
 def test_a_copy_that_says_something_else_fails_all_the_same(tmp_path):
-    text = closed((0, "a", 9, "1"), (0, "a", 5, "2")).replace(b"\n", b"\r\n")
+    text = closed_round((0, "a", 9, "1"), (0, "a", 5, "2")).replace(b"\n", b"\r\n")
     out = run(tmp_path, write_output(tmp_path, text), code=1).stdout
     assert "violates order (" in out
 
@@ -126,7 +126,7 @@ def test_self_test(tmp_path):
 def test_memory_does_not_grow_with_the_file(tmp_path):
     peaks = []
     for count in (6_000, 60_000):
-        rounds = (closed((0, "a", 10**15 + n, str(n)), (1, "b", 10**15 + n, str(n))) for n in range(count))
+        rounds = (closed_round((0, "a", 10**15 + n, str(n)), (1, "b", 10**15 + n, str(n))) for n in range(count))
         path = write_output(tmp_path, b"".join(rounds))
         tracemalloc.start()
         assert check(path, Evidence()).exit_code == 0

@@ -20,7 +20,7 @@ def judged(directory: Path, *copies: bytes) -> Verdict:
     return report.verdicts[-1]
 
 
-def test_rule_71_copies_that_are_prefixes_of_each_other_pass(tmp_path):
+def test_invariant_71_copies_that_are_prefixes_of_each_other_pass(tmp_path):
     data = file_of(ROUNDS)
     verdict = judged(tmp_path, data, data[:40], b"", data)
     assert (verdict.rule, verdict.status) == ("copies", Status.PASS)
@@ -29,7 +29,7 @@ def test_rule_71_copies_that_are_prefixes_of_each_other_pass(tmp_path):
 
 
 @pytest.mark.parametrize("odd", [0, 2], ids=["the judged one", "another one"])
-def test_rule_71_the_first_byte_that_differs_is_named_and_its_node(tmp_path, odd):
+def test_invariant_71_the_first_byte_that_differs_is_named_and_its_node(tmp_path, odd):
     data = file_of(ROUNDS)
     copies = [data] * 3
     at = data.index(b"Container 1") + len(b"Container ")
@@ -41,7 +41,7 @@ def test_rule_71_the_first_byte_that_differs_is_named_and_its_node(tmp_path, odd
     assert (place.line, place.text, place.source) == (3, "Container 7 ", f"node {odd}")
 
 
-def test_rule_71_of_two_copies_nobody_knows_which_is_right(tmp_path):
+def test_invariant_71_of_two_copies_nobody_knows_which_is_right(tmp_path):
     data = file_of(ROUNDS)
     verdict = judged(tmp_path, data, b"X" + data[1:])
     assert verdict.counterexample.what == "the copies of node 0, node 1 differ at byte 0"

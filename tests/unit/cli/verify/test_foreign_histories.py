@@ -8,7 +8,16 @@ from typing import Any
 
 import pytest
 
-from tests.support.verify_builders import Row, closed, failed, file_of, number_history, passed, verdicts, write_output
+from tests.support.verify_builders import (
+    Row,
+    closed_round,
+    failed_rules,
+    file_of,
+    history_rules_passed,
+    number_history,
+    verdicts,
+    write_output,
+)
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.verdict import Status
@@ -43,8 +52,8 @@ def put(path: Path, *lines: dict[str, Any]) -> Path:
 def test_several_sessions_in_a_file(tmp_path):
     lines = [*both("till:1", range(1, 9)), *both("till:2", range(1, 9), 1, 60)]
     path = put(tmp_path / "shop.jsonl", begins("till:1"), begins("till:2"), *lines)
-    assert passed(verdicts(tmp_path, file_of(ROUNDS), [path]))
-    assert failed(verdicts(tmp_path, file_of(ROUNDS[:-1]), [path])) == {"no-loss"}
+    assert history_rules_passed(verdicts(tmp_path, file_of(ROUNDS), [path]))
+    assert failed_rules(verdicts(tmp_path, file_of(ROUNDS[:-1]), [path])) == {"no-loss"}
 
 
 @pytest.mark.parametrize("order", [1, -1])
@@ -56,7 +65,7 @@ def test_a_session_goes_on_in_a_second_file_whatever_its_name(tmp_path, order):
     second = put(tmp_path / names[1], begins("till:1", 6, ts=2.0), again, *lines[9:])
     rounds = [[row for row in rows if row[1] == "till:1"] for rows in ROUNDS]
     rounds[4] = [(2, *rounds[4][0][1:])]  # through the node of the second try
-    assert passed(verdicts(tmp_path, file_of(rounds), [first, second]))
+    assert history_rules_passed(verdicts(tmp_path, file_of(rounds), [first, second]))
     rules = verdicts(tmp_path, file_of(rounds[:4] + rounds[5:]), [first, second])
     assert "line 13 has it as number 5: an earlier message is missing" in rules["no-loss"].counterexample.what
 
@@ -64,22 +73,22 @@ def test_a_session_goes_on_in_a_second_file_whatever_its_name(tmp_path, order):
 def test_the_last_line_needs_no_newline(tmp_path):
     path = put(tmp_path / "h.jsonl", begins("a"), sent("a", 1, "x"), answer("a", 1))
     path.write_text(path.read_text().removesuffix("\n"))
-    assert passed(verdicts(tmp_path, closed((0, "a", 51, "x")), [path]))
-    assert failed(verdicts(tmp_path, closed((0, "b", 51, "x")), [path])) == {"no-loss"}
+    assert history_rules_passed(verdicts(tmp_path, closed_round((0, "a", 51, "x")), [path]))
+    assert failed_rules(verdicts(tmp_path, closed_round((0, "b", 51, "x")), [path])) == {"no-loss"}
 
 
 def test_a_client_that_was_killed_within_a_line_and_goes_on_behind_it(tmp_path):
     path = put(tmp_path / "h.jsonl", begins("a"), sent("a", 1, "x"), answer("a", 1))
     half = json.dumps(sent("a", 2, "{"))[:-20]
     path.write_text(path.read_text() + half + json.dumps(begins("a", 2, ts=2.0)) + "\n" + json.dumps(sent("a", 2, "y")))
-    data = closed((0, "a", 51, "x")) + closed((0, "a", 52, "y"))
-    assert passed(verdicts(tmp_path, data, [path]))
+    data = closed_round((0, "a", 51, "x")) + closed_round((0, "a", 52, "y"))
+    assert history_rules_passed(verdicts(tmp_path, data, [path]))
 
 
 def test_without_done_what_was_sent_last_may_be_missing(tmp_path):
     path = put(tmp_path / "h.jsonl", begins("a"), sent("a", 1, "x"), answer("a", 1))
-    rules = verdicts(tmp_path, closed((0, "a", 51, "x"), (0, "a", 52, "y")), [path])
-    assert not failed(rules)
+    rules = verdicts(tmp_path, closed_round((0, "a", 51, "x"), (0, "a", 52, "y")), [path])
+    assert not failed_rules(rules)
     assert rules["no-invention"].status is Status.NOT_CHECKED
 
 
@@ -87,7 +96,7 @@ def test_without_done_what_was_sent_last_may_be_missing(tmp_path):
 def test_a_client_resumes_behind_the_lost_end_of_its_history_and_sends_nothing(tmp_path, resumes_at, status):
     lines = [begins("a", exclusive=True), sent("a", 1, "x"), answer("a", 1), begins("a", resumes_at), answer("a", 3, "done")]
     path = put(tmp_path / "h.jsonl", *number_history(lines))
-    assert verdicts(tmp_path, closed((0, "a", 51, "x"), (0, "a", 52, "y")), [path])["no-invention"].status == status
+    assert verdicts(tmp_path, closed_round((0, "a", 51, "x"), (0, "a", 52, "y")), [path])["no-invention"].status == status
 
 
 @pytest.mark.parametrize(
@@ -99,7 +108,10 @@ def test_promise_5_a_message_acknowledged_before_another_was_sent_comes_first(tm
     heads = [begins(name, boot=boot) for name, boot in zip("ab", boots, strict=False)]
     a = put(tmp_path / "a.jsonl", *heads[:1], sent("a", 1, "x"), answer("a", 1))
     b = put(tmp_path / "b.jsonl", *heads[1:], sent("b", 1, "x", mono=sent_at), answer("b", 1, mono=300))
-    assert verdicts(tmp_path, closed((0, "b", 51, "x")) + closed((0, "a", 51, "x")), [a, b])["real-time"].status == status
+    assert (
+        verdicts(tmp_path, closed_round((0, "b", 51, "x")) + closed_round((0, "a", 51, "x")), [a, b])["real-time"].status
+        == status
+    )
 
 
 # --- the same number, another message ---
@@ -117,9 +129,9 @@ def taken_number(directory: Path, *, together: bool) -> list[Path]:
 @pytest.mark.parametrize("together", [True, False])
 @pytest.mark.parametrize(("held", "lost"), [("mine", "yours"), ("yours", "mine")])
 def test_promise_1_another_message_stands_under_an_acknowledged_number(tmp_path, held, lost, together):
-    data = closed((0, "a", 51, "x")) + closed((0, "a", 52, held))
+    data = closed_round((0, "a", 51, "x")) + closed_round((0, "a", 52, held))
     rules = verdicts(tmp_path, data, taken_number(tmp_path, together=together))
-    assert failed(rules) == {"no-loss"}
+    assert failed_rules(rules) == {"no-loss"}
     what = f'message 2 of session a, "{lost}", was acknowledged, but line 4 of the file has "{held}" in its place'
     assert rules["no-loss"].counterexample.what == what
     shown = rules["no-loss"].counterexample
@@ -131,8 +143,8 @@ def test_promise_1_another_message_stands_under_an_acknowledged_number(tmp_path,
 
 def test_a_message_that_nobody_sent_under_an_acknowledged_number_is_shown(tmp_path):
     path = put(tmp_path / "h.jsonl", *number_history([begins("a"), sent("a", 1, "x"), answer("a", 1), answer("a", 1, "done")]))
-    rules = verdicts(tmp_path, closed((0, "a", 53, "x")), [path])
-    assert failed(rules) == {"no-loss", "no-invention"}
+    rules = verdicts(tmp_path, closed_round((0, "a", 53, "x")), [path])
+    assert failed_rules(rules) == {"no-loss", "no-invention"}
     shown = '"x" with time 51, was acknowledged, but line 1 of the file has "x" with time 53 in its place'
     assert rules["no-loss"].counterexample.what == f"message 1 of session a, {shown}"
 
@@ -141,21 +153,21 @@ def test_a_message_that_nobody_sent_under_an_acknowledged_number_is_shown(tmp_pa
 def test_a_number_whose_message_was_refused_is_free_for_another(tmp_path, refused):
     lines = [begins("a"), sent("a", 1, "x\ty"), answer("a", 1, "fail", code=refused), sent("a", 1, "x y"), answer("a", 1)]
     path = put(tmp_path / "h.jsonl", *lines)
-    assert passed(verdicts(tmp_path, closed((0, "a", 51, "x y")), [path]))
-    rules = verdicts(tmp_path, closed((0, "a", 51, "x\ty")), [path])
-    assert "no-loss" in failed(rules)
+    assert history_rules_passed(verdicts(tmp_path, closed_round((0, "a", 51, "x y")), [path]))
+    rules = verdicts(tmp_path, closed_round((0, "a", 51, "x\ty")), [path])
+    assert "no-loss" in failed_rules(rules)
 
 
 def test_a_conflict_leaves_the_message_that_had_the_number(tmp_path):
     lines = [begins("a"), sent("a", 1, "x"), answer("a", 1), sent("a", 1, "y"), answer("a", 1, "fail", code="conflict")]
     path = put(tmp_path / "h.jsonl", *lines)
-    assert passed(verdicts(tmp_path, closed((0, "a", 51, "x")), [path]))
-    assert failed(verdicts(tmp_path, closed((0, "a", 51, "y")), [path])) == {"no-loss"}
+    assert history_rules_passed(verdicts(tmp_path, closed_round((0, "a", 51, "x")), [path]))
+    assert failed_rules(verdicts(tmp_path, closed_round((0, "a", 51, "y")), [path])) == {"no-loss"}
 
 
 def test_the_same_message_sent_again_through_another_node_is_one(tmp_path):
     path = put(tmp_path / "h.jsonl", begins("a"), sent("a", 1, "x"), sent("a", 1, "x", node=3), answer("a", 1))
-    assert passed(verdicts(tmp_path, closed((3, "a", 51, "x")), [path]))
+    assert history_rules_passed(verdicts(tmp_path, closed_round((3, "a", 51, "x")), [path]))
 
 
 def retried(directory):
@@ -168,23 +180,23 @@ def retried(directory):
 def test_a_history_without_line_numbers_may_lack_a_try(tmp_path, node, time):
     """An import that is run again sends the same texts with new times, and the file has those of the first run."""
     path = put(tmp_path / "h.jsonl", begins("a"), sent("a", 1, "x"), answer("a", 1))
-    rules = verdicts(tmp_path, closed((node, "a", time, "x")), [path])
-    assert (failed(rules), rules["no-invention"].status) == (set(), Status.NOT_CHECKED)
+    rules = verdicts(tmp_path, closed_round((node, "a", time, "x")), [path])
+    assert (failed_rules(rules), rules["no-invention"].status) == (set(), Status.NOT_CHECKED)
 
 
 @pytest.mark.parametrize(
     ("node", "time", "broken"),
     [(0, 51, set()), (3, 77, set()), (2, 77, {"no-invention"}), (0, 60, {"no-loss", "no-invention"})],
 )
-def test_rule_58_the_file_may_have_any_try_of_a_message(tmp_path, node, time, broken):
-    assert failed(verdicts(tmp_path, closed((node, "a", time, "x")), [retried(tmp_path)])) == broken
+def test_invariant_58_the_file_may_have_any_try_of_a_message(tmp_path, node, time, broken):
+    assert failed_rules(verdicts(tmp_path, closed_round((node, "a", time, "x")), [retried(tmp_path)])) == broken
 
 
 @pytest.mark.parametrize(("sent_at", "broken"), [(140, set()), (160, {"real-time"})])
 def test_promise_5_holds_for_a_message_that_was_sent_again_with_a_new_time(tmp_path, sent_at, broken):
     other = put(tmp_path / "b.jsonl", begins("b"), sent("b", 1, "x", mono=sent_at), answer("b", 1, mono=300))
-    data = closed((0, "b", 51, "x")) + closed((3, "a", 77, "x"))
-    assert failed(verdicts(tmp_path, data, [retried(tmp_path), other])) == broken
+    data = closed_round((0, "b", 51, "x")) + closed_round((3, "a", 77, "x"))
+    assert failed_rules(verdicts(tmp_path, data, [retried(tmp_path), other])) == broken
 
 
 # --- while the cluster runs ---
@@ -193,7 +205,7 @@ def test_promise_5_holds_for_a_message_that_was_sent_again_with_a_new_time(tmp_p
 def test_what_was_acknowledged_after_the_file_was_measured_need_not_stand_in_it(tmp_path):
     """By the place in the history, for its clock may be anybody's."""
     lines = [begins("a", boot="mine"), sent("a", 1, "x"), answer("a", 1), sent("a", 2, "y"), answer("a", 2)]
-    path, output = put(tmp_path / "h.jsonl", *lines), write_output(tmp_path, closed((0, "a", 51, "x")))
+    path, output = put(tmp_path / "h.jsonl", *lines), write_output(tmp_path, closed_round((0, "a", 51, "x")))
     sizes = [0, *(len(json.dumps(line)) + 1 for line in lines)]
     reports = [check(output, Evidence(read_histories([path], {path: sum(sizes[:end])}))) for end in range(1, 7)]
     assert [bool(report.failed) for report in reports] == [False] * 5 + [True]

@@ -6,13 +6,13 @@ from tests.support.verify_builders import (
     HISTORY_RULES,
     Row,
     blocks,
-    closed,
-    failed,
+    closed_round,
+    failed_rules,
     file_of,
     good_rounds,
     history_lines,
+    history_rules_passed,
     number_history,
-    passed,
     report,
     verdicts,
     write_histories,
@@ -27,7 +27,7 @@ BLOCK = blocks((1, "1", 1029, "20"))
 
 @pytest.mark.parametrize("rounds", [ROUNDS, [[(0, "a", 5 + n, f'täxt "{n}" \\ {n}')] for n in range(300)]])
 def test_a_good_run_passes(tmp_path, rounds):
-    assert passed(verdicts(tmp_path, file_of(rounds), write_histories(tmp_path, rounds)))
+    assert history_rules_passed(verdicts(tmp_path, file_of(rounds), write_histories(tmp_path, rounds)))
 
 
 def test_without_histories_the_rules_name_the_missing_evidence(tmp_path):
@@ -38,11 +38,11 @@ def test_without_histories_the_rules_name_the_missing_evidence(tmp_path):
 
 def test_numbers_of_a_program_without_a_history_are_ignored(tmp_path):
     """Any program may send to a node, and what it sends may be temperatures."""
-    strange = closed((1, "probe", 900_000, "17"), (1, "probe", 900_001, "19"), (1, "probe", 900_002, "17"))
+    strange = closed_round((1, "probe", 900_000, "17"), (1, "probe", 900_001, "19"), (1, "probe", 900_002, "17"))
     data = file_of(ROUNDS) + strange
     rules = verdicts(tmp_path, data, write_histories(tmp_path, ROUNDS))
     assert (rules["session-order"].status, str(rules["session-order"].coverage)) == (Status.NOT_CHECKED, "3 of 4 sessions")
-    assert not failed(verdicts(tmp_path, data))
+    assert not failed_rules(verdicts(tmp_path, data))
 
 
 @pytest.mark.parametrize("texts", [["17", "19", "17"], ["paid", "sent", "done"]])
@@ -84,7 +84,7 @@ def with_block(new: bytes) -> bytes:
 )
 def test_each_damage_is_caught(tmp_path, damaged, rules):
     by_rule = verdicts(tmp_path, with_block(damaged), write_histories(tmp_path, ROUNDS))
-    assert failed(by_rule) == rules
+    assert failed_rules(by_rule) == rules
     for rule in rules:
         shown = by_rule[rule].counterexample
         assert shown.places
@@ -105,13 +105,13 @@ def test_a_distant_duplicate_shows_both_lines(tmp_path, position):
 def test_two_messages_with_the_same_time_and_text_are_not_duplicates(tmp_path):
     rounds: list[list[Row]] = [[(0, "a", 5, "same"), (0, "a", 5, "same")]] * 3
     path = write_histories(tmp_path, rounds)
-    assert not failed(verdicts(tmp_path, file_of(rounds), path))
-    continued = verdicts(tmp_path, file_of(rounds) + closed((0, "a", 5, "same")), path)
-    assert (failed(continued), str(continued["no-duplicate"].coverage)) == (set(), "6 of 7 messages")
-    assert failed(verdicts(tmp_path, file_of(rounds[:2]), path)) == {"no-loss"}
+    assert not failed_rules(verdicts(tmp_path, file_of(rounds), path))
+    continued = verdicts(tmp_path, file_of(rounds) + closed_round((0, "a", 5, "same")), path)
+    assert (failed_rules(continued), str(continued["no-duplicate"].coverage)) == (set(), "6 of 7 messages")
+    assert failed_rules(verdicts(tmp_path, file_of(rounds[:2]), path)) == {"no-loss"}
 
 
-def test_rule_37_a_message_with_an_unknown_outcome_may_be_in_the_file(tmp_path):
+def test_invariant_37_a_message_with_an_unknown_outcome_may_be_in_the_file(tmp_path):
     lines = history_lines(ROUNDS, "1")
     last = [line for line in lines if line["event"] == "ok"][-1]
     lines.remove(last)
@@ -119,25 +119,25 @@ def test_rule_37_a_message_with_an_unknown_outcome_may_be_in_the_file(tmp_path):
     path = write_history(tmp_path / "h.jsonl", lines)
     others = write_histories(tmp_path, [[row for row in rows if row[1] != "1"] for rows in ROUNDS])
     data = file_of(ROUNDS)
-    assert not failed(verdicts(tmp_path, data, [path, *others]))
-    assert not failed(verdicts(tmp_path, data.replace(blocks(ROUNDS[-1][1]), b""), [path, *others]))
+    assert not failed_rules(verdicts(tmp_path, data, [path, *others]))
+    assert not failed_rules(verdicts(tmp_path, data.replace(blocks(ROUNDS[-1][1]), b""), [path, *others]))
 
 
-def test_rule_37_a_permanently_rejected_message_must_not_be_in_the_file(tmp_path):
+def test_invariant_37_a_permanently_rejected_message_must_not_be_in_the_file(tmp_path):
     lines = history_lines(ROUNDS, "1")
     last = [line for line in lines if line["event"] == "ok"][-1]
     lines[lines.index(last)] = {"event": "fail", "session": "1", "seq": last["seq"], "code": "bad_text", "mono": 10**9}
     rules = verdicts(tmp_path, file_of(ROUNDS), [write_history(tmp_path / "h.jsonl", lines)])
-    assert failed(rules) == {"no-invention"}
+    assert failed_rules(rules) == {"no-invention"}
 
 
 def test_a_message_resent_through_another_node_is_not_an_invention(tmp_path):
     data = with_block(blocks((2, "1", 1029, "20")))
     lines = history_lines(ROUNDS, "1")
     lines.insert(-1, {"event": "resend", "session": "1", "from": 19, "to": 20, "node": 2, "mono": 5})
-    assert not failed(verdicts(tmp_path, data, [write_history(tmp_path / "h.jsonl", lines)]))
+    assert not failed_rules(verdicts(tmp_path, data, [write_history(tmp_path / "h.jsonl", lines)]))
     lines[-2]["to"] = 19
-    assert failed(verdicts(tmp_path, data, [write_history(tmp_path / "h.jsonl", lines)])) == {"no-invention"}
+    assert failed_rules(verdicts(tmp_path, data, [write_history(tmp_path / "h.jsonl", lines)])) == {"no-invention"}
 
 
 def test_sessions_without_a_history_are_reported_but_not_checked(tmp_path):
@@ -159,17 +159,17 @@ def test_an_extra_block_of_a_session_is_invented_only_if_nobody_else_uses_its_na
     path = write_history(tmp_path / "h.jsonl", [lines[0] | {"exclusive": exclusive}, *lines[1:]])
     rules = verdicts(tmp_path, file_of([*own[:position], [(1, "1", 5, "21")], *own[position:]]), [path])
     if exclusive:
-        assert failed(rules) == {"no-invention"}
+        assert failed_rules(rules) == {"no-invention"}
         assert rules["no-invention"].counterexample.places[0].line == 3 * position + 1
     else:
-        assert (failed(rules), str(rules["no-invention"].coverage)) == (set(), "40 of 41 messages")
+        assert (failed_rules(rules), str(rules["no-invention"].coverage)) == (set(), "40 of 41 messages")
 
 
 def test_a_missing_resend_line_is_noticed_by_the_line_numbers(tmp_path):
     lines = history_lines(ROUNDS, "1")
     lines.insert(40, {"event": "resend", "session": "1", "from": 20, "to": 20, "node": 2, "mono": 1910})
     thinned = [line for line in number_history(lines) if line["event"] != "resend"]
-    assert not failed(
+    assert not failed_rules(
         verdicts(tmp_path, with_block(blocks((2, "1", 1029, "20"))), [write_history(tmp_path / "h.jsonl", thinned)])
     )
 
@@ -179,8 +179,8 @@ def test_a_history_that_its_client_has_trimmed_covers_the_rest(tmp_path):
     lines = number_history(history_lines(own, "1"))
     path = write_history(tmp_path / "h.jsonl", [lines[0] | {"from": 31, "batch_from": 1}, *lines[61:]])
     assert str(verdicts(tmp_path, file_of(own), [path])["real-time"].coverage) == "10 of 40 messages"
-    assert failed(verdicts(tmp_path, file_of(own[:35] + own[36:]), [path])) == {"no-loss"}
-    assert failed(verdicts(tmp_path, file_of(own[1:]), [path])) == {"no-loss"}
+    assert failed_rules(verdicts(tmp_path, file_of(own[:35] + own[36:]), [path])) == {"no-loss"}
+    assert failed_rules(verdicts(tmp_path, file_of(own[1:]), [path])) == {"no-loss"}
 
 
 def test_parts_of_a_history_count_once_in_any_order(tmp_path):
@@ -188,21 +188,21 @@ def test_parts_of_a_history_count_once_in_any_order(tmp_path):
     lines = number_history(history_lines(own, "1"))
     path = write_history(tmp_path / "h.jsonl", [*lines[50:], *lines[:9], *lines])
     rules = verdicts(tmp_path, file_of(own), [path])
-    assert passed(rules)
+    assert history_rules_passed(rules)
     assert rules["no-loss"].detail == "40 acknowledged messages from 1 session"
 
 
 def test_newer_blocks_of_a_running_client_are_not_checked(tmp_path):
     path = write_history(tmp_path / "h.jsonl", history_lines(ROUNDS[:20], "1")[:-1])
     rules = verdicts(tmp_path, file_of([[row for row in rows if row[1] == "1"] for rows in ROUNDS]), [path])
-    assert not failed(rules)
+    assert not failed_rules(rules)
     assert rules["no-invention"].status is Status.NOT_CHECKED
 
 
 def test_promise_5_shows_both_blocks(tmp_path):
-    data = closed(*ROUNDS[1]) + closed(*ROUNDS[0]) + file_of(ROUNDS[2:])
+    data = closed_round(*ROUNDS[1]) + closed_round(*ROUNDS[0]) + file_of(ROUNDS[2:])
     rules = verdicts(tmp_path, data, write_histories(tmp_path, ROUNDS))
-    assert {"session-order", "real-time"} <= failed(rules)
+    assert {"session-order", "real-time"} <= failed_rules(rules)
     shown = rules["real-time"].counterexample
     assert [place.line for place in shown.places] == [1, 8]
 
@@ -240,7 +240,9 @@ def test_a_killed_client_continues_the_same_history(tmp_path):
     again = {"event": "begin", "session": "1", "from": 1, "to": 40, "boot": "b", "mono": 1, "ts": 3.0}
     resend = {"event": "resend", "session": "1", "from": 19, "to": 20, "node": 1, "mono": 7}
     path = write_history(tmp_path / "h.jsonl", [*lines[:middle], again, resend, *lines[middle:]])
-    assert passed(verdicts(tmp_path, file_of([[row for row in rows if row[1] == "1"] for rows in ROUNDS]), [path]))
+    assert history_rules_passed(
+        verdicts(tmp_path, file_of([[row for row in rows if row[1] == "1"] for rows in ROUNDS]), [path])
+    )
 
 
 def test_numbers_used_by_another_program_are_not_checked(tmp_path):
@@ -252,7 +254,7 @@ def test_numbers_used_by_another_program_are_not_checked(tmp_path):
     first = [line for line in lines if 0 < line.get("seq", 0) <= 3]
     path = write_history(tmp_path / "h.jsonl", [lines[0], *first, lines[-1], again, *second, lines[-1]])
     rules = verdicts(tmp_path, file_of(rounds), [path])
-    assert not failed(rules)
+    assert not failed_rules(rules)
     assert str(rules["no-invention"].coverage) == "6 of 8 messages"
 
 

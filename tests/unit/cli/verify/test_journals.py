@@ -11,8 +11,8 @@ from node_runtime.disk.journal import Journal
 from node_runtime.disk.storage import OsStorage
 from node_runtime.protocol.messages import GENESIS, Member, Message, Policy, Round
 from node_runtime.protocol.round_codec import encode_member_round, encode_round
-from tests.support.verify_builders import blocks, closed, file_of, good_rounds, report, verdicts, write_output
-from tests.support.vote_builders import book_of, logs_of
+from tests.support.verify_builders import blocks, closed_round, file_of, good_rounds, report, verdicts, write_output
+from tests.support.vote_builders import load_logs, logs_of
 from votesync_cli.result import CommandResult
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.rules_journal import find_journal_dirs
@@ -85,7 +85,7 @@ def test_a_file_that_lacks_decided_rounds_passes_only_while_the_nodes_run(tmp_pa
 
 def test_a_last_round_that_was_decided_and_written_must_be_in_the_file(tmp_path):
     five(tmp_path, decided=9)
-    evidence = {"journals": find_journal_dirs(tmp_path), "votes": book_of(logs_of(ROUNDS)), "is_original": True}
+    evidence = {"journals": find_journal_dirs(tmp_path), "votes": load_logs(logs_of(ROUNDS)), "is_original": True}
     assert "were decided and written" in verdicts(tmp_path, file_of(ROUNDS[:-1]), **evidence)["agreement"].counterexample.what
 
 
@@ -121,7 +121,7 @@ def test_the_self_test_of_a_growing_file_does_without_the_journals_that_are_ahea
     assert isinstance(self_test(path, evidence), Report)
 
 
-def test_rule_23_the_hint_may_be_behind_what_was_decided(tmp_path):
+def test_invariant_23_the_hint_may_be_behind_what_was_decided(tmp_path):
     five(tmp_path, decided=2)
     assert judged(tmp_path, file_of(ROUNDS)).status is Status.PASS
     assert judged(tmp_path, file_of(ROUNDS).replace(b"time: 1018", b"time: 1017")).status is Status.FAIL, "and is checked"
@@ -142,7 +142,7 @@ def test_a_changed_byte_is_shown_with_its_line(tmp_path):
 
 def test_bytes_that_are_in_no_journal_are_detected(tmp_path):
     five(tmp_path)
-    verdict = judged(tmp_path, file_of(ROUNDS) + closed((0, "0", 5, "11")))
+    verdict = judged(tmp_path, file_of(ROUNDS) + closed_round((0, "0", 5, "11")))
     assert verdict.status is Status.FAIL
     assert verdict.counterexample.places[0].line == 7 * 10 + 1
 
@@ -216,7 +216,7 @@ def test_damaged_journals_are_named_and_the_file_is_not_blamed(tmp_path, nodes, 
     result = report(tmp_path, file_of(ROUNDS), journals=find_journal_dirs(tmp_path))
     assert result.summary.text.startswith(f"Damage in the {named} violates agreement; nothing is wrong with the file itself")
     shown = result.failed[0].counterexample
-    assert shown.description.endswith("00000001.log is unreadable from byte 64 on")
+    assert shown.what.endswith("00000001.log is unreadable from byte 64 on")
     assert "`votesync replace 1`" in shown.hint
 
 

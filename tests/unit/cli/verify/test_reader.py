@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node_runtime.protocol.blocks import SEPARATOR
-from tests.support.verify_builders import blocks, closed, file_of, good_rounds
+from tests.support.verify_builders import blocks, closed_round, file_of, good_rounds
 from votesync_cli.verify import reader
 from votesync_cli.verify.reader import BlockBatch, FileEnd, Malformed, read_blocks
 
@@ -82,7 +82,7 @@ def test_chunk_boundaries_do_not_affect_the_result(size):
         def read(self, wanted=-1):
             return super().read(size)
 
-    data = file_of(good_rounds(20)) + b"garbage\n" + closed((1, "é", 5, "x y")) + closed((1, "c", 5, "é"))
+    data = file_of(good_rounds(20)) + b"garbage\n" + closed_round((1, "é", 5, "x y")) + closed_round((1, "c", 5, "é"))
     slow = [piece for piece in read_blocks(Drip(data)) if isinstance(piece, BlockBatch)]
     assert [(run.line_of(i), run.body_of(i)) for run in slow for i in range(len(run))] == [row[::2] for row in by_lines(data)]
     assert [end for run in slow for end in run.round_ends()] == ends_by_lines(data)
@@ -92,11 +92,11 @@ def test_chunk_boundaries_do_not_affect_the_result(size):
     ("data", "line", "what"),
     [
         (b"\x00\xff\xfe\n", 1, "not a block"),
-        (closed((1, "a", 5, "1")) + b"\n", 4, "not a block"),
+        (closed_round((1, "a", 5, "1")) + b"\n", 4, "not a block"),
         (b"Container 1 \nContainer 2 \nMensagem: client 2 time: 5 - message: 3\n", 1, "without its `Mensagem`"),
         (b"Mensagem: client 2 time: 5 - message: 3\n", 1, "without its `Container`"),
         (SEPARATOR, 1, "without a block"),
-        (closed((1, "a", 5, "1")) + SEPARATOR, 4, "without a block"),
+        (closed_round((1, "a", 5, "1")) + SEPARATOR, 4, "without a block"),
         (blocks((1, "a", 5, "1")) + b"#" * 55 + b"\n", 3, "has 56 #"),
         (blocks((1, "a", 5, "1")).replace(b"1 \n", b"1\n") + SEPARATOR, 1, "trailing space"),
         (blocks((1, "a", 5, "1")).replace(b"Container 1", b"Container 64") + SEPARATOR, 1, "between 0 and 63"),
@@ -130,9 +130,9 @@ def test_bodies(body, columns):
     assert (runs[0].sessions[0], runs[0].times[0], runs[0].texts[0]) == columns
 
 
-@pytest.mark.parametrize("cut", range(1, len(closed((1, "a", 5, "1")))))
+@pytest.mark.parametrize("cut", range(1, len(closed_round((1, "a", 5, "1")))))
 def test_a_truncated_file_is_well_formed_but_incomplete(cut):
-    data = closed((1, "a", 5, "1"))
+    data = closed_round((1, "a", 5, "1"))
     _, faults, end = pieces(data[:-cut])
     assert not faults
     assert end.torn is not None or end.open_round_line == 1
@@ -143,7 +143,7 @@ def test_a_line_of_64_mib_is_skipped_without_buffering_it():
         """Good blocks, a line without end, good blocks."""
 
         def __init__(self):
-            self.parts = [closed((1, "a", 5, "1"))] + [b"x" * 65536] * 1024 + [b"\n" + closed((1, "a", 6, "2"))]
+            self.parts = [closed_round((1, "a", 5, "1"))] + [b"x" * 65536] * 1024 + [b"\n" + closed_round((1, "a", 6, "2"))]
 
         def read(self, size=-1):
             return self.parts.pop(0) if self.parts else b""

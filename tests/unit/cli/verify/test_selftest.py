@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from tests.support.verify_builders import closed, file_of, good_rounds, write_histories, write_output
-from tests.support.vote_builders import NODES, book_of, logs_of
+from tests.support.verify_builders import closed_round, file_of, good_rounds, write_histories, write_output
+from tests.support.vote_builders import NODES, load_logs, logs_of
 from votesync_cli.result import CommandResult
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.history import read_histories
@@ -23,7 +23,7 @@ def tried(directory: Path, data: bytes, evidence: Evidence) -> CommandResult:
 
 
 def test_with_all_evidence_every_damage_is_caught(tmp_path):
-    evidence = Evidence(read_histories(write_histories(tmp_path, ROUNDS)), votes=book_of(logs_of(ROUNDS)))
+    evidence = Evidence(read_histories(write_histories(tmp_path, ROUNDS)), votes=load_logs(logs_of(ROUNDS)))
     result = tried(tmp_path, file_of(ROUNDS), evidence)
     assert [trial["damage"] for trial in result.rows] == [damage.name for damage in (*DAMAGES, *HISTORY_DAMAGES)]
     assert not [trial for trial in result.rows if not trial["caught"] or trial["missed"]]
@@ -46,12 +46,12 @@ def test_a_file_with_violations_gets_a_normal_report(tmp_path):
 
 
 def test_a_file_without_a_pair_of_blocks_is_inconclusive(tmp_path):
-    assert tried(tmp_path, closed((0, "a", 5, "1")), Evidence()).exit_code == 3
+    assert tried(tmp_path, closed_round((0, "a", 5, "1")), Evidence()).exit_code == 3
 
 
 def test_rounds_of_one_block_are_enough(tmp_path):
     rounds = [[row] for rows in ROUNDS for row in rows]
-    evidence = Evidence(read_histories(write_histories(tmp_path, rounds)), votes=book_of(logs_of(rounds)))
+    evidence = Evidence(read_histories(write_histories(tmp_path, rounds)), votes=load_logs(logs_of(rounds)))
     result = tried(tmp_path, file_of(rounds), evidence)
     assert len(result.rows) == len(DAMAGES) + len(HISTORY_DAMAGES) - 4, "four of them need two blocks in a round"
     assert not [trial for trial in result.rows if not trial["caught"] or trial["missed"]]

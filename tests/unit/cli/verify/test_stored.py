@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 import pytest
 
 from tests.support.cli import votesync
-from tests.support.verify_builders import closed, file_of, good_rounds, write_histories, write_output
+from tests.support.verify_builders import closed_round, file_of, good_rounds, write_histories, write_output
 from votesync_cli.runs import store
 from votesync_cli.verify.summary import summarize
 
@@ -36,7 +36,7 @@ def test_garbage_after_the_recorded_bytes_fails(run):
 
 
 def test_a_round_after_the_recorded_bytes_is_reported_as_not_checked(run):
-    forged = closed((0, "0", 1, "forged"))
+    forged = closed_round((0, "0", 1, "forged"))
     write_output(run, FILE + forged)
     assert f"the evidence does not cover the {len(forged)} bytes after them." in verify(run, code=0)
     assert json.loads(verify(run, "--json", code=0).splitlines()[-1])["unchecked_bytes"] == len(forged)

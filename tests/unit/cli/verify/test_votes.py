@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.votelog import Event, encode
 from tests.support.verify_builders import Row, file_of, good_rounds, verdicts
-from tests.support.vote_builders import NODES, Logs, book_of, drop, events, logs_of, number_lines, start
+from tests.support.vote_builders import NODES, Logs, drop_events, events, load_logs, logs_of, number_lines, start
 from votesync_cli.verify.rules_writers import check_writers
 from votesync_cli.verify.verdict import Status, Verdict
 from votesync_cli.verify.vote_evidence import load_votes
@@ -20,7 +20,7 @@ MIDDLE = 6
 
 
 def judged(tmp_path: Path, logs: Logs, data: bytes | None = None) -> dict[str, Verdict]:
-    return verdicts(tmp_path, file_of(ROUNDS) if data is None else data, votes=book_of(logs))
+    return verdicts(tmp_path, file_of(ROUNDS) if data is None else data, votes=load_logs(logs))
 
 
 def test_a_run_without_faults_passes(tmp_path):
@@ -39,12 +39,12 @@ def test_logs_with_a_compose_prefix_are_read():
 
 
 def _without_votes(logs: Logs, index: int, nodes: tuple[int, ...]) -> None:
-    drop(logs, *[event for event in events(logs, "vote", index) if event["node"] in nodes])
+    drop_events(logs, *[event for event in events(logs, "vote", index) if event["node"] in nodes])
     for event in events(logs, "decided", index):
         event["votes"] = {node: us for node, us in event["votes"].items() if int(node) not in nodes}
 
 
-def test_rule_18_two_of_five_votes_are_no_majority(tmp_path):
+def test_invariant_18_two_of_five_votes_are_no_majority(tmp_path):
     logs = logs_of(ROUNDS)
     _without_votes(logs, MIDDLE, (2, 3, 4))
     verdict = judged(tmp_path, logs)["majority"]
@@ -68,7 +68,7 @@ def _listed(logs: Logs, *lists: tuple[int, ...], term: int = 1) -> None:
         logs[0].append(start(0) | {"event": "members", "term": term, "round": index, "voters": voters, "learners": []})
 
 
-def test_rule_18_after_nodes_were_removed_fewer_votes_are_enough(tmp_path):
+def test_invariant_18_after_nodes_were_removed_fewer_votes_are_enough(tmp_path):
     logs = logs_of(ROUNDS)
     _listed(logs, (0, 1, 2, 3), (0, 1, 2))
     _without_votes(logs, MIDDLE + 2, (2, 3, 4))
@@ -79,7 +79,7 @@ def test_rule_18_after_nodes_were_removed_fewer_votes_are_enough(tmp_path):
     assert judged(tmp_path, logs)["majority"].status is Status.FAIL
 
 
-def test_rule_18_after_nodes_were_added_more_votes_are_needed(tmp_path):
+def test_invariant_18_after_nodes_were_added_more_votes_are_needed(tmp_path):
     logs = logs_of(ROUNDS)
     for log in logs.values():
         log[0]["nodes"] = 3
@@ -91,15 +91,15 @@ def test_rule_18_after_nodes_were_added_more_votes_are_needed(tmp_path):
 
 def test_the_leaders_count_proves_votes_whose_log_lines_are_lost(tmp_path):
     logs = logs_of(ROUNDS)
-    drop(logs, *events(logs, "vote", MIDDLE))
+    drop_events(logs, *events(logs, "vote", MIDDLE))
     assert judged(tmp_path, logs)["majority"].status is Status.PASS
 
 
-def test_rule_70_dropped_log_lines_do_not_count_as_missing_votes(tmp_path):
+def test_invariant_70_dropped_log_lines_do_not_count_as_missing_votes(tmp_path):
     logs = logs_of(ROUNDS)
-    drop(logs, *events(logs, "decided", MIDDLE))
+    drop_events(logs, *events(logs, "decided", MIDDLE))
     for node in (2, 3, 4):
-        drop(logs, *[event for event in logs[node] if event.get("round") == MIDDLE])
+        drop_events(logs, *[event for event in logs[node] if event.get("round") == MIDDLE])
         at = next(at for at, event in enumerate(logs[node]) if event.get("round") == MIDDLE + 1)
         logs[node].insert(at, {**start(node), "event": "dropped", "term": 1, "count": 1, "last": MIDDLE})
     verdict = judged(tmp_path, logs)["majority"]
@@ -143,7 +143,7 @@ def test_rounds_that_are_missing_from_all_logs_are_not_checked(tmp_path, numbere
 @pytest.mark.parametrize("kind", ["grant", "written"])
 def test_a_gap_in_the_line_numbers_explains_a_missing_line(tmp_path, kind):
     logs = number_lines(logs_of(ROUNDS))
-    drop(logs, *events(logs, kind, MIDDLE))
+    drop_events(logs, *events(logs, kind, MIDDLE))
     verdict = judged(tmp_path, logs)["one-writer"]
     assert (verdict.status, str(verdict.coverage)) == (Status.NOT_CHECKED, "11 of 12 rounds")
 
@@ -160,14 +160,14 @@ def test_votes_for_another_digest_do_not_count(tmp_path):
     logs = logs_of(ROUNDS)
     for event in events(logs, "vote", MIDDLE):
         event["digest"] = "0" * 16
-    drop(logs, *events(logs, "decided", MIDDLE))
+    drop_events(logs, *events(logs, "decided", MIDDLE))
     assert str(judged(tmp_path, logs)["majority"].coverage) == "11 of 12 rounds"
 
 
 def _proposed_twice() -> Logs:
     """The last round, which is decided without a line, follows a ballot of the same size that only its leader voted for."""
     logs, last = logs_of(ROUNDS, term=2), len(ROUNDS)
-    drop(logs, *events(logs, "decided", last))
+    drop_events(logs, *events(logs, "decided", last))
     for node in range(NODES):
         logs[node] = [event for event in logs[node] if event["event"] in ("start", "ballot", "vote", "decided")]
     stale = events(logs, "ballot", last)[0] | {"term": 1, "digest": "f" * 16, "round": last - 1}
@@ -187,13 +187,13 @@ def test_of_two_ballots_for_one_place_the_one_with_the_votes_counts(tmp_path, or
 
 def test_a_stale_ballot_is_not_taken_for_one_that_a_killed_leader_did_not_log(tmp_path):
     logs = _proposed_twice()
-    drop(logs, *events(logs, "ballot", len(ROUNDS)))
+    drop_events(logs, *events(logs, "ballot", len(ROUNDS)))
     assert judged(tmp_path, logs)["majority"].status is Status.NOT_CHECKED
 
 
 def test_a_vote_for_a_later_round_includes_the_earlier_ones(tmp_path):
     logs = logs_of(ROUNDS)
-    drop(logs, *events(logs, "vote", MIDDLE), *events(logs, "decided", MIDDLE))
+    drop_events(logs, *events(logs, "vote", MIDDLE), *events(logs, "decided", MIDDLE))
     for event in events(logs, "vote", MIDDLE + 1):
         event["first"] = MIDDLE
     assert judged(tmp_path, logs)["majority"].status is Status.PASS
@@ -201,7 +201,7 @@ def test_a_vote_for_a_later_round_includes_the_earlier_ones(tmp_path):
 
 def test_log_lines_lost_by_a_killed_node_do_not_count_as_missing_votes(tmp_path):
     logs = logs_of(ROUNDS, voters=(1, 2))
-    drop(logs, *events(logs, "decided", MIDDLE))
+    drop_events(logs, *events(logs, "decided", MIDDLE))
     at = next(place for place, event in enumerate(logs[1]) if event.get("round") == MIDDLE)
     logs[1][at : at + 2] = [start(1, MIDDLE)]
     assert judged(tmp_path, logs)["majority"].status is Status.NOT_CHECKED
@@ -213,7 +213,7 @@ def test_the_votes_of_the_others_prove_the_rounds_whose_ballot_a_killed_leader_d
     at = logs[0].index(events(logs, "ballot", first)[0])
     logs[0][at:] = [start(0, MIDDLE)]
     for index in range(first, MIDDLE):
-        drop(logs, *events(logs, "vote", index))
+        drop_events(logs, *events(logs, "vote", index))
     for event in events(logs, "vote", MIDDLE):
         event["first"] = first
     for event in logs_of(ROUNDS, leader=1, term=2)[1]:
@@ -221,7 +221,7 @@ def test_the_votes_of_the_others_prove_the_rounds_whose_ballot_a_killed_leader_d
             logs[1].append(event)
     logs[1] = [event for event in logs[1] if event["term"] == 2 or event.get("round", 0) <= MIDDLE]
     assert judged(tmp_path, logs)["majority"].status is Status.PASS
-    drop(logs, *[event for event in events(logs, "vote", MIDDLE) if event["node"] in (1, 2)])
+    drop_events(logs, *[event for event in events(logs, "vote", MIDDLE) if event["node"] in (1, 2)])
     assert judged(tmp_path, logs)["majority"].coverage.checked == len(ROUNDS) - (MIDDLE - first + 1)
 
 
@@ -283,7 +283,7 @@ def _put_before(logs: Logs, kind: str, node: int, event: Event) -> None:
 
 def _other_writer(logs: Logs) -> None:
     _put_before(logs, "turn", 2, _line(logs, "turn", 3))
-    drop(logs, _line(logs, "turn", 3))
+    drop_events(logs, _line(logs, "turn", 3))
 
 
 def _shift_turn(logs: Logs, node: int, start: int = 0, end: int = 0) -> None:
@@ -299,10 +299,10 @@ def _shift_turn(logs: Logs, node: int, start: int = 0, end: int = 0) -> None:
         (lambda logs: _shift_turn(logs, 3, start=1), "instead of byte"),
         (lambda logs: _shift_turn(logs, 3, end=-1), "but ends at byte"),
         (lambda logs: _shift_turn(logs, 4, end=1), "but ends at byte"),  # beyond the round
-        (lambda logs: drop(logs, _line(logs, "grant")), "never granted"),
+        (lambda logs: drop_events(logs, _line(logs, "grant")), "never granted"),
         (lambda logs: logs[4].insert(-1, _line(logs, "grant") | {"node": 4, "round": 99}), "both led term 1"),
         (lambda logs: _put_before(logs, "grant", 0, _line(logs, "grant")), "was granted twice"),
-        (lambda logs: drop(logs, _line(logs, "written")), "before round 6 was written"),
+        (lambda logs: drop_events(logs, _line(logs, "written")), "before round 6 was written"),
         (
             lambda logs: logs[3].insert(-1, _line(logs, "turn", 3) | {"mono": logs[3][-1]["mono"]}),
             "although it knew of a newer one",

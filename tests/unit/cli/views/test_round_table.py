@@ -31,7 +31,7 @@ def make_output(maker, width, stream, file=None):
 def render(maker, width=120, file=None):
     stream = io.StringIO()
     output = make_output(maker, width, stream, file)
-    output.items(read_stream(maker))
+    output.print_items(read_stream(maker))
     output.finish()
     return stream.getvalue()
 

@@ -82,7 +82,7 @@ def test_a_line_is_explained_as_with_all_evidence(index, maker, whole):
 
 
 def test_one_round_needs_a_small_part_of_the_events(maker, whole):
-    assert len(maker.index_votes().read_rounds(range(60, 61)).events) < len(whole.event_count) / 5
+    assert len(maker.index_votes().read_rounds(range(60, 61)).events) < len(whole.events) / 5
 
 
 def test_lines_in_another_form_are_decoded_too(maker, whole):
@@ -109,6 +109,6 @@ def test_the_page_of_a_long_run_is_the_same_window_by_window(maker, whole):
         for found in parse_file_rounds(maker.file_lines())
         if found.start in numbers
     }
-    expected = build_page_data(draw_timeline(whole), "title", (), lines, whole.event_count)
+    expected = build_page_data(draw_timeline(whole), "title", (), lines, whole.events)
     assert rows == expected.pop("rounds")
     assert describe_run(long_page.diagram, "title", (), long_page.finish()) == expected

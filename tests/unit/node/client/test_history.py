@@ -97,7 +97,7 @@ def test_a_batch_that_ended_early_is_not_complete_and_a_complete_one_is(tmp_path
     history.unknown(1, 2)
     history.done(0, 1, 0, complete=False)
     assert not progress_of(path, "2").complete
-    assert progress_of(path, "2").pending == {1: (1, "a")}, "unknown is not failed (rule 37)"
+    assert progress_of(path, "2").pending == {1: (1, "a")}, "unknown is not failed (invariant 37)"
     history.begin(1, 2)
     history.ok(1, 1, 0, 3)
     history.done(2, 0, 0, complete=True)

@@ -10,7 +10,7 @@ from node_runtime.client.records import to_single_line
 from node_runtime.protocol.blocks import find_text_problem
 from node_runtime.protocol.messages import MAX_MESSAGE
 
-TEXTS = st.lists(st.sampled_from('a"\\\n\x00\x7f\x85\u2028\ud800é😀 ')).round_map("".join)
+TEXTS = st.lists(st.sampled_from('a"\\\n\x00\x7f\x85\u2028\ud800é😀 ')).map("".join)
 
 
 @pytest.mark.parametrize("filler", ["x", "é", "😀", "\n", "\ud800"], ids=ascii)

@@ -1,4 +1,4 @@
-"""A node's queue: order, duplicates, gaps, one answer for each message, backpressure, timeouts (rules 17, 35 to 37, 58, 67)."""
+"""A node's queue: order, duplicates, gaps, answers, backpressure, timeouts (invariants 17, 35 to 37, 58, 67)."""
 
 from collections.abc import Iterable
 
@@ -57,7 +57,7 @@ def test_messages_are_forwarded_in_order_and_only_once():
     assert intake.count == 3
 
 
-def test_rule_36_messages_after_a_gap_are_returned():
+def test_invariant_36_messages_after_a_gap_are_returned():
     intake = intake_of(("a", 1), log=make_log(chain_rounds((1, [make_message("c", seq, seq) for seq in range(1, 8)]))))
     ahead = [make_message("a", 3), make_message("b", 2), make_message("c", 9)]
     assert intake.submit([*ahead, make_message("c", 8)], "x", 1, 0) == ahead
@@ -71,7 +71,7 @@ def test_rule_36_messages_after_a_gap_are_returned():
     assert waiting(intake) == [("a", 1), ("c", 8)]
 
 
-def test_rule_35_a_duplicate_is_queued_once_and_every_client_is_answered():
+def test_invariant_35_a_duplicate_is_queued_once_and_every_client_is_answered():
     intake = intake_of(("a", 1), ("a", 2), client="old")
     assert intake.submit([make_message("a", 1, 1)], "new", 0, 9) == []
     assert intake.submit([make_message("a", 1, 1)], "new", 0, 9) == []
@@ -81,7 +81,7 @@ def test_rule_35_a_duplicate_is_queued_once_and_every_client_is_answered():
     assert settle(intake, round_) == [("old", "a", both), ("new", "a", both[:1])]
 
 
-def test_rule_37_every_client_that_sent_a_message_hears_that_its_fate_is_unknown():
+def test_invariant_37_every_client_that_sent_a_message_hears_that_its_fate_is_unknown():
     intake = intake_of(("a", 1), client="first")
     intake.submit([make_message("a", 1, 1)], "second", 0, 0)
     assert intake.check_timeouts(TIMEOUT) == 1
@@ -97,10 +97,10 @@ def test_a_client_that_restarts_at_a_lower_number_replaces_its_waiting_messages(
     assert (waiting(intake), intake.count) == ([("a", 1), ("a", 2), ("a", 3)], 3)
 
 
-# --- the same number with another content (rule 58) ---
+# --- the same number with another content (invariant 58) ---
 
 
-def test_rule_58_a_different_message_with_a_waiting_number_is_rejected():
+def test_invariant_58_a_different_message_with_a_waiting_number_is_rejected():
     intake = intake_of(("a", 1), ("a", 2), client="first")
     intake.submit([make_message("a", 1, 1, text="other"), make_message("a", 2, 2)], "second", 0, 0)
     assert intake.take_answers(0) == [Refused("second", "a", 1, "conflict")]
@@ -108,7 +108,7 @@ def test_rule_58_a_different_message_with_a_waiting_number_is_rejected():
     assert [answer[0] for answer in settle(intake, round_)] == ["first", "second"]
 
 
-def test_rule_58_a_message_is_not_acknowledged_if_a_different_one_was_decided_with_its_number():
+def test_invariant_58_a_message_is_not_acknowledged_if_a_different_one_was_decided_with_its_number():
     intake = intake_of(("a", 1), ("a", 2), ("a", 3))
     round_ = chain_rounds(
         (1, [make_message("a", 1, 1, node=2), make_message("a", 2, 2, text="other"), make_message("a", 3, 3)])
@@ -120,7 +120,7 @@ def test_rule_58_a_message_is_not_acknowledged_if_a_different_one_was_decided_wi
 
 
 @pytest.mark.parametrize("spread", [1, 40])
-def test_rule_58_a_resent_window_is_acknowledged_only_if_its_content_is_the_same(spread):
+def test_invariant_58_a_resent_window_is_acknowledged_only_if_its_content_is_the_same(spread):
     sent = [make_message("a", seq, seq) for seq in range(1, 201)]
     others = [make_message("b", seq, seq) for seq in range(1, 201)]
     rounds = chain_rounds(*((1, sent[at : at + spread] + others[at : at + spread]) for at in range(0, 200, spread)))
@@ -135,7 +135,7 @@ def test_rule_58_a_resent_window_is_acknowledged_only_if_its_content_is_the_same
     assert intake.count == 0
 
 
-def test_rule_35_the_text_decides_not_the_time_and_the_answer_names_the_place():
+def test_invariant_35_the_text_decides_not_the_time_and_the_answer_names_the_place():
     """After `no_quorum`, many programs send a text again under its number with a new time."""
     rounds = chain_rounds((1, [make_message("z", 1)]), (1, [make_message("a", 1, 5, text="hello")]))
     intake = Intake(100, make_log(rounds, 2), RETRY, TIMEOUT)
@@ -151,7 +151,7 @@ def test_rule_35_the_text_decides_not_the_time_and_the_answer_names_the_place():
 
 
 @given(st.data())
-def test_rule_37_each_message_of_a_round_is_answered_once_with_its_offset(data):
+def test_invariant_37_each_message_of_a_round_is_answered_once_with_its_offset(data):
     nodes = data.draw(st.lists(st.integers(0, 2), min_size=1, max_size=12))
     seqs = dict.fromkeys("012", 0)
     messages = []
@@ -180,7 +180,7 @@ def test_rule_37_each_message_of_a_round_is_answered_once_with_its_offset(data):
     assert waiting(intake) == []
 
 
-def test_rule_37_a_turn_answers_only_what_it_wrote():
+def test_invariant_37_a_turn_answers_only_what_it_wrote():
     round_ = chain_rounds((1, [make_message("a", 1, 1, 0), make_message("b", 1, 2, 1), make_message("a", 2, 3, 0)]))[0]
     intake = Intake(100, make_log([]), RETRY, TIMEOUT)
     intake.submit([make_message("a", 1, 1), make_message("a", 2, 3)], "x", 0, 0)
@@ -203,7 +203,7 @@ def test_settling_a_round_without_own_messages_changes_nothing():
     assert waiting(intake) == [("a", 1)]
 
 
-def test_rule_17_the_queue_is_limited_in_bytes_too_and_its_last_quarter_is_for_others():
+def test_invariant_17_the_queue_is_limited_in_bytes_too_and_its_last_quarter_is_for_others():
     intake = Intake(100_000, make_log([]), RETRY, TIMEOUT, max_bytes=1_000_000)
     large = "x" * 16_000
     seq = 0
@@ -220,14 +220,14 @@ def test_rule_17_the_queue_is_limited_in_bytes_too_and_its_last_quarter_is_for_o
     assert (intake.bytes, intake.count) == (0, 0)
 
 
-def test_rule_17_the_queue_is_full_at_its_limit_and_reopens_below_it():
+def test_invariant_17_the_queue_is_full_at_its_limit_and_reopens_below_it():
     intake = intake_of(("a", 1), ("a", 2), most=2)
     assert not intake.has_room()
     settle(intake, chain_rounds((1, [make_message("a", 1, 1)]))[0])
     assert intake.has_room()
 
 
-def test_rule_37_a_message_that_expires_during_the_write_is_answered_and_counted_once():
+def test_invariant_37_a_message_that_expires_during_the_write_is_answered_and_counted_once():
     round_ = chain_rounds((1, [make_message("a", 1, 1, 0), make_message("b", 1, 2, 1), make_message("a", 2, 3, 0)]))[0]
     intake = intake_of(("a", 1), ("a", 2))
     settle(intake, round_, 1)
@@ -237,7 +237,7 @@ def test_rule_37_a_message_that_expires_during_the_write_is_answered_and_counted
     assert intake.count == 0, "below zero, the node would think later that nobody waits, and answer nobody"
 
 
-def test_rule_37_a_duplicate_that_arrives_during_the_write_is_answered_with_the_round():
+def test_invariant_37_a_duplicate_that_arrives_during_the_write_is_answered_with_the_round():
     round_ = chain_rounds(
         (1, [make_message("a", 1, 1, 0), make_message("b", 1, 2, 1), make_message("a", 2, 3, 0), make_message("b", 2, 4, 1)])
     )[0]
@@ -255,7 +255,7 @@ def test_rule_37_a_duplicate_that_arrives_during_the_write_is_answered_with_the_
 # --- timeouts ---
 
 
-def test_rule_36_a_session_expires_as_a_whole():
+def test_invariant_36_a_session_expires_as_a_whole():
     intake = intake_of(("a", 1), ("a", 2))
     intake.submit([make_message("a", 3, 3)], "x", 0, TIMEOUT - 1)
     intake.submit([make_message("b", 1)], "y", 0, TIMEOUT - 1)
@@ -265,7 +265,7 @@ def test_rule_36_a_session_expires_as_a_whole():
     assert intake.submit([make_message("a", 1)], "x", 0, TIMEOUT) == [], "and may come again"
 
 
-def test_rule_67_a_message_does_not_expire_while_others_of_its_node_are_answered():
+def test_invariant_67_a_message_does_not_expire_while_others_of_its_node_are_answered():
     intake = intake_of(("small", 1), ("bulk", 1), ("bulk", 2), ("late", 1))
     first, second = chain_rounds((1, [make_message("bulk", 1, 1)]), (1, [make_message("bulk", 2, 2)]))
     settle(intake, first, now=TIMEOUT - 1)
@@ -275,7 +275,7 @@ def test_rule_67_a_message_does_not_expire_while_others_of_its_node_are_answered
     assert intake.check_timeouts(3 * TIMEOUT) == 2, "now nothing moves any more"
 
 
-def test_rule_69_unconfirmed_messages_are_forwarded_again_with_growing_intervals():
+def test_invariant_69_unconfirmed_messages_are_forwarded_again_with_growing_intervals():
     intake = intake_of(("a", 1))
     sent = []
     for now in range(0, TIMEOUT, 50):

@@ -1,4 +1,4 @@
-"""The replicated log in memory: matching, cutting, deciding, reading back (rules 11, 12, 16, 23, 34)."""
+"""The replicated log in memory: matching, cutting, deciding, reading back (invariants 11, 12, 16, 23, 34)."""
 
 import pytest
 from hypothesis import given
@@ -21,7 +21,7 @@ def test_an_empty_log_starts_at_the_origin():
     assert (log.last, log.decided, log.round(0), log.batch(1, 99), log.find_offset(10)) == (ORIGIN, 0, ORIGIN, (), 0)
 
 
-def test_rule_16_only_the_next_round_is_appended():
+def test_invariant_16_only_the_next_round_is_appended():
     rounds, others = numbered(3), numbered(3, "other")
     log = make_log(rounds[:1])
     for wrong in (rounds[0], rounds[2], others[1]):
@@ -31,7 +31,7 @@ def test_rule_16_only_the_next_round_is_appended():
     assert log.last == rounds[1]
 
 
-def test_rule_12_a_decided_round_is_never_cut():
+def test_invariant_12_a_decided_round_is_never_cut():
     log = make_log(numbered(4), decided=3)
     with pytest.raises(AssertionError, match="3 is decided"):
         log.truncate_after(2)
@@ -39,7 +39,7 @@ def test_rule_12_a_decided_round_is_never_cut():
     assert log.last.index == 3
 
 
-def test_rule_34_truncating_the_log_reverts_the_sessions():
+def test_invariant_34_truncating_the_log_reverts_the_sessions():
     rounds = numbered(4)
     log = make_log(rounds)
     log.truncate_after(2)
@@ -71,7 +71,7 @@ def test_the_decided_index_never_goes_back_nor_beyond_the_end():
         log.decide(5)
 
 
-def test_rule_23_a_stored_decided_index_is_never_above_the_last_round():
+def test_invariant_23_a_stored_decided_index_is_never_above_the_last_round():
     assert make_log(numbered(3), decided=9).decided == 3
 
 
@@ -100,7 +100,7 @@ def test_undecided_and_needed_rounds_stay_in_memory():
 
 
 @pytest.mark.parametrize("undecided", [0, 1, 66, 600])
-def test_rule_59_a_replayed_log_keeps_memory_flat_and_can_be_truncated_to_its_decided_part(undecided):
+def test_invariant_59_a_replayed_log_keeps_memory_flat_and_can_be_truncated_to_its_decided_part(undecided):
     rounds = numbered(1500, BIG)
     log = Log(lambda first, most: pytest.fail("the journal cannot be read while it is being replayed"))
     kept = len(rounds) - undecided

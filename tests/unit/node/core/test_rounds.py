@@ -1,4 +1,4 @@
-"""Gathering, sorting, checking and the turns of a round (rules 16, 36, 50)."""
+"""Gathering, sorting, checking and the turns of a round (invariants 16, 36, 50)."""
 
 from dataclasses import replace
 from itertools import groupby
@@ -63,7 +63,7 @@ def test_rounds_are_sorted_and_sessions_stay_in_order(messages, most):
 
 
 @given(streams(), st.integers(0, 3))
-def test_rule_36_a_split_round_is_a_valid_round_for_each_writer(messages, writer_turns):
+def test_invariant_36_a_split_round_is_a_valid_round_for_each_writer(messages, writer_turns):
     pool = PendingMessages()
     pool.add(messages, SessionTable())
     taken = pool.take(100)
@@ -96,7 +96,7 @@ def test_a_message_with_a_smaller_time_than_the_one_before_waits_for_the_next_ro
     assert pool.take(10) == [make_message("a", 2, 5)]
 
 
-def test_rule_50_equal_times_are_ordered_by_node_then_session_then_number():
+def test_invariant_50_equal_times_are_ordered_by_node_then_session_then_number():
     pool = PendingMessages()
     pool.add(
         [make_message("c", 1, 3, 1), make_message("a", 1, 3, 2), make_message("b", 1, 3, 1), make_message("b", 2, 3, 1)],
@@ -106,7 +106,7 @@ def test_rule_50_equal_times_are_ordered_by_node_then_session_then_number():
     assert order == [(1, "b", 1), (1, "b", 2), (1, "c", 1), (2, "a", 1)]
 
 
-def test_rules_35_36_duplicates_and_messages_after_a_gap_are_left_out():
+def test_invariants_35_36_duplicates_and_messages_after_a_gap_are_left_out():
     pool, table = PendingMessages(), SessionTable()
     table.apply(chain_rounds((1, [make_message("a", 1), make_message("a", 2, 2)]))[0])
     assert pool.add([make_message("a", 1), make_message("a", 2), make_message("a", 4, 4), make_message("b", 2)], table) == 0
@@ -146,7 +146,7 @@ def test_one_busy_session_does_not_starve_the_others():
     assert {message.session for message in pool.take(9)} == {"a", "b", "c"}
 
 
-def test_rule_67_a_session_without_room_in_a_round_comes_first_in_the_next():
+def test_invariant_67_a_session_without_room_in_a_round_comes_first_in_the_next():
     pool = PendingMessages()
     pool.add([make_message(session, seq, seq) for session in "abcd" for seq in range(1, 9)], SessionTable())
     assert [{message.session for message in pool.take(2)} for _ in range(4)] == [{"a", "b"}, {"c", "d"}] * 2
@@ -188,14 +188,14 @@ def test_a_follower_votes_yes_only_for_a_valid_round(changes, reason):
 @pytest.mark.parametrize(
     "messages", [[make_message("a", 1)], [make_message("a", 3)], [make_message("b", 2)]], ids=["double", "gap", "new gap"]
 )
-def test_rule_36_a_session_that_does_not_continue_gets_no_vote(messages):
+def test_invariant_36_a_session_that_does_not_continue_gets_no_vote(messages):
     log = make_log(chain_rounds((1, [make_message("a", 1)])))
     round_ = build_round(log.last, 1, Policy.TURNS, messages)
     assert check_round(round_, log.last, log.sessions) is VoteResult.SESSION
 
 
 @given(st.lists(st.tuples(st.integers(0, 3), st.integers(0, 2), st.sampled_from("ab")), max_size=6))
-def test_rule_50_messages_are_sorted_by_the_whole_key(keys):
+def test_invariant_50_messages_are_sorted_by_the_whole_key(keys):
     seqs = {"a": 0, "b": 0}
     messages = []
     for time, node, session in keys:

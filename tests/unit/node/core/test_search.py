@@ -1,4 +1,4 @@
-"""Old messages are found in the log, however many clients repeat them and however long ago they were sent (rules 58 and 61)."""
+"""Old messages are found in the log, however old they are and however many clients repeat them (invariants 58 and 61)."""
 
 from collections.abc import Sequence
 
@@ -45,7 +45,7 @@ def steps(searches: Searches) -> list[tuple[int, str, list[int | None]]]:
     return done
 
 
-def test_rule_61_a_dozen_clients_that_repeat_old_messages_at_once_are_all_answered():
+def test_invariant_61_a_dozen_clients_that_repeat_old_messages_at_once_are_all_answered():
     journal = long_ago()
     searches = Searches(journal.log)
     for number in range(OLD):
@@ -61,7 +61,7 @@ def test_rule_61_a_dozen_clients_that_repeat_old_messages_at_once_are_all_answer
     assert journal.reads - together <= 4, "what was read once is known"
 
 
-def test_rule_61_a_step_searches_for_a_limited_time():
+def test_invariant_61_a_step_searches_for_a_limited_time():
     journal = long_ago()
     searches = Searches(journal.log)
     searches.begin([make_message("old1", 1, 1)], "x")
@@ -71,7 +71,7 @@ def test_rule_61_a_step_searches_for_a_limited_time():
     assert searches.due_at == 7 + search.SEARCH_PAUSE
 
 
-def test_rule_61_a_new_search_does_not_end_an_older_one():
+def test_invariant_61_a_new_search_does_not_end_an_older_one():
     journal = long_ago()
     searches = Searches(journal.log)
     searches.begin([make_message("old0", 1, 1)], "first")
@@ -82,7 +82,7 @@ def test_rule_61_a_new_search_does_not_end_an_older_one():
     assert len(ended) < 1_000
 
 
-def test_rule_65_searches_that_wait_are_limited_in_bytes():
+def test_invariant_65_searches_that_wait_are_limited_in_bytes():
     journal = long_ago()
     searches = Searches(journal.log)
     large = make_message("old1", 1, 1, text="x" * 16_000)

@@ -1,4 +1,4 @@
-"""The session table follows the log in both directions, with little memory (rules 34 to 36 and 65)."""
+"""The session table follows the log in both directions, with little memory (invariants 34 to 36 and 65)."""
 
 import tracemalloc
 
@@ -34,7 +34,7 @@ def test_an_unknown_session_has_no_last_number():
     assert (table.last_seq("a"), table.last_seq_up_to("a", 9), table.round_of("a", 1), len(table)) == (0, 0, 0, 0)
 
 
-def test_rule_36_a_round_continues_each_session_without_a_gap_or_a_duplicate():
+def test_invariant_36_a_round_continues_each_session_without_a_gap_or_a_duplicate():
     first, second = chain_rounds(
         (1, [make_message("a", 1), make_message("b", 1)]), (1, [make_message("a", 2, 2), make_message("a", 3, 3)])
     )
@@ -51,7 +51,7 @@ def test_rule_36_a_round_continues_each_session_without_a_gap_or_a_duplicate():
 
 
 @given(st.lists(st.lists(st.sampled_from(NAMES), max_size=5), max_size=25), st.integers(1, 4), st.data())
-def test_rule_34_reverting_restores_the_earlier_table(shape, active, data):
+def test_invariant_34_reverting_restores_the_earlier_table(shape, active, data):
     rounds = rounds_of(shape)
     final = data.draw(st.integers(0, len(rounds)))
     keep = data.draw(st.integers(final, len(rounds)))
@@ -69,7 +69,7 @@ def test_rule_34_reverting_restores_the_earlier_table(shape, active, data):
 
 
 @given(st.lists(st.lists(st.sampled_from(NAMES), max_size=5), max_size=60), st.integers(1, 8))
-def test_rule_65_a_table_that_stores_idle_sessions_compactly_answers_like_one_that_does_not(shape, active):
+def test_invariant_65_a_table_that_stores_idle_sessions_compactly_answers_like_one_that_does_not(shape, active):
     rounds = rounds_of(shape)
     table, plain = SessionTable(active, max_positions=1), SessionTable()
     for round_ in rounds:
@@ -86,7 +86,7 @@ def test_rule_65_a_table_that_stores_idle_sessions_compactly_answers_like_one_th
         assert table.round_of(name, plain.last_seq(name)) == plain.round_of(name, plain.last_seq(name))
 
 
-def test_rule_65_idle_sessions_take_few_bytes_each():
+def test_invariant_65_idle_sessions_take_few_bytes_each():
     count, idle = 100_000, IdleSessions()
     tracemalloc.start()
     for number in range(count):
@@ -99,7 +99,7 @@ def test_rule_65_idle_sessions_take_few_bytes_each():
     assert not idle.positions_of("session-100000")
 
 
-def test_rule_65_only_sessions_that_were_active_lately_are_held_as_objects():
+def test_invariant_65_only_sessions_that_were_active_lately_are_held_as_objects():
     table = SessionTable(active=8)
     for round_ in rounds_of([[f"s{number}"] for number in range(200)]):
         table.apply(round_)
@@ -108,7 +108,7 @@ def test_rule_65_only_sessions_that_were_active_lately_are_held_as_objects():
     assert len(table._active) + len(table._fading) <= 2 * 8
 
 
-def test_rule_65_the_marks_of_busy_sessions_are_bounded_together():
+def test_invariant_65_the_marks_of_busy_sessions_are_bounded_together():
     table = SessionTable(max_positions=4096)
     names = [f"s{number}" for number in range(64)]
     for seq in range(1, 301):
@@ -122,7 +122,7 @@ def test_rule_65_the_marks_of_busy_sessions_are_bounded_together():
     assert all(seq <= table.round_of("s5", seq) <= seq + 1 + (300 - seq) // 2 for seq in range(1, 301)), "the others nearly"
 
 
-def test_rule_90_merged_sessions_are_the_same_bytes_in_whatever_order_and_pieces_they_came():
+def test_invariant_90_merged_sessions_are_the_same_bytes_in_whatever_order_and_pieces_they_came():
     older, newer, whole = IdleSessions(), IdleSessions(), IdleSessions()
     for number in range(4000):
         older.store(f"s{number}", 1, 1)

@@ -32,7 +32,7 @@ class Desk:
         assert client is self.talk
         self.submitted += messages
 
-    def outage(self) -> str:
+    def outage_reason(self) -> str:
         return ""
 
     def ask_last_seq(self, session: str, answer: Callable[[int | None], None]) -> None:
@@ -43,7 +43,7 @@ class Desk:
     def can_take(self, *, more: bool = False) -> bool:
         return self.room
 
-    def waiting(self) -> int:
+    def queue_length(self) -> int:
         return 0
 
     def has_leader(self) -> bool:
@@ -63,7 +63,7 @@ class Desk:
         self.reply(text)
         self.is_closed = True
 
-    def again(self) -> None: ...
+    def schedule_processing(self) -> None: ...
 
     def say(self, *requests: dict[str, Any]) -> bytes:
         return self.talk.feed(b"".join(json.dumps(request).encode() + b"\n" for request in requests))
@@ -217,7 +217,7 @@ def test_nothing_waits_if_the_last_line_fills_the_queue():
     assert desk.talk.wait_reason is WaitReason.MORE_INPUT
 
 
-def test_rule_57_hello_is_answered_once_a_majority_has_confirmed_it():
+def test_invariant_57_hello_is_answered_once_a_majority_has_confirmed_it():
     desk = Desk()
     desk.say({"op": "hello", "session": "c2"}, {"op": "hello", "session": "c3"})
     assert desk.replies == []
@@ -301,7 +301,7 @@ def test_answered_sessions_take_no_memory():
     assert len(desk.talk._sessions) == 0
 
 
-def test_rule_52_a_flood_of_invalid_requests_behind_a_waiting_one_closes_the_connection():
+def test_invariant_52_a_flood_of_invalid_requests_behind_a_waiting_one_closes_the_connection():
     desk = Desk()
     desk.say(append(1))
     for _ in range(20):
@@ -310,7 +310,7 @@ def test_rule_52_a_flood_of_invalid_requests_behind_a_waiting_one_closes_the_con
 
 
 @pytest.mark.parametrize("stride", [2, -2])
-def test_rule_61_the_work_for_appends_with_gaps_grows_as_they_do(stride):
+def test_invariant_61_the_work_for_appends_with_gaps_grows_as_they_do(stride):
     def refuse(count):
         desk = Desk()
         desk.say(append(1))
@@ -328,7 +328,7 @@ def test_rule_61_the_work_for_appends_with_gaps_grows_as_they_do(stride):
     assert many < 15 * few
 
 
-def test_rule_61_a_slice_of_requests_is_worked_on_at_once():
+def test_invariant_61_a_slice_of_requests_is_worked_on_at_once():
     desk = Desk()
     requests = b'{"op":"status"}\n' * (3 * SLICE)
     left = desk.talk.feed(requests + b"{")
@@ -339,7 +339,7 @@ def test_rule_61_a_slice_of_requests_is_worked_on_at_once():
     assert desk.talk.wait_reason is WaitReason.MORE_INPUT
 
 
-def test_rule_61_requests_that_add_no_message_are_counted():
+def test_invariant_61_requests_that_add_no_message_are_counted():
     desk = Desk()
     desk.say(append(1), append(2), batch(3, 5))
     desk.talk.committed("c2", rows(1, 7))
@@ -379,7 +379,7 @@ def test_the_short_way_answers_as_the_long_way_does(script):
         )
 
 
-def test_rule_87_the_short_way_needs_the_token_too():
+def test_invariant_87_the_short_way_needs_the_token_too():
     desk, line = Desk(), json.dumps(append(1)).encode() + b"\n"
     assert not JsonHandler(1, desk, desk, "secret").try_fast_path(line)
     assert desk.talk.try_fast_path(line)

@@ -37,7 +37,7 @@ class Desk:
     def can_take(self, *, more: bool = False) -> bool:
         return self.room
 
-    def waiting(self) -> int:
+    def queue_length(self) -> int:
         return 0
 
     def has_leader(self) -> bool:
@@ -56,7 +56,7 @@ class Desk:
         self.reply(text)
         self.is_closed = True
 
-    def again(self) -> None:
+    def schedule_processing(self) -> None:
         self.say(b"")
 
     def say(self, data: bytes) -> None:
@@ -103,7 +103,7 @@ def test_the_same_text_twice_is_two_messages():
     for _ in range(2):
         desk.say(seed(1))
         desk.decide()
-    assert keys(desk.submitted) == [("t1-ab-1", 1), ("t1-ab-1", 2)], "identity is never the text (rule 35)"
+    assert keys(desk.submitted) == [("t1-ab-1", 1), ("t1-ab-1", 2)], "identity is never the text (invariant 35)"
 
 
 @pytest.mark.parametrize("trouble", ["leader", "room"])
@@ -205,7 +205,7 @@ def test_a_timestamp_may_be_a_decimal(text, time):
 @pytest.mark.parametrize(
     "text", ["", "nan", "inf", "-1", "+1", "1e99", "٣", "1_000", str(MAX_TIME + 1), "9" * 30, "0x1", " 1", "1e"]
 )
-def test_rule_50_an_invalid_timestamp_is_rejected(text):
+def test_invariant_50_an_invalid_timestamp_is_rejected(text):
     with pytest.raises(ClientProtocolError):
         parse_timestamp(text)
 

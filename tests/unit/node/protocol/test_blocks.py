@@ -1,4 +1,4 @@
-"""The content of `output.txt` can be parsed, and no message can be mistaken for another (promise 3, rules 38 and 46)."""
+"""The content of `output.txt` can be parsed, and no message can be mistaken for another (promise 3, invariants 38 and 46)."""
 
 import pytest
 from hypothesis import assume, given
@@ -26,7 +26,7 @@ times = st.integers(0, MAX_TIME)
 
 
 @given(st.lists(st.tuples(st.integers(0, 63), sessions, times, any_text), max_size=6))
-def test_rule_38_no_accepted_text_can_forge_a_block(messages):
+def test_invariant_38_no_accepted_text_can_forge_a_block(messages):
     taken = [message for message in messages if records.find_text_problem(message[3]) is None]
     blocks = [records.render_block(node, records.native_body(session, time, text)) for node, session, time, text in taken]
     wanted: list[str] = []
@@ -48,7 +48,7 @@ def test_the_text_protocols_body_is_one_line_too(text):
 
 @pytest.mark.parametrize("code", CONTROLS)
 @pytest.mark.parametrize("around", ["", "x", "é"])
-def test_rule_38_every_control_character_is_rejected(code, around):
+def test_invariant_38_every_control_character_is_rejected(code, around):
     assert records.find_text_problem(around + chr(code) + around) is not None
 
 
@@ -107,7 +107,7 @@ def test_valid_session_names(name):
     assert records.is_session(name)
 
 
-def test_rule_46_the_documented_example_is_rendered_byte_for_byte():
+def test_invariant_46_the_documented_example_is_rendered_byte_for_byte():
     blocks = [
         records.render_block(2, records.native_body("2", 368186, "3")),
         records.render_block(4, records.native_body("4", 526895, "3")),

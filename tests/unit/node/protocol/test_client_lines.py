@@ -1,4 +1,4 @@
-"""Validation of client requests: accepted ones can be rendered, encoded and applied by all nodes (rules 38, 50, 52)."""
+"""Validation of client requests: accepted ones can be rendered, encoded and applied by all nodes (invariants 38, 50, 52)."""
 
 import json
 from typing import Any
@@ -45,19 +45,19 @@ def test_a_batch_has_consecutive_numbers():
 
 
 @pytest.mark.parametrize("seq", [0, -1, True, 1.0, "1", None, MAX_SEQ + 1, 10**400, float("nan")])
-def test_rule_50_an_invalid_seq_is_rejected(seq):
+def test_invariant_50_an_invalid_seq_is_rejected(seq):
     assert refusal({**GOOD, "seq": seq}).code == "bad_seq"
 
 
 @pytest.mark.parametrize("time", [-1, True, 1.5, "1", None, MAX_TIME + 1, float("inf"), float("nan"), [], 10**400])
-def test_rule_50_an_invalid_time_is_rejected(time):
+def test_invariant_50_an_invalid_time_is_rejected(time):
     error = refusal({**GOOD, "time": time})
     assert (error.code, error.seq) == ("bad_time", 3)
     assert refusal({"session": "c2", "seq": 3, "messages": [[1, "a"], [time, "b"]]}).seq == 4
 
 
 @pytest.mark.parametrize("text", ["a\nb", "\x00", "\ud800", "x" * (MAX_MESSAGE + 1), "é" * MAX_MESSAGE, None, 3, ["a"], {}])
-def test_rule_38_an_invalid_text_is_rejected(text):
+def test_invariant_38_an_invalid_text_is_rejected(text):
     error = refusal({**GOOD, "message": text})
     assert (error.code, error.seq) == ("bad_text", 3)
 
@@ -97,7 +97,7 @@ def test_a_batch_ends_at_the_highest_number():
         "{}\ufeff",
     ],
 )
-def test_rule_38_garbage_closes_the_connection(line):
+def test_invariant_38_garbage_closes_the_connection(line):
     with pytest.raises(ClientProtocolError) as caught:
         read_request(line)
     assert caught.value.close
@@ -126,7 +126,7 @@ requests = st.fixed_dictionaries(
 
 
 @given(requests)
-def test_rule_38_every_accepted_request_can_be_encoded(request):
+def test_invariant_38_every_accepted_request_can_be_encoded(request):
     into: list[Message] = []
     try:
         append = read_append(request, 4, into)
@@ -160,14 +160,14 @@ def test_the_node_reads_what_the_client_writes(messages, first):
     assert [message.seq for message in got] == list(range(first, first + len(messages)))
 
 
-def test_rule_52_large_messages_are_split_over_several_lines():
+def test_invariant_52_large_messages_are_split_over_several_lines():
     lines = append_requests("c2", 1, [(MAX_TIME, "é" * (MAX_MESSAGE // 2))] * 20)
     assert len(lines) > 1
     assert max(map(len, lines)) <= MAX_LINE + 1
     assert sum(len(json.loads(line).get("messages", [0])) for line in lines) == 20
 
 
-def test_rule_52_the_longest_encoded_text_fits_into_a_line():
+def test_invariant_52_the_longest_encoded_text_fits_into_a_line():
     (line,) = append_requests("x" * 64, MAX_SEQ, [(MAX_TIME, '"' * MAX_MESSAGE)])
     assert len(line) <= MAX_LINE
 
@@ -176,7 +176,7 @@ ODD_VALUES = [None, True, 0, -1, 1.0, MAX_SEQ + 1, MAX_TIME + 1, "", "a b", "a\n
 
 
 @pytest.mark.parametrize("field", [*GOOD, "messages"])
-def test_rule_38_the_short_way_takes_only_what_the_long_way_reads_alike(field):
+def test_invariant_38_the_short_way_takes_only_what_the_long_way_reads_alike(field):
     assert read_single_append(json.dumps(GOOD).encode() + b"\n", 4) is not None
     for value in [*ODD_VALUES, [[1, "other"]], "x" * (MAX_MESSAGE + 1)]:
         line = json.dumps({**GOOD, field: value})

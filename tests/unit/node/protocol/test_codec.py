@@ -1,4 +1,4 @@
-"""Encoding survives a round trip, and every frame has exactly one interpretation (rule 51)."""
+"""Encoding survives a round trip, and every frame has exactly one interpretation (invariant 51)."""
 
 from __future__ import annotations
 
@@ -137,7 +137,7 @@ def test_packed_rounds_survive_a_round_trip_and_their_count_is_checked(several):
 
 
 @given(DIGESTS, DIGESTS)
-def test_rule_16_the_digest_of_a_round_covers_its_parent(one, other):
+def test_invariant_16_the_digest_of_a_round_covers_its_parent(one, other):
     first = round_codec.encode_round(2, 1, one, Policy.TURNS, 0, [])
     second = round_codec.encode_round(2, 1, other, Policy.TURNS, 0, [])
     assert (first.digest == second.digest) == (one == other)

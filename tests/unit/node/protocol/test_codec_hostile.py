@@ -1,4 +1,4 @@
-"""Anything but a valid frame of this cluster is rejected with one class of error, without using memory (rules 38, 51)."""
+"""Anything but a valid frame of this cluster is rejected with one class of error, without using memory (invariants 38, 51)."""
 
 import struct
 import tracemalloc
@@ -66,7 +66,7 @@ def kind_of(message: PeerMessage) -> int:
 
 
 @each_kind
-def test_rule_51_every_truncation_of_a_frame_is_refused(message):
+def test_invariant_51_every_truncation_of_a_frame_is_refused(message):
     frame = codec.encode_frame(TAG, 1, message)
     for length in range(len(frame)):
         with pytest.raises(PeerProtocolError):
@@ -76,7 +76,7 @@ def test_rule_51_every_truncation_of_a_frame_is_refused(message):
 
 
 @each_kind
-def test_rule_51_a_payload_of_the_wrong_length_is_refused_although_its_checksum_is_right(message):
+def test_invariant_51_a_payload_of_the_wrong_length_is_refused_although_its_checksum_is_right(message):
     payload = codec.encode_frame(TAG, 1, message)[HEADER:]
     for length in range(len(payload)):
         with pytest.raises(PeerProtocolError):
@@ -86,7 +86,7 @@ def test_rule_51_a_payload_of_the_wrong_length_is_refused_although_its_checksum_
 
 
 @each_kind
-def test_rule_51_every_flipped_bit_is_noticed(message):
+def test_invariant_51_every_flipped_bit_is_noticed(message):
     frame = codec.encode_frame(TAG, 1, message)
     for place in range(len(frame)):
         for bit in range(8):
@@ -96,7 +96,7 @@ def test_rule_51_every_flipped_bit_is_noticed(message):
                 codec.decode_frame(bytes(bad), TAG)
 
 
-def test_rule_51_a_wrong_cluster_version_magic_or_type_is_rejected_by_the_header_alone():
+def test_invariant_51_a_wrong_cluster_version_magic_or_type_is_rejected_by_the_header_alone():
     header = codec.encode_frame(TAG, 1, Vote(1, 2, 3, VoteResult.YES))[:HEADER]
     cases = [
         (header, b"cluster1", "another cluster"),
@@ -110,7 +110,7 @@ def test_rule_51_a_wrong_cluster_version_magic_or_type_is_rejected_by_the_header
 
 
 @given(st.integers(codec.MAX_FRAME + 1, 2**32 - 1))
-def test_rule_51_a_length_over_the_limit_is_refused_by_the_header_alone(length):
+def test_invariant_51_a_length_over_the_limit_is_refused_by_the_header_alone(length):
     header = codec.FRAME.pack(codec.MAGIC, codec.PROTOCOL_VERSION, 4, TAG, 1, length, 0)
     with pytest.raises(PeerProtocolError, match="limit"):
         codec.read_header(header, 0, TAG)
@@ -125,14 +125,14 @@ def test_a_hello_without_versions_and_a_hello_as_a_message_are_refused():
 
 
 @given(st.binary(max_size=300))
-def test_rule_38_any_bytes_are_a_round_or_a_protocol_error(data):
+def test_invariant_38_any_bytes_are_a_round_or_a_protocol_error(data):
     for read in (round_codec.decode_round, lambda data: round_codec.unpack_rounds(data, 2)):
         with pytest.raises(PeerProtocolError):
             read(data)
 
 
 @given(st.integers(1, 8), st.binary(max_size=200))
-def test_rule_38_any_payload_is_a_message_or_a_protocol_error(kind, payload):
+def test_invariant_38_any_payload_is_a_message_or_a_protocol_error(kind, payload):
     try:
         frame = codec.decode_frame(framed(kind, payload), TAG)
     except PeerProtocolError:
@@ -141,7 +141,7 @@ def test_rule_38_any_payload_is_a_message_or_a_protocol_error(kind, payload):
 
 
 @given(st.data())
-def test_rule_38_a_corrupted_round_is_safe_to_iterate_or_rejected(data):
+def test_invariant_38_a_corrupted_round_is_safe_to_iterate_or_rejected(data):
     """A peer with a bug: the frame is whole and its checksum right, the round inside is anything."""
     bad = bytearray(small_round().encoded)
     for place in data.draw(st.lists(st.integers(0, len(bad) - 1), min_size=1, max_size=4)):
@@ -192,14 +192,14 @@ def test_the_header_of_a_round_has_the_length_that_these_tests_assume():
         pytest.param(lambda one: one.encoded + b"x", id="bytes left over"),
     ],
 )
-def test_rule_38_an_inconsistent_round_is_rejected(spoil):
+def test_invariant_38_an_inconsistent_round_is_rejected(spoil):
     round_ = small_round()
     assert round_codec.decode_round(round_.encoded) == round_
     with pytest.raises(PeerProtocolError):
         round_codec.decode_round(spoil(round_))
 
 
-def test_rule_38_an_empty_session_cannot_hide_an_invalid_index():
+def test_invariant_38_an_empty_session_cannot_hide_an_invalid_index():
     """One session with count 0 and a message that points at session 5: each tally alone looks right."""
     one = round_codec.encode_round(1, 1, GENESIS, Policy.TURNS, 0, [Message(5, 0, "c0", 1, b"block")])
     bad = bytearray(one.encoded)
@@ -209,7 +209,7 @@ def test_rule_38_an_empty_session_cannot_hide_an_invalid_index():
         round_codec.decode_round(bytes(bad))
 
 
-def test_rule_38_a_message_of_no_session_is_rejected_though_all_sessions_have_theirs():
+def test_invariant_38_a_message_of_no_session_is_rejected_though_all_sessions_have_theirs():
     bad = bytearray(edited(small_round(), ROUND_HEAD + 11, "<I", 1))  # the first session has one message instead of two
     struct.pack_into("<I", bad, ROUND_HEAD + 68, 5)  # the third message's session
     with pytest.raises(PeerProtocolError):
@@ -231,7 +231,7 @@ def test_a_round_of_a_later_version_is_refused_by_its_name():
     [{"time": -1}, {"time": MAX_TIME + 1}, {"node": MAX_NODES}, {"seq": 0}, {"seq": MAX_SEQ + 1}, {"block": b""}],
     ids=str,
 )
-def test_rule_50_forwarded_messages_out_of_bounds_are_refused(changes):
+def test_invariant_50_forwarded_messages_out_of_bounds_are_refused(changes):
     good = Message(5, 1, "c1", 1, b"block")
     for message, fits in ((good, True), (good._replace(**changes), False)):
         frame = codec.encode_frame(TAG, 1, Forward(1, (good, message)))
@@ -242,7 +242,7 @@ def test_rule_50_forwarded_messages_out_of_bounds_are_refused(changes):
                 codec.decode_frame(frame, TAG)
 
 
-def test_rule_51_hostile_counts_take_no_memory():
+def test_invariant_51_hostile_counts_take_no_memory():
     ballot = codec._BALLOT.pack(1, 2, 3, 4, GENESIS, 5, 6, 7, 2**32 - 1)
     forward = codec._BATCH.pack(1, 65535, 2**32 - 1) + b"\1a" * 65535
     round_ = round_codec._ROUND.pack(1, 1, GENESIS, 0, 0, 0, 0, round_codec.MAX_ROUND_MESSAGES)

@@ -80,7 +80,7 @@ def test_a_missing_id_is_reported():
         NodeConfig.from_env({"PEERS": PEERS})
 
 
-def test_rule_75_peers_are_the_first_members_and_a_later_one_is_none_of_them():
+def test_invariant_75_peers_are_the_first_members_and_a_later_one_is_none_of_them():
     config = NodeConfig.from_env({"ID": "3", "PEERS": PEERS})
     assert (config.node, 3 in config.peers) == (3, False)
 
@@ -162,7 +162,7 @@ def test_each_cluster_has_its_own_tag():
     assert {len(tag) for tag in tags} == {8}
 
 
-def test_rule_48_time_in_the_core_is_whole_ticks():
+def test_invariant_48_time_in_the_core_is_whole_ticks():
     timing = Timing.from_config(NodeConfig.from_env({**LEAST, "ROUND_WINDOW_MS": "0.25", "TURN_TIMEOUT_MS": "100"}))
     assert (timing.round_window, timing.turn_timeout, timing.election_min) == (250, 100_000, 400_000)
     assert all(isinstance(getattr(timing, name), int) for name in Timing.__dataclass_fields__)

@@ -66,7 +66,7 @@ FRAMES: list[tuple[PeerMessage, str]] = [
 
 
 @pytest.mark.parametrize(("message", "frame"), FRAMES, ids=lambda each: type(each).__name__)
-def test_rule_89_its_frames_are_read_and_written(message, frame):
+def test_invariant_89_its_frames_are_read_and_written(message, frame):
     data = bytes.fromhex(frame)
     assert codec.decode_frame(data, TAG) == (3, message)
     assert codec.to_legacy_frame(codec.encode_frame(TAG, 3, message)) == data

@@ -88,7 +88,7 @@ async def test_the_first_bytes_may_arrive_one_by_one():
 
 
 @pytest.mark.parametrize("data", [b"hello\n", b"x" * (4 * MAX_LINE), b"[" * 60_000 + b"\n", b"\x16\x03\x01\n"])
-async def test_rule_52_garbage_gets_one_error_line_then_the_connection_closes(data):
+async def test_invariant_52_garbage_gets_one_error_line_then_the_connection_closes(data):
     async with FakeNode() as node:
         reader, writer = await connect(node)
         writer.write(data)
@@ -101,7 +101,7 @@ async def test_rule_52_garbage_gets_one_error_line_then_the_connection_closes(da
 
 
 @pytest.mark.parametrize("data", [b'{"op":', b"clie", b"client/id{2}/timest"])
-async def test_rule_52_an_incomplete_line_has_a_deadline_but_an_idle_connection_has_none(data):
+async def test_invariant_52_an_incomplete_line_has_a_deadline_but_an_idle_connection_has_none(data):
     async with FakeNode() as node:
         idle_reader, idle = await connect(node)
         reader, writer = await connect(node)
@@ -114,7 +114,7 @@ async def test_rule_52_an_incomplete_line_has_a_deadline_but_an_idle_connection_
             one.close()
 
 
-async def test_rule_52_single_bytes_do_not_extend_the_deadline():
+async def test_invariant_52_single_bytes_do_not_extend_the_deadline():
     async with FakeNode() as node:
         reader, writer = await connect(node)
         ended = asyncio.ensure_future(reader.read())
@@ -125,7 +125,7 @@ async def test_rule_52_single_bytes_do_not_extend_the_deadline():
         writer.close()
 
 
-async def test_rule_52_the_connection_that_has_been_silent_the_longest_makes_room(monkeypatch):
+async def test_invariant_52_the_connection_that_has_been_silent_the_longest_makes_room(monkeypatch):
     """A program that opens connections and never closes them locks nobody out."""
     monkeypatch.setattr(gateway, "MAX_CONNECTIONS", 3)
     async with FakeNode() as node:
@@ -148,7 +148,7 @@ async def test_rule_52_the_connection_that_has_been_silent_the_longest_makes_roo
             writer.close()
 
 
-async def test_rule_52_half_lines_together_have_a_budget(monkeypatch):
+async def test_invariant_52_half_lines_together_have_a_budget(monkeypatch):
     monkeypatch.setattr(buffers, "REQUEST_BUFFERS", 200_000)
     async with FakeNode(half_line_s=LIMIT) as node:
         text = "x" * 16_000
@@ -171,7 +171,7 @@ async def test_rule_52_half_lines_together_have_a_budget(monkeypatch):
             other.close()
 
 
-async def test_rule_52_a_client_whose_request_the_node_did_not_read_is_not_blamed(monkeypatch):
+async def test_invariant_52_a_client_whose_request_the_node_did_not_read_is_not_blamed(monkeypatch):
     monkeypatch.setattr(buffers, "REQUEST_BUFFERS", 0)
     monkeypatch.setattr(gateway, "_OVER_BUDGET_LINE_TIMEOUT_S", LIMIT)
     async with FakeNode(half_line_s=LIMIT) as node:
@@ -186,7 +186,7 @@ async def test_rule_52_a_client_whose_request_the_node_did_not_read_is_not_blame
             one.close()
 
 
-async def test_rule_52_requests_of_rate_limited_clients_count_towards_the_budget(monkeypatch):
+async def test_invariant_52_requests_of_rate_limited_clients_count_towards_the_budget(monkeypatch):
     async with FakeNode() as node:
         held = []
         monkeypatch.setattr(ClientConnection, "_is_limited", lambda _: True)
@@ -198,7 +198,7 @@ async def test_rule_52_requests_of_rate_limited_clients_count_towards_the_budget
         writer.close()
 
 
-async def test_rule_17_a_full_queue_stops_reading_without_loss():
+async def test_invariant_17_a_full_queue_stops_reading_without_loss():
     async with FakeNode(room=100) as node:
         node.is_deciding = False
         reader, writer = await connect(node)
@@ -245,12 +245,12 @@ async def never_reading(node):
     await eventually(lambda: node.gateway.connections == 0)
 
 
-async def test_rule_52_a_client_that_never_reads_is_not_read_either():
+async def test_invariant_52_a_client_that_never_reads_is_not_read_either():
     async with FakeNode(half_line_s=LIMIT) as node, never_reading(node) as connection:
         assert 0 < connection.unread() < MAX_UNREAD
 
 
-async def test_rule_52_clients_together_may_leave_only_so_much_unread(monkeypatch):
+async def test_invariant_52_clients_together_may_leave_only_so_much_unread(monkeypatch):
     monkeypatch.setattr(gateway, "REPLIES", 100_000)
     async with FakeNode(half_line_s=LIMIT) as node, never_reading(node):
         period = node.gateway.period
@@ -271,14 +271,14 @@ async def test_a_client_that_vanishes_leaves_nothing_behind():
 
 
 @each_loop
-async def test_rule_52_a_client_that_hangs_up_before_it_is_refused_does_not_end_the_node():
+async def test_invariant_52_a_client_that_hangs_up_before_it_is_refused_does_not_end_the_node():
     errors: list[dict[str, Any]] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
     async with FakeNode() as node:
         with socket.create_connection((node.address.host, node.address.port)) as client:
             client.sendall(b"\n" * 20 + b"garbage\n")  # so many requests that it has hung up when the last one is read
         await eventually(lambda: errors or (node.refused and not node.gateway.connections))
-        assert errors == [], "in a real node, any of these ends the process (rule 54)"
+        assert errors == [], "in a real node, any of these ends the process (invariant 54)"
         assert node.refused == ["garbage"]
 
 
@@ -329,7 +329,7 @@ async def most_in_a_turn(count: Callable[[], int], done: Callable[[], bool]) -> 
     return most
 
 
-async def test_rule_61_appends_are_answered_before_a_flood_of_questions_is_worked_off():
+async def test_invariant_61_appends_are_answered_before_a_flood_of_questions_is_worked_off():
     async with FakeNode() as node:
         reader, writer = await connect(node)
         flood = [await connect(node) for _ in range(16)]
@@ -350,7 +350,7 @@ async def test_rule_61_appends_are_answered_before_a_flood_of_questions_is_worke
             one.close()
 
 
-async def test_rule_61_whoever_asks_too_much_is_answered_later_but_answered():
+async def test_invariant_61_whoever_asks_too_much_is_answered_later_but_answered():
     async with FakeNode() as node:
         reader, writer = await connect(node)
         writer.write(b'{"op":"status"}\n' * 300 + line(1))
@@ -361,7 +361,7 @@ async def test_rule_61_whoever_asks_too_much_is_answered_later_but_answered():
         writer.close()
 
 
-async def test_rule_61_appends_are_answered_before_a_flood_of_appends_is_worked_off():
+async def test_invariant_61_appends_are_answered_before_a_flood_of_appends_is_worked_off():
     async with FakeNode() as node:
         reader, writer = await connect(node)
         writer.write(line(1))
@@ -379,7 +379,7 @@ async def test_rule_61_appends_are_answered_before_a_flood_of_appends_is_worked_
 
 
 @each_loop
-async def test_rule_61_connections_are_accepted_a_few_at_a_time():
+async def test_invariant_61_connections_are_accepted_a_few_at_a_time():
     async with FakeNode() as node:
         clients = [socket.create_connection((node.address.host, node.address.port)) for _ in range(100)]
         assert node.gateway.connections == 0
@@ -389,7 +389,7 @@ async def test_rule_61_connections_are_accepted_a_few_at_a_time():
             client.close()
 
 
-async def test_rule_61_one_connection_a_message_is_no_flood():
+async def test_invariant_61_one_connection_a_message_is_no_flood():
     async with FakeNode() as node:
         for number in range(100):
             reader, writer = await connect(node)
@@ -402,7 +402,7 @@ async def test_rule_61_one_connection_a_message_is_no_flood():
 
 
 @each_loop
-async def test_rule_61_connections_that_hung_up_in_the_queue_count_for_nothing():
+async def test_invariant_61_connections_that_hung_up_in_the_queue_count_for_nothing():
     """Clients that come and go quickly make a node careful with new ones; these it has never had."""
     async with FakeNode() as node:
         address = node.address.host, node.address.port
@@ -417,7 +417,7 @@ async def test_rule_61_connections_that_hung_up_in_the_queue_count_for_nothing()
         writer.close()
 
 
-async def test_rule_61_who_comes_back_with_many_others_is_limited_until_its_first_message_only(
+async def test_invariant_61_who_comes_back_with_many_others_is_limited_until_its_first_message_only(
     monkeypatch,
 ):
     """After a node's restart, all of its clients connect at once."""

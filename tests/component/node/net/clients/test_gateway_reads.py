@@ -199,7 +199,7 @@ def node_with_tokens(directory, *, has_read_token=True):
 
 
 @pytest.mark.parametrize("has_read_token", [True, False])
-async def test_rule_114_no_other_token_lets_a_client_read(tmp_path, has_read_token):
+async def test_invariant_114_no_other_token_lets_a_client_read(tmp_path, has_read_token):
     async with node_with_tokens(tmp_path, has_read_token=has_read_token) as node:
         node.write("secret")
         for shown in (None, "", 1, "\ud800", WRITE_TOKEN, monitoring_token(WRITE_TOKEN)):
@@ -210,7 +210,7 @@ async def test_rule_114_no_other_token_lets_a_client_read(tmp_path, has_read_tok
             assert await client.reader.read() == b""
 
 
-async def test_rule_114_the_read_token_lets_a_client_read_but_not_write(tmp_path):
+async def test_invariant_114_the_read_token_lets_a_client_read_but_not_write(tmp_path):
     async with node_with_tokens(tmp_path) as node, Client(node) as client:
         assert await client.ask(read_token=READ_TOKEN, follow=True) == {"ok": True, "end": 0}
         assert not node.gateway.deadlines, "it has shown a token in time"
@@ -223,7 +223,7 @@ async def test_rule_114_the_read_token_lets_a_client_read_but_not_write(tmp_path
 
 
 @pytest.mark.parametrize(("open_reads", "code"), [(False, "read_denied"), (True, None)])
-async def test_rule_114_without_tokens_a_node_that_other_machines_may_reach_serves_reads_only_if_told_to(open_reads, code):
+async def test_invariant_114_without_tokens_a_node_that_other_machines_may_reach_serves_reads_only_if_told_to(open_reads, code):
     async with FakeNode() as node:
         exposed = NodeConfig(0, "test", Address("0.0.0.0", 0), Address("0.0.0.0", 0), {}, "", "", open_reads=open_reads)
         node.gateway.readers = Gateway(exposed, node).readers  # the test itself listens on loopback only

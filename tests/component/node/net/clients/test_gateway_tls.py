@@ -60,7 +60,7 @@ async def test_a_client_with_credentials_appends_messages_of_every_size(authorit
 
 
 @each_loop
-async def test_rule_87_without_the_token_nothing_is_answered(authority):
+async def test_invariant_87_without_the_token_nothing_is_answered(authority):
     append = append_requests("c", 1, [(1, "x")])[0]
     requests = {
         append: "no_token",
@@ -116,7 +116,7 @@ async def test_the_text_protocol_has_no_token_and_is_refused_where_one_is_wanted
 
 
 @each_loop
-async def test_rule_52_a_handshake_has_a_deadline(authority):
+async def test_invariant_52_a_handshake_has_a_deadline(authority):
     async with guarded(authority, 0.3) as node:
         crowd = [await asyncio.open_connection(node.address.host, node.address.port) for _ in range(100)]
         for _, writer in crowd[::2]:
@@ -129,7 +129,7 @@ async def test_rule_52_a_handshake_has_a_deadline(authority):
 
 
 @each_loop
-async def test_rule_52_without_the_token_nobody_keeps_a_connection_open(authority):
+async def test_invariant_52_without_the_token_nobody_keeps_a_connection_open(authority):
     credentials = credentials_of(authority)
     async with guarded(authority, 0.3) as node, Client([node.address], "c", credentials=credentials) as client:
         await client.append("a client that was let in may be idle")
@@ -146,7 +146,7 @@ async def test_rule_52_without_the_token_nobody_keeps_a_connection_open(authorit
 
 
 @each_loop
-async def test_rule_52_one_connection_too_many_does_not_end_the_node(authority, monkeypatch):
+async def test_invariant_52_one_connection_too_many_does_not_end_the_node(authority, monkeypatch):
     monkeypatch.setattr(gateway, "MAX_CONNECTIONS", 2)
     errors: list[dict[str, Any]] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
@@ -154,7 +154,7 @@ async def test_rule_52_one_connection_too_many_does_not_end_the_node(authority, 
         crowd = [await asyncio.open_connection(node.address.host, node.address.port) for _ in range(3)]
         assert await crowd[0][0].read() == b""
         assert node.refused == ["idle"]
-        assert errors == [], "in a real node, any of these ends the process (rule 54)"
+        assert errors == [], "in a real node, any of these ends the process (invariant 54)"
         for _, writer in crowd:
             writer.close()
 

@@ -9,7 +9,7 @@ from node_runtime.net.listener import AcceptPacing, Listener
 from tests.support.waiting import eventually
 
 
-async def test_rule_61_limited_connections_share_a_slice():
+async def test_invariant_61_limited_connections_share_a_slice():
     """Clients that all connect again at once may be limited; each has a single request, and must not wait for a slice alone."""
     served: list[int] = []
 
@@ -32,7 +32,7 @@ async def test_rule_61_limited_connections_share_a_slice():
     pacer.close()
 
 
-async def test_rule_61_who_asks_one_thing_after_the_other_hardly_waits():
+async def test_invariant_61_who_asks_one_thing_after_the_other_hardly_waits():
     """Polling `status`, for example: a slice of one request is not paid for like a full one."""
     pauses: list[float] = []
     loop = asyncio.get_running_loop()
@@ -53,9 +53,9 @@ async def test_rule_61_who_asks_one_thing_after_the_other_hardly_waits():
     assert min(pauses) < 0.002
 
 
-async def test_rule_61_a_slow_machine_takes_less_of_a_backlog_while_others_append():
+async def test_invariant_61_a_slow_machine_takes_less_of_a_backlog_while_others_append():
     class Costly:
-        def work(self, most=SLICE):
+        def process_requests(self, limit=SLICE):
             until = cpu_ticks() + 1000
             while cpu_ticks() < until:
                 continue
@@ -69,7 +69,7 @@ async def test_rule_61_a_slow_machine_takes_less_of_a_backlog_while_others_appen
     pacer.close()
 
 
-async def test_rule_61_connections_that_are_gone_are_taken_at_4000_a_second_at_most():
+async def test_invariant_61_connections_that_are_gone_are_taken_at_4000_a_second_at_most():
     loop = asyncio.get_running_loop()
     reached = loop.create_future()
 

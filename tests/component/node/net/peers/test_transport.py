@@ -125,7 +125,7 @@ async def test_a_node_that_took_over_a_seat_is_found_at_its_own_address():
         await eventually(one.linked)
 
 
-async def test_rule_88_a_former_node_at_the_old_address_is_passed_over():
+async def test_invariant_88_a_former_node_at_the_old_address_is_passed_over():
     """Node 1 was replaced, but its old process still runs where everybody looks first."""
     one, former = Peer(0, addresses := free_addresses(2)), Peer(1, addresses, journal=b"f" * 16)
     moved = free_addresses(1)[0]
@@ -140,7 +140,7 @@ async def test_rule_88_a_former_node_at_the_old_address_is_passed_over():
         assert not former.messages
 
 
-async def test_rule_89_a_node_of_the_first_release_is_spoken_to_in_its_own_version():
+async def test_invariant_89_a_node_of_the_first_release_is_spoken_to_in_its_own_version():
     """It never answers, and hangs up on whoever speaks on a connection that it opened."""
     one, _ = peers_of(2)
     tag, loop = one.config.cluster_tag, asyncio.get_running_loop()
@@ -200,7 +200,7 @@ async def test_host_names_are_resolved_and_an_unknown_one_does_no_harm():
 
 
 @each_loop
-async def test_rule_52_a_peer_that_does_not_read_is_disconnected_at_a_queue_limit():
+async def test_invariant_52_a_peer_that_does_not_read_is_disconnected_at_a_queue_limit():
     one, _ = peers_of(2, sweep_seconds=0.05)
     with socket.create_server(("127.0.0.1", one.config.peers[1].port)) as deaf:
         async with one:
@@ -256,7 +256,7 @@ async def dialled_by(one: Peer, server: socket.socket) -> tuple[socket.socket, s
 
 
 @each_loop
-async def test_rule_63_urgent_frames_overtake_unread_bulk_data():
+async def test_invariant_63_urgent_frames_overtake_unread_bulk_data():
     one, _ = peers_of(2)
     with socket.create_server(("127.0.0.1", one.config.peers[1].port)) as server:
         async with one:
@@ -276,7 +276,7 @@ async def test_rule_63_urgent_frames_overtake_unread_bulk_data():
 
 
 @each_loop
-async def test_rule_62_the_driver_learns_when_a_link_is_busy_and_when_it_is_free_again():
+async def test_invariant_62_the_driver_learns_when_a_link_is_busy_and_when_it_is_free_again():
     one, _ = peers_of(2)
     with socket.create_server(("127.0.0.1", one.config.peers[1].port)) as server:
         async with one:
@@ -330,7 +330,7 @@ async def test_a_peer_that_writes_to_our_connection_is_disconnected():
             bulk.close()
 
 
-async def test_rule_85_a_link_is_not_up_before_the_other_side_has_said_welcome():
+async def test_invariant_85_a_link_is_not_up_before_the_other_side_has_said_welcome():
     one, _ = peers_of(2)
     answers = {
         b"HTTP/1.1 400 Bad Request\r\n\r\n": "no votesync node answers there (wrong magic number)",
@@ -361,7 +361,7 @@ class Faulty(Peer):
 
 
 @each_loop
-async def test_rule_85_a_link_whose_second_connection_has_ended_is_not_up():
+async def test_invariant_85_a_link_whose_second_connection_has_ended_is_not_up():
     addresses = free_addresses(2)
     one = Peer(0, addresses)
     welcome = encode_hello_answer(one.config.cluster_tag, 1)
@@ -390,7 +390,7 @@ async def test_rule_85_a_link_whose_second_connection_has_ended_is_not_up():
 
 @each_loop
 @pytest.mark.parametrize("error", [ValueError("a bug"), OSError(28, "No space left on device")], ids=["bug", "disk"])
-async def test_rule_54_exceptions_of_a_callback_reach_the_loops_handler(error):
+async def test_invariant_54_exceptions_of_a_callback_reach_the_loops_handler(error):
     """asyncio keeps an OSError that passes through a protocol to itself: it takes it for the socket's."""
     addresses = free_addresses(2)
     one, two = Peer(0, addresses), Faulty(error, 1, addresses)

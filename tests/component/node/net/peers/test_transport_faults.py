@@ -149,7 +149,7 @@ async def test_a_closed_link_drops_its_delayed_messages():
             assert two.messages == []
 
 
-async def test_rule_52_delayed_data_is_limited():
+async def test_invariant_52_delayed_data_is_limited():
     one, two = peers_of(2, FaultyPeer)
     async with one, two:
         await eventually(lambda: one.linked())

@@ -1,4 +1,4 @@
-"""Unknown, forged and broken peers at the peer port are rejected, limited, and do not harm others (rules 51 to 53)."""
+"""Unknown, forged and broken peers at the peer port are rejected, limited, and do not harm others (invariants 51 to 53)."""
 
 import asyncio
 import resource
@@ -57,7 +57,7 @@ REFUSED = {
 
 
 @each_loop
-async def test_rule_51_an_invalid_peer_is_rejected_with_a_reason_and_harms_no_other():
+async def test_invariant_51_an_invalid_peer_is_rejected_with_a_reason_and_harms_no_other():
     one, two, three = peers_of(3)
     async with one, two, three:
         await eventually(lambda: two.linked())
@@ -74,7 +74,7 @@ async def test_rule_51_an_invalid_peer_is_rejected_with_a_reason_and_harms_no_ot
         assert two.links == [(0, True), (2, True)] or two.links == [(2, True), (0, True)]
 
 
-async def test_rule_51_frames_before_a_broken_one_are_delivered_and_later_ones_are_not():
+async def test_invariant_51_frames_before_a_broken_one_are_delivered_and_later_ones_are_not():
     one, _ = peers_of(2)
     async with one:
         stranger = await RawConnection.dial(one.address, frame(1) + frame(2) + frame(3)[:-1] + b"\x77" + frame(4))
@@ -83,7 +83,7 @@ async def test_rule_51_frames_before_a_broken_one_are_delivered_and_later_ones_a
         stranger.close()
 
 
-async def test_rule_51_an_announced_length_allocates_no_memory():
+async def test_invariant_51_an_announced_length_allocates_no_memory():
     one, _ = peers_of(2)
     async with one:
         before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
@@ -93,7 +93,7 @@ async def test_rule_51_an_announced_length_allocates_no_memory():
         close_all(strangers)
 
 
-async def test_rule_89_a_node_without_a_version_in_common_is_named_with_what_to_do():
+async def test_invariant_89_a_node_without_a_version_in_common_is_named_with_what_to_do():
     one, _ = peers_of(2)
     async with one:
         later = await RawConnection.dial(one.address, codec.encode_hello(TAG, 1, 9, 12))
@@ -154,7 +154,7 @@ def test_segment_boundaries_do_not_matter(sizes, cuts):
 
 
 @each_loop
-async def test_rule_52_an_incomplete_frame_times_out_but_an_idle_connection_does_not():
+async def test_invariant_52_an_incomplete_frame_times_out_but_an_idle_connection_does_not():
     one, two = peers_of(2, sweep_seconds=0.03)
     async with one, two:
         await eventually(lambda: two.linked())
@@ -173,7 +173,7 @@ async def test_rule_52_an_incomplete_frame_times_out_but_an_idle_connection_does
 
 
 @each_loop
-async def test_rule_52_unidentified_connections_are_limited_and_never_block_a_peer():
+async def test_invariant_52_unidentified_connections_are_limited_and_never_block_a_peer():
     one, two = peers_of(2)
     async with one:
         crowd = [await RawConnection.dial(one.address) for _ in range(150)]
@@ -189,7 +189,7 @@ async def test_rule_52_unidentified_connections_are_limited_and_never_block_a_pe
 
 
 @each_loop
-async def test_rule_53_impostors_of_a_peer_are_limited_and_do_not_disconnect_it():
+async def test_invariant_53_impostors_of_a_peer_are_limited_and_do_not_disconnect_it():
     """A node id is only a claim. An impostor may deliver, like an old connection of the peer, but the peer keeps working."""
     one, two = peers_of(2, sweep_seconds=0.03)
     async with one, two:
@@ -209,7 +209,7 @@ async def test_rule_53_impostors_of_a_peer_are_limited_and_do_not_disconnect_it(
         close_all(impostors)
 
 
-async def test_rule_53_a_returning_peer_is_accepted_despite_its_dead_connections():
+async def test_invariant_53_a_returning_peer_is_accepted_despite_its_dead_connections():
     one, _ = peers_of(2)
     async with one:
         dead = [await RawConnection.dial(one.address, frame(number)) for number in range(MAX_CONNECTIONS_PER_PEER)]
@@ -224,7 +224,7 @@ async def test_rule_53_a_returning_peer_is_accepted_despite_its_dead_connections
 
 
 @each_loop
-async def test_rule_52_a_busy_peer_with_partial_frames_is_not_disconnected():
+async def test_invariant_52_a_busy_peer_with_partial_frames_is_not_disconnected():
     one, _ = peers_of(2, sweep_seconds=0.02)
     async with one:
         stranger = await RawConnection.dial(one.address, frame(0)[:20])
@@ -239,7 +239,7 @@ async def test_rule_52_a_busy_peer_with_partial_frames_is_not_disconnected():
         stranger.close()
 
 
-async def test_rule_53_the_old_and_the_new_connection_of_a_peer_both_deliver():
+async def test_invariant_53_the_old_and_the_new_connection_of_a_peer_both_deliver():
     one, _ = peers_of(2)
     async with one:
         old = await RawConnection.dial(one.address, frame(1))

@@ -66,7 +66,7 @@ async def test_peers_exchange_messages_of_every_size_over_tls(authority):
 
 
 @each_loop
-async def test_rule_86_whoever_is_no_member_is_refused_with_a_reason(authority, another, tmp_path):
+async def test_invariant_86_whoever_is_no_member_is_refused_with_a_reason(authority, another, tmp_path):
     two = authority.node_certificate(2)
     operator, stranger = authority.operator_certificate(), another.node(1)
     cases: list[tuple[str, TlsFiles | None, str]] = [
@@ -143,7 +143,7 @@ async def test_what_a_peer_said_cannot_be_replayed(authority):
 
 
 @each_loop
-async def test_rule_86_a_former_member_is_cut_off_and_its_key_opens_nothing_any_more(authority):
+async def test_invariant_86_a_former_member_is_cut_off_and_its_key_opens_nothing_any_more(authority):
     one, two, three = peers(authority, 3)
     async with one, two, three:
         await eventually(lambda: one.linked() and two.linked() and three.linked())
@@ -163,7 +163,7 @@ async def test_rule_86_a_former_member_is_cut_off_and_its_key_opens_nothing_any_
 
 
 @each_loop
-async def test_rule_52_half_open_handshakes_by_the_hundred_harm_nobody(authority):
+async def test_invariant_52_half_open_handshakes_by_the_hundred_harm_nobody(authority):
     one, two = peers(authority)
     async with one:
         crowd = [await asyncio.open_connection(one.address.host, one.address.port) for _ in range(150)]
@@ -206,7 +206,7 @@ class Clogged:
         return self.size
 
 
-async def test_rule_52_a_peer_that_does_not_read_is_noticed_through_tls_too():
+async def test_invariant_52_a_peer_that_does_not_read_is_noticed_through_tls_too():
     connection = OutboundConnection(cast(Any, SimpleNamespace(hello=b"x" * 30)), bulk=False)
     connection._transport = cast(Any, Clogged())
     assert [connection.is_stalled() for _ in range(STALLED_SWEEPS)] == [False] * (STALLED_SWEEPS - 1) + [True]

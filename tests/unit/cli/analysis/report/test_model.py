@@ -41,7 +41,7 @@ def test_each_node_has_its_votes_turns_and_terms(model):
 def test_a_leader_leads_until_it_steps_down(model):
     first, second = model.votes.leaderships
     assert (first.node, first.term, first.why) == (0, 1, "node 2 is in term 2")
-    assert (second.node, second.term, second.reason) == (2, 2, "the run ended")
+    assert (second.node, second.term, second.why) == (2, 2, "the run ended")
     assert first.end <= second.start
     assert model.votes.leaderless == second.start - first.end
 
@@ -132,7 +132,7 @@ def test_events_before_the_cluster_was_recreated_are_ignored():
 
 
 def test_latency_is_measured_from_the_first_attempt_to_the_acknowledgement(model):
-    assert model.wait.message_count == 8
+    assert model.wait.samples == 8
     own = {client.session: client for client in model.clients or ()}
     assert own["3"].wait.maximum > 250_000  # its turn stalled
     assert (own["4"].sent, own["4"].acked, own["4"].open) == (1, 1, 0)

@@ -24,7 +24,7 @@ def broken(run, promise):
 
 
 def lines_of(shown):
-    return [f"{kind}: {text}" for kind, text in shown.file_lines]
+    return [f"{kind}: {text}" for kind, text in shown.lines]
 
 
 def test_what_could_not_be_broken_is_not_exercised(tmp_path):
@@ -43,7 +43,7 @@ def test_a_message_that_was_answered_and_is_not_there_is_shown_with_its_fault(tm
     run = make_trial(tmp_path, round_bytes(SECOND_ONE, node=1), FIRST, SECOND_ONE)
     faults = (TrialFault("kill", "Killed node 0", SECOND // 20), TrialFault("kill", "Killed node 1", 5 * SECOND))
     shown = broken(replace(run, faults=faults), named.NO_LOSS)
-    assert "acknowledged but is not in the file" in shown.description
+    assert "acknowledged but is not in the file" in shown.what
     assert lines_of(shown) == [
         'sent: 0.00 s  client c0 to node 0, message 1: "1", time 1001',
         "fault: 0.05 s  Killed node 0",
@@ -71,13 +71,13 @@ def test_a_message_that_was_sent_again_and_stands_there_once_proves_that_nothing
 
 def test_a_block_of_another_form_is_shown_with_the_right_form(tmp_path):
     shown = broken(make_trial(tmp_path, b"Container 0 \nMensagem: 1\n" + b"#" * 56 + b"\n", FIRST), named.ORDER)
-    assert "`client <session> time: <time> - message: <text>`" in shown.description
+    assert "`client <session> time: <time> - message: <text>`" in shown.what
     assert "line 2: Mensagem: 1" in lines_of(shown)
 
 
 def test_a_block_of_a_client_that_does_not_exist_is_invented(tmp_path):
     run = make_trial(tmp_path, GOOD + round_bytes(sent_message("c7", 1, 0.0)), FIRST, SECOND_ONE)
-    assert "names client c7" in broken(run, named.NO_INVENTION).description
+    assert "names client c7" in broken(run, named.NO_INVENTION).what
     assert grades(run)[named.NO_LOSS] is not Grade.BROKEN
 
 
@@ -88,7 +88,7 @@ def test_a_missing_answer_breaks_the_promise_that_it_would_have_proven(tmp_path)
         faults=(TrialFault("kill", "Killed node 2", 0),),
         phase_outcomes=(PhaseOutcome(named.MINORITY, 2, 10 * SECOND, 10.0, (("c0", 1),)),),
     )
-    assert broken(run, named.MINORITY).description == "message 1 of client c0 got no answer within 10 s"
+    assert broken(run, named.MINORITY).what == "message 1 of client c0 got no answer within 10 s"
     assert lines_of(broken(run, named.MINORITY))[-2:] == [
         "line 2: Mensagem: client c0 time: 1001 - message: 1",
         'expected: {"ok":true,"session":"c0","seq":1}',
@@ -102,7 +102,7 @@ def test_an_answer_without_a_message_in_the_file_is_no_answer(tmp_path):
         make_trial(tmp_path, round_bytes(SECOND_ONE, node=1), FIRST, SECOND_ONE),
         phase_outcomes=(PhaseOutcome(named.ANSWERED, 2, 10 * SECOND, 10.0, (("c0", 1),)),),
     )
-    assert broken(run, named.ANSWERED).description == "message 1 of client c0 was answered, but not written within 10 s"
+    assert broken(run, named.ANSWERED).what == "message 1 of client c0 was answered, but not written within 10 s"
 
 
 def test_what_a_node_answered_instead_is_shown(tmp_path):
@@ -110,7 +110,7 @@ def test_what_a_node_answered_instead_is_shown(tmp_path):
     run = replace(
         make_trial(tmp_path, b"", strange), phase_outcomes=(PhaseOutcome(named.ANSWERED, 1, 2 * SECOND, 10.0, (("c0", 1),)),)
     )
-    assert broken(run, named.ANSWERED).description == "message 1 of client c0 was not acknowledged"
+    assert broken(run, named.ANSWERED).what == "message 1 of client c0 was not acknowledged"
     assert 'answered: 1.00 s  node 0: {"ok": true}' in lines_of(broken(run, named.ANSWERED))
 
 
@@ -128,7 +128,7 @@ def test_a_fault_that_hit_nothing_proves_nothing(tmp_path):
 def test_an_answer_that_came_too_early_is_a_loss_that_was_lucky(tmp_path):
     sight = ReaderViolation(named.NO_LOSS, "message 1 of client c0 was answered before it was in the file", ("c0", 1))
     shown = broken(replace(make_trial(tmp_path, GOOD, FIRST, SECOND_ONE), reader_violations=(sight,)), named.NO_LOSS)
-    assert shown.description == sight.what
+    assert shown.what == sight.what
     assert any(line.startswith("answered: 0.10 s") for line in lines_of(shown))
 
 
@@ -145,7 +145,7 @@ def test_a_missing_answer_is_shown_with_the_error_of_another_node(tmp_path):
         replace(make_trial(tmp_path, b"", sent_message("c0", 1, 0.0)), phase_outcomes=awaited, outputs=outputs), named.ANSWERED
     )
     assert (
-        shown.description == "message 1 of client c0 got no answer within 10 s; node 2 exited with code 1 after KeyError: 'x'"
+        shown.what == "message 1 of client c0 got no answer within 10 s; node 2 exited with code 1 after KeyError: 'x'"
     )
     assert lines_of(shown)[-2:] == ["node 0: waiting for node 2", "node 2: KeyError: 'x'"]
 
@@ -171,7 +171,7 @@ def test_printed_critical_sections_decide_whether_one_node_writes_at_a_time(tmp_
         is Grade.NOT_EXERCISED
     )
     shown = broken(replace(run, sections=(CriticalSection(10, 25, 1), CriticalSection(20, 30, 0))), named.ONE_WRITER)
-    assert shown.description == "node 0 entered the critical section while node 1 was in it"
+    assert shown.what == "node 0 entered the critical section while node 1 was in it"
     assert shown.subject == "c0:1"
     assert lines_of(shown)[:3] == ["enter: 0.000010 s  node 1", "enter: 0.000020 s  node 0", "leave: 0.000025 s  node 1"]
 

@@ -102,7 +102,7 @@ def test_services_are_hardened():
     assert (check.interval, check.timeout, check.start_period) == (5.0, 5.0, 60.0)
 
 
-def test_rule_47_directories_are_mounted_and_never_the_file():
+def test_invariant_47_directories_are_mounted_and_never_the_file():
     project = read(THREE)
     assert project.shared_dir == Path("/somewhere/shared_data")
     assert project.nodes[1].data_dir == Path("/somewhere/.votesync/data/cluster_sync_2")
