@@ -13,17 +13,23 @@ from node_runtime import platform
 from votesync_cli.analysis.timeline.page import describe_verdict
 from votesync_cli.jsonlines import parse_json_lines
 from votesync_cli.web.hub import EventHub
+from votesync_cli.web.runner import CommandCancelled
 from votesync_cli.web.watch import ClusterWatcher, read_file_stamp
 
 PAUSE_FACTOR = 15  # the pause after a check, as a multiple of its processor time
 MIN_PAUSE = 3.0  # seconds
 OUTDATED_AFTER = 20.0  # seconds for which a verdict is still shown although the file has changed
 
+BUSY = "Not checked while the cluster is busy."
+
 RunVerify = Callable[[], subprocess.CompletedProcess[str]]
 
 
 class FileChecker(threading.Thread):
-    """Publishes the verdict (the event `proof`) and its `violations`. `run_verify` may raise subprocess.TimeoutExpired."""
+    """Publishes the verdict (the event `proof`) and its `violations`.
+
+    `run_verify` may raise subprocess.TimeoutExpired, and CommandCancelled if the cluster becomes busy meanwhile.
+    """
 
     def __init__(self, run_verify: RunVerify, watcher: ClusterWatcher, hub: EventHub) -> None:
         super().__init__(name="checker", daemon=True)
@@ -45,8 +51,8 @@ class FileChecker(threading.Thread):
             is_empty = stamp[0] == 0 and checked_stamp[0] == 0
             if stamp == checked_stamp or is_empty or not self._watcher.log_filter.is_measured:
                 unchanged_at = now
-            elif self._watcher.log_filter.interval > 1:
-                self._publish_outdated("Not checked while the cluster is busy.")
+            elif self._watcher.is_busy():
+                self._publish_outdated(BUSY)
             elif now >= next_check:
                 checked_stamp = stamp
                 cpu_before = _read_child_cpu_time()
@@ -65,6 +71,9 @@ class FileChecker(threading.Thread):
             result = self._run_verify()
         except subprocess.TimeoutExpired as error:
             self._publish_outdated(f"Not checked: that took more than {error.timeout:g} seconds. Run `votesync verify`.")
+            return
+        except CommandCancelled:
+            self._publish_outdated(BUSY)
             return
         except OSError as error:
             self._publish_outdated(f"Not checked: {error.strerror}.")

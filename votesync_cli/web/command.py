@@ -145,7 +145,10 @@ def _serve_cluster(
         )
         handlers = LiveHandlers(guard, hub, actions, invitation)
         watcher.start()
-        FileChecker(partial(runner.run_votesync, common, ["verify", "--json"], nice=2 * VIEWER_NICENESS), watcher, hub).start()
+        run_verify = partial(
+            runner.run_votesync, common, ["verify", "--json"], nice=2 * VIEWER_NICENESS, should_cancel=watcher.is_busy
+        )
+        FileChecker(run_verify, watcher, hub).start()
         try:
             yield build_page_app(guard, partial(_render_page, engine, watcher, hub), handlers), hub.close
         finally:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import subprocess
 import sys
-from collections.abc import Sequence
+import time
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from node_runtime import platform
@@ -13,14 +15,21 @@ from votesync_cli.engines.context import compose_file_path
 from votesync_cli.global_options import GlobalOptions
 
 COMMAND_TIMEOUT = 120.0  # seconds
+_POLL_INTERVAL = 0.1  # seconds between two calls of `should_cancel`
 # Without -P, a file of the project such as secrets.py would be imported in place of the standard library's.
 PYTHON_MODULE = (sys.executable, "-P", "-m")
 
 
-def run_votesync(common: GlobalOptions, arguments: Sequence[str], *, nice: int = 0) -> subprocess.CompletedProcess[str]:
+class CommandCancelled(Exception):
+    """A command was killed because its result is no longer wanted."""
+
+
+def run_votesync(
+    common: GlobalOptions, arguments: Sequence[str], *, nice: int = 0, should_cancel: Callable[[], bool] | None = None
+) -> subprocess.CompletedProcess[str]:
     """Run votesync with these arguments for the same project.
 
-    Raises: subprocess.TimeoutExpired after two minutes.
+    Raises: subprocess.TimeoutExpired after two minutes; CommandCancelled as soon as `should_cancel` returns True.
     """
     command = [*PYTHON_MODULE, "votesync_cli", "--file", str(compose_file_path(common))]
     if common.project:
@@ -30,19 +39,31 @@ def run_votesync(common: GlobalOptions, arguments: Sequence[str], *, nice: int =
     command += arguments
     if nice and platform.IS_POSIX:
         command = ["nice", "-n", str(nice), *command]
-    return run_program(common, command)
+    return run_program(common, command, should_cancel)
 
 
-def run_program(common: GlobalOptions, command: Sequence[str]) -> subprocess.CompletedProcess[str]:
-    """Run any program in the directory of the project."""
-    return subprocess.run(
+def run_program(
+    common: GlobalOptions, command: Sequence[str], should_cancel: Callable[[], bool] | None = None
+) -> subprocess.CompletedProcess[str]:
+    """Run any program in the directory of the project. It raises the same errors as `run_votesync`."""
+    deadline = time.monotonic() + COMMAND_TIMEOUT
+    with subprocess.Popen(
         command,
         cwd=compose_file_path(common).parent,
         env={**os.environ, "PYTHONPATH": str(Path(__file__).resolve().parents[2]), "COLUMNS": "100", "NO_COLOR": "1"},
-        capture_output=True,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
         encoding="utf-8",
         errors="replace",
-        stdin=subprocess.DEVNULL,
-        timeout=COMMAND_TIMEOUT,
-        check=False,
-    )
+    ) as process:
+        while True:
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                stdout, stderr = process.communicate(timeout=_POLL_INTERVAL)
+                return subprocess.CompletedProcess(command, process.returncode, stdout, stderr)
+            if should_cancel is not None and should_cancel():
+                process.kill()
+                raise CommandCancelled
+            if time.monotonic() > deadline:
+                process.kill()
+                raise subprocess.TimeoutExpired(command, COMMAND_TIMEOUT)

@@ -72,6 +72,10 @@ class ClusterWatcher(threading.Thread):
         self._file_reader = SharedFileReader(self.project.output)
         self._actions_stamp = (0, 0)
 
+    def is_busy(self) -> bool:
+        """Return whether the cluster decides so many rounds that only a sample of them is shown."""
+        return self.log_filter.interval > 1
+
     def run(self) -> None:
         """Follow the cluster. If that fails unexpectedly, the page says that it is no longer live."""
         if sys.platform == "linux":  # where this applies to the calling thread only

@@ -4,6 +4,7 @@ import asyncio
 import json
 import re
 import subprocess
+import sys
 from types import SimpleNamespace
 
 import pytest
@@ -13,7 +14,7 @@ from votesync_cli.lab.demo.process import RunningCommand
 from votesync_cli.web.checker import FileChecker
 from votesync_cli.web.feed import RoundFeed
 from votesync_cli.web.hub import EventHub
-from votesync_cli.web.runner import run_votesync
+from votesync_cli.web.runner import CommandCancelled, run_program, run_votesync
 
 PASSED = subprocess.CompletedProcess([], 0, '{"verdict": "PASS", "blocks": 1, "rounds": 1}\n', "")
 
@@ -29,6 +30,7 @@ def read_proof(hub):
     ("failure", "reason"),
     [
         (subprocess.TimeoutExpired([], 120), "Not checked: that took more than 120 seconds."),
+        (CommandCancelled(), "Not checked while the cluster is busy."),
         (subprocess.CompletedProcess([], 4, "", "Docker does not answer.\nStart it."), "Not checked: Docker does not answer."),
     ],
 )
@@ -42,13 +44,20 @@ def test_a_check_without_a_verdict_is_not_green_and_the_next_one_counts(failure,
         return outcome
 
     hub = EventHub()
-    checker = FileChecker(run_verify, SimpleNamespace(chronicle=RoundFeed(lambda *_: [])), hub)
+    checker = FileChecker(run_verify, SimpleNamespace(feed=RoundFeed(lambda *_: [])), hub)
     proofs = []
     while outcomes:
         checker.check()
         proofs.append(read_proof(hub))
     assert [proof["verdict"] for proof in proofs] == ["PASS", "", "PASS"]
     assert proofs[1]["text"].startswith(reason)
+
+
+def test_a_cancelled_command_is_killed(tmp_path):
+    common = GlobalOptions("class", tmp_path / "compose.yml", "local", no_color=True, plain=False)
+    endless = [sys.executable, "-c", "import threading; open('started', 'w').close(); threading.Event().wait()"]
+    with pytest.raises(CommandCancelled):  # `run_program` waits for the process, so this ends only if it was killed
+        run_program(common, endless, should_cancel=(tmp_path / "started").exists)
 
 
 def test_the_page_and_the_demo_import_no_file_of_the_project(tmp_path):
