@@ -19,9 +19,9 @@ class CommitHook(BuildHookInterface):  # type: ignore[type-arg]  # hatchling's o
         if version == "editable" or not (root / ".git").exists():
             return
         sys.path.insert(0, self.root)
-        from votesync_cli.version import checked_out
+        from votesync_cli.version import git_commit
 
-        commit = checked_out()
+        commit = git_commit()
         if commit:
             self._place = tempfile.TemporaryDirectory()
             file = Path(self._place.name) / "commit.txt"

@@ -5,7 +5,7 @@ groups:
         expr: absent(votesync_healthy{job="votesync"} == 1)
         for: 30s
         annotations:
-          summary: No node can have messages written, so clients wait. /health of each node says why.
+          summary: No node can have messages written, so clients wait. /health of each node says why. If a majority is lost for good, see `votesync recover`.
       - alert: VotesyncNodeMissing
         expr: up{job="votesync"} == 0 or votesync_healthy == 0 or votesync_lag_rounds > 1000
         for: 5m

@@ -58,7 +58,7 @@ class FakeNode:
 
     cluster = "fuzz"
 
-    def can_take(self, *, more: bool = False) -> bool:
+    def can_take(self, *, has_pending: bool = False) -> bool:
         """Accept everything."""
         return True
 

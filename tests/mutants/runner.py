@@ -91,10 +91,11 @@ def run_mutant(mutant: Mutant, limits: Limits) -> Verdict:
 
 
 def _copy(root: Path) -> None:
+    """Copy the project with its bytecode, so that only the patched file is compiled again."""
     for name in COPIED:
         source = ROOT / name
         if source.is_dir():
-            shutil.copytree(source, root / name, ignore=shutil.ignore_patterns("__pycache__", ".*"))
+            shutil.copytree(source, root / name, ignore=shutil.ignore_patterns(".*"))
         else:
             shutil.copy(source, root / name)
 

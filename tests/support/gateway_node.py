@@ -104,7 +104,7 @@ class FakeNode:
     def read_log(self, start: int, size: int) -> bytes:
         return bytes(self.content[start : start + size])
 
-    def can_take(self, *, more: bool = False) -> bool:
+    def can_take(self, *, has_pending: bool = False) -> bool:
         return len(self.queue) < self.room
 
     def queue_length(self) -> int:

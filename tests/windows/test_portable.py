@@ -46,13 +46,13 @@ for place, gone in names.items():
 
 import votesync_cli
 import_all()
-from votesync_cli.app import VERBS, app
-for verb in VERBS:
+from votesync_cli.app import COMMANDS, app
+for verb in COMMANDS:
     try:
         app([verb, "--help"], prog_name="votesync")
     except SystemExit as ended:
         assert ended.code == 0, (verb, ended.code)
-print(len(VERBS), "verbs")
+print(len(COMMANDS), "verbs")
 """
 
 

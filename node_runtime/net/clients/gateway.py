@@ -160,7 +160,7 @@ class Gateway:
 
     def _backlog_room(self) -> int:
         """Return how many messages the node can take from connections with a backlog."""
-        if not self.backend.can_take(more=True):
+        if not self.backend.can_take(has_pending=True):
             return 0
         return _BACKLOG - self.backend.queue_length()
 

@@ -65,8 +65,8 @@ class GatewayBackend(Protocol):
     def read_log(self, start: int, size: int) -> bytes:
         """Return `size` bytes of the file, or fewer if they are missing, known to be damaged, or cannot be read."""
 
-    def can_take(self, *, more: bool = False) -> bool:
-        """Return whether the queue has room for a new client or, with `more`, for one that already has messages in it.
+    def can_take(self, *, has_pending: bool = False) -> bool:
+        """Return whether the queue has room for a new client or, with `has_pending`, for one that already has messages in it.
 
         While it has no room, sockets that bring messages are not read.
         """

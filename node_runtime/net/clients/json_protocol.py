@@ -257,7 +257,7 @@ class JsonHandler:
 
     def _process_lines(self, lines: list[bytes]) -> int | None:
         """Process lines. Return how many are left because the node has no room, or None if the client was refused."""
-        self._has_room = self._backend.can_take(more=bool(self._sessions))
+        self._has_room = self._backend.can_take(has_pending=bool(self._sessions))
         for number, line in enumerate(lines):
             if not line or line.isspace():
                 self.overhead += 1
@@ -274,7 +274,7 @@ class JsonHandler:
                 self._reply_error(error)
             if len(self._unsubmitted) >= _SUBMIT_AT:
                 self._submit()
-                self._has_room = self._backend.can_take(more=True)
+                self._has_room = self._backend.can_take(has_pending=True)
         self._submit()
         return 0
 

@@ -100,7 +100,7 @@ def test_permission_denied_names_the_group(fake):
     os.chmod(fake.directory / "docker.sock", 0o600)
     code = (
         "import os, docker, docker.errors\n"
-        "from votesync_cli.engines.docker.sdk_errors import fault_from_error as fault\n"
+        "from votesync_cli.engines.docker.sdk_errors import error_from_exception as fault\n"
         "os.setgid(65534); os.setuid(65534)\n"
         "try: docker.from_env(timeout=1)\n"
         "except docker.errors.DockerException as error: print(fault(error, 'answer', 'X').message, fault(error, 'a').hint)\n"

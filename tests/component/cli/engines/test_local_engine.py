@@ -271,7 +271,7 @@ def test_run_has_the_services_environment_and_addresses(local, waiter):
     address = seen(local, waiter).client_address
     code = "import os,sys; print(os.environ['DATA_DIR'], sys.argv[1], sys.stdin.read()); sys.exit(3)"
     done = local.run_command(waiter, "cluster_sync_1", ["python", "-c", code, f"cluster_sync_1:{RESERVED[0]}"], stdin=b"hello")
-    assert done.exit_code == 3
+    assert done.code == 3
     assert done.stdout.decode().split() == [str(waiter.services[0].data_dir), address, "hello"]
     with pytest.raises(TimedOut):
         local.run_command(waiter, "cluster_sync_1", ["python", "-c", "input()\nwhile True: pass"], stdin=b"\n", timeout=0.3)

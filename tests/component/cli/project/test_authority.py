@@ -41,7 +41,7 @@ def authority(tmp_path):
 
 def test_both_sides_learn_who_the_other_is(authority):
     zero, operator = authority.node_certificate(0), authority.operator_certificate()
-    client, server = shake_hands(server_context(zero), client_context(operator.ca_file, operator))
+    client, server = shake_hands(server_context(zero), client_context(operator.ca, operator))
     assert client[:3] == ("lab", "operator", 0)
     assert server[:3] == ("lab", "node", 0)
 
@@ -51,7 +51,7 @@ def test_the_hash_of_a_public_key_is_the_one_that_openssl_prints(authority):
     from cryptography.hazmat.primitives import hashes, serialization
 
     one = authority.node_certificate(1)
-    peer = shake_hands(server_context(authority.node_certificate(0)), client_context(one.ca_file, one))[0]
+    peer = shake_hands(server_context(authority.node_certificate(0)), client_context(one.ca, one))[0]
     key = x509.load_pem_x509_certificate(Path(one.cert).read_bytes()).public_key()
     digest = hashes.Hash(hashes.SHA256())
     digest.update(key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo))
@@ -75,7 +75,7 @@ def test_guests_need_none_where_they_are_welcome(authority):
 
 def test_strict_verifiers_accept_the_certificates(authority):
     one = authority.node_certificate(1)
-    server, client = server_context(authority.node_certificate(0)), client_context(one.ca_file, one)
+    server, client = server_context(authority.node_certificate(0)), client_context(one.ca, one)
     for context in (server, client):
         context.verify_flags |= ssl.VERIFY_X509_STRICT
     assert shake_hands(server, client)[0][:3] == ("lab", "node", 1)

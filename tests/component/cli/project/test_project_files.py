@@ -253,8 +253,8 @@ def test_a_file_is_written_atomically(tmp_path):
 
 def test_a_lock_names_its_holder_and_is_released_with_it(tmp_path):
     code = (
-        "import sys; from pathlib import Path; from votesync_cli.project.project_files import locked\n"
-        "with locked(Path(sys.argv[1]), 0.0, ''): print('held', flush=True); sys.stdin.read()"
+        "import sys; from pathlib import Path; from votesync_cli.project.project_files import hold_lock\n"
+        "with hold_lock(Path(sys.argv[1]), 0.0, ''): print('held', flush=True); sys.stdin.read()"
     )
     lock = tmp_path / "lock"
     with subprocess.Popen([sys.executable, "-c", code, str(lock)], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
@@ -271,9 +271,9 @@ def test_a_lock_names_its_holder_and_is_released_with_it(tmp_path):
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can leave a file that others cannot write")
 def test_a_lock_file_that_sudo_left_to_root_can_be_locked(tmp_path):
     code = (
-        "import fcntl, os, sys; from pathlib import Path; from votesync_cli.project.project_files import locked\n"
+        "import fcntl, os, sys; from pathlib import Path; from votesync_cli.project.project_files import hold_lock\n"
         "os.chdir(sys.argv[1]); os.setuid(1234)\n"
-        "with locked(Path('lock'), 0.0, ''): print('held')"
+        "with hold_lock(Path('lock'), 0.0, ''): print('held')"
     )
     tmp_path.chmod(0o755)
     (tmp_path / "lock").touch(0o644)

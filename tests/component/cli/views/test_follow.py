@@ -136,9 +136,9 @@ def test_a_closed_pipe_is_detected():
 FOLLOWER = """
 import json, sys, threading
 from tests.component.cli.views.test_follow import made
-from votesync_cli import verbs
-from votesync_cli.global_options import Common
-from votesync_cli.views.follow import JsonOutput, LastRounds, Show, follow_logs
+from votesync_cli import typer_adapter
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.views.follow import JsonOutput, Backlog, TailPipeline, follow_logs
 from votesync_cli.votelog.sampling import Sampler
 from votesync_cli.votelog.stream import Selection, VoteStream
 
@@ -147,10 +147,10 @@ def lines():
     threading.Event().wait()
 
 def verb(common):
-    return follow_logs(lines(), Show(VoteStream(range(3)), Selection(), JsonOutput(), LastRounds(None)),
+    return follow_logs(lines(), TailPipeline(VoteStream(range(3)), Selection(), JsonOutput(), Backlog(None)),
     Sampler(), sample=False)
 
-sys.exit(verbs._run(verb, Common(), {}))
+sys.exit(typer_adapter._run(verb, GlobalOptions(), {}))
 """
 
 

@@ -113,7 +113,7 @@ def test_without_a_node_it_exits_with_1_and_a_line_of_json(tmp_path, capsys):
 def test_a_health_check_does_not_import_the_node(tmp_path):
     """It runs every second in each container: no asyncio, no argparse, nothing of the machinery."""
     script = (
-        "import sys; from node_runtime.net import control; control.main(['health']);"
+        "import sys; from node_runtime.net import admin_client; admin_client.main(['health']);"
         "print(sorted({'asyncio', 'argparse', 'tempfile', 'logging', 'node_runtime.protocol.messages'} & set(sys.modules)))"
     )
     environment = {"DATA_DIR": str(tmp_path), "PYTHONPATH": os.pathsep.join(sys.path)}

@@ -155,7 +155,9 @@ def test_a_manager_that_leads_has_its_address_from_the_managers():
 
 def test_the_journals_of_a_namesake_are_not_taken_over(tmp_path):
     project = generated(tmp_path, cluster="demo", nodes=3, copies=True, listen="0.0.0.0")
-    manager = SimpleNamespace(list_services=lambda *_: [], journal_owners=lambda _: {"another"})  # nothing runs, but their journals are left
+    manager = SimpleNamespace(
+        list_services=lambda *_: [], journal_owners=lambda _: {"another"}
+    )  # nothing runs, but their journals are left
     with pytest.raises(EnvironmentFault, match="from another directory"):
         SwarmEngine(manager).prepare(project)
 

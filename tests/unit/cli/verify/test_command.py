@@ -106,7 +106,7 @@ def test_a_copy_is_judged_by_what_it_says(tmp_path, change, difference):
     write_histories(tmp_path, ROUNDS)
     file = write_output(tmp_path, change(file_of(ROUNDS).decode()))
     out = run(tmp_path, file, "--history", str(tmp_path)).stdout
-    assert f"This copy has {difference}, and is judged" in out
+    assert f"This copy has {difference}; only its text is checked" in out
     assert "passes 8 of 11 rules" in out
     (tmp_path / MARKER_DIR).mkdir()  # that is where nodes write
     assert "This copy" not in run(tmp_path, file, code=None).stdout

@@ -40,7 +40,7 @@ class Desk:
 
     cluster = "test"
 
-    def can_take(self, *, more: bool = False) -> bool:
+    def can_take(self, *, has_pending: bool = False) -> bool:
         return self.room
 
     def queue_length(self) -> int:

@@ -68,12 +68,12 @@ async def test_peers_exchange_messages_of_every_size_over_tls(authority):
 @each_loop
 async def test_invariant_86_whoever_is_no_member_is_refused_with_a_reason(authority, another, tmp_path):
     two = authority.node_certificate(2)
-    operator, stranger = authority.operator_certificate(), another.node(1)
+    operator, stranger = authority.operator_certificate(), another.node_certificate(1)
     cases: list[tuple[str, TlsFiles | None, str]] = [
         (str(authority.ca_file), None, "no certificate was shown"),
         (str(authority.ca_file), stranger, "the certificate is not of this cluster's authority"),
-        (two.ca_file, two, "node 2 of cluster bench claims to be node 1"),
-        (operator.ca_file, operator, "operator 0 of cluster bench claims to be node 1"),
+        (two.ca, two, "node 2 of cluster bench claims to be node 1"),
+        (operator.ca, operator, "operator 0 of cluster bench claims to be node 1"),
     ]
     one, member = peers(authority)
     tag = one.config.cluster_tag
