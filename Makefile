@@ -114,7 +114,7 @@ sim-long: $(TESTS) ## Simulate new seeds for a while: make sim-long FOR=600 JOBS
 verdicts: $(TESTS) ## Check the three laws of verify on 5,000 simulated runs, or on some: make verdicts SEEDS=7:8
 	@$(BIN)/python -m tests.simulation.verdicts --jobs $(JOBS) $(if $(SEEDS),--seeds $(SEEDS))
 
-mutants: $(TESTS) ## Break one rule after the other to see what notices; QUICK=1 simulates only what no test notices
+mutants: $(TESTS) ## Break one invariant after the other to see what notices; QUICK=1 simulates only what no test notices
 	@$(BIN)/python -m tests.mutants --jobs $(JOBS) $(if $(QUICK),--quick)
 
 $(FUZZES): $(TESTS)

@@ -140,7 +140,7 @@ class Network:
 
     async def deliver(self) -> bool:
         """One of the messages that are on the way; false if there is none."""
-        for pause in (0, 0, 0.004):  # longer than an idle node keeps the token
+        for pause in (0, 0, 0.004, *[0] * 10):  # longer than an idle node keeps the token, then let all tasks run
             await asyncio.sleep(pause)
             links = [(sender, to) for sender, node in enumerate(self.nodes) for to, box in node.outbox.items() if box.qsize()]
             if links:

@@ -159,5 +159,7 @@ def test_a_client_that_dies_runs_again_next_to_another_node_only_if_the_numbers_
         return CommandResult(0, b'{"ok":true,"seq":7}\n{"ok":true,"seq":8}\n')
 
     with contextlib.nullcontext() if numbers else pytest.raises(CommandFailed, match="next to node 0 failed: exit code 137"):
-        replies = run_client(SimpleNamespace(run=run_on), project, project.nodes, LineBatch(b"a\nb\n", "job", None, 1, 5.0))
+        replies = run_client(
+            SimpleNamespace(run_command=run_on), project, project.nodes, LineBatch(b"a\nb\n", "job", None, 1, 5.0)
+        )
         assert [reply["seq"] for reply in replies] == numbers

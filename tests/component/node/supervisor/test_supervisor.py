@@ -392,5 +392,5 @@ def test_a_marked_node_has_lost_its_journal_unless_it_has_just_been_started(begi
             engine.supervisors.ask(project, "cluster_sync_1", "start")
         return {"cluster_sync_1"}
 
-    manager.marks = marks
+    manager.list_markers = marks
     assert [service.state for service in engine.observe(project)] == [state]

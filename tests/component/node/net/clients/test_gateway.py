@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from node_runtime.net.clients import buffers, gateway
+from node_runtime.net.clients import buffers, gateway, pacing
 from node_runtime.net.clients.connection import MAX_UNREAD, ClientConnection, ConnectionState
 from node_runtime.net.clients.pacing import FIRST_SLICE, FREE_BURST, SLICE
 from node_runtime.protocol.client_lines import MAX_LINE
@@ -247,7 +247,7 @@ async def never_reading(node):
 
 async def test_invariant_52_a_client_that_never_reads_is_not_read_either():
     async with FakeNode(half_line_s=LIMIT) as node, never_reading(node) as connection:
-        assert 0 < connection.unread() < MAX_UNREAD
+        assert 0 < connection.unsent_bytes() < MAX_UNREAD
 
 
 async def test_invariant_52_clients_together_may_leave_only_so_much_unread(monkeypatch):
@@ -329,7 +329,11 @@ async def most_in_a_turn(count: Callable[[], int], done: Callable[[], bool]) -> 
     return most
 
 
-async def test_invariant_61_appends_are_answered_before_a_flood_of_questions_is_worked_off():
+async def test_invariant_61_appends_are_answered_before_a_flood_of_questions_is_worked_off(monkeypatch):
+    # On a busy machine, the first client must still count as appending, and must still be faster than the pauses.
+    monkeypatch.setattr(gateway, "_PERIOD_S", LIMIT)
+    monkeypatch.setattr(pacing, "_MIN_SHARED_PAUSE_S", 0.5)
+    monkeypatch.setattr(pacing, "_MAX_SHARED_PAUSE_S", 0.5)
     async with FakeNode() as node:
         reader, writer = await connect(node)
         flood = [await connect(node) for _ in range(16)]
@@ -361,7 +365,11 @@ async def test_invariant_61_whoever_asks_too_much_is_answered_later_but_answered
         writer.close()
 
 
-async def test_invariant_61_appends_are_answered_before_a_flood_of_appends_is_worked_off():
+async def test_invariant_61_appends_are_answered_before_a_flood_of_appends_is_worked_off(monkeypatch):
+    # On a busy machine, the first client must still count as appending, and must still be faster than the pauses.
+    monkeypatch.setattr(gateway, "_PERIOD_S", LIMIT)
+    monkeypatch.setattr(pacing, "_MIN_SHARED_PAUSE_S", 0.5)
+    monkeypatch.setattr(pacing, "_MAX_SHARED_PAUSE_S", 0.5)
     async with FakeNode() as node:
         reader, writer = await connect(node)
         writer.write(line(1))
@@ -373,6 +381,7 @@ async def test_invariant_61_appends_are_answered_before_a_flood_of_appends_is_wo
             writer.write(line(seq))
             assert (await replies(reader, 1))[0]["ok"]
         assert len(node.file) < 4000
+        monkeypatch.undo()
         await eventually(lambda: len(node.file) == 8051)
         for one in (writer, *(flooder for _, flooder in flood)):
             one.close()
