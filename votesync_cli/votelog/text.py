@@ -1,4 +1,4 @@
-"""Formats durations, times, counts and lists, and rewrites sentences for screen readers. Pure."""
+"""Formats durations, times, counts and lists, and rewrites sentences for screen readers. Does no I/O."""
 
 from __future__ import annotations
 
@@ -118,7 +118,8 @@ _AMOUNT = re.compile(r"(?<![\w.,+:-])(\d[\d,]*(?:\.\d+)?) ?(µs|us|ms|s|min|[kMG
 _SYMBOL_WORDS = (
     (re.compile(r" ?± ?"), " plus or minus "),
     (re.compile(r" ?(?:↔|<->) ?"), " and "),
-    (re.compile(r" ?(?:→|->) ?"), " then "),
+    (re.compile(r" ?-> ?"), " to "),  # the direction of a link
+    (re.compile(r" ?→ ?"), " then "),  # a sequence of nodes
     (re.compile(r" ?…"), " and more"),
     (re.compile(r" #(\d)"), r" number \1"),
     (re.compile(r"\b(rounds|messages|megabytes?)/s\b"), r"\1 a second"),

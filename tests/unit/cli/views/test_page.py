@@ -72,6 +72,8 @@ def test_a_pipe_gets_unwrapped_lines():
         ("1 s", "1 second"),
         ("80ms±20ms", "80 milliseconds plus or minus 20 milliseconds"),
         ("1→0→3 and more…", "1 then 0 then 3 and more and more"),
+        ("cut 1 -> 3", "cut 1 to 3"),
+        ("cut 1 <-> 3", "cut 1 and 3"),
         ("3.5 rounds/s, 1.2 MB/s", "3.5 rounds a second, 1.2 megabytes a second"),
         ("201 kB", "201 kilobytes"),
         ("2 #3: round 12", "2 number 3: round 12"),
