@@ -53,9 +53,11 @@ def pack_run(run: store.Run, target: Path, *, force: bool) -> PackedArchive:
 
     Raises: UsageError if `target` exists, EnvironmentFault.
     """
-    if target.is_dir() or (target.exists() and not force):
+    if target.is_dir():
+        raise UsageError(f"{target} already exists and is a directory.", "Choose another file with -o.")
+    if target.exists() and not force:
         raise UsageError(f"{target} already exists.", "Choose another file with -o, or overwrite it with --force.")
-    run = unshare_files(run)
+    run = unshare_files(run)  # a file that is hard-linked with a later run may have grown since
     temporary = target.with_name(f".{target.name}.{os.getpid()}.new")
     try:
         with temporary.open("xb") as out:
@@ -109,8 +111,8 @@ class _LimitedGzipFile(gzip.GzipFile):
         return super().read(size)
 
     def finish(self) -> None:
-        """Read to the end, which checks the checksum; nothing but zeros may follow the tar file."""
-        self.allowance = MAX_ARCHIVE_BYTES
+        """Read to the end, which checks the checksum; only zeros may follow the tar file, one chunk at most."""
+        self.allowance = MAX_ARCHIVE_BYTES  # the two reads below limit themselves
         if any(self.read(_CHUNK_BYTES)) or self.read(1):
             raise tarfile.ReadError("there is data after its end")
 
@@ -176,6 +178,7 @@ def _validated_entries(tar: tarfile.TarFile, compressed: _LimitedGzipFile) -> It
         if len(seen) >= MAX_FILES or size > MAX_ARCHIVE_BYTES:
             raise tarfile.TarError("it is too large")
         seen.add(entry.name)
+        # The caller extracts the entry during the `yield`. The extra chunk allows for padding and buffered reads.
         compressed.allowance = entry.size + _CHUNK_BYTES
         yield entry
         compressed.allowance = MAX_HEADER_BYTES

@@ -129,6 +129,12 @@ def test_an_archive_survives_a_round_trip(run, tmp_path):
     assert record.to_json() == run.to_json()
 
 
+def test_force_is_not_suggested_for_a_directory(run, tmp_path):
+    with pytest.raises(UsageError, match="is a directory") as caught:
+        pack_run(run, tmp_path, force=False)
+    assert "--force" not in caught.value.hint
+
+
 def test_an_archive_is_overwritten_only_with_force(run, tmp_path):
     (tmp_path / "mine").write_text("mine")
     with pytest.raises(UsageError, match="already exists"):
