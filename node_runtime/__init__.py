@@ -7,13 +7,16 @@ The main terms (docs/internals/architecture.md has a diagram):
 - A `Ballot` proposes rounds, a `Vote` confirms that they are on a node's disk; a majority decides a round.
 - A `Turn` is the permission to write one part of a round; a `Grant` gives it to the writer, `Written` reports the write.
 
-The path of a message: `gateway` reads it from a client and renders its block; `intake` keeps it until it is written;
-the leader's `PendingMessages` (`rounds`) puts it into a round; `replication` collects the votes on the round, while `journal`
-makes it durable on each node; `turns` passes the permission from writer to writer, and `shared_file` writes each turn at
-its offset; then `intake` determines which clients to answer.
+The path of a message: `net.clients` reads it from a client and renders its block; `core.intake` keeps it until it is written;
+the leader's `core.rounds` puts it into a round; `core.replication` collects the votes on the round, while `disk.journal` makes
+it durable on each node; `core.turns` passes the permission from writer to writer, and `disk.shared_file` writes each turn at
+its offset; then `core.intake` determines which clients to answer.
 
-`consensus` ties the core together, without a clock, a socket or a file. `node` is the driver that feeds the core and
-executes its output; `daemon` is the process around the driver.
+`core.consensus` ties the core together, without a clock, a socket or a file. `node` is the driver that feeds the core,
+`effects` executes the core's output, and `daemon` is the process around them. `client` is the client library; `load`, `relay`
+and `supervisor` are the other programs in the node's image.
+
+"Invariant N" in comments is row N of docs/internals/invariants.md.
 """
 
 from __future__ import annotations

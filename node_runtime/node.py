@@ -175,7 +175,7 @@ class Node:
         self._file.close()
         self._journal.close()
 
-    # --- calls from the network (PeerEvents, NodePort, AdminPort) ---
+    # --- calls from the network (PeerEvents, GatewayBackend, AdminBackend) ---
 
     def on_message(self, sender: NodeId, message: PeerMessage) -> None:
         """Queue a peer's message for the core."""

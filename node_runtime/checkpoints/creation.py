@@ -1,6 +1,15 @@
-"""Creates each checkpoint from the previous one and the decided rounds since, not from the core's state (invariants 90, 91).
+"""Creates checkpoints and restart points: summaries of the log up to a round, from which a node can start.
 
-So a checkpoint contains nothing undecided, the core never has to pause, and logs from older versions need no special case.
+A checkpoint is made each time the file has grown by CHECKPOINT_BYTES, and is identical on all nodes. A restart point has the
+same format, but is private to a node. Restart points are written between checkpoints, so that a start replays few rounds.
+
+Both are computed from the previous checkpoint and the decided rounds since, not from the core's state (invariants 90, 91). So
+they contain nothing undecided, and the core never has to pause. A journal from a version without checkpoints needs no special
+case either: the task starts at its first round. A "draft" is the temporary file that is written first; a "seal" is the checksum
+at the end of the file.
+
+The functions that return a `Task` are generators that run between the steps of the core. They yield BUSY to continue as soon as
+possible, and IDLE when they have to wait.
 """
 
 from __future__ import annotations
@@ -19,7 +28,7 @@ from node_runtime.protocol.checkpoint import Checkpoint, encode_head, seal
 from node_runtime.protocol.messages import Round
 
 _READ_BYTES = 64 * 1024  # bytes of old rounds that are read at a time
-_BATCH_SIZE = 2048  # sessions that are packed at a time, and buckets that are merged
+_BATCH_SIZE = 2048  # the work between two pauses: this many sessions, or hash buckets of `IdleSessions`
 RESTART_ROUNDS = 4096  # between two restart points; replaying them takes about a quarter of a second
 _MIN_RESTART_ROUNDS = 8
 
@@ -54,7 +63,7 @@ class CheckpointDelta:
             if round_.size:
                 hasher.update(memoryview(round_.encoded)[round_.blocks_start :])
                 hasher.update(SEPARATOR)
-            elif round_.members:
+            elif round_.members:  # only a round without messages can change the members
                 self._member_changes.append(round_)
         if len(pending) > _BATCH_SIZE or self.last.end >= self.target_offset:
             self.flush_sessions()
@@ -78,7 +87,9 @@ def create_checkpoint(context: TaskContext) -> Task[None]:
         yield from _follow_log(context, delta, _restart_distance(context, previous))
         yield from _create_restart_point(context, delta, previous)
     draft = yield from _write_merged(context, delta.build_checkpoint(), delta, previous, CREATED_DRAFT)
-    while draft is None or not context.journal.add_checkpoint(draft):  # wait until the reported damage is repaired
+    # Two things can be damaged: the previous checkpoint (there is no draft), or the new checkpoint's round in the journal
+    # (`add_checkpoint` fails). Both have been reported, so try again until another task has repaired them.
+    while draft is None or not context.journal.add_checkpoint(draft):
         yield from context.sleep(SECOND)
         if draft is None:
             draft = yield from _write_merged(context, delta.build_checkpoint(), delta, previous, CREATED_DRAFT)
@@ -101,7 +112,8 @@ def recreate_checkpoint(context: TaskContext, damaged: CheckpointFile) -> Task[C
     previous = max(intact, key=lambda file: file.round.index, default=None)
     if previous is None and log.base.index:
         return None
-    delta = CheckpointDelta(_checkpoint_or_origin(previous), damaged.round.end + 1)  # so that its target lies after that round
+    # With this interval, the first multiple lies just after the damaged checkpoint's round, so `add` does not stop before it.
+    delta = CheckpointDelta(_checkpoint_or_origin(previous), damaged.round.end + 1)
     while delta.last.index < index:
         rounds = log.batch_if_intact(delta.last.index + 1, _READ_BYTES)
         if not rounds:
@@ -117,6 +129,8 @@ def _checkpoint_or_origin(file: CheckpointFile | None) -> Checkpoint:
 
 def _restart_distance(context: TaskContext, previous: CheckpointFile | None) -> int:
     """Return the number of rounds between two restart points. Each writes all sessions, so many sessions make them rarer."""
+    # As a divisor, RESTART_ROUNDS stands for bytes per round. So a small checkpoint interval shortens the distance, and a large
+    # checkpoint lengthens it until restart points cost about 4 KiB of writing per round.
     distance = min(RESTART_ROUNDS, context.core.compaction.checkpoint_bytes // RESTART_ROUNDS)
     previous_size = 0 if previous is None else previous.size
     return max(_MIN_RESTART_ROUNDS, distance, previous_size // RESTART_ROUNDS)
@@ -129,13 +143,17 @@ def _follow_log(context: TaskContext, delta: CheckpointDelta, distance: int) -> 
     log_end = log.last.end
     stop = delta.last.index + distance
     while delta.last.end < delta.target_offset:
+        # The last round that may be added. An answered round is decided and written; it must also be in this node's journal.
         upto = min(core.upto.answered, core.upto.persisted)
+        # Stop for a restart point once `distance` rounds were added, unless more than `distance` are still waiting:
+        # then catching up comes first.
         if delta.last.index >= max(stop, upto - distance):
             return
         growth = max(0, log.last.end - log_end)
         log_end = log.last.end
         if delta.last.index < upto:
-            max_bytes = min(_READ_BYTES + 4 * growth, 8 * CHUNK_BYTES)  # read faster than the log grows, to keep up with it
+            # To catch up, read four times what the log has grown since the last pass, but at most 8 MiB without a pause.
+            max_bytes = min(_READ_BYTES + 4 * growth, 8 * CHUNK_BYTES)
             rounds = log.batch_if_intact(delta.last.index + 1, max_bytes)
             delta.add(rounds, upto)
             if not rounds:
@@ -203,7 +221,7 @@ def _write_draft(
             files.write_draft(draft_name, offset, bytes(unwritten))
             offset += len(unwritten)
             unwritten.clear()
-        if not unwritten or number % _BATCH_SIZE == 0:
+        if not unwritten or number % _BATCH_SIZE == 0:  # pause after writing a chunk, and after many small buckets
             yield TaskState.BUSY
     files.write_draft(draft_name, offset, bytes(unwritten) + seal(hasher))
     yield TaskState.BUSY

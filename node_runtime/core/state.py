@@ -170,7 +170,7 @@ class LeaderTransfer:
 
 
 class FileState(Enum):
-    """What a node knows about the file that it maintains. See `upkeep`."""
+    """What a node knows about the file that it maintains. See `file_repair`."""
 
     UNCHECKED = "unchecked"  # it has to be compared with the log
     COMPARING = "comparing"

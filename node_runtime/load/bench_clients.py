@@ -51,7 +51,7 @@ class BenchProtocol(Protocol):
     def feed(self, data: bytes) -> tuple[int, bytes]:
         """Parse replies. Return how many more messages are acknowledged (oldest first), and any bytes to send in response.
 
-        Raises: WireError.
+        Raises: BenchProtocolError.
         """
 
     def reconnect_greeting(self) -> bytes:
@@ -190,7 +190,7 @@ class BenchClient:
     def on_readable(self, keep_sending: bool) -> None:
         """Process the replies that have arrived. With `keep_sending`, send new messages in their place.
 
-        Raises: OSError, WireError.
+        Raises: OSError, BenchProtocolError.
         """
         assert self.socket is not None
         try:
@@ -260,7 +260,7 @@ class BenchRunner:
     def run(self) -> None:
         """Run the benchmark.
 
-        Raises: OSError if a client cannot connect at the start; WireError if one loses its node and `failover` is off.
+        Raises: OSError if a client cannot connect at the start; BenchProtocolError if one loses its node and `failover` is off.
         """
         try:
             for client in self._clients:

@@ -1,7 +1,7 @@
 """The admin socket: JSON Lines over a UNIX socket, for `ctl`, health checks and the CLI.
 
-The socket is in `control.socket_directory` or in the data directory, and only the node's own user can open it. It never opens a
-TCP port.
+The socket is in `admin_client.socket_directory` or in the data directory, and only the node's own user can open it.
+It never opens a TCP port.
 """
 
 from __future__ import annotations

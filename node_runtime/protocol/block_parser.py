@@ -1,4 +1,4 @@
-"""The lenient parser of `output.txt`, for everything that reads or displays the file. Pure.
+"""The lenient parser of `output.txt`, for everything that reads or displays the file. Does no I/O.
 
 It finds the blocks and skips all other lines, because the file may be damaged or written by a custom node. `blocks` describes
 the format and renders it. `votesync verify` has a strict parser of its own, so that a mistake here cannot change a verdict.

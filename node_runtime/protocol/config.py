@@ -69,14 +69,14 @@ class Tunables:
     election_min_ms: float = _tunable(400.0, 10, 600_000, "Shortest election timeout")
     election_max_ms: float = _tunable(800.0, 20, 600_000, "Longest election timeout")
     heartbeat_ms: float = _tunable(80.0, 1, 100_000, "Interval between the leader's heartbeats")
-    turn_timeout_ms: float = _tunable(250.0, 1, 100_000)
-    ack_timeout_ms: float = _tunable(5000.0, 10, 3_600_000)
-    rounds_in_flight: int = _tunable(4, 1, 64)
-    round_messages: int = _tunable(4096, 1, 65_536)
-    writer_turns: int = _tunable(2, 0, 65_536)
-    queue_messages: int = _tunable(8192, 16, 1_000_000)
-    segment_bytes: int = _tunable(16 * 1024 * 1024, 65_536, 1 << 30)
-    checkpoint_bytes: int = _tunable(16 * 1024 * 1024, 1024, 64 * 1024 * 1024)
+    turn_timeout_ms: float = _tunable(250.0, 1, 100_000)  # how long the leader waits for a writer before it writes itself
+    ack_timeout_ms: float = _tunable(5000.0, 10, 3_600_000)  # how long a message may wait before its client gets an error
+    rounds_in_flight: int = _tunable(4, 1, 64)  # how many rounds the leader may have under way at once
+    round_messages: int = _tunable(4096, 1, 65_536)  # the maximum number of messages in a round
+    writer_turns: int = _tunable(2, 0, 65_536)  # a round with more turns per writer is split by writer; 0 always splits
+    queue_messages: int = _tunable(8192, 16, 1_000_000)  # with this many waiting, the node stops reading from clients
+    segment_bytes: int = _tunable(16 * 1024 * 1024, 65_536, 1 << 30)  # the size of a journal file
+    checkpoint_bytes: int = _tunable(16 * 1024 * 1024, 1024, 64 * 1024 * 1024)  # growth of the file between checkpoints
 
 
 TUNABLES = {tunable.name.upper(): tunable for tunable in fields(Tunables)}
@@ -96,15 +96,15 @@ class NodeConfig:
     peers: Mapping[NodeId, Address]
     shared_dir: str
     data_dir: str
-    policy: Policy = Policy.TURNS
+    policy: Policy = Policy.TURNS  # which nodes write a round to the file
     faults_allowed: bool = False
     seed: int | None = None
     tunables: Tunables = Tunables()
     tls: TlsFiles | None = None
     token_file: str | None = None
-    has_copy: bool = False  # this node keeps its own copy of the file in `shared_dir`
-    marks_dir: str | None = None  # where the nodes put the marker files of their journals; None means `shared_dir`
-    keep: str = "all"  # or "recent": journal segments before a checkpoint may be deleted
+    has_copy: bool = False  # `shared_dir` is not shared: this node writes a complete output.txt of its own there
+    marks_dir: str | None = None  # for the files that record which nodes have had a journal; None means `shared_dir`
+    keep: str = "all"  # which journal segments to keep: "all", or "recent" to delete those before a checkpoint
     generation: int = 0  # how often the cluster was recovered after the loss of its majority
     open_reads: bool = False  # without `token_file`: allow reads from any address, not only on loopback
 
@@ -295,6 +295,7 @@ def format_links(links: Mapping[tuple[NodeId, NodeId], Address]) -> str:
 
 
 def _read_integer(env: Mapping[str, str], name: str, default: int | None, minimum: int, maximum: int) -> int:
+    """Read a variable that consists of digits only. `_read_number` also accepts signs, spaces and fractions."""
     text = env.get(name)
     if text is None or text == "":
         if default is None:
@@ -349,9 +350,9 @@ HISTORY_VERSION = 1  # of the format of the histories in it
 class LoadConfig:
     """The configuration of a client that generates load.
 
-    `rate` is in messages per second; 0 means as fast as they are acknowledged. `messages` is None if their number is not known
-    in advance. `is_rate_default` means that the rate comes from WATCH_RATE instead of RATE: it only keeps the cluster slow
-    enough to watch, and is lifted when someone waits for the client to finish.
+    `rate` is in messages per second; 0 means as fast as they are acknowledged. `Cluster.load` sets `messages` to None to
+    send until it is stopped. `is_rate_default` means that the rate comes from WATCH_RATE instead of RATE: it only keeps the
+    cluster slow enough to watch, and is lifted when someone waits for the client to finish.
     """
 
     id: int
@@ -373,7 +374,7 @@ class LoadConfig:
 
     @property
     def history(self) -> Path:
-        """The path of this client's history."""
+        """The path of this client's history. File names count from 1 like service names, while ids count from 0."""
         return Path(self.shared_dir) / HISTORY_DIR / f"client_{self.id + 1}.jsonl"
 
     @classmethod
@@ -396,6 +397,7 @@ class LoadConfig:
             nodes=order_nodes_for_client(client_id, parse_peers("NODES", env.get("NODES", ""))),
             session=session,
             shared_dir=env.get("SHARED_DIR") or "/shared",
+            # Half of the range, since a session continues after the sequence numbers that it has already used.
             messages=int(_read_number(env, "MESSAGES", 50, 0, MAX_SEQ // 2, whole=True)),
             rate=_read_number(env, "WATCH_RATE" if is_rate_default else "RATE", 0.0, 0, 1e9),
             in_flight=int(_read_number(env, "IN_FLIGHT", 1, 1, 1_000_000, whole=True)),

@@ -1,7 +1,7 @@
 """The client port: all client connections, and their shared limits on number, time and memory (invariants 52 and 61).
 
-`listener` accepts connections, `client_connection` handles one of them, and `pacing` decides whose requests come next. The
-protocol handlers (`native_protocol`, `text_protocol`, `monitoring`) parse requests. `readers` serves reads of the file.
+`listener` accepts connections, `connection` handles one of them, and `pacing` decides whose requests come next. The
+protocol handlers (`json_protocol`, `text_protocol`, `http`) parse requests. `readers` serves reads of the file.
 """
 
 from __future__ import annotations

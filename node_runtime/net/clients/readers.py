@@ -1,5 +1,7 @@
 """Sends the file to clients that have sent a `read` request (invariants 113 and 114).
 
+To a client, "the log" is the content of the output file, so offsets here are bytes of that file, not rounds.
+
 A read starts once a majority has confirmed where the log ends. Readers are then served round robin, one chunk each. A reader
 gets its next chunk only when the kernel has accepted the previous one, so a slow reader holds one chunk of the node's memory
 and delays nobody. While the log is growing, all readers together get a tenth of the node's time.
@@ -22,7 +24,7 @@ from node_runtime.protocol.client_lines import data_line, error_line, ok_line, p
 
 MAX_READERS = 1024  # a quarter of the connections, so that readers cannot keep writers out
 CONFIRM_EVERY_S = 1.0  # how often a node with following readers checks that it still reaches a majority
-_SLICE_TICKS = 500  # readers are served for this long at a time
+_SLICE_TICKS = 500  # readers are served for this long at a time; a tick is a microsecond
 _BUSY_TICKS = 100_000  # the log counts as growing for this long after it grew
 _PAUSE_FACTOR = 9  # while it grows, the pause after a slice is this many times as long as the slice
 _MIN_PAUSE_S = 0.005  # lets a following reader get several rounds in one reply
@@ -33,7 +35,7 @@ class ReaderConnection(Protocol):
     """The connection of a reader."""
 
     def limit_buffers(self) -> None:
-        """From now on, call `Readers.resume` whenever the kernel has taken everything that was sent."""
+        """Lower the write buffer's limit to zero, so that `Readers.resume` is called whenever the buffer is empty again."""
 
     def send(self, text: str) -> None:
         """Send a reply now."""
@@ -57,7 +59,10 @@ class ReadStream:
 
 
 class Readers:
-    """Serves all reads of one node. Readers need `token`. If it is None, `is_open` allows either everybody or nobody."""
+    """Serves all reads of one node.
+
+    With `is_open`, anybody may read. Otherwise readers need `token`; if it is None, nobody may read.
+    """
 
     def __init__(self, backend: GatewayBackend, token: str | None, *, is_open: bool) -> None:
         self._backend = backend
@@ -195,6 +200,7 @@ class Readers:
             self._serve(stream)
             now = steady_ticks()
         loop = asyncio.get_running_loop()
+        # Writers come first: pause while the log grows or client messages are waiting to be written.
         if now - self._grew_at < _BUSY_TICKS or self._backend.queue_length():
             pause = _PAUSE_FACTOR * (now - began) / 1_000_000
             pause = min(max(pause, _MIN_PAUSE_S), _MAX_PAUSE_S)
@@ -205,7 +211,7 @@ class Readers:
     def _serve(self, stream: ReadStream) -> None:
         """Send one reader its next chunk, and the confirmed end of the log once it has reached it."""
         limit = stream.confirmed or 0
-        if stream.follow:
+        if stream.follow:  # needs no confirmation: the file has only decided rounds, so what this node has is final
             limit = max(limit, self._end)
         try:
             reply = self._next_chunk(stream, limit)
@@ -248,7 +254,7 @@ class Readers:
             text = data.decode()
         except UnicodeDecodeError:
             raise _unreadable_error(start) from None
-        if not text.endswith("\n") or "\0" in text:
+        if not text.endswith("\n") or "\0" in text:  # a chunk has room for any block, and no block contains a NUL
             raise _unreadable_error(start)
         stream.offset += len(data)
         return data_line(start, text)
@@ -263,7 +269,7 @@ class Readers:
         """Park a slow reader. If stalled readers hold too much memory, disconnect the one that stalled first."""
         self._stalled[stream] = size
         self._stalled_bytes += size
-        while self._stalled_bytes > READERS:
+        while self._stalled_bytes > READERS:  # the readers' share of the node's memory, in bytes
             slowest = next(iter(self._stalled)).connection
             self.discard(slowest)
             slowest.disconnect_slow_client()

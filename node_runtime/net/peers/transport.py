@@ -1,6 +1,6 @@
 """Sends frames between nodes over TCP.
 
-A node writes to the connections that it opens (`peer_link`), and reads from those that its peers open (`peers`). Nothing here
+A node writes to the connections that it opens (`outbound`), and reads from those that its peers open (`inbound`). Nothing here
 blocks, and delivery is not guaranteed: messages to a peer that is not connected or does not read are dropped.
 """
 
