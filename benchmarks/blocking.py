@@ -19,7 +19,7 @@ class Caller:
     def call(self, path: str, body: bytes) -> bytes:
         """Make a call and wait for its answer.
 
-        Raises: OSError, WireError.
+        Raises: OSError, BenchProtocolError.
         """
         self._socket.sendall(self._link.call(path, body))
         while True:

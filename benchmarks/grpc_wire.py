@@ -41,7 +41,7 @@ def field_int(number: int, value: int) -> bytes:
 def fields(data: bytes) -> dict[int, int | bytes]:
     """The fields of a message, the last one of each number. Fixed-width fields do not occur in what is read here.
 
-    Raises: WireError.
+    Raises: BenchProtocolError.
     """
     values: dict[int, int | bytes] = {}
     place = 0
@@ -125,7 +125,7 @@ class Http2:
     def feed(self, data: bytes) -> tuple[list[bytes], bytes]:
         """Take what has arrived: the answers of the calls that ended, and what is to be sent back.
 
-        Raises: WireError for an answer that is an error.
+        Raises: BenchProtocolError for an answer that is an error.
         """
         data = self._rest + data
         ended: list[bytes] = []

@@ -1,7 +1,7 @@
 """votesync's command line: it writes a compose file, runs it on an engine, and verifies the result.
 
-A command (`commands/`) reads the file (`project/`), plans and executes the changes (`engines/`), and returns a result, which
-`views/` prints. Programs and tests use the same commands through `Cluster`.
+A command (`commands/`) reads the file (`project/`), plans the changes (`deploy/`), executes them (`engines/`), and returns a
+result, which `views/` prints. Programs and tests use the same commands through `Cluster`.
 """
 
 from __future__ import annotations

@@ -17,7 +17,7 @@ class GlobalOptions:
     engine: str | None = None
     json: bool = False
     no_color: bool = False
-    plain: bool = False
+    plain: bool = False  # output for screen readers: no symbols, tables or redrawing
 
     @property
     def can_redraw(self) -> bool:

@@ -22,7 +22,7 @@ class Table:
 
     columns: tuple[str, ...]
     rows: tuple[tuple[str, ...], ...]
-    right: frozenset[str] = frozenset()
+    right: frozenset[str] = frozenset()  # the names of the right-aligned columns
     bars: tuple[float, ...] = ()
 
 

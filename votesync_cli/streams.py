@@ -13,9 +13,41 @@ from typing import TextIO
 ASCII_ERRORS = "votesync.ascii"
 JSON_ERRORS = "votesync.json"
 
-# ASCII replacements for symbols that an output's encoding may lack. They apply to legends too, so those stay
-# correct.
-_ASCII_SYMBOLS = str.maketrans("✓✗·→─│┃╎◀▶■●○◆█▪★•└…µ±▁▂▃▄▅▆▇", "+x.>-||:<>B*oD#W@.\\.u~_.-=+*%")
+# ASCII replacements for symbols that an output's encoding may lack. The legend of a table or chart is translated in the same
+# way, so it still matches.
+_ASCII_SYMBOLS = str.maketrans(
+    {
+        "✓": "+",
+        "✗": "x",
+        "·": ".",
+        "→": ">",
+        "─": "-",
+        "│": "|",
+        "┃": "|",
+        "╎": ":",
+        "◀": "<",
+        "▶": ">",
+        "■": "B",
+        "●": "*",
+        "○": "o",
+        "◆": "D",
+        "█": "#",
+        "▪": "W",
+        "★": "@",
+        "•": ".",
+        "└": "\\",
+        "…": ".",
+        "µ": "u",
+        "±": "~",
+        "▁": "_",
+        "▂": ".",
+        "▃": "-",
+        "▄": "=",
+        "▅": "+",
+        "▆": "*",
+        "▇": "%",
+    }
+)
 
 
 def _replace_with_ascii(error: UnicodeError) -> tuple[str, int]:
@@ -54,7 +86,7 @@ def is_pipe_closed(stream: TextIO) -> bool:
     """Return whether the reading end of this pipe is closed. A write would detect that only when there is output."""
     try:
         poll = select.poll()
-        poll.register(stream.fileno(), 0)
+        poll.register(stream.fileno(), 0)  # errors and hang-ups are reported even with an empty mask
         return any(event & (select.POLLERR | select.POLLHUP) for _, event in poll.poll(0))
     except (OSError, ValueError, AttributeError):  # no descriptor, or no poll on this platform: the next write will tell
         return False

@@ -1,6 +1,6 @@
 """Turns functions into commands: Typer parses their options, their results are printed, and errors become exit codes.
 
-A command is a function whose first parameter is `common: GlobalOptions`. Global options may come before or after
+A command is a function whose first parameter is `global_options`. Global options may come before or after
 the command's name. The other parameters are the command's own options. Options that several commands share can be
 fields of a dataclass.
 """
@@ -162,7 +162,7 @@ def _with_global_options(own: list[Any], ctx: Any) -> list[Any]:
 
 
 def _as_callback(function: CommandFunction) -> Callable[..., None]:
-    """Wrap a command's function for Typer: `common` becomes a context, and each field of a dataclass becomes an option."""
+    """Wrap a command's function for Typer: its first parameter becomes a context, and each field of a dataclass an option."""
     _, *own = inspect.signature(function, eval_str=True).parameters.values()
     groups = {parameter.name: _group_options(parameter.annotation) for parameter in own}
 
@@ -190,15 +190,15 @@ def _group_options(annotation: Any) -> list[inspect.Parameter]:
     return []
 
 
-def _run(function: CommandFunction, common: GlobalOptions, own: dict[str, Any]) -> int:
+def _run(function: CommandFunction, global_options: GlobalOptions, own: dict[str, Any]) -> int:
     """Call a command's function and print its results as they come. Return the first exit code that is not 0."""
-    configure_streams(json=common.json)
+    configure_streams(json=global_options.json)
     try:
-        outcome = function(common, **own)
+        outcome = function(global_options, **own)
         if outcome is None or isinstance(outcome, int):
             return int(outcome or 0)
         results: Iterable[Any] = outcome if isinstance(outcome, Iterator) else (outcome,)
-        exit_codes = [_print_result(result, common) for result in results]
+        exit_codes = [_print_result(result, global_options) for result in results]
         return next((code for code in exit_codes if code), 0)
     except OSError as error:
         if not platform.is_broken_pipe(error):
@@ -208,9 +208,9 @@ def _run(function: CommandFunction, common: GlobalOptions, own: dict[str, Any]) 
         return 0
 
 
-def _print_result(result: Any, common: GlobalOptions) -> int:
+def _print_result(result: Any, global_options: GlobalOptions) -> int:
     """Print a result as JSON Lines or as text. Return its exit code."""
-    if common.json:
+    if global_options.json:
         import json
 
         for row in result.to_json():
@@ -218,7 +218,7 @@ def _print_result(result: Any, common: GlobalOptions) -> int:
     else:
         from votesync_cli.views import page
 
-        page.show_result(result, common)
+        page.show_result(result, global_options)
     sys.stdout.flush()
     for line in getattr(result, "errors", ()):
         print_progress(line)

@@ -1,4 +1,11 @@
 // Helpers for HTML, SVG and canvas elements.
+//
+// All scripts of the page share one scope; SCRIPTS in analysis/timeline/page.py has their order. The main globals:
+//   data, run (run.js)     the JSON in the page, and the rounds and events built from it
+//   player (player.js)     plays the run scene by scene; a scene is one round or one event, such as an election
+//   states (states.js)     the state of the cluster at any time
+//   server (live.js)       the connection to `votesync live`; only the presenter's page may control the cluster
+// Times are in microseconds on the time axis of the run, unless a name says otherwise.
 const $ = (id) => document.getElementById(id);
 
 // Limit a value to a range. If the limits contradict each other, the upper one applies.

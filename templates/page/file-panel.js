@@ -1,4 +1,5 @@
 // The side panel: the shared file up to the moment that is shown, the details of one round, and the verdict of `verify`.
+// The globals that the scripts share are listed in dom.js.
 const ENTRY_HEIGHT = 28; // pixels
 
 const filePanel = {
@@ -16,10 +17,11 @@ const filePanel = {
     this.drawnKey = key;
 
     const visibleRows = Math.max(3, Math.floor($("entries").clientHeight / ENTRY_HEIGHT));
-    const rows = []; // from the bottom up
+    const rows = []; // from the bottom up; twice as many as fit, since separators are lower than entries
     for (let index = lastIndex; index >= 0 && rows.length < 2 * visibleRows; index--) {
       const round = run.rounds[index];
       const isNew = round === current;
+      // Infinity means that the round is fully written. `lines` is only a sample of its `count` messages.
       if (!isNew || writtenTurns === Infinity) {
         rows.push(createElement("hr"));
         const omitted = (round.count ?? 0) - round.lines.length;
@@ -28,6 +30,7 @@ const filePanel = {
       const lineCount = isNew ? this.countWrittenLines(round, writtenTurns) : round.lines.length;
       for (const line of round.lines.slice(0, lineCount).reverse()) rows.push(this.createEntry(round, line, isNew));
       const gap = index > 0 ? round.number - run.rounds[index - 1].number - 1 : 0;
+      // A single missing round gets no note.
       if (gap > 1) rows.push(createElement("p", `⋯ ${gap.toLocaleString("en")} more rounds`));
     }
     $("entries").replaceChildren(...rows.reverse());
@@ -49,6 +52,7 @@ const filePanel = {
   },
   createEntry(round, [line, node, session, text], isNew) {
     const sender = nameSender(session);
+    // The text of an entry may be shortened.
     const isOwn = player.ownMessage?.round === round.number && player.ownMessage.text.startsWith(text);
     const content = [
       createElement("b", node, { title: `written through node ${node}` }),
@@ -110,7 +114,7 @@ function explainRound(round, message) {
   openDetail(
     message ? `“${message.text}”` : `Round ${round.number}`,
     [...violations, createElement("p", sentences.join(" "))],
-    round.events.map(([t, lane, , text]) => [formatDuration(Math.max(0, t)), `${run.lanes[lane]} ${text}`]),
+    round.events.map(([t, lane, _kind, text]) => [formatDuration(Math.max(0, t)), `${run.lanes[lane]} ${text}`]),
   );
 }
 
@@ -122,6 +126,7 @@ function showVerdict(result) {
   const button = $("proof");
   const isNewFailure = result.verdict === "FAIL" && !button.classList.contains("broken");
   button.hidden = false;
+  // "open" is the style for a verdict that is inconclusive or out of date.
   button.className = { PASS: "", FAIL: "broken" }[result.verdict] ?? "open";
   button.textContent = `${VERDICT_SYMBOLS[result.verdict] ?? "…"} ${result.text}`;
   button.onclick = () => openVerdictDetail(result);
@@ -136,6 +141,7 @@ function openVerdictDetail(result) {
     `${rule}: ${text}`,
     status === "FAIL" ? { class: "broken" } : {},
   ]);
+  // `before` is the last verdict, if it is out of date.
   openDetail(title, [createElement("p", result.before ?? ""), ...quotes], rows);
-  player.nextViolation();
+  player.nextViolation(); // does nothing if there is none
 }

@@ -1,4 +1,5 @@
 // The state of the cluster at any time. Python computes it from the vote logs; this file only looks it up.
+// The globals that the scripts share are listed in dom.js.
 const DECIDED = -1; // in place of a node: the last round that is known to be decided
 const MAX_POINTS = 100000; // a page that stays open for days forgets the older half
 const UNKNOWN_NODE = { process: "unknown", role: null, term: null, leader: null, terms: [], fault: "" };
@@ -21,7 +22,7 @@ class TimeSeries {
   points = [];
   add(start, value) {
     const last = this.points.at(-1);
-    if (last?.start > start) return; // sent twice
+    if (last?.start > start) return; // updates from the server may overlap, so older points can arrive again
     if (last?.start === start) this.points.pop();
     this.points.push({ start, value });
     if (this.points.length > MAX_POINTS) this.points.splice(0, MAX_POINTS / 2);
@@ -35,9 +36,11 @@ class TimeSeries {
 const termAt = (terms, round) => terms.findLast(([firstRound]) => firstRound <= round)?.[1] ?? null;
 
 const states = {
-  frames: new TimeSeries(),
-  progress: new Map(),
-  timers: new Map(),
+  frames: new TimeSeries(), // snapshots of the whole cluster
+  progress: new Map(), // node -> the last round of its log, over time
+  timers: new Map(), // node -> its election timer, over time
+  // Add an update. Its first frame has all nodes, and later frames only those that changed. `progress` is a flat list of
+  // time, node, round, time, node, round, …; `timers` has one array for each timer.
   add({ frames, progress, timers }) {
     let nodes = {};
     for (const [t, frame] of frames) {
@@ -59,7 +62,7 @@ const states = {
     const nodes = {};
     for (const id of members) {
       const node = frame.nodes[id] ?? UNKNOWN_NODE;
-      nodes[id] = { ...node, last: this.roundAt(id, t), timer: node.process === "running" ? this.timerAt(id, t) : null };
+      nodes[id] = { ...node, last: this.roundAt(id, t), timer: node.process === "running" ? this.timeoutShareLeft(id, t) : null };
     }
     return { ...frame, members, nodes, decided: this.roundAt(DECIDED, t) ?? 0 };
   },
@@ -68,11 +71,12 @@ const states = {
     return round < 0 ? null : round;
   },
   // Return the share of its election timeout that a follower has left, or null while it hears its leader.
-  timerAt(node, t) {
+  timeoutShareLeft(node, t) {
     const timer = this.timers.get(node)?.at(t);
     if (!timer || t >= timer.end) return null;
     return Math.max(0, 1 - (t - timer.start) / timer.timeout);
   },
 };
 
+// Load the page's own data. This comes last, since `run.update` needs `states`.
 run.update({ ...data, rows: data.rounds });

@@ -57,7 +57,7 @@ class BaselineError(Exception):
 def check_baseline(mutants: list[Mutant], limits: Limits) -> None:
     """Check that the unpatched code passes the mutants' tests and some seeds.
 
-    Raises: Broken.
+    Raises: BaselineError.
     """
     with tempfile.TemporaryDirectory(prefix="mutants-") as directory:
         root = Path(directory)

@@ -147,5 +147,5 @@ class ByPermission(Checker):
 
 
 def file_checkers() -> list[Checker]:
-    """Return the checkers of this module. `World.forbidden` checks `OnlyWrites` (invariant 40)."""
+    """Return the checkers of this module. `World.forbidden` checks the rule "OnlyWrites" (invariant 40)."""
     return [FileFollowsLog(), AlwaysAPrefix(), OneWriter(), WrittenIsTrue(), ByPermission()]

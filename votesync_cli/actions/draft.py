@@ -52,7 +52,7 @@ class ComposeDraft:
 
 
 def draft_compose_file(
-    common: GlobalOptions, options: Mapping[str, Any], *, force: bool, from_defaults: bool = False, fresh: bool = False
+    global_options: GlobalOptions, options: Mapping[str, Any], *, force: bool, from_defaults: bool = False, fresh: bool = False
 ) -> ComposeDraft:
     """Return the compose file for these options, without writing it.
 
@@ -62,35 +62,35 @@ def draft_compose_file(
     Raises: UsageError if that would change a file that the user wrote or edited; ComposeFileError.
     """
     requested = dict(options)
-    if common.engine in selection.REMOTE_ENGINES:
+    if global_options.engine in selection.REMOTE_ENGINES:
         # Remote hosts share no directory, and their ports must be reachable from other machines.
         requested = {"copies": True, "listen": "0.0.0.0", **options}
-    old_text, stored = _read_existing(compose_file_path(common), force=force, from_defaults=from_defaults)
+    old_text, stored = _read_existing(compose_file_path(global_options), force=force, from_defaults=from_defaults)
     author = authorship(old_text) if old_text is not None else None
     settings = {} if from_defaults else stored
     if old_text is not None and author in _NOT_OURS and not force:
         different = sorted(name for name, value in requested.items() if settings.get(name) != value)
         changed = [flag_of(name) for name in different]
         if not from_defaults and not changed:
-            project = _parse_project(common, old_text)
+            project = _parse_project(global_options, old_text)
             _warn_of_other_version(project)
             return ComposeDraft(old_text, project, False, author)
         raise UsageError(
-            f"{', '.join(changed) or 'This'} would replace {compose_file_path(common)}, which {_NOT_OURS[author]}.",
+            f"{', '.join(changed) or 'This'} would replace {compose_file_path(global_options)}, which {_NOT_OURS[author]}.",
             "Use --force to replace it anyway (the old file is kept next to it), or name another file with --file.",
         )
-    user = _service_user(common, None if from_defaults else old_text)
-    spec = _build_spec(common, settings, requested, user)
-    state_dir = compose_file_path(common).parent / ".votesync"
+    user = _service_user(global_options, None if from_defaults else old_text)
+    spec = _build_spec(global_options, settings, requested, user)
+    state_dir = compose_file_path(global_options).parent / ".votesync"
     generation = max(spec.generation, recorded_generation(state_dir))
-    first = None if fresh else _initial_node_count(common, stored, spec)
+    first = None if fresh else _initial_node_count(global_options, stored, spec)
     spec = replace(spec, first=first, generation=generation)
     has_compacted = not fresh and is_compacted(state_dir)
     text = render(spec, is_compacted=has_compacted)
-    project = _parse_project(common, text)
+    project = _parse_project(global_options, text)
     if project.exposed_service is not None and not project.is_secured:  # an override file may publish the ports, too
         text = render(spec, is_exposed=True, is_compacted=has_compacted)
-        project = load(compose_sources(common), common.project, text)
+        project = load(compose_sources(global_options), global_options.project, text)
     return ComposeDraft(text, project, text != old_text, author)
 
 
@@ -105,7 +105,7 @@ def _warn_of_other_version(project: ComposeProject) -> None:
         )
 
 
-def _initial_node_count(common: GlobalOptions, stored: Mapping[str, Any], spec: ClusterSpec) -> int | None:
+def _initial_node_count(global_options: GlobalOptions, stored: Mapping[str, Any], spec: ClusterSpec) -> int | None:
     """Return the number of nodes that the cluster started with, or None if that number has never changed.
 
     The journals are consulted, because the old file may describe a cluster that never ran. `stored` has the old
@@ -113,7 +113,7 @@ def _initial_node_count(common: GlobalOptions, stored: Mapping[str, Any], spec: 
     """
     if spec.has_custom_nodes:  # custom nodes have no journals
         return None
-    started = initial_member_count(compose_file_path(common).parent / ".votesync")
+    started = initial_member_count(compose_file_path(global_options).parent / ".votesync")
     if started is None:
         return None
     first = stored.get("first")
@@ -173,7 +173,7 @@ def _read_existing(path: Path, *, force: bool, from_defaults: bool) -> tuple[str
     return text, {name: value.replace("$$", "$") if isinstance(value, str) else value for name, value in settings.items()}
 
 
-def _service_user(common: GlobalOptions, old_text: str | None) -> tuple[int, int]:
+def _service_user(global_options: GlobalOptions, old_text: str | None) -> tuple[int, int]:
     """Return the uid and gid that the services run as: the user's, or root's inside the containers of rootless Docker.
 
     The old file's value is kept if it is one of these two.
@@ -183,25 +183,25 @@ def _service_user(common: GlobalOptions, old_text: str | None) -> tuple[int, int
     before = (int(match[1]), int(match[2])) if match is not None else None
     if before in {user, (0, 0)}:
         return before
-    if user != (0, 0) and common.engine in {None, "auto", "docker"}:
+    if user != (0, 0) and global_options.engine in {None, "auto", "docker"}:
         with contextlib.suppress(EnvironmentFault), contextlib.closing(selection.connect_docker()) as docker:
             return (0, 0) if docker.rootless else user
     return user
 
 
 def _build_spec(
-    common: GlobalOptions, settings: Mapping[str, Any], requested: Mapping[str, Any], user: tuple[int, int]
+    global_options: GlobalOptions, settings: Mapping[str, Any], requested: Mapping[str, Any], user: tuple[int, int]
 ) -> ClusterSpec:
     """Merge the requested options into the stored settings."""
     base = os.environ.get("VOTESYNC_BASE_IMAGE")
     cluster = settings.get("cluster")
-    name = cluster if isinstance(cluster, str) else resolve_project_name(common)[:63]
+    name = cluster if isinstance(cluster, str) else resolve_project_name(global_options)[:63]
     if base:
         requested = {"base_image": base, **requested}
     overridden = {_CONFLICTS[option] for option, value in requested.items() if value and option in _CONFLICTS}
     settings = {option: value for option, value in settings.items() if option not in overridden}
     if not requested.keys().isdisjoint({"node", "node_image"}):  # a new custom node: drop the old one's settings
-        requested = {**requested, "node_dir": _working_directory_from(compose_file_path(common).parent.resolve())}
+        requested = {**requested, "node_dir": _working_directory_from(compose_file_path(global_options).parent.resolve())}
         settings = {name: value for name, value in settings.items() if name not in {"node", "node_image", "node_protocol"}}
     spec = build_spec(settings, requested, cluster=name, image="votesync-node:unnamed", uid=user[0], gid=user[1])
     return replace(spec, image=image_name(spec.base_image))
@@ -215,8 +215,8 @@ def _working_directory_from(directory: Path) -> str:
     return str(current)
 
 
-def _parse_project(common: GlobalOptions, text: str) -> ComposeProject:
-    project = load(compose_sources(common), common.project, text)
+def _parse_project(global_options: GlobalOptions, text: str) -> ComposeProject:
+    project = load(compose_sources(global_options), global_options.project, text)
     for note in project.notes:
         print_progress(f"note: {note}")
     return project

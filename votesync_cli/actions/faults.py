@@ -1,4 +1,4 @@
-"""Injects and heals faults, and records that in the run."""
+"""Injects and heals faults, and notes that in the recording of the current run."""
 
 from __future__ import annotations
 
@@ -13,24 +13,24 @@ from votesync_cli.runs import recorder
 
 
 def start_fault(
-    common: GlobalOptions, words: Sequence[str], seconds: float | None = None, seed: int | None = None
+    global_options: GlobalOptions, words: Sequence[str], seconds: float | None = None, seed: int | None = None
 ) -> FaultDone:
     """Inject a fault such as `delay 2 80ms`.
 
     Raises: UsageError, CommandFailed if the cluster allows no faults or a node refuses.
     """
-    with open_project(common) as (engine, project):
+    with open_project(global_options) as (engine, project):
         return record_fault(project, inject.inject_fault(engine, project, words, seconds, seed))
 
 
-def heal_faults(common: GlobalOptions, kinds: Sequence[str] = ()) -> FaultDone:
+def heal_faults(global_options: GlobalOptions, kinds: Sequence[str] = ()) -> FaultDone:
     """Heal all faults, or those of some kinds."""
-    with open_project(common) as (engine, project):
+    with open_project(global_options) as (engine, project):
         return record_fault(project, inject.heal_nodes(engine, project, kinds))
 
 
 def record_fault(project: ComposeProject, done: FaultDone) -> FaultDone:
-    """Record the fault or repair in the run."""
+    """Note an injection or a healing in the current run's recording, if it reached a node and changed something there."""
     if done.applied and done.changed:
         recorder.record_manual_action(project, "fault", done.text)
     return done

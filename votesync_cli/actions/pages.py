@@ -31,16 +31,16 @@ from votesync_cli.votelog.recording import Recording, add_histories
 VerdictRows = Sequence[Mapping[str, Any]]  # what `verify --json` prints
 
 
-def read_recording(case: RunEvidence, index: VoteLogIndex, rounds: range, *, with_messages: bool) -> Recording:
+def read_recording(run_evidence: RunEvidence, index: VoteLogIndex, rounds: range, *, with_messages: bool) -> Recording:
     """Decode some rounds of a run, and optionally the clients' histories. Raises: Inconclusive if it has no votes."""
-    if (custom := read_custom_run(case, index)) is not None:
+    if (custom := read_custom_run(run_evidence, index)) is not None:
         return custom
     recording = index.read_rounds(rounds)
     if not recording.events:
         hint = "Name a recorded run (--run latest) or log files (--votes), or start a cluster with `votesync up`."
         raise Inconclusive("There are no vote logs.", hint)
     if with_messages:
-        add_histories(recording, case.history_lines())
+        add_histories(recording, run_evidence.history_lines())
     return recording
 
 
@@ -49,21 +49,21 @@ def has_violations(verdict: VerdictRows) -> bool:
     return any(row.get("status") == "FAIL" for row in verdict)
 
 
-def render_whole_run(case: RunEvidence, index: VoteLogIndex, verdict: VerdictRows) -> Iterator[str]:
+def render_whole_run(run_evidence: RunEvidence, index: VoteLogIndex, verdict: VerdictRows) -> Iterator[str]:
     """Return the chunks of the interactive page for all rounds of a run. Raises: Inconclusive if it has no votes."""
     if len(index.split_rounds()) > 1:
-        return _write_long_page(case, index, verdict)
-    recording = read_recording(case, index, index.rounds, with_messages=has_violations(verdict))
-    timeline = build_timeline(case, recording, verdict)
-    return iter([render_run_page(case, recording, verdict, timeline)])
+        return _write_long_page(run_evidence, index, verdict)
+    recording = read_recording(run_evidence, index, index.rounds, with_messages=has_violations(verdict))
+    timeline = build_timeline(run_evidence, recording, verdict)
+    return iter([render_run_page(run_evidence, recording, verdict, timeline)])
 
 
-def _write_long_page(case: RunEvidence, index: VoteLogIndex, verdict: VerdictRows) -> Iterator[str]:
+def _write_long_page(run_evidence: RunEvidence, index: VoteLogIndex, verdict: VerdictRows) -> Iterator[str]:
     """Yield the page while the rounds are read. The rounds come first in its data; the rest is known only at the end."""
     placeholder = {"data": "follows"}
     head, _, tail = render_page_data(placeholder).partition(encode_data(placeholder))
     outline = index.read_outline()
-    long_page = LongPageBuilder(outline, index.rounds, parse_file_rounds(case.file_lines()))
+    long_page = LongPageBuilder(outline, index.rounds, parse_file_rounds(run_evidence.file_lines()))
     yield head + '{"rounds":['
     separator = ""
     for window in read_windows(index):
@@ -71,9 +71,9 @@ def _write_long_page(case: RunEvidence, index: VoteLogIndex, verdict: VerdictRow
             yield separator + encode_data(rows)[1:-1]  # without the list's brackets
             separator = ","
     if has_violations(verdict):
-        add_histories(outline, case.history_lines())
-        add_violations(long_page.diagram, outline, verdict, case.file_lines(), long_page.rounds_by_offset)
-    summary = describe_run(long_page.diagram, case.title, verdict, long_page.finish())
+        add_histories(outline, run_evidence.history_lines())
+        add_violations(long_page.diagram, outline, verdict, run_evidence.file_lines(), long_page.rounds_by_offset)
+    summary = describe_run(long_page.diagram, run_evidence.title, verdict, long_page.finish())
     yield "]," + encode_data(summary)[1:] + tail  # without the opening brace, since the object is already open
 
 
@@ -82,26 +82,28 @@ def read_windows(index: VoteLogIndex) -> Iterator[Recording]:
     return map(index.read_rounds, track_progress(index.split_rounds(), "Reading the rounds"))
 
 
-def build_timeline(case: RunEvidence, recording: Recording, verdict: VerdictRows, scope: DiagramScope = WHOLE_RUN) -> Timeline:
+def build_timeline(
+    run_evidence: RunEvidence, recording: Recording, verdict: VerdictRows, scope: DiagramScope = WHOLE_RUN
+) -> Timeline:
     """Return the timeline of a run, with the verdict's violations marked."""
     if recording.custom is None:
         timeline = draw_timeline(recording, scope)
     else:
         timeline = draw_custom_run(recording, recording.custom, scope)
         verdict = [row for row in verdict if row.get("rule") != OVERLAP_RULE]  # overlaps are marked already
-    add_violations(timeline, recording, verdict, case.file_lines())
+    add_violations(timeline, recording, verdict, run_evidence.file_lines())
     return timeline
 
 
-def render_run_page(case: RunEvidence, recording: Recording, verdict: VerdictRows, timeline: Timeline) -> str:
+def render_run_page(run_evidence: RunEvidence, recording: Recording, verdict: VerdictRows, timeline: Timeline) -> str:
     """Return the timeline as an interactive page, with the file's messages and the verdict."""
     numbers = recording.rounds_by_offset
     lines = {
         numbers[round_.start]: list_shown_messages(round_)
-        for round_ in parse_file_rounds(case.file_lines())
+        for round_ in parse_file_rounds(run_evidence.file_lines())
         if round_.start in numbers
     }
-    return render_page_data(build_page_data(timeline, case.title, verdict, lines, recording.events))
+    return render_page_data(build_page_data(timeline, run_evidence.title, verdict, lines, recording.events))
 
 
 def render_page_data(data: Mapping[str, Any]) -> str:

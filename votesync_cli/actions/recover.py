@@ -147,7 +147,9 @@ def _chown_tree(directory: Path, owner: tuple[int, int] | None) -> None:
 # --- the second phase ---
 
 
-def install_recovery(common: GlobalOptions, engine: Engine, project: ComposeProject, plan: RecoveryPlan) -> ComposeProject:
+def install_recovery(
+    global_options: GlobalOptions, engine: Engine, project: ComposeProject, plan: RecoveryPlan
+) -> ComposeProject:
     """Remove the old cluster's services, move its files aside, and put the new ones in their place.
 
     Returns the project as the compose file describes it afterwards. Raises: VotesyncError.
@@ -169,7 +171,7 @@ def install_recovery(common: GlobalOptions, engine: Engine, project: ComposeProj
             authority_of(project).renew(node.id)
     record = {"generation": plan.generation, "at": plan.stamp, "size": plan.size, "lost_acks": plan.lost_acks}
     recovery.record_recovery(project.shared_dir / HISTORY_DIR, record)
-    draft = draft_compose_file(common, {}, force=False)
+    draft = draft_compose_file(global_options, {}, force=False)
     save_draft(draft)
     with convert_recovery_errors(project):
         staging.plan.unlink()

@@ -64,14 +64,14 @@ ACTIONS = {
 }
 
 
-def apply_action(common: GlobalOptions, command: str, nodes: Sequence[str]) -> Iterator[Said]:
+def apply_action(global_options: GlobalOptions, command: str, nodes: Sequence[str]) -> Iterator[Said]:
     """Apply one of the `ACTIONS` to all of these services at once.
 
     Raises: UsageError for an unknown service; CommandFailed for a service in a `refused` state. If one word selects several
     services, as `majority` does, those in such a state are skipped instead.
     """
     action = ACTIONS[command]
-    with open_project(common) as (engine, project):
+    with open_project(global_options) as (engine, project):
         selected = [_select_services(engine, project, text) for text in nodes]
         targets = {service.name: service for services in selected for service in services}
         named_directly = {services[0].name for services in selected if len(services) == 1}

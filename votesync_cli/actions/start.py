@@ -36,7 +36,7 @@ class StartResult(NamedTuple):
 
 
 def start_cluster(
-    common: GlobalOptions,
+    global_options: GlobalOptions,
     options: Mapping[str, Any],
     *,
     force: bool = False,
@@ -49,9 +49,9 @@ def start_cluster(
 
     Raises: VotesyncError.
     """
-    draft = draft_compose_file(common, options, force=force, fresh=fresh)
+    draft = draft_compose_file(global_options, options, force=force, fresh=fresh)
     project = draft.project
-    with open_engine(common, project) as engine:
+    with open_engine(global_options, project) as engine:
         refuse_second_engine(project, engine)
         with selection.project_lock(project):
             rollout = Rollout(engine, project, time.monotonic() + timeout)
@@ -60,7 +60,7 @@ def start_cluster(
             if wait and rollback and not fresh:
                 refuse_outage(steps, before)
             _prepare_data(engine, project, before, fresh=fresh, wait=wait)
-            previous = previous_project(common, project)
+            previous = previous_project(global_options, project)
             rollout.is_upgrade = previous.image != project.image and previous.is_secured == project.is_secured
             save_draft(draft)
             begun = recorder.prepare_run_start(engine, previous, steps, is_new_cluster=not before)
@@ -84,10 +84,10 @@ def _warn_of_frozen_outputs(project: ComposeProject) -> None:
     )
 
 
-def previous_project(common: GlobalOptions, project: ComposeProject) -> ComposeProject:
+def previous_project(global_options: GlobalOptions, project: ComposeProject) -> ComposeProject:
     """Return the project of the old compose file, which says where its evidence is. Without an old file, return `project`."""
     try:
-        return read_project(common)
+        return read_project(global_options)
     except VotesyncError:
         return project
 

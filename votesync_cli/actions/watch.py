@@ -37,13 +37,13 @@ POLL_SECONDS = 0.25  # how often to read the logs and to check whether the scree
 LOG_LINES = 500  # how much of a node's log is shown
 
 
-def take_cluster_snapshot(engine: Engine, project: ComposeProject, past: float, timeout: float) -> ClusterSnapshot:
-    """Return a snapshot of the cluster, using the last `past` seconds of its vote logs."""
+def take_cluster_snapshot(engine: Engine, project: ComposeProject, history_seconds: float, timeout: float) -> ClusterSnapshot:
+    """Return a snapshot of the cluster, using the last `history_seconds` of its vote logs."""
     nodes = query_node_statuses(engine, project, timeout)
     stream = VoteStream(node.id for node in project.nodes)
     meter = RoundMeter()
     try:
-        for line in engine.logs(project, project.vote_loggers, follow=False, since=time.time() - past):
+        for line in engine.logs(project, project.vote_loggers, follow=False, since=time.time() - history_seconds):
             stream.add_line(line.line, time.monotonic())
             meter.add_items(stream.take_ready())
         meter.add_items(stream.close())
@@ -56,12 +56,12 @@ def take_cluster_snapshot(engine: Engine, project: ComposeProject, past: float, 
 class ClusterControls:
     """The cluster as `top` sees it. Every action does what the command of that name does, and may raise VotesyncError."""
 
-    common: GlobalOptions
+    global_options: GlobalOptions
     engine: Engine
     project: ComposeProject
     interval: float
 
-    def boards(self, is_over: Callable[[], bool]) -> Iterator[ClusterSnapshot]:
+    def snapshots(self, is_over: Callable[[], bool]) -> Iterator[ClusterSnapshot]:
         """Yield a first snapshot with only the nodes' status, then a full one every `interval` seconds."""
         if sys.platform == "linux":  # only there is priority per thread, so nodes started later do not inherit it
             platform.lower_priority(VIEWER_NICENESS)
@@ -93,24 +93,26 @@ class ClusterControls:
         words = [str(node) for node in nodes]
         match command:
             case "cut":
-                return [start_fault(self.common, ["cut", "<->".join(words)])]
+                return [start_fault(self.global_options, ["cut", "<->".join(words)])]
             case "partition":
-                return [start_fault(self.common, ["partition", ",".join(words)])]
+                return [start_fault(self.global_options, ["partition", ",".join(words)])]
             case "heal":
-                return [heal_faults(self.common)]
+                return [heal_faults(self.global_options)]
             case "more":
-                return apply_action(self.common, "start", ["clients"])
-        return apply_action(self.common, command, words)
+                return apply_action(self.global_options, "start", ["clients"])
+        return apply_action(self.global_options, command, words)
 
     def explain(self, view: RoundView) -> Result:
         """Explain a round, like `votesync explain r7`."""
-        case = RunEvidence.from_project(self.project, self.engine)
-        return explain_round(f"r{view.round}", view.round, case.index_votes(since=view.ts - CONTEXT_SECONDS), case.file_lines())
+        run_evidence = RunEvidence.from_project(self.project, self.engine)
+        return explain_round(
+            f"r{view.round}", view.round, run_evidence.index_votes(since=view.ts - CONTEXT_SECONDS), run_evidence.file_lines()
+        )
 
     def timeline(self, first: RoundView) -> Timeline:
         """Draw the rounds from `first` on, like `votesync timeline --rounds 7..`."""
-        case = RunEvidence.from_project(self.project, self.engine)
-        index = case.index_votes(since=first.ts - CONTEXT_SECONDS)
+        run_evidence = RunEvidence.from_project(self.project, self.engine)
+        index = run_evidence.index_votes(since=first.ts - CONTEXT_SECONDS)
         return draw_timeline(index.read_rounds(index.rounds), DiagramScope(first.round))
 
     def log(self, node: int) -> Result:

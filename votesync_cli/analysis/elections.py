@@ -1,4 +1,4 @@
-"""Finds the elections of a run in its vote logs, for the diagram, the page and the report. Pure."""
+"""Finds the elections of a run in its vote logs, for the diagram, the page and the report. Does no I/O."""
 
 from __future__ import annotations
 

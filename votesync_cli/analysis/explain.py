@@ -1,4 +1,8 @@
-"""Explains why a block is where it is, step by step from the client to the acknowledgement. Pure.
+"""Explains why a block is where it is, step by step from the client to the acknowledgement. Does no I/O.
+
+The leader puts a client's message into a round and proposes that in a ballot. A vote acknowledges the ballot (it is not a vote
+in an election), and a majority decides the round. A grant then permits the nodes to write in turns; the message becomes a block
+of the file. A "hold" is the time in which one node had that permission.
 
 Every step is based on the vote logs or the client histories; `missing` names what they do not show. Times are on the axis of
 the `Recording`.
@@ -21,6 +25,7 @@ from votesync_cli.analysis.timing import (
     list_replaced_proposals,
     proposed_at,
 )
+from votesync_cli.errors import Inconclusive
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.result import PagePart, Quote, Table, plural
 from votesync_cli.votelog.blocks import Block, FileRound
@@ -30,6 +35,9 @@ from votesync_cli.votelog.rounds import Proposal, RoundTrace
 from votesync_cli.votelog.text import format_duration
 from votesync_cli.votelog.wording import describe_event, describe_in_past_tense
 
+# The kinds of steps, as named in the JSON. Their order only breaks ties between steps at the same time.
+# "replaced" is a proposal that was not decided, "wrote" is one node writing its turns, "written" is the leader learning that
+# the whole round is in the file, and "happening" is an election or a fault in the meantime.
 STEP_ORDER = ("replaced", "sent", "proposed", "vote", "decided", "stalled", "granted", "wrote", "written", "acked", "happening")
 _STEP_LABELS = {"happening": "meanwhile", "acked": "answered"}  # where the table differs from the kind in the JSON
 
@@ -54,7 +62,10 @@ class Wait(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Explanation:
-    """The result of `explain`. `message` is None if the question was about a round, `file_round` if there is no file."""
+    """The result of `explain`. `message` is None if the question was about a round, `file_round` if there is no file.
+
+    `round` is the number of the round, `file_round` its content in the file, and `trace` its events in the vote logs.
+    """
 
     question: str
     round: int | None
@@ -68,8 +79,8 @@ class Explanation:
 
     @property
     def exit_code(self) -> int:
-        """3 if nothing but the position in the file is known."""
-        return 0 if self.steps else 3
+        """Inconclusive if nothing but the position in the file is known."""
+        return 0 if self.steps else Inconclusive.exit_code
 
     @property
     def longest_wait(self) -> Wait | None:
@@ -147,12 +158,12 @@ def build_explanation(
         round_number = trace.round
         hold = _find_hold(trace, file_round.block if file_round else None)
         steps += _round_steps(trace, hold)
-    steps.sort(key=lambda step: step.t)
+    steps.sort(key=lambda step: step.t)  # `_disruption_steps` needs the earliest step first
     steps += list(_disruption_steps(recording, steps))
     steps.sort(key=lambda step: (step.t, STEP_ORDER.index(step.kind)))
 
-    disruptions = [event for event in recording.events if isinstance(event, Leader | Timeout)]
-    waits = tuple(_list_waits(message, trace, hold, disruptions))
+    elections_and_stalls = [event for event in recording.events if isinstance(event, Leader | Timeout)]
+    waits = tuple(_list_waits(message, trace, hold, elections_and_stalls))
     why = list(_describe_position(round_number, file_round, message))
     if trace:
         why += _describe_decision(trace, hold, file_round)
@@ -170,9 +181,10 @@ def _find_hold(trace: RoundTrace, block: Block | None) -> TurnHold | None:
         return all_holds[-1]
     last_attempt = max(hold.grant.attempt for hold in all_holds)
     for grant in reversed(trace.grants):
-        for number, turn in enumerate(grant.turns, grant.turn):
+        for number, turn in enumerate(grant.turns, start=grant.turn):  # `grant.turn` is the number of its first turn
             if turn.start <= block.offset < turn.end:
                 matching = [hold for hold in all_holds if hold.turn <= number <= hold.last_turn]
+                # A turn may have been granted several times. Prefer a logged write, then the last attempt, then the latest.
                 return max(
                     matching, key=lambda hold: (hold.is_exact, hold.grant.attempt == last_attempt, hold.end), default=None
                 )
@@ -194,7 +206,7 @@ def _client_steps(message: SentMessage | None) -> Iterator[ExplainedStep]:
         yield ExplainedStep(message.answered_at, "acked", message.send_attempts[-1][1], text)
 
 
-def _round_steps(trace: RoundTrace, hold: TurnHold | None) -> Iterator[ExplainedStep]:
+def _round_steps(trace: RoundTrace, block_hold: TurnHold | None) -> Iterator[ExplainedStep]:
     for proposal in list_replaced_proposals(trace):
         if (start := proposed_at(proposal)) is not None:
             what = "it" if trace.winner is None else "another version"
@@ -206,13 +218,13 @@ def _round_steps(trace: RoundTrace, hold: TurnHold | None) -> Iterator[Explained
         yield ExplainedStep(grant.t, "granted", grant.node, describe_in_past_tense(grant) or "")
     for stall in trace.timeouts:
         yield ExplainedStep(stall.t, "stalled", stall.node, describe_event(stall))
-    for other_hold in list_holds(trace):
-        wrote = f"node {other_hold.writer} wrote {describe_turns(other_hold.turn, other_hold.last_turn)}"
-        if other_hold.stale_write is not None:
+    for hold in list_holds(trace):
+        wrote = f"node {hold.writer} wrote {describe_turns(hold.turn, hold.last_turn)}"
+        if hold.stale_write is not None:
             harmless = "with a stale permission: the same bytes in the same place, no harm done"
-            yield ExplainedStep(other_hold.stale_write.t, "wrote", other_hold.writer, f"{wrote} {harmless}")
-        elif other_hold.is_exact or other_hold == hold:
-            yield ExplainedStep(other_hold.end, "wrote", other_hold.writer, wrote, other_hold.is_exact)
+            yield ExplainedStep(hold.stale_write.t, "wrote", hold.writer, f"{wrote} {harmless}")
+        elif hold.is_exact or hold == block_hold:
+            yield ExplainedStep(hold.end, "wrote", hold.writer, wrote, hold.is_exact)
     if trace.written:
         report = trace.written[0]
         yield ExplainedStep(report.t, "written", report.node, describe_in_past_tense(report) or "")
@@ -228,6 +240,7 @@ def _ballot_steps(trace: RoundTrace, proposal: Proposal) -> Iterator[ExplainedSt
             t = cast.t
             if is_needless:
                 # A leader does not log votes that arrive after the round was written, so only the sending time is known.
+                # The vote cannot have arrived before then, so it is shown no earlier, as an estimate.
                 endings = [*trace.written[:1], proposal.decided]
                 t = max([t, *(event.t for event in endings if event is not None)])
             yield ExplainedStep(t, "vote", cast.node, _describe_vote(cast, proposal), not is_needless)
@@ -287,12 +300,9 @@ def _disruption_steps(recording: Recording, steps: Sequence[ExplainedStep]) -> I
 
 
 def _list_waits(
-    message: SentMessage | None, trace: RoundTrace | None, hold: TurnHold | None, disruptions: Sequence[Event]
+    message: SentMessage | None, trace: RoundTrace | None, hold: TurnHold | None, elections_and_stalls: Sequence[Event]
 ) -> Iterator[Wait]:
-    """Yield the time between consecutive stages, each with a reason.
-
-    `disruptions` are the elections and the stalled turns of the run.
-    """
+    """Yield the time between consecutive stages, each with a reason."""
     winner = trace.winner if trace else None
     grants = trace.grants if trace else []
     regrant_times = [grant.t for grant in grants if hold and grant.attempt == hold.grant.attempt and grant.t > grants[0].t]
@@ -301,8 +311,8 @@ def _list_waits(
         ("proposed", proposed_at(winner) if winner else None),
         ("decided", winner.decided.t if winner and winner.decided else None),
         ("granted", min((grant.t for grant in grants), default=None)),
-        ("anew", min(regrant_times, default=None)),
-        ("turn", hold.start if hold and hold.turn else None),
+        ("anew", min(regrant_times, default=None)),  # granted again; the names of the stages appear in the JSON
+        ("turn", hold.start if hold and hold.turn > 0 else None),  # turn 0 has no turns to wait for
         ("wrote", hold.end if hold else None),
         ("acked", message.answered_at if message and message.outcome == "ok" else None),
         ("written", trace.written[0].t if message is None and trace and trace.written else None),
@@ -312,7 +322,7 @@ def _list_waits(
         if (before, name) == ("sent", "acked"):
             text = "for its acknowledgement"
         else:
-            text = _describe_wait(name, trace, hold, [event for event in disruptions if start < event.t <= end])
+            text = _describe_wait(name, trace, hold, [event for event in elections_and_stalls if start < event.t <= end])
         yield Wait(name, max(0, end - start), text)
 
 

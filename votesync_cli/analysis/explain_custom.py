@@ -1,4 +1,4 @@
-"""Explains a message of nodes that log no votes: what its client did, and what the nodes did meanwhile. Pure."""
+"""Explains a message of nodes that log no votes: what its client did, and what the nodes did meanwhile. Does no I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Finds when faults were active and when nodes were down or paused, for the diagram, the page and the report. Pure.
+"""Finds when faults were active and when nodes were down or paused, for the diagram, the page and the report. Does no I/O.
 
 Times are on the axis of the `Recording`.
 """

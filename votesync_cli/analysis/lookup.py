@@ -1,4 +1,4 @@
-"""Finds a line, a round or a message in the file and in the logs, and explains it. Only what it needs is decoded. Pure."""
+"""Finds a line, a round or a message in the file and in the logs, and explains it. Only what it needs is decoded. No I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The current state of a cluster, as shown by `top` and `who`, from its nodes' status and their recent vote logs. Pure."""
+"""The current state of a cluster, as shown by `top` and `who`, from its nodes' status and their recent vote logs. No I/O."""
 
 from __future__ import annotations
 

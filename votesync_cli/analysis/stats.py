@@ -1,4 +1,4 @@
-"""Quantiles, time series, logarithmic histograms and inversions. Pure.
+"""Quantiles, time series, logarithmic histograms and inversions. Does no I/O.
 
 Times and durations are whole microseconds.
 """

@@ -1,4 +1,4 @@
-"""Works out when a round was proposed, voted on and written in a recorded run. Pure.
+"""Works out when a round was proposed, voted on and written in a recorded run. Does no I/O.
 
 Three times are not logged directly:
 

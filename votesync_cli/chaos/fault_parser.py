@@ -1,4 +1,4 @@
-"""Translates the arguments of `votesync fault` into requests to the nodes' admin sockets. Pure.
+"""Translates the arguments of `votesync fault` into requests to the nodes' admin sockets. Does no I/O.
 
 Every node gets all requests and applies those that concern it. A delay applies at the sender, a cut at both ends.
 """

@@ -1,4 +1,4 @@
-"""The result of `votesync chaos`: the outcome of each planned fault, statistics, and the verdict. Pure."""
+"""The result of `votesync chaos`: the outcome of each planned fault, statistics, and the verdict. Does no I/O."""
 
 from __future__ import annotations
 

@@ -34,7 +34,7 @@ HereOption = Annotated[
 ]
 
 
-def access(common: GlobalOptions, host: HostOption = None, here: HereOption = False) -> CommandResult:
+def access(global_options: GlobalOptions, host: HostOption = None, here: HereOption = False) -> CommandResult:
     """Print what a client on any machine needs: addresses, certificate and tokens. Anyone who has it can write and read.
 
     Keep it secret. `votesync send --access FILE`, `votesync file --access FILE` and `votesync.open(FILE)` use it. For
@@ -44,7 +44,7 @@ def access(common: GlobalOptions, host: HostOption = None, here: HereOption = Fa
       votesync access > team.votesync
       votesync access --host lab.example.org > team.votesync
     """
-    with open_project(_infer_project(common) if here else common) as (engine, project):
+    with open_project(_infer_project(global_options) if here else global_options) as (engine, project):
         is_open = project.exposed_service is not None and engine.name not in selection.LOOPBACK_ENGINES and not here
         services = engine.observe(project)
         nodes = dict(client_addresses(project, services, host, is_open=is_open))
@@ -77,14 +77,16 @@ def access(common: GlobalOptions, host: HostOption = None, here: HereOption = Fa
     return CommandResult([FileContent(json.dumps(facts, indent=2))], [facts])
 
 
-def _infer_project(common: GlobalOptions) -> GlobalOptions:
+def _infer_project(global_options: GlobalOptions) -> GlobalOptions:
     """Select the only cluster that runs from this directory, whatever its name, since a program cannot pass `-p`."""
-    project = read_project(common)
+    project = read_project(global_options)
     is_named = (
-        common.project is not None or os.environ.get("COMPOSE_PROJECT_NAME") or selection.recorded_engine(project) is not None
+        global_options.project is not None
+        or os.environ.get("COMPOSE_PROJECT_NAME")
+        or selection.recorded_engine(project) is not None
     )
     others = [] if is_named else selection.other_projects(project)
-    return replace(common, project=others[0]) if len(others) == 1 else common
+    return replace(global_options, project=others[0]) if len(others) == 1 else global_options
 
 
 def _make_stdout_private() -> None:

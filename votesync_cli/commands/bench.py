@@ -35,7 +35,7 @@ TIMEOUT_MARGIN = 30.0  # seconds allowed for starting and ending the load
 
 
 def bench(
-    common: GlobalOptions,
+    global_options: GlobalOptions,
     clients: ClientsOption = 5,
     in_flight: InFlightOption = 1,
     size: SizeOption = 16,
@@ -50,12 +50,12 @@ def bench(
       votesync bench --clients 10 --for 5s
     """
     plan = LoadPlan(clients, in_flight, size, for_, history)
-    with open_project(common) as (engine, project):
+    with open_project(global_options) as (engine, project):
         nodes = running_nodes(engine, project)
         if len(nodes) < len(project.nodes):
             print_progress(f"{len(nodes)} of {len(project.nodes)} nodes are running.")
         command = plan.command_line({node.id: node.client_address for node in nodes}, f"bench-{secrets.token_hex(3)}")
-        with _show_live_table(project, plan.seconds, common):
+        with _show_live_table(project, plan.seconds, global_options):
             result = engine.run_command(project, nodes[0].name, command, b"", plan.seconds + TIMEOUT_MARGIN)
     report = parse_load_report(result.code, result.stdout, result.stderr)
     writer = nodes[0].environment.get("WRITER", "turns")
@@ -63,11 +63,11 @@ def bench(
 
 
 def _show_live_table(
-    project: ComposeProject, seconds: float, common: GlobalOptions
+    project: ComposeProject, seconds: float, global_options: GlobalOptions
 ) -> contextlib.AbstractContextManager[object]:
     """Return a context that shows how fast the shared file grows, if it is on this machine and stderr is a terminal."""
-    if common.json or not common.can_redraw or not sys.stderr.isatty() or is_remote(common, project):
+    if global_options.json or not global_options.can_redraw or not sys.stderr.isatty() or is_remote(global_options, project):
         return contextlib.nullcontext()
     from votesync_cli.views.bench import live_table
 
-    return live_table(project, seconds, color=common.color)
+    return live_table(project, seconds, color=global_options.color)

@@ -64,7 +64,7 @@ DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Only print the sc
 
 
 def chaos(
-    common: GlobalOptions,
+    global_options: GlobalOptions,
     seed: SeedOption = None,
     for_: LengthOption = 60.0,
     kinds: KindsOption = None,
@@ -84,17 +84,17 @@ def chaos(
         seed = secrets.randbelow(2**32)
     if dry_run:
         count = nodes or 5
-        if not nodes and compose_file_path(common).exists():
-            count = len(read_project(common).nodes)
+        if not nodes and compose_file_path(global_options).exists():
+            count = len(read_project(global_options).nodes)
         steps = draw_chaos_plan(seed, for_, count, count, fault_kinds)
         return CommandResult((f"Seed {seed}: {plural(len(steps), 'fault')}.", schedule_table(steps)), list(map(asdict, steps)))
-    project = _ensure_cluster(common, nodes)
+    project = _ensure_cluster(global_options, nodes)
     if not allows_faults(project) and not set(FAULT_KINDS).isdisjoint(fault_kinds):
         raise CommandFailed(
             f"Fault injection is off in project {project.name}.",
             "Start it with `votesync up --faults`, or use --kinds kill,pause,stop,client.",
         )
-    with open_engine(common, project) as engine:
+    with open_engine(global_options, project) as engine:
         if project.links is not None:
             # These faults are injected inside a node, which is impossible with custom nodes.
             fault_kinds = tuple(kind for kind in fault_kinds if kind not in LOCAL_KINDS)
@@ -116,10 +116,10 @@ def _parse_kinds(text: str | None) -> tuple[str, ...]:
     return kinds
 
 
-def _ensure_cluster(common: GlobalOptions, nodes: int | None) -> ComposeProject:
+def _ensure_cluster(global_options: GlobalOptions, nodes: int | None) -> ComposeProject:
     """Return the running project, and start it first if necessary."""
-    if compose_file_path(common).exists():
-        with open_project(common) as (engine, project):
+    if compose_file_path(global_options).exists():
+        with open_project(global_options) as (engine, project):
             services = engine.observe(project)
             if any(service.role == "node" for service in services):
                 if nodes not in (None, len(project.nodes)):
@@ -127,7 +127,7 @@ def _ensure_cluster(common: GlobalOptions, nodes: int | None) -> ComposeProject:
                 require_all_nodes_running(project, services)
                 return project
     options = ClusterOptions(nodes=nodes, messages=1_000_000, rate=50.0, in_flight=4, faults=True)
-    project = start_cluster(common, options).project
+    project = start_cluster(global_options, options).project
     print_progress(f"Started project {project.name} with {plural(len(project.nodes), 'node')}.")
     return project
 
@@ -162,9 +162,9 @@ def _run_chaos(
     print_progress("All faults are healed. Waiting for the nodes to write everything.")
     undrained = evaluation.wait_for_recovery(engine, project, traffic, drain_timeout)
     print_progress("The clients are stopped, the nodes keep running. `votesync up` restarts the clients.")
-    case = RunEvidence.from_project(project, engine, wait_seconds=RESPONSE_TIMEOUT_S)
-    report = _verify(case)
-    logs = evaluation.vote_events(case.logs.lines_by_node(), since)
+    run_evidence = RunEvidence.from_project(project, engine, wait_seconds=RESPONSE_TIMEOUT_S)
+    report = _verify(run_evidence)
+    logs = evaluation.vote_events(run_evidence.logs.lines_by_node(), since)
     violations = list(run.unexpected_exits.values())
     if not run.start_errors:  # a cluster with nodes missing cannot be expected to drain
         violations += undrained
@@ -187,13 +187,13 @@ def _run_chaos(
     result = ChaosResult(
         seed, seconds, outcomes, counts, tuple(violations), doubts, report.page, timeline, record, report.summary.text
     )
-    _save_verdict(case, result)
+    _save_verdict(run_evidence, result)
     return result
 
 
-def _verify(case: RunEvidence) -> Report:
-    report = case.check(case.read_for_checker(keep_logs=True))
-    case.save_verdict("verify", report.to_json())
+def _verify(run_evidence: RunEvidence) -> Report:
+    report = run_evidence.check(run_evidence.read_for_checker(keep_logs=True))
+    run_evidence.save_verdict("verify", report.to_json())
     return report
 
 
@@ -205,11 +205,11 @@ def _create_record_dir(project: ComposeProject, steps: Sequence[PlannedFault], s
     return record
 
 
-def _save_verdict(case: RunEvidence, result: ChaosResult) -> None:
+def _save_verdict(run_evidence: RunEvidence, result: ChaosResult) -> None:
     """Save the verdict as text and as JSON."""
     project_files.write_file(result.record / "verdict.txt", _render_text(result.page))
     _write_json_lines(result.record / "verdict.jsonl", list(result.to_json()))
-    case.save_verdict("chaos", result.to_json())
+    run_evidence.save_verdict("chaos", result.to_json())
 
 
 def _render_text(page: Sequence[PagePart]) -> str:

@@ -20,7 +20,7 @@ ShellArgument = Annotated[
 ]
 
 
-def completion(common: GlobalOptions, shell: ShellArgument = None) -> Said:
+def completion(global_options: GlobalOptions, shell: ShellArgument = None) -> Said:
     """Print a script that completes commands, options, nodes and runs when you press TAB.
 
     Examples:

@@ -45,25 +45,25 @@ class Check:
         return {"name": self.name, "ok": self.ok, "found": self.found, "mend": self.fix, "needed": self.needed}
 
 
-def doctor(common: GlobalOptions) -> CommandResult:
+def doctor(global_options: GlobalOptions) -> CommandResult:
     """Check Python, Docker, the directory, the disk and the ports. The exit code is 4 if a requirement is missing.
 
     Examples:
       votesync doctor --engine swarm    also check the hosts and their ports
     """
-    directory = compose_file_path(common).parent
+    directory = compose_file_path(global_options).parent
     checks = [
         _check_python(),
         _check_platform(),
         _check_venv(),
-        _check_docker(common),
+        _check_docker(global_options),
         _check_compose(),
         _check_directory(directory),
         _check_disk(directory),
         _check_ports(),
-        _check_compose_file(common),
+        _check_compose_file(global_options),
     ]
-    if common.engine == "swarm":
+    if global_options.engine == "swarm":
         checks += _check_hosts()
     return summarize_checks(checks)
 
@@ -95,8 +95,8 @@ def _check_venv() -> Check:
     return Check("venv", ok, detail, f"sudo apt install {package}", needed=False)
 
 
-def _check_docker(common: GlobalOptions) -> Check:
-    needed = common.engine == "docker" or not platform.IS_POSIX  # Windows has no local engine
+def _check_docker(global_options: GlobalOptions) -> Check:
+    needed = global_options.engine == "docker" or not platform.IS_POSIX  # Windows has no local engine
     try:
         selection.connect_engine("docker").close()
     except VotesyncError as error:
@@ -160,12 +160,12 @@ def _check_hosts() -> list[Check]:
     return [Check(f"host {name}", not problems, "; ".join(problems) or reachable, fix) for name, problems in hosts.items()]
 
 
-def _check_compose_file(common: GlobalOptions) -> Check:
-    path = compose_file_path(common)
+def _check_compose_file(global_options: GlobalOptions) -> Check:
+    path = compose_file_path(global_options)
     if not path.exists():
         return Check("compose file", True, f"no {path.name} yet; `votesync up` writes one", needed=False)
     try:
-        project = read_project(common)
+        project = read_project(global_options)
     except VotesyncError as error:
         return Check("compose file", False, error.message, error.hint)
     detail = f"{path.name}: {plural(len(project.nodes), 'node')}, {plural(len(project.clients), 'client')}"

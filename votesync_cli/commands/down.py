@@ -16,7 +16,7 @@ from votesync_cli.result import Said, plural
 
 
 def down(
-    common: GlobalOptions,
+    global_options: GlobalOptions,
     volumes: Annotated[bool, typer.Option("-v", "--volumes", help="Also remove the nodes' journals.")] = False,
     keep: Annotated[bool, typer.Option("--keep/--no-keep", help="Record the run under .votesync/runs.")] = True,
 ) -> Said:
@@ -26,9 +26,9 @@ def down(
       votesync down
       votesync down -v    also remove the journals
     """
-    project = read_project_or_empty(common)
+    project = read_project_or_empty(global_options)
     lock = selection.project_lock(project, 10.0) if project.state_dir.is_dir() else contextlib.nullcontext()
-    with lock, open_engine(common, project) as engine:
+    with lock, open_engine(global_options, project) as engine:
         result = remove_cluster(engine, project, record=keep, volumes=volumes)
     removed = result.services
     run = result.run

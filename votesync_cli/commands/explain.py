@@ -27,7 +27,11 @@ TargetArgument = Annotated[
 
 
 def explain(
-    common: GlobalOptions, what: TargetArgument, run: RunOption = None, votes: VotesOption = None, history: HistoryOption = None
+    global_options: GlobalOptions,
+    what: TargetArgument,
+    run: RunOption = None,
+    votes: VotesOption = None,
+    history: HistoryOption = None,
 ) -> Explanation:
     """Explain how a block got into the file: when it was sent, proposed, voted on and written, and its longest wait.
 
@@ -41,20 +45,24 @@ def explain(
         hint = "Use 40 for line 40, r12 for round 12, 2:3 for message 3 of client 2."
         raise UsageError(f"{what!r} is not a line, a round or a message.", hint)
     overrides = EvidenceOverrides(history, votes).validated()
-    subject = find_evidence_source(common, run, needs_votes=votes is None)
-    with open_run_evidence(common, subject, overrides) as case:
-        index = case.index_votes(with_earlier_runs=True)
-        recording = read_custom_run(case, index)
+    subject = find_evidence_source(global_options, run, needs_votes=votes is None)
+    with open_run_evidence(global_options, subject, overrides) as run_evidence:
+        index = run_evidence.index_votes(with_earlier_runs=True)
+        recording = read_custom_run(run_evidence, index)
         if recording is not None:
-            return explain_custom(target, recording, case.file_lines())
+            return explain_custom(target, recording, run_evidence.file_lines())
     if target["round"]:
-        return explain_round(what, int(target["round"]), index, case.file_lines())
+        return explain_round(what, int(target["round"]), index, run_evidence.file_lines())
     if target["session"]:
-        return explain_message(what, (target["session"], int(target["seq"])), index, case.history_lines, case.file_lines())
-    if not case.file.is_file():
+        return explain_message(
+            what, (target["session"], int(target["seq"])), index, run_evidence.history_lines, run_evidence.file_lines()
+        )
+    if not run_evidence.file.is_file():
         raise Inconclusive("There is no output.txt.", "Name a recorded run with --run, or ask for a round (r12).")
     line = int(target["line"])
-    explanation = explain_line(what, line, index, case.history_lines, case.file_lines())
+    explanation = explain_line(what, line, index, run_evidence.history_lines, run_evidence.file_lines())
     if explanation is None:
-        raise Inconclusive(f"{case.file} has no block or separator on line {line}.", "To count its lines: wc -l output.txt")
+        raise Inconclusive(
+            f"{run_evidence.file} has no block or separator on line {line}.", "To count its lines: wc -l output.txt"
+        )
     return explanation

@@ -57,54 +57,54 @@ class FaultOptions:
 
 
 @fault.register()
-def partition(common: GlobalOptions, groups: GroupsArgument, options: FaultOptions) -> FaultDone:
+def partition(global_options: GlobalOptions, groups: GroupsArgument, options: FaultOptions) -> FaultDone:
     """Split the cluster into groups that cannot reach each other. Nodes that are not named form one more group.
 
     Examples:
       votesync fault partition 0,1/2,3,4 --for 10s
       votesync fault partition leader
     """
-    return start_fault(common, ["partition", *groups], options.seconds, options.seed)
+    return start_fault(global_options, ["partition", *groups], options.seconds, options.seed)
 
 
 @fault.register()
-def cut(common: GlobalOptions, link: LinkArgument, options: FaultOptions) -> FaultDone:
+def cut(global_options: GlobalOptions, link: LinkArgument, options: FaultOptions) -> FaultDone:
     """Drop everything that is sent over a link.
 
     Examples:
       votesync fault cut 1:3
       votesync fault cut leader --for 5s
     """
-    return start_fault(common, ["cut", link], options.seconds, options.seed)
+    return start_fault(global_options, ["cut", link], options.seconds, options.seed)
 
 
 @fault.register()
-def delay(common: GlobalOptions, link: DelayArgument, options: FaultOptions) -> FaultDone:
+def delay(global_options: GlobalOptions, link: DelayArgument, options: FaultOptions) -> FaultDone:
     """Delay everything that is sent over a link.
 
     Examples:
       votesync fault delay leader 80ms
       votesync fault delay 1:3 80ms±20ms
     """
-    return start_fault(common, ["delay", *link], options.seconds, options.seed)
+    return start_fault(global_options, ["delay", *link], options.seconds, options.seed)
 
 
 @fault.register()
-def rate(common: GlobalOptions, link: RateArgument, options: FaultOptions) -> FaultDone:
+def rate(global_options: GlobalOptions, link: RateArgument, options: FaultOptions) -> FaultDone:
     """Limit how much a link carries per second. The excess is queued.
 
     Examples:
       votesync fault rate 2 5Mbit
       votesync fault rate 1:3 200kbit --for 30s
     """
-    return start_fault(common, ["rate", *link], options.seconds, options.seed)
+    return start_fault(global_options, ["rate", *link], options.seconds, options.seed)
 
 
 def _add_random_fault(kind: str, effect: str) -> None:
     """Add a subcommand for a fault that affects a share of the messages."""
 
-    def inject_random_fault(common: GlobalOptions, options: FaultOptions, link: ShareArgument = None) -> FaultDone:
-        return start_fault(common, [kind, *(link or ())], options.seconds, options.seed)
+    def inject_random_fault(global_options: GlobalOptions, options: FaultOptions, link: ShareArgument = None) -> FaultDone:
+        return start_fault(global_options, [kind, *(link or ())], options.seconds, options.seed)
 
     help_ = f"{effect} a share of the messages. Default: 10% on every link.\n\nExamples:\n  votesync fault {kind} 4 30%"
     inject_random_fault.__doc__ = help_
@@ -118,7 +118,7 @@ _add_random_fault("reorder", "Reorder")
 
 @fault.register(context_settings={"ignore_unknown_options": True})  # -2s is an amount
 def skew(
-    common: GlobalOptions,
+    global_options: GlobalOptions,
     nodes: TargetsArgument,
     amount: Annotated[str, typer.Argument(metavar="AMOUNT", help="Offset of the clocks, such as +2s or -300ms.")],
     options: FaultOptions,
@@ -129,12 +129,12 @@ def skew(
       votesync fault skew 3 +2s
       votesync fault skew leader -300ms --for 1m
     """
-    return start_fault(common, ["skew", nodes, amount], options.seconds, options.seed)
+    return start_fault(global_options, ["skew", nodes, amount], options.seconds, options.seed)
 
 
 @fault.register()
 def fsync(
-    common: GlobalOptions,
+    global_options: GlobalOptions,
     nodes: TargetsArgument,
     delay: Annotated[str, typer.Argument(metavar="DURATION", help="How much longer each fsync takes, up to 1s.")],
     options: FaultOptions,
@@ -144,42 +144,42 @@ def fsync(
     Examples:
       votesync fault fsync leader 200ms
     """
-    return start_fault(common, ["fsync", nodes, delay], options.seconds, options.seed)
+    return start_fault(global_options, ["fsync", nodes, delay], options.seconds, options.seed)
 
 
 @fault.register()
-def eio(common: GlobalOptions, nodes: TargetsArgument, options: FaultOptions) -> FaultDone:
+def eio(global_options: GlobalOptions, nodes: TargetsArgument, options: FaultOptions) -> FaultDone:
     """Make fsync of the shared file fail (EIO). The nodes keep running and rewrite what may be lost.
 
     Examples:
       votesync fault eio leader --for 1s
     """
-    return start_fault(common, ["eio", nodes], options.seconds, options.seed)
+    return start_fault(global_options, ["eio", nodes], options.seconds, options.seed)
 
 
 @fault.register()
-def move(common: GlobalOptions, nodes: TargetsArgument, options: FaultOptions) -> FaultDone:
+def move(global_options: GlobalOptions, nodes: TargetsArgument, options: FaultOptions) -> FaultDone:
     """Disconnect clients, so that they move to other nodes. They return when the fault ends.
 
     Examples:
       votesync fault move 1 --for 5s
     """
-    return start_fault(common, ["move", nodes], options.seconds, options.seed)
+    return start_fault(global_options, ["move", nodes], options.seconds, options.seed)
 
 
 @fault.register("list")
-def list_faults(common: GlobalOptions) -> CommandResult:
+def list_faults(global_options: GlobalOptions) -> CommandResult:
     """List the active faults."""
-    with open_project(common) as (engine, project):
+    with open_project(global_options) as (engine, project):
         return inject.active_faults(engine, project)
 
 
 @fault.register()
-def heal(common: GlobalOptions, kinds: KindsArgument = None) -> FaultDone:
+def heal(global_options: GlobalOptions, kinds: KindsArgument = None) -> FaultDone:
     """Heal all faults, or only some kinds of them.
 
     Examples:
       votesync fault heal
       votesync fault heal skew delay
     """
-    return heal_faults(common, kinds or ())
+    return heal_faults(global_options, kinds or ())

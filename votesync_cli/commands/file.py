@@ -51,7 +51,7 @@ AccessOption = Annotated[
 
 
 def file(
-    common: GlobalOptions,
+    global_options: GlobalOptions,
     follow: FollowOption = False,
     messages: MessagesOption = False,
     session: SessionOption = None,
@@ -74,13 +74,13 @@ def file(
     if access is not None:
         source = _read_from_nodes(access, cursor, follow=follow)
     else:
-        source = _read_project_file(common, read_project(common), cursor, follow=follow)
+        source = _read_project_file(global_options, read_project(global_options), cursor, follow=follow)
     chunks = _flush_between(source)
     try:
         with contextlib.suppress(KeyboardInterrupt), contextlib.closing(source):
             if messages or session is not None or since is not None or after is not None:
-                _print_messages(chunks, cursor, session, earliest, as_json=common.json)
-            elif common.json:
+                _print_messages(chunks, cursor, session, earliest, as_json=global_options.json)
+            elif global_options.json:
                 _print_lines_as_json(chunks)
             else:
                 for chunk in chunks:
@@ -138,14 +138,14 @@ def _read_from_nodes(access: Path, cursor: Cursor, *, follow: bool) -> Chunks:
         raise CommandFailed(str(error), "On the cluster's machine, `votesync file` reads the file itself.") from None
 
 
-def _read_project_file(common: GlobalOptions, project: ComposeProject, cursor: Cursor, *, follow: bool) -> Chunks:
+def _read_project_file(global_options: GlobalOptions, project: ComposeProject, cursor: Cursor, *, follow: bool) -> Chunks:
     """Yield the project's file. Where one copy ends another can continue, since each is a prefix of the longest."""
     with contextlib.ExitStack() as stack:
         engine = None
-        is_mirror = is_remote(common, project)  # then the local file may lag behind
+        is_mirror = is_remote(global_options, project)  # then the local file may lag behind
         if is_mirror:
             try:
-                engine = stack.enter_context(open_engine(common, project))
+                engine = stack.enter_context(open_engine(global_options, project))
             except VotesyncError as error:
                 print_progress(f"note: this is only what was copied to this machine: {error.message}")
         complete_at = time.monotonic()

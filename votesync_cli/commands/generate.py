@@ -8,14 +8,14 @@ from votesync_cli.options import ClusterOptions, ForceOption
 from votesync_cli.result import Said, plural
 
 
-def generate(common: GlobalOptions, cluster: ClusterOptions, force: ForceOption = False) -> Said:
+def generate(global_options: GlobalOptions, cluster: ClusterOptions, force: ForceOption = False) -> Said:
     """Write compose.yml and the build context of its image, so that `docker compose up` works too.
 
     Examples:
       votesync generate --nodes 3
       votesync generate --publish 7000    node 0 on port 7000, node 1 on 7001, …
     """
-    draft = draft_compose_file(common, cluster, force=force, from_defaults=True)
+    draft = draft_compose_file(global_options, cluster, force=force, from_defaults=True)
     save_draft(draft)
     path = draft.project.file
     count = len(draft.project.nodes)

@@ -10,7 +10,7 @@ from votesync_cli.options import NodesArgument
 from votesync_cli.result import Said
 
 
-def kill(common: GlobalOptions, nodes: NodesArgument) -> Iterator[Said]:
+def kill(global_options: GlobalOptions, nodes: NodesArgument) -> Iterator[Said]:
     """Kill nodes with SIGKILL, like a crash would.
 
     Examples:
@@ -18,20 +18,20 @@ def kill(common: GlobalOptions, nodes: NodesArgument) -> Iterator[Said]:
       votesync kill 1 2         two nodes at once
       votesync kill majority    nothing is decided until they are back
     """
-    return apply_action(common, "kill", nodes)
+    return apply_action(global_options, "kill", nodes)
 
 
-def stop(common: GlobalOptions, nodes: NodesArgument) -> Iterator[Said]:
+def stop(global_options: GlobalOptions, nodes: NodesArgument) -> Iterator[Said]:
     """Stop nodes with SIGTERM, then with SIGKILL if they are still running after their grace period.
 
     Examples:
       votesync stop 2
       votesync stop clients    stop the load; the nodes keep running
     """
-    return apply_action(common, "stop", nodes)
+    return apply_action(global_options, "stop", nodes)
 
 
-def start(common: GlobalOptions, nodes: NodesArgument) -> Iterator[Said]:
+def start(global_options: GlobalOptions, nodes: NodesArgument) -> Iterator[Said]:
     """Start nodes that were stopped or killed. They recover from their journals and catch up with the others.
 
     Examples:
@@ -39,32 +39,32 @@ def start(common: GlobalOptions, nodes: NodesArgument) -> Iterator[Said]:
       votesync start all
       votesync start clients    each sends its messages once more
     """
-    return apply_action(common, "start", nodes)
+    return apply_action(global_options, "start", nodes)
 
 
-def restart(common: GlobalOptions, nodes: NodesArgument) -> Iterator[Said]:
+def restart(global_options: GlobalOptions, nodes: NodesArgument) -> Iterator[Said]:
     """Stop nodes and start them again.
 
     Examples:
       votesync restart leader    the others elect a new leader in the meantime
     """
-    return apply_action(common, "restart", nodes)
+    return apply_action(global_options, "restart", nodes)
 
 
-def pause(common: GlobalOptions, nodes: NodesArgument) -> Iterator[Said]:
+def pause(global_options: GlobalOptions, nodes: NodesArgument) -> Iterator[Said]:
     """Suspend nodes without stopping them, like a long garbage collection or a sleeping laptop would.
 
     Examples:
       votesync pause writer    its turn passes to the next node after 250 ms
     """
-    return apply_action(common, "pause", nodes)
+    return apply_action(global_options, "pause", nodes)
 
 
-def unpause(common: GlobalOptions, nodes: NodesArgument) -> Iterator[Said]:
+def unpause(global_options: GlobalOptions, nodes: NodesArgument) -> Iterator[Said]:
     """Resume paused nodes.
 
     Examples:
       votesync unpause 2
       votesync unpause all
     """
-    return apply_action(common, "unpause", nodes)
+    return apply_action(global_options, "unpause", nodes)

@@ -27,14 +27,14 @@ _JSON_FIELDS = (
 _LAST_COLUMN = {"docker": "container", "swarm": "host"}  # by engine; otherwise it is the pid
 
 
-def ps(common: GlobalOptions) -> CommandResult:
+def ps(global_options: GlobalOptions) -> CommandResult:
     """List the project's services, including those that the compose file no longer names.
 
     Examples:
       votesync ps --json
     """
-    project = read_project_or_empty(common)
-    with open_engine(common, project) as engine:
+    project = read_project_or_empty(global_options)
+    with open_engine(global_options, project) as engine:
         return service_table(project.name, engine.name, engine.observe(project))
 
 

@@ -32,7 +32,7 @@ from votesync_cli.result import CommandResult, PagePart, Table, plural
 YesOption = Annotated[bool, typer.Option("--yes", help="Prepare the new cluster; without it, only show what would happen.")]
 
 
-def recover(common: GlobalOptions, yes: YesOption = False) -> CommandResult:
+def recover(global_options: GlobalOptions, yes: YesOption = False) -> CommandResult:
     """Continue the file with a new cluster when a majority of the nodes is permanently lost.
 
     Shows what survived and what may be lost. With --yes, it removes the old services and prepares the same number of new
@@ -42,7 +42,7 @@ def recover(common: GlobalOptions, yes: YesOption = False) -> CommandResult:
       votesync recover          only show what survived
       votesync recover --yes    then run `votesync up`
     """
-    project = read_project(common)
+    project = read_project(global_options)
     if project.links is not None:
         raise UsageError("Only votesync's own nodes can be recovered.", "To start over, run `votesync up --fresh`.")
     if not platform.IS_POSIX:
@@ -50,11 +50,11 @@ def recover(common: GlobalOptions, yes: YesOption = False) -> CommandResult:
     with selection.project_lock(project):
         plan = read_plan(project)
         if plan is not None:
-            return _resume(replace(common, engine=plan.engine), project, plan, yes=yes)
-        with open_engine(common, project) as engine:
+            return _resume(replace(global_options, engine=plan.engine), project, plan, yes=yes)
+        with open_engine(global_options, project) as engine:
             refuse_second_engine(project, engine)
             survey = survey_cluster(engine, project)
-            return _recover(common, engine, project) if yes else _preview(project, survey)
+            return _recover(global_options, engine, project) if yes else _preview(project, survey)
 
 
 def _preview(project: ComposeProject, survey: Survey) -> CommandResult:
@@ -70,14 +70,14 @@ def _preview(project: ComposeProject, survey: Survey) -> CommandResult:
     return CommandResult(page, [_survey_facts(project, survey, salvage, lost_acks) | {"recovered": False}])
 
 
-def _recover(common: GlobalOptions, engine: Engine, project: ComposeProject) -> CommandResult:
+def _recover(global_options: GlobalOptions, engine: Engine, project: ComposeProject) -> CommandResult:
     observed = engine.observe(project)
     stop_all(engine, project, observed)
     journals.check_journals_unlocked(project, [service.service for service in observed if service.state == "paused"])
     survey = survey_cluster(engine, project)  # again, now that nothing changes any more
     print_progress(f"Writing the journals of {plural(len(project.nodes), 'new node')}")
     plan, salvage = prepare_recovery(engine, project, survey)
-    project = install_recovery(common, engine, project, plan)
+    project = install_recovery(global_options, engine, project, plan)
     page: tuple[PagePart, ...] = (
         _survivor_table(survey),
         *_describe_losses(survey, salvage, plan.lost_acks),
@@ -86,12 +86,12 @@ def _recover(common: GlobalOptions, engine: Engine, project: ComposeProject) -> 
     return CommandResult(page, [_survey_facts(project, survey, salvage, plan.lost_acks) | _plan_facts(project, plan)])
 
 
-def _resume(common: GlobalOptions, project: ComposeProject, plan: RecoveryPlan, *, yes: bool) -> CommandResult:
+def _resume(global_options: GlobalOptions, project: ComposeProject, plan: RecoveryPlan, *, yes: bool) -> CommandResult:
     if not yes:
         raise CheckFailed("An earlier `votesync recover` was interrupted.", "Run `votesync recover --yes` to finish it.")
     print_progress("Finishing the recovery that was interrupted")
-    with open_engine(common, project) as engine:
-        project = install_recovery(common, engine, project, plan)
+    with open_engine(global_options, project) as engine:
+        project = install_recovery(global_options, engine, project, plan)
     return CommandResult((_describe_outcome(project, plan),), [_plan_facts(project, plan)])
 
 

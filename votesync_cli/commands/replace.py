@@ -22,7 +22,7 @@ from votesync_cli.runs import recorder
 NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="An id or a service name.", show_default=False)]
 
 
-def replace(common: GlobalOptions, node: NodeArgument, timeout: TimeoutOption = 60.0) -> Said:
+def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutOption = 60.0) -> Said:
     """Replace a node whose journal is lost: the cluster removes it, and a new one joins with an empty journal.
 
     Clients keep writing meanwhile. What is left of the old journal is kept under .votesync. A healthy node is
@@ -31,7 +31,7 @@ def replace(common: GlobalOptions, node: NodeArgument, timeout: TimeoutOption = 
     Examples:
       votesync replace 2
     """
-    with open_project(common) as (engine, project):
+    with open_project(global_options) as (engine, project):
         service = project.find_node(node)
         if project.links is not None:
             raise UsageError(

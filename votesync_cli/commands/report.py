@@ -40,7 +40,7 @@ MarkdownOption = Annotated[Path | None, typer.Option("--markdown", metavar="FILE
 
 
 def report(
-    common: GlobalOptions,
+    global_options: GlobalOptions,
     html: HtmlOption = None,
     markdown: MarkdownOption = None,
     run: RunOption = None,
@@ -54,12 +54,12 @@ def report(
       votesync report --run latest    the last recorded run
     """
     overrides = EvidenceOverrides(history, votes).validated()
-    subject = find_evidence_source(common, run, needs_votes=votes is None)
-    with open_run_evidence(common, subject, overrides, wait_seconds=ROUND_END_WAIT_SECONDS) as case:
-        model = compute_report(case)
-    if html is None and markdown is None and not common.json:
+    subject = find_evidence_source(global_options, run, needs_votes=votes is None)
+    with open_run_evidence(global_options, subject, overrides, wait_seconds=ROUND_END_WAIT_SECONDS) as run_evidence:
+        model = compute_report(run_evidence)
+    if html is None and markdown is None and not global_options.json:
         is_archive = run is not None and run.is_file()
-        directory = Path() if case.directory is None or is_archive else case.directory
+        directory = Path() if run_evidence.directory is None or is_archive else run_evidence.directory
         html = directory / store.REPORT
     if html is not None:
         template = template_file("report.html.j2").read_text(encoding="utf-8")
@@ -71,37 +71,37 @@ def report(
     return CommandResult((" ".join(model.story), *build_headline(model)[1:]), list(model.to_json()))
 
 
-def compute_report(case: RunEvidence) -> RunReport:
+def compute_report(run_evidence: RunEvidence) -> RunReport:
     """Read the evidence, check the file, and compute the report. Raises: Inconclusive if there is nothing at all, OSError."""
-    evidence = replace(case.read_for_checker(keep_logs=True), notes=())  # the report has notes of its own
+    evidence = replace(run_evidence.read_for_checker(keep_logs=True), notes=())  # the report has notes of its own
     histories = evidence.histories
-    index = case.index_votes()
+    index = run_evidence.index_votes()
     recording = index.read_outline()
-    if not (case.file.is_file() or histories or recording.events):
+    if not (run_evidence.file.is_file() or histories or recording.events):
         raise Inconclusive(
             "Nothing to report: there is no output.txt, no client history and no vote log.",
             "Start a cluster with `votesync up`, or name a recorded run with --run.",
         )
     client_stats = summarize_clients(histories, recording.base) if histories else None
     order = OrderReader(histories, client_stats.sends if client_stats else {})
-    file = project_files.relative_to_cwd(case.file)  # a relative path, since the report is read on other machines
+    file = project_files.relative_to_cwd(run_evidence.file)  # a relative path, since the report is read on other machines
     verdict = None
     with contextlib.suppress(Inconclusive, FileNotFoundError):  # there is no file, and no proof that there was one
-        verdict = replace(case, file=file).check(evidence, observers=[order.feed])
+        verdict = replace(run_evidence, file=file).check(evidence, observers=[order.feed])
     del evidence  # the checker's copy of the votes is large, and no longer needed
     scan = scan_rounds(recording, read_windows(index))
     verdict_rows = verdict.to_json() if verdict else ()
-    violations = locate_violations(scan.round_spans, scan.rounds_by_offset, verdict_rows, case.file_lines())
-    fairness = order.result() if case.size else None
-    material = ReportEvidence(index, scan, case.manual_actions(), client_stats, verdict, violations, fairness)
-    return build_report(case.title, material, tuple(_report_notes(case, recording, client_stats)))
+    violations = locate_violations(scan.round_spans, scan.rounds_by_offset, verdict_rows, run_evidence.file_lines())
+    fairness = order.result() if run_evidence.size else None
+    material = ReportEvidence(index, scan, run_evidence.manual_actions(), client_stats, verdict, violations, fairness)
+    return build_report(run_evidence.title, material, tuple(_report_notes(run_evidence, recording, client_stats)))
 
 
-def _report_notes(case: RunEvidence, recording: Recording, client_stats: ClientSummary | None) -> Iterator[str]:
-    if names := " and ".join(run.name for run in case.earlier_runs):
+def _report_notes(run_evidence: RunEvidence, recording: Recording, client_stats: ClientSummary | None) -> Iterator[str]:
+    if names := " and ".join(run.name for run in run_evidence.earlier_runs):
         yield f"The file was started in run {names}. The rounds, votes and elections below are only those of this run."
-    if case.directory is not None:
-        yield from case.notes
+    if run_evidence.directory is not None:
+        yield from run_evidence.notes
     yield from recording.clock_notes
     if client_stats is not None and client_stats.wall_clock_messages:
         yield (

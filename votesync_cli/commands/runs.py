@@ -44,9 +44,9 @@ RunArgument = Annotated[
 
 
 @runs.register("list")
-def list_runs(common: GlobalOptions) -> CommandResult:
+def list_runs(global_options: GlobalOptions) -> CommandResult:
     """List the recorded runs."""
-    runs_dir = find_runs_directory(compose_sources(common))
+    runs_dir = find_runs_directory(compose_sources(global_options))
     newest = store.latest_run(runs_dir)
     if notice := size_notice(runs_dir):
         print_progress(f"note: {notice}")
@@ -54,14 +54,14 @@ def list_runs(common: GlobalOptions) -> CommandResult:
 
 
 @runs.register()
-def show(common: GlobalOptions, run: RunArgument = store.LATEST) -> CommandResult:
+def show(global_options: GlobalOptions, run: RunArgument = store.LATEST) -> CommandResult:
     """Show what was recorded of a run.
 
     Examples:
       votesync runs show
       votesync runs show 2026-01-31
     """
-    runs_dir = find_runs_directory(compose_sources(common))
+    runs_dir = find_runs_directory(compose_sources(global_options))
     record = _find_run(runs_dir, run)
     sizes = {name: record.lengths.get(name, status.st_size) for name, status in store.walk_files(record.path)}
     files = tuple((name, size) for name, size in sizes.items() if not name.startswith("."))
@@ -79,12 +79,12 @@ def show(common: GlobalOptions, run: RunArgument = store.LATEST) -> CommandResul
 
 @runs.register()
 def keep(
-    common: GlobalOptions,
+    global_options: GlobalOptions,
     whole: Annotated[bool, typer.Option("--whole", help="Record everything, regardless of size.")] = False,
 ) -> Said:
     """Record the run in progress now, without stopping it."""
-    project = read_project_or_empty(common)
-    with open_engine(common, project) as engine:
+    project = read_project_or_empty(global_options)
+    with open_engine(global_options, project) as engine:
         if not any(service.role == "node" for service in engine.observe(project)):
             raise CommandFailed(
                 f"Project {project.name} has no nodes on the {engine.name} engine.",
@@ -104,7 +104,7 @@ def keep(
 
 @runs.register()
 def pack(
-    common: GlobalOptions,
+    global_options: GlobalOptions,
     run: RunArgument = store.LATEST,
     output: Annotated[Path | None, typer.Option("-o", "--output", metavar="FILE", help="The archive to write.")] = None,
     force: Annotated[bool, typer.Option("--force", help="Overwrite the archive if it exists.")] = False,
@@ -117,12 +117,12 @@ def pack(
     """
     from votesync_cli.runs.pack import archive_name, pack_run
 
-    runs_dir = find_runs_directory(compose_sources(common))
+    runs_dir = find_runs_directory(compose_sources(global_options))
     record = _find_run(runs_dir, run)
     if record.state == "open" and record.path.parent == runs_dir:
         print_progress(f"Run {record.name} is in progress. Recording its current state.")
         with store.warn_on_failure("packing what was recorded earlier"):
-            keep(common)
+            keep(global_options)
         record = store.read_run(record.path) or record
     archive = pack_run(record, output if output is not None else Path(archive_name(record)), force=force)
     for name in archive.left_out:
@@ -140,7 +140,7 @@ def pack(
 
 @runs.register()
 def prune(
-    common: GlobalOptions,
+    global_options: GlobalOptions,
     keep: Annotated[int | None, typer.Option("--keep", metavar="N", min=0, help="Remove all but the newest N.")] = None,
     older_than: Annotated[str | None, typer.Option("--older-than", metavar="AGE", help="Remove runs older than AGE.")] = None,
     even_latest: Annotated[bool, typer.Option("--even-latest", help="Also remove the latest run.")] = False,
@@ -155,7 +155,7 @@ def prune(
     if keep is None and older_than is None:
         raise UsageError("Specify which runs to remove.", "For example: votesync runs prune --keep 10")
     age = parse_age(older_than) if older_than is not None else None
-    runs_dir = find_runs_directory(compose_sources(common))
+    runs_dir = find_runs_directory(compose_sources(global_options))
     total = len(store.all_runs(runs_dir))
     candidates = find_prune_candidates(runs_dir, datetime.now(UTC), keep=keep, older_than=age, even_latest=even_latest)
     if yes:

@@ -61,7 +61,7 @@ FailoverOption = Annotated[bool, typer.Option("--failover/--no-failover", help="
 
 
 def send(
-    common: GlobalOptions,
+    global_options: GlobalOptions,
     lines: LinesArgument = None,
     node: NodeOption = None,
     session: SessionOption = None,
@@ -91,7 +91,7 @@ def send(
         if access is not None:
             route = network_route(access, node, failover=failover)
         else:
-            engine, project = stack.enter_context(open_project(common))
+            engine, project = stack.enter_context(open_project(global_options))
             route = exec_route(engine, project, node, failover=failover)
         yield from send_batches(route, read_input_lines(lines, encoding), session, number, time, timeout)
 

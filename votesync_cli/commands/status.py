@@ -17,7 +17,7 @@ from votesync_cli.votelog.text import describe_damaged_part, format_nodes
 _NUMBERS = ("term", "leader", "decided", "written", "lag", "queue")
 
 
-def status(common: GlobalOptions, timeout: TimeoutOption = 2.0) -> CommandResult:
+def status(global_options: GlobalOptions, timeout: TimeoutOption = 2.0) -> CommandResult:
     """Show what each node reports. The exit code is 1 unless a majority of nodes is healthy.
 
     A node is healthy if a message sent to it would be written.
@@ -25,7 +25,7 @@ def status(common: GlobalOptions, timeout: TimeoutOption = 2.0) -> CommandResult
     Examples:
       votesync status
     """
-    with open_project(common) as (engine, project):
+    with open_project(global_options) as (engine, project):
         return status_table(project.name, query_node_statuses(engine, project, timeout), project.insecure_warning)
 
 

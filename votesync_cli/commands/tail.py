@@ -87,7 +87,7 @@ class DisplayOptions:
     automatically.
     """
 
-    common: GlobalOptions
+    global_options: GlobalOptions
     selection: Selection
     keep: int | None
     follow: bool
@@ -95,7 +95,7 @@ class DisplayOptions:
 
 
 def tail(
-    common: GlobalOptions,
+    global_options: GlobalOptions,
     follow: FollowOption = True,
     last: LastOption = None,
     node: NodeOption = None,
@@ -116,20 +116,20 @@ def tail(
       votesync tail --event leader      the last elections, then new ones
       votesync tail --run latest        a recorded run
     """
-    subject = find_evidence_source(common, run)
+    subject = find_evidence_source(global_options, run)
     events = _parse_events(event or ())
     if isinstance(subject, Path):
-        case = RunEvidence.from_recorded_run(subject)
-        selection = _select_in_run(case, node or (), events, since)
-        display = DisplayOptions(common, selection, keep=_parse_last(last, follow=False), follow=False, dense=dense)
-        return _show_recorded_run(case, display)
+        run_evidence = RunEvidence.from_recorded_run(subject)
+        selection = _select_in_run(run_evidence, node or (), events, since)
+        display = DisplayOptions(global_options, selection, keep=_parse_last(last, follow=False), follow=False, dense=dense)
+        return _show_recorded_run(run_evidence, display)
     assert isinstance(subject, ComposeProject)
     keep = _parse_last(last, follow=follow)
-    with open_engine(common, subject) as engine:
+    with open_engine(global_options, subject) as engine:
         node_ids = frozenset(subject.find_node(name).id for name in node or ())
         start = parse_point_in_time(since, time.time()) if since else None
         selection = Selection(node_ids, events, start)
-        return _show_cluster(engine, subject, DisplayOptions(common, selection, keep, follow, dense))
+        return _show_cluster(engine, subject, DisplayOptions(global_options, selection, keep, follow, dense))
 
 
 def _show_cluster(engine: Engine, project: ComposeProject, display: DisplayOptions) -> int:
@@ -137,9 +137,9 @@ def _show_cluster(engine: Engine, project: ComposeProject, display: DisplayOptio
     nodes = query_node_statuses(engine, project, 1.0)
     if project.links is not None and not _have_vote_logs(engine, project, nodes):
         lines = engine.logs(project, project.vote_loggers, follow=display.follow, since=display.selection.since)
-        return _print_raw_logs(display.common, lines)
+        return _print_raw_logs(display.global_options, lines)
     pipeline = _build_pipeline(display, [node.node for node in nodes], partial(read_from_project, engine, project))
-    if not display.common.json:
+    if not display.global_options.json:
         _add_current_voters(pipeline.voters, engine, project, nodes)
     start = _find_start(engine, project, display)
     lines = engine.logs(project, project.vote_loggers, follow=display.follow, since=start)
@@ -164,7 +164,7 @@ def _follow_cluster(
     if display.keep is not None:
         first_round = _last_written_round(nodes) - _rounds_to_read(display.keep)
     sampler = Sampler(skip_up_to=max(0, first_round))
-    if display.common.json:
+    if display.global_options.json:
         return follow_logs(lines, pipeline, sampler, sample=False)
     reason = idle_clients_reason(engine, project)
     if reason:
@@ -211,13 +211,13 @@ def _add_current_voters(voters: VoterHistory, engine: Engine, project: ComposePr
         voters.add(answer["round"], (member["node"] for member in answer["members"] if member["voter"]))
 
 
-def _print_raw_logs(common: GlobalOptions, lines: Iterable[LogLine]) -> int:
+def _print_raw_logs(global_options: GlobalOptions, lines: Iterable[LogLine]) -> int:
     """Print the output of custom nodes unchanged, and events about their links as sentences. Return the exit code."""
     reader = LogReader()
     print_progress("These nodes print no vote-log events (docs/reference/vote-log.md). This is what they print:")
     with contextlib.suppress(KeyboardInterrupt):
         for line in while_output_is_open(iter(lines)):
-            if common.json:
+            if global_options.json:
                 text = json.dumps({"service": line.service, "line": line.line}, ensure_ascii=False)
             else:
                 event = reader.read(line.line)
@@ -247,25 +247,25 @@ def _rounds_to_read(keep: int) -> int:
     return 2 * keep + 64
 
 
-def _select_in_run(case: RunEvidence, names: Sequence[str], events: frozenset[str], since: str | None) -> Selection:
+def _select_in_run(run_evidence: RunEvidence, names: Sequence[str], events: frozenset[str], since: str | None) -> Selection:
     """Return the selection for a recorded run; `since` counts back from its end.
 
     Raises: Inconclusive if the run has no vote logs; UsageError.
     """
-    assert isinstance(case.logs, LogFiles)
-    nodes = case.logs.node_ids()
+    assert isinstance(run_evidence.logs, LogFiles)
+    nodes = run_evidence.logs.node_ids()
     if not nodes:
-        raise Inconclusive(f"Run {case.title} has no vote logs.", "See what it has: votesync runs show")
-    end = case.run.kept.timestamp() if case.run and case.run.kept else time.time()
+        raise Inconclusive(f"Run {run_evidence.title} has no vote logs.", "See what it has: votesync runs show")
+    end = run_evidence.run.kept.timestamp() if run_evidence.run and run_evidence.run.kept else time.time()
     node_ids = frozenset(_parse_node_id(name, nodes) for name in names)
     start = parse_point_in_time(since, end) if since else None
     return Selection(node_ids, events, start)
 
 
-def _show_recorded_run(case: RunEvidence, display: DisplayOptions) -> int:
-    assert isinstance(case.logs, LogFiles)
-    pipeline = _build_pipeline(display, case.logs.node_ids(), partial(read_from_files, [case.file]))
-    return print_logs_to_end(case.logs.lines_by_time(display.selection.since), pipeline)
+def _show_recorded_run(run_evidence: RunEvidence, display: DisplayOptions) -> int:
+    assert isinstance(run_evidence.logs, LogFiles)
+    pipeline = _build_pipeline(display, run_evidence.logs.node_ids(), partial(read_from_files, [run_evidence.file]))
+    return print_logs_to_end(run_evidence.logs.lines_by_time(display.selection.since), pipeline)
 
 
 def _parse_node_id(text: str, nodes: Sequence[int]) -> int:
@@ -288,18 +288,18 @@ def _build_pipeline(display: DisplayOptions, nodes: Sequence[int], read_file: By
     """Return the pipeline that turns log lines into output. If no rounds are selected, `keep` counts the other events."""
     last_rounds = Backlog(display.keep, RoundView if _wants_rounds(display.selection) else ClusterEvent)
     voters = VoterHistory()
-    output = JsonOutput() if display.common.json else _build_output(display, nodes, voters, read_file)
+    output = JsonOutput() if display.global_options.json else _build_output(display, nodes, voters, read_file)
     return TailPipeline(VoteStream(nodes), display.selection, output, last_rounds, voters)
 
 
 def _build_output(display: DisplayOptions, nodes: Sequence[int], voters: VoterHistory, read_file: ByteReader) -> TailOutput:
     from votesync_cli.views import round_table, tail, terminal  # imported late: --json does not need rich
 
-    common = display.common
-    console = terminal.create_console(sys.stdout, color=common.color, plain=common.plain)
+    global_options = display.global_options
+    console = terminal.create_console(sys.stdout, color=global_options.color, plain=global_options.plain)
     has_many_nodes = len(nodes) > tail.MAX_TABLE_NODES
-    if common.plain or display.dense or (display.dense is None and has_many_nodes):
-        return tail.TailPrinter(console, nodes, display.selection.events, plain=common.plain)
+    if global_options.plain or display.dense or (display.dense is None and has_many_nodes):
+        return tail.TailPrinter(console, nodes, display.selection.events, plain=global_options.plain)
     table = round_table.MessageTable(console, voters, partial(read_messages, read_file))
     output = tail.TailPrinter(console, nodes, display.selection.events, table=table)
     if display.dense is False:

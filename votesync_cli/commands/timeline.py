@@ -47,7 +47,7 @@ ShivizOption = Annotated[Path | None, typer.Option("--shiviz", metavar="FILE", h
 
 
 def timeline(
-    common: GlobalOptions,
+    global_options: GlobalOptions,
     rounds: RoundsOption = None,
     last: LastOption = None,
     clients: ClientsOption = False,
@@ -67,26 +67,26 @@ def timeline(
     """
     scope = _parse_scope(rounds, last)._replace(clients=clients)
     overrides = EvidenceOverrides(history, votes).validated()
-    subject = find_evidence_source(common, run, needs_votes=votes is None)
-    with open_run_evidence(common, subject, overrides) as case:
-        index = case.index_votes()
-        verdict_rows = _read_verdict_file(verdict) if verdict is not None else case.saved_verdict()
+    subject = find_evidence_source(global_options, run, needs_votes=votes is None)
+    with open_run_evidence(global_options, subject, overrides) as run_evidence:
+        index = run_evidence.index_votes()
+        verdict_rows = _read_verdict_file(verdict) if verdict is not None else run_evidence.saved_verdict()
         if html is not None and svg is None and shiviz is None and scope == WHOLE_RUN:
-            save_page(html, render_whole_run(case, index, verdict_rows))
+            save_page(html, render_whole_run(run_evidence, index, verdict_rows))
             return 0
         needs_messages = clients or has_violations(verdict_rows)
-        recording = read_recording(case, index, _select_rounds(index, scope), with_messages=needs_messages)
+        recording = read_recording(run_evidence, index, _select_rounds(index, scope), with_messages=needs_messages)
     scope = _limit_to_last(scope, recording)
     _require_rounds(rounds, scope, index, recording)
-    diagram = build_timeline(case, recording, verdict_rows, scope)
+    diagram = build_timeline(run_evidence, recording, verdict_rows, scope)
     if svg is None and html is None and shiviz is None:
-        return _show_diagram(diagram, common)
+        return _show_diagram(diagram, global_options)
     if html is not None:
-        save_page(html, [render_run_page(case, recording, verdict_rows, diagram)])
+        save_page(html, [render_run_page(run_evidence, recording, verdict_rows, diagram)])
     if shiviz is not None:
         save_page(shiviz, as_shiviz(diagram))
     if svg is not None:
-        _write_svg(svg, diagram, case.title)
+        _write_svg(svg, diagram, run_evidence.title)
     return 0
 
 
@@ -180,11 +180,11 @@ def _read_verdict_file(path: Path) -> list[dict[str, Any]]:
         raise UsageError(f"{path} is not a verdict.", "To create one: votesync verify --json > verdict.jsonl") from None
 
 
-def _show_diagram(diagram: Timeline, common: GlobalOptions) -> Timeline | int:
+def _show_diagram(diagram: Timeline, global_options: GlobalOptions) -> Timeline | int:
     """Show the diagram in a scrollable view and return 0. Without a terminal, return the diagram to be printed."""
-    if not common.interactive:
+    if not global_options.interactive:
         return diagram
     from votesync_cli.views.tui import application, reading
 
-    application.run_app(lambda: reading.TimelineApp(diagram), common)
+    application.run_app(lambda: reading.TimelineApp(diagram), global_options)
     return 0

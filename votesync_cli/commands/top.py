@@ -23,7 +23,7 @@ IntervalOption = Annotated[
 ]
 
 
-def top(common: GlobalOptions, once: OnceOption = False, interval: IntervalOption = 1.0) -> Iterator[ClusterSnapshot]:
+def top(global_options: GlobalOptions, once: OnceOption = False, interval: IntervalOption = 1.0) -> Iterator[ClusterSnapshot]:
     """Show the whole cluster on one live screen, and control it: kill, pause or restart nodes, cut links, read logs.
 
     Press ? for all keys. With --once, the exit code is 1 if no majority of the nodes is healthy.
@@ -32,25 +32,26 @@ def top(common: GlobalOptions, once: OnceOption = False, interval: IntervalOptio
       votesync top
       votesync top --once
     """
-    with open_project(common) as (engine, project):
-        if once or not (sys.stdout.isatty() or common.json):
-            yield take_cluster_snapshot(engine, project, HISTORY_SECONDS, max(2.0, interval))
+    timeout = max(2.0, interval)
+    with open_project(global_options) as (engine, project):
+        if once or not (sys.stdout.isatty() or global_options.json):  # one screen, also for a pipe
+            yield take_cluster_snapshot(engine, project, HISTORY_SECONDS, timeout)
             return
-        query_node_statuses(engine, project, max(2.0, interval))  # fails at once if there are none
-        controls = ClusterControls(common, engine, project, interval)
-        if common.interactive:
+        query_node_statuses(engine, project, timeout)  # fails at once if the project has no nodes on this engine
+        controls = ClusterControls(global_options, engine, project, interval)
+        if global_options.interactive:  # the full-screen view
             from votesync_cli.views.tui import application, cluster
 
-            application.run_app(lambda: cluster.TopApp(controls), common)
-        elif common.json:
+            application.run_app(lambda: cluster.TopApp(controls), global_options)
+        elif global_options.json:  # a stream of snapshots
             yield from controls.follow(RoundMeter(), Sampler())
-        else:
+        else:  # a terminal that cannot be redrawn, as with --plain: print only what changes
             from votesync_cli.views.top import print_changes
 
-            print_changes(controls.follow(RoundMeter(), Sampler()), common)
+            print_changes(controls.follow(RoundMeter(), Sampler()), global_options)
 
 
-def who(common: GlobalOptions, timeout: TimeoutOption = 2.0) -> CommandResult:
+def who(global_options: GlobalOptions, timeout: TimeoutOption = 2.0) -> CommandResult:
     """Show which node may write now and which ones are waiting for their turn. The exit code is 1 if there is no leader.
 
     A turn takes about a millisecond, so this often shows the node that wrote last.
@@ -58,5 +59,5 @@ def who(common: GlobalOptions, timeout: TimeoutOption = 2.0) -> CommandResult:
     Examples:
       votesync who
     """
-    with open_project(common) as (engine, project):
-        return build_who_result(take_cluster_snapshot(engine, project, 3.0, timeout))
+    with open_project(global_options) as (engine, project):
+        return build_who_result(take_cluster_snapshot(engine, project, history_seconds=3.0, timeout=timeout))

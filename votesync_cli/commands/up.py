@@ -29,7 +29,7 @@ NEXT_STEPS = (
 
 
 def up(
-    common: GlobalOptions,
+    global_options: GlobalOptions,
     cluster: ClusterOptions,
     force: ForceOption = False,
     timeout: TimeoutOption = 60.0,
@@ -51,12 +51,12 @@ def up(
       votesync up --dry-run         only show what would change, and why
     """
     if dry_run:
-        project = draft_compose_file(common, cluster, force=force, fresh=fresh).project
-        with open_engine(common, project) as engine:
+        project = draft_compose_file(global_options, cluster, force=force, fresh=fresh).project
+        with open_engine(global_options, project) as engine:
             refuse_second_engine(project, engine)
             steps = plan(project, engine.observe(project), engine.describe_placement(project))
             return describe_plan(project.name, engine.name, steps)
-    started = start_cluster(common, cluster, force=force, timeout=timeout, wait=wait, rollback=rollback, fresh=fresh)
+    started = start_cluster(global_options, cluster, force=force, timeout=timeout, wait=wait, rollback=rollback, fresh=fresh)
     return _summarize(started)
 
 

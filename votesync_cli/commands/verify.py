@@ -46,7 +46,7 @@ JournalsOption = Annotated[
 
 
 def verify(
-    common: GlobalOptions,
+    global_options: GlobalOptions,
     target: FileArgument = None,
     history: HistoryOption = None,
     votes: VotesOption = None,
@@ -70,21 +70,21 @@ def verify(
     overrides = EvidenceOverrides(history, votes, journals)
     for path in filter(None, overrides):
         path.stat()  # fails if it does not exist
-    subject = find_evidence_source(common, run, target, needs_votes=False)
-    with open_run_evidence(common, subject, overrides, target, ROUND_END_WAIT_SECONDS) as case:
-        if self_test or not (case.is_live or case.directory):
-            case.require_file()
-        evidence = case.read_for_checker()
+    subject = find_evidence_source(global_options, run, target, needs_votes=False)
+    with open_run_evidence(global_options, subject, overrides, target, ROUND_END_WAIT_SECONDS) as run_evidence:
+        if self_test or not (run_evidence.is_live or run_evidence.directory):
+            run_evidence.require_file()
+        evidence = run_evidence.read_for_checker()
     if self_test:
-        return _run_self_test(case, evidence)
+        return _run_self_test(run_evidence, evidence)
     # A file outside a cluster's shared directory is a copy, which an editor or a mail program may have changed.
-    is_copy = target is not None and not case.is_live and not (case.file.parent / MARKERS_DIR).is_dir()
+    is_copy = target is not None and not run_evidence.is_live and not (run_evidence.file.parent / MARKERS_DIR).is_dir()
     if is_copy:
-        report = _check_copy(common, case.file, evidence)
+        report = _check_copy(global_options, run_evidence.file, evidence)
     else:
-        with _show_progress(common, case.size) as progress:
-            report = case.check(evidence, progress)
-    case.save_verdict("verify", report.to_json())
+        with _show_progress(global_options, run_evidence.size) as progress:
+            report = run_evidence.check(evidence, progress)
+    run_evidence.save_verdict("verify", report.to_json())
     return replace(report, is_strict=strict)
 
 
@@ -94,28 +94,28 @@ verify.__doc__ = "\n".join(
 )
 
 
-def _run_self_test(case: RunEvidence, evidence: Evidence) -> Report | CommandResult:
-    if not case.file.is_file():
+def _run_self_test(run_evidence: RunEvidence, evidence: Evidence) -> Report | CommandResult:
+    if not run_evidence.file.is_file():
         raise UsageError("--self-test has to read the file more than once, which a pipe does not allow.", "Name a file.")
-    return selftest.self_test(case.file, evidence, case.size)
+    return selftest.self_test(run_evidence.file, evidence, run_evidence.size)
 
 
-def _check_copy(common: GlobalOptions, file: Path, evidence: Evidence) -> Report:
+def _check_copy(global_options: GlobalOptions, file: Path, evidence: Evidence) -> Report:
     """Check a copy of the file, ignoring changes of encoding and line endings by Windows, an editor or a mail program."""
     with normalized_file(file) as (text, differences):
         if differences:
             note = f"This copy has {' and '.join(differences)}; only its text is checked."
             evidence = replace(evidence, notes=(*evidence.notes, note))
         size = text.stat().st_size
-        with _show_progress(common, size) as progress:
+        with _show_progress(global_options, size) as progress:
             report = check(text, evidence, size, progress)
         return replace(report, file=str(file))
 
 
 @contextlib.contextmanager
-def _show_progress(common: GlobalOptions, size: int) -> Iterator[Callable[[int], None] | None]:
+def _show_progress(global_options: GlobalOptions, size: int) -> Iterator[Callable[[int], None] | None]:
     """Yield a function that updates a progress bar, or None if the file is small or stderr is not a terminal."""
-    if size < PROGRESS_MIN_SIZE or not common.can_redraw or not sys.stderr.isatty():
+    if size < PROGRESS_MIN_SIZE or not global_options.can_redraw or not sys.stderr.isatty():
         yield None
         return
     with typer.progressbar(length=size, label="Checking", file=sys.stderr) as bar:

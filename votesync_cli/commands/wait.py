@@ -30,7 +30,7 @@ TimeoutOption = Annotated[
 ]
 
 
-def wait(common: GlobalOptions, timeout: TimeoutOption = None) -> CommandResult:
+def wait(global_options: GlobalOptions, timeout: TimeoutOption = None) -> CommandResult:
     """Wait until all clients have finished. The exit code is 1 if any of them failed.
 
     Clients send one message a second by default, so that you can watch them. `wait` lets them send the rest at full speed,
@@ -39,7 +39,7 @@ def wait(common: GlobalOptions, timeout: TimeoutOption = None) -> CommandResult:
     Examples:
       votesync wait --timeout 60 && votesync verify
     """
-    with open_project(common) as (engine, project):
+    with open_project(global_options) as (engine, project):
         if not project.clients:
             raise Inconclusive(f"{project.file.name} has no clients to wait for.", "Send messages with `votesync send`.")
         deadline = float("inf") if timeout is None else time.monotonic() + timeout

@@ -18,47 +18,47 @@ from votesync_cli.project.compose.sources import ComposeSources, find_sources
 from votesync_cli.project.services import ComposeProject, Service
 
 
-def compose_sources(common: GlobalOptions) -> ComposeSources:
+def compose_sources(global_options: GlobalOptions) -> ComposeSources:
     """Return the compose files, and the variables for them.
 
     Raises: UsageError, EnvironmentFault.
     """
-    return find_sources(common.file, os.environ)
+    return find_sources(global_options.file, os.environ)
 
 
-def compose_file_path(common: GlobalOptions) -> Path:
+def compose_file_path(global_options: GlobalOptions) -> Path:
     """Return the path of the compose file that votesync writes, whether it exists or not.
 
     Raises: UsageError, EnvironmentFault.
     """
-    return compose_sources(common).main
+    return compose_sources(global_options).main
 
 
-def resolve_project_name(common: GlobalOptions) -> str:
+def resolve_project_name(global_options: GlobalOptions) -> str:
     """Return the project's name.
 
     Raises: UsageError.
     """
-    return files.read_project_name(compose_sources(common), common.project)
+    return files.read_project_name(compose_sources(global_options), global_options.project)
 
 
-def read_project(common: GlobalOptions) -> ComposeProject:
+def read_project(global_options: GlobalOptions) -> ComposeProject:
     """Read the compose files.
 
     Raises: UsageError, ComposeFileError, EnvironmentFault.
     """
-    return files.load(compose_sources(common), common.project)
+    return files.load(compose_sources(global_options), global_options.project)
 
 
-def read_project_or_empty(common: GlobalOptions) -> ComposeProject:
+def read_project_or_empty(global_options: GlobalOptions) -> ComposeProject:
     """Read the project. If the file is missing or invalid, return one without services, so that `down` still works."""
     try:
-        return read_project(common)
+        return read_project(global_options)
     except UsageError as error:
-        file = compose_file_path(common)
+        file = compose_file_path(global_options)
         if file.exists():
             print_progress(f"{error.message} Continuing without the file.")
-        return ComposeProject(name=resolve_project_name(common), directory=file.parent, file=file, services=())
+        return ComposeProject(name=resolve_project_name(global_options), directory=file.parent, file=file, services=())
 
 
 def project_flags(project: ComposeProject) -> str:
@@ -75,31 +75,35 @@ def project_flags(project: ComposeProject) -> str:
 
 
 @contextlib.contextmanager
-def open_engine(common: GlobalOptions, project: ComposeProject) -> Iterator[Engine]:
+def open_engine(global_options: GlobalOptions, project: ComposeProject) -> Iterator[Engine]:
     """Connect to the engine that runs this project, and close it when the block ends.
 
     Raises: EnvironmentFault.
     """
-    if common.project is None and selection.recorded_engine(project) is None and (others := selection.other_projects(project)):
+    if (
+        global_options.project is None
+        and selection.recorded_engine(project) is None
+        and (others := selection.other_projects(project))
+    ):
         print_progress(f"Project {project.name} has no cluster, but {others[0]} has one in this directory: add -p {others[0]}.")
-    with contextlib.closing(selection.select(common.engine or "auto", project)) as engine:
+    with contextlib.closing(selection.select(global_options.engine or "auto", project)) as engine:
         yield engine
 
 
 @contextlib.contextmanager
-def open_project(common: GlobalOptions) -> Iterator[tuple[Engine, ComposeProject]]:
+def open_project(global_options: GlobalOptions) -> Iterator[tuple[Engine, ComposeProject]]:
     """Read the project and connect to its engine. Yield both.
 
     Raises: UsageError, ComposeFileError, EnvironmentFault.
     """
-    project = read_project(common)
-    with open_engine(common, project) as engine:
+    project = read_project(global_options)
+    with open_engine(global_options, project) as engine:
         yield engine, project
 
 
-def is_remote(common: GlobalOptions, project: ComposeProject) -> bool:
+def is_remote(global_options: GlobalOptions, project: ComposeProject) -> bool:
     """Return whether the services may keep their files on other machines."""
-    return (common.engine or selection.recorded_engine(project)) in selection.REMOTE_ENGINES
+    return (global_options.engine or selection.recorded_engine(project)) in selection.REMOTE_ENGINES
 
 
 def running_nodes(engine: Engine, project: ComposeProject) -> list[Service]:

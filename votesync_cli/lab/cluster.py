@@ -84,7 +84,7 @@ class Cluster:
         self._is_temporary = directory is None
         self.directory = Path(directory or f"{tempfile.gettempdir()}/votesync-{secrets.token_hex(4)}").resolve()
         compose_file = self.directory / DEFAULT_FILE
-        self._common = GlobalOptions(project_name(None, {}, self.directory.name), compose_file, engine, no_color=True)
+        self._global_options = GlobalOptions(project_name(None, {}, self.directory.name), compose_file, engine, no_color=True)
         defaults: dict[str, Any] = {"clients": 0}
         if not compose_file.exists():
             defaults["rate"] = 0.0  # full speed: the default rate is slowed down for people who watch
@@ -157,7 +157,7 @@ class Cluster:
         unacknowledged. Each client starts at a different node and fails over to the others. `timeout` is how many
         seconds to wait for the last acknowledgements after the block.
         """
-        project = read_project(self._common)
+        project = read_project(self._global_options)
         peers = self.peers
         settings: dict[str, Any] = {
             "messages": messages,
@@ -235,12 +235,12 @@ class Cluster:
     @property
     def output(self) -> Path:
         """The shared file; if each node has a copy of it, the most complete one."""
-        return read_project(self._common).output
+        return read_project(self._global_options).output
 
     @property
     def history(self) -> Path:
         """The directory for the histories of clients (docs/reference/file-formats.md), which `verify` reads."""
-        return read_project(self._common).shared_dir / HISTORY_DIR
+        return read_project(self._global_options).shared_dir / HISTORY_DIR
 
     def status(self) -> list[Mapping[str, Any]]:
         """Return what each node reports: its `role`, `term`, `leader`, `decided` rounds, …"""
@@ -263,7 +263,7 @@ class Cluster:
         """Call a command's function and return its result. An iterator of results becomes a list."""
         try:
             with redirect_progress(PROGRESS.info):
-                outcome = command(self._common, *args, **options)
+                outcome = command(self._global_options, *args, **options)
                 return list(outcome) if isinstance(outcome, Iterator) else outcome
         except VotesyncError as error:
             error.add_note(error.hint)
@@ -281,7 +281,7 @@ class Cluster:
             guard = ["/bin/sh", "-c", 'read -r _ || exec "$@"', "votesync"]
         else:
             guard = [sys.executable, "-c", "import subprocess, sys; sys.stdin.readline() or subprocess.run(sys.argv[1:])"]
-        options = [f"--file={self._common.file}", f"--engine={self._common.engine}"]
+        options = [f"--file={self._global_options.file}", f"--engine={self._global_options.engine}"]
         return subprocess.Popen(
             [*guard, sys.executable, "-P", "-m", "votesync_cli", *options, "down"],
             stdin=subprocess.PIPE,

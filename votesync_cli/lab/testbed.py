@@ -60,11 +60,11 @@ class TemporaryCluster(Cluster):
 
     def request_links(self, op: str) -> Mapping[str, Any]:
         """Send a request to the service that holds the links between the nodes. Raises: VotesyncError."""
-        with open_project(self._common) as (engine, project):
+        with open_project(self._global_options) as (engine, project):
             return engine.admin_request(project, LINKS_SERVICE, {"op": op}, 30.0)
 
     def read_output(self) -> dict[int, list[str]]:
         """Return the lines that each node has printed. Raises: VotesyncError."""
-        with open_project(self._common) as (engine, project):
+        with open_project(self._global_options) as (engine, project):
             logs = {node.id: read_log_lines(engine, project, node_service_name(node.id)) for node in project.nodes}
             return {node: [line.decode(errors="replace").rstrip("\r") for line in log] for node, log in logs.items()}

@@ -1,1 +1,1 @@
-"""Finds the evidence of a run (`locate`, `case`), and records, packs and prunes runs."""
+"""Finds a run (`locate`), opens its evidence (`case`), and records, packs and prunes runs."""

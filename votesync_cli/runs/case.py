@@ -67,7 +67,7 @@ NO_OVERRIDES = EvidenceOverrides()
 
 @contextlib.contextmanager
 def open_run_evidence(
-    common: GlobalOptions,
+    global_options: GlobalOptions,
     subject: EvidenceSource,
     overrides: EvidenceOverrides = NO_OVERRIDES,
     file: Path | None = None,
@@ -80,7 +80,7 @@ def open_run_evidence(
         yield RunEvidence.from_recorded_run(subject, overrides)
     else:
         lost_without_engine = []
-        if is_remote(common, subject):
+        if is_remote(global_options, subject):
             lost_without_engine.append("The files on other hosts were not fetched")
         if not overrides.votes:
             lost_without_engine.append("No vote logs")
@@ -89,12 +89,12 @@ def open_run_evidence(
             problems = []
             if lost_without_engine:
                 try:
-                    engine = stack.enter_context(open_engine(common, subject))
+                    engine = stack.enter_context(open_engine(global_options, subject))
                 except VotesyncError as error:
                     problems = [f"{loss}: {error.message}" for loss in lost_without_engine]
             found = RunEvidence.from_project(subject, engine, overrides, file, wait_seconds)
             found.problems += problems
-            found.is_original = not subject.has_copies and not is_remote(common, subject)
+            found.is_original = not subject.has_copies and not is_remote(global_options, subject)
             yield found
 
 
@@ -325,7 +325,9 @@ class RunEvidence:
     def manual_actions(self) -> list[ManualAction]:
         """Return the commands that were run on the nodes, such as `kill` and `pause`."""
         run_dir = self.run.path if self.run else self.directory
-        return parse_manual_actions(read_file_lines(*files_in(run_dir / store.MANUAL_ACTIONS))) if run_dir else []
+        if run_dir:
+            return parse_manual_actions(read_file_lines(*files_in(run_dir / store.MANUAL_ACTIONS)))
+        return []
 
     def saved_verdict(self) -> list[dict[str, Any]]:
         """Return the rows of the last `verify` of a recorded run; none if it was never verified."""

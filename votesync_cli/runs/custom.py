@@ -1,4 +1,8 @@
-"""Reads the evidence of nodes that log no votes (docs/reference/node-contract.md) into a recording."""
+"""Reads the evidence of nodes that log no votes (docs/reference/node-contract.md) into a recording.
+
+The `RunEvidence` says where the files of a run are, the `VoteLogIndex` what its vote logs contain, and the `Recording` has the
+decoded events on one time axis.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,7 @@ from votesync_cli.votelog.node_output import NodeOutput
 from votesync_cli.votelog.recording import Recording, add_histories, find_downtimes
 from votesync_cli.votelog.sections import read_sections
 
-_NODE_LOG = re.compile(r"cluster_sync_(\d{1,3})(?:\.log)?\Z")
+_NODE_LOG = re.compile(r"cluster_sync_(\d{1,3})(?:\.log)?\Z")  # service names count from 1, node ids from 0
 
 
 def read_custom_run(evidence: RunEvidence, index: VoteLogIndex) -> Recording | None:
@@ -24,18 +28,23 @@ def read_custom_run(evidence: RunEvidence, index: VoteLogIndex) -> Recording | N
 
     Raises: OSError, VotesyncError.
     """
-    if not evidence.logs.has_links or index.rounds:
+    has_custom_nodes = evidence.logs.has_links  # only they are connected through the relay
+    if not has_custom_nodes or index.rounds:
         return None
     recording = index.read_outline()
+    # The relay logs only faults. Any other event comes from a node, which therefore does write a vote log.
     if not all(isinstance(event, Fault | Heal) for event in recording.events):
         return None
     add_histories(recording, evidence.history_lines())
     outputs = _read_outputs(evidence)
-    base = recording.base or _find_client_clock_base(evidence)
-    sections = sorted(chain.from_iterable(read_sections(node, output.lines, -base) for node, output in outputs.items()))
+    clock_origin_us = recording.base or _find_client_clock_base(evidence)
+    # The critical sections that the nodes reported in their output.
+    sections = sorted(
+        chain.from_iterable(read_sections(node, output.lines, shift=-clock_origin_us) for node, output in outputs.items())
+    )
     actions = evidence.manual_actions()
     times = [event.t for event in recording.events]
-    times += [action.time_on_axis(base) for action in actions]
+    times += [action.time_on_axis(clock_origin_us) for action in actions]
     for section in sections:
         times += [section.start, section.end]
     for message in recording.sent.values():
@@ -44,12 +53,17 @@ def read_custom_run(evidence: RunEvidence, index: VoteLogIndex) -> Recording | N
         if message.answered_at is not None:
             times.append(message.answered_at)
     end = max(times, default=0)
-    recording.base = base
+    recording.base = clock_origin_us
     recording.members = sorted({*outputs, *range(evidence.run.nodes if evidence.run else 0)})
-    recording.paused = find_downtimes(actions, base, end)
-    down = find_downtimes(actions, base, end, ("kill", "stop"))
+    recording.paused = find_downtimes(actions, clock_origin_us, end, ("pause",))
+    down = find_downtimes(actions, clock_origin_us, end, ("kill", "stop"))
     recording.custom = CustomRun(
-        list(parse_file_rounds(evidence.file_lines())), sections, outputs, down, min(times, default=0), end
+        rounds=list(parse_file_rounds(evidence.file_lines())),
+        sections=sections,
+        outputs=outputs,
+        down=down,
+        start=min(times, default=0),
+        end=end,
     )
     return recording
 

@@ -18,7 +18,7 @@ from votesync_cli.runs.case import EvidenceSource, StandaloneFile
 
 
 def find_evidence_source(
-    common: GlobalOptions, run: Path | None, file: Path | None = None, *, needs_votes: bool = True
+    global_options: GlobalOptions, run: Path | None, file: Path | None = None, *, needs_votes: bool = True
 ) -> EvidenceSource:
     """Return the run or the file that was named, or else the project.
 
@@ -27,20 +27,20 @@ def find_evidence_source(
     """
     if run is not None and (directory := resolve_run_directory(run)):
         return directory
-    sources = compose_sources(common)
+    sources = compose_sources(global_options)
     if run is not None:
         record = store.find_run(str(run), find_runs_directory(sources))
-        if _is_recorded(record, sources, common.project):
+        if _is_recorded(record, sources, global_options.project):
             return relative_to_cwd(record.path)
     if file == Path("-"):
         return StandaloneFile("-", Path(platform.stdin_path()))
     if file is not None:
-        return _project_with(file, sources, common.project) or StandaloneFile(file.name, file)
+        return _project_with(file, sources, global_options.project) or StandaloneFile(file.name, file)
     if not needs_votes and not sources.main.exists():
         return StandaloneFile(
-            read_project_name(sources, common.project), relative_to_cwd(sources.directory / "shared_data" / OUTPUT_FILE)
+            read_project_name(sources, global_options.project), relative_to_cwd(sources.directory / "shared_data" / OUTPUT_FILE)
         )
-    project = load(sources, common.project)
+    project = load(sources, global_options.project)
     if needs_votes and (runs := store.runs_of_removed_cluster(project)):
         print_progress(f"The cluster no longer exists. Reading its recorded run {runs[-1].name}.")
         return relative_to_cwd(runs[-1].path)

@@ -180,7 +180,9 @@ class DenseTable:
 def _format_leader(view: RoundView) -> str:
     if view.leader is None:
         return "?"
-    return f"{view.leader}→{view.finisher}" if view.is_inherited else str(view.leader)
+    if view.is_inherited:
+        return f"{view.leader}→{view.finisher}"
+    return str(view.leader)
 
 
 def _format_vote(vote: VoteView) -> str:

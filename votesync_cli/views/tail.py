@@ -89,7 +89,9 @@ class TailPrinter:
 
     @property
     def _width(self) -> int:
-        return PIPE_TABLE_WIDTH if self._console.width == UNLIMITED_WIDTH else self._console.width
+        if self._console.width == UNLIMITED_WIDTH:
+            return PIPE_TABLE_WIDTH
+        return self._console.width
 
     def _is_wanted(self, item: StreamItem) -> bool:
         """Return whether to print an item: an event is not repeated before the next round."""

@@ -1,4 +1,4 @@
-"""Groups the blocks of a shared file into rounds, with line numbers, and looks up a round or a block. Pure.
+"""Groups the blocks of a shared file into rounds, with line numbers, and looks up a round or a block. Does no I/O.
 
 A session's messages appear in the file in the order of their numbers and without gaps. So if a session began with message 1,
 its k-th block is message k.

@@ -1,4 +1,4 @@
-"""The state of a cluster at one moment, computed from the events of its vote logs. Pure.
+"""The state of a cluster at one moment, computed from the events of its vote logs. Does no I/O.
 
 It keeps a few values for each node, and no events. What the logs do not show is None or `unknown`: versions before 0.3.0
 log no `state`, so a node's log is unknown, and so is its term while another node is in a higher one.

@@ -1,4 +1,4 @@
-"""The evidence of a run of custom nodes that log no votes: their file, and what they printed. Pure."""
+"""The evidence of a run of custom nodes that log no votes: their file, and what they printed. Does no I/O."""
 
 from __future__ import annotations
 

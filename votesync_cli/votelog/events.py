@@ -1,4 +1,4 @@
-"""The vote log as typed events (docs/reference/vote-log.md), for everything that displays votes. Pure.
+"""The vote log as typed events (docs/reference/vote-log.md), for everything that displays votes. Does no I/O.
 
 Each class has the name and the fields of an event in the log; to support a new event, add a class. A line that lacks a
 field without a default is ignored. Timestamps are corrected for `fault skew`, and never decrease within a log.

@@ -1,4 +1,4 @@
-"""The fault rules that nodes report: parses them, describes them, and merges cuts into partitions. Pure."""
+"""The fault rules that nodes report: parses them, describes them, and merges cuts into partitions. Does no I/O."""
 
 from __future__ import annotations
 

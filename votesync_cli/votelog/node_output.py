@@ -1,4 +1,4 @@
-"""The output and exit code of a custom node, and the excerpts that show why it failed. Pure."""
+"""The output and exit code of a node program that a user wrote, and the excerpts that show why it failed. Does no I/O."""
 
 from __future__ import annotations
 
@@ -71,6 +71,7 @@ class NodeOutput:
                 return (_TRACEBACK, *stack)
             kept = ERROR_LINES - 2  # two lines are needed for the heading and the ellipsis
             return (_TRACEBACK, "  …", *stack[-kept:])
+        # Include up to six lines below the error. If that makes too many, drop lines from the top.
         return self.lines[start : index + ERROR_LINES // 2][-ERROR_LINES:]
 
     def last_lines(self) -> tuple[str, ...]:

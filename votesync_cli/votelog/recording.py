@@ -1,4 +1,4 @@
-"""The vote logs and client histories of a finished run on one time axis. Pure.
+"""The vote logs and client histories of a finished run on one time axis. Does no I/O.
 
 The axis is CLOCK_MONOTONIC in microseconds, which all processes and containers on a machine share until it reboots. What was
 logged on another machine or after a reboot is placed by its wall clock, and counted in `wall_clock_events`.

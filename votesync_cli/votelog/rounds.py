@@ -1,4 +1,4 @@
-"""Assembles rounds from the events of all nodes. Pure.
+"""Assembles rounds from the events of all nodes. Does no I/O.
 
 Events of different nodes may arrive in any order. Every decision made here (which event completes a round, which proposal was
 decided, which votes count) depends on terms, round numbers and positions in a node's own log, never on the order of arrival,

@@ -1,4 +1,4 @@
-"""Avoids reading log lines that will not be shown: all but the last rounds, and all but every k-th if there are too many. Pure.
+"""Avoids reading log lines that will not be shown: all but the last rounds, and all but every k-th if there are too many.
 
 Lines are filtered before they are decoded. Whether a round is shown depends on its number alone, so all lines about it are kept
 or skipped together, whichever node they come from. When k changes, it applies from the next round that no line has mentioned.

@@ -1,4 +1,4 @@
-"""The critical sections that a custom node prints (`ENTER <time>`, `LEAVE <time>`), and their overlaps. Pure.
+"""The critical sections that a custom node prints (`ENTER <time>`, `LEAVE <time>`), and their overlaps. Does no I/O.
 
 The node takes the times itself, while it holds its lock. So an overlap is real however late its output is read.
 """

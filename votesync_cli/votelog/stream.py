@@ -1,4 +1,4 @@
-"""Merges the vote logs of all nodes into one ordered stream of rounds and cluster events. Pure.
+"""Merges the vote logs of all nodes into one ordered stream of rounds and cluster events. Does no I/O.
 
 The order follows from the logs. Events of a node keep the order of its log, rounds are sorted by number, and a cluster event
 comes before the first round that ended after it and that its node's log had not reached. Timestamps only decide what the logs

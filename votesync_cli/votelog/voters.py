@@ -1,4 +1,4 @@
-"""Tracks which nodes may vote on which round, so that a count such as "4 of 5" stays true when the members change. Pure."""
+"""Tracks which nodes may vote on which round, so that a count such as "4 of 5" stays true when the members change. No I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Describes the events of the vote log in English. Pure.
+"""Describes the events of the vote log in English. Does no I/O.
 
 `describe_event` returns a phrase that follows the name of a node, as in a diagram. `describe_group` returns a whole sentence
 about what one or several nodes logged, as in `tail`. `describe_in_past_tense` is for `explain`.

@@ -1,4 +1,4 @@
-"""Turns the events of a running cluster into the data of its page: rounds, states, and the moments between rounds. Pure."""
+"""Turns the events of a running cluster into the data of its page: rounds, states, and the moments between rounds. No I/O."""
 
 from __future__ import annotations
 

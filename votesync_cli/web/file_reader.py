@@ -54,7 +54,9 @@ class SharedFileReader:
         except OSError:  # a copy that is being rebuilt
             return []
         round_ = next(parse_file_rounds(io.BytesIO(text)), None)
-        return list_shown_messages(self._renumber(round_), keep) if round_ is not None else []
+        if round_ is not None:
+            return list_shown_messages(self._renumber(round_), keep)
+        return []
 
     def _advance(self, text: bytes) -> None:
         self._position += len(text)

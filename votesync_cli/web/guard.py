@@ -1,4 +1,4 @@
-"""Access control for the page: the allowed origins, the presenter's key, and rate limits for guests. Pure."""
+"""Access control for the page: the allowed origins, the presenter's key, and rate limits for guests. Does no I/O."""
 
 from __future__ import annotations
 

@@ -26,8 +26,8 @@ STEP_TIMEOUT = 30.0  # seconds within which the result of a step has to appear
 class LessonRunner:
     """Runs one lesson at a time. It publishes the event `lesson` with the current step: ready, running, done or failed."""
 
-    def __init__(self, common: GlobalOptions, watcher: ClusterWatcher, hub: EventHub) -> None:
-        self._common = common
+    def __init__(self, global_options: GlobalOptions, watcher: ClusterWatcher, hub: EventHub) -> None:
+        self._global_options = global_options
         self._watcher = watcher
         self._hub = hub
         self._steps: Sequence[LessonStep] = ()
@@ -73,7 +73,7 @@ class LessonRunner:
         has_succeeded = False
         output = ""
         for _ in poll_for(STEP_TIMEOUT if step.is_read_only else 0, 1.0):
-            code, output = run_command(self._common, step.command)
+            code, output = run_command(self._global_options, step.command)
             has_succeeded = code == step.exit_code and re.search(step.output_pattern, " ".join(output.split())) is not None
             if has_succeeded:
                 break
@@ -89,16 +89,16 @@ class LessonRunner:
         self._hub.publish("lesson", {**position, "state": state, "intro": step.intro, "command": step.command, **result})
 
 
-def run_command(common: GlobalOptions, line: str) -> tuple[int | None, str]:
+def run_command(global_options: GlobalOptions, line: str) -> tuple[int | None, str]:
     """Run `votesync` or `grep`. Return the exit code, which is None after a timeout, and the output."""
     program, *arguments = shlex.split(line)
     try:
         if program == "votesync":
-            result = runner.run_votesync(common, arguments)
+            result = runner.run_votesync(global_options, arguments)
         elif shutil.which(program):
-            result = runner.run_program(common, [program, *arguments])
+            result = runner.run_program(global_options, [program, *arguments])
         else:
-            result = runner.run_program(common, [*runner.PYTHON_MODULE, "votesync_cli.lab.demo.grep", *arguments])
+            result = runner.run_program(global_options, [*runner.PYTHON_MODULE, "votesync_cli.lab.demo.grep", *arguments])
     except subprocess.TimeoutExpired as error:
         return None, f"The command took more than {error.timeout:g} seconds."
     return result.returncode, (result.stdout + result.stderr).strip()

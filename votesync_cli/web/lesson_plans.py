@@ -1,4 +1,4 @@
-"""The lessons of the page: the scenarios of `votesync demo`, adapted to the page and to the size of the cluster. Pure."""
+"""The lessons of the page: the scenarios of `votesync demo`, adapted to the page and to the size of the cluster. No I/O."""
 
 from __future__ import annotations
 

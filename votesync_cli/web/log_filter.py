@@ -1,4 +1,4 @@
-"""Chooses the lines of a busy cluster's vote logs that the page needs, without decoding the others. Pure.
+"""Chooses the lines of a busy cluster's vote logs that the page needs, without decoding the others. Does no I/O.
 
 The page needs all lines of every k-th round, and all events between the rounds. To know how long a node's log is, it also needs
 the last `ballot`, `vote` and `decided` before each of these lines.

@@ -44,8 +44,8 @@ class PageMessage:
 class MessageSender:
     """Publishes the latest `messages`."""
 
-    def __init__(self, common: GlobalOptions, watcher: ClusterWatcher, hub: EventHub) -> None:
-        self._common = common
+    def __init__(self, global_options: GlobalOptions, watcher: ClusterWatcher, hub: EventHub) -> None:
+        self._global_options = global_options
         self._watcher = watcher
         self._hub = hub
         self._messages: list[PageMessage] = []
@@ -93,12 +93,12 @@ class MessageSender:
             TIMEOUT,
         )
         node = None if message.node is None else str(message.node)
-        with open_project(self._common) as (engine, project):
+        with open_project(self._global_options) as (engine, project):
             return exec_route(engine, project, node, failover=node is None)(batch)
 
     def _cut_off_and_send(self, message: PageMessage) -> Replies:
         """Connect to a node, cut it off, and only then send, because a node without a majority accepts no new session."""
-        result = run_votesync(self._common, ["access", "--here", "--json"])
+        result = run_votesync(self._global_options, ["access", "--here", "--json"])
         if result.returncode:
             raise CommandFailed(result.stderr.strip().partition("\n")[0], "")
         access_json = json.loads(result.stdout)
@@ -112,7 +112,7 @@ class MessageSender:
 
         async def yield_text_after_cut() -> AsyncIterator[str]:
             await asyncio.sleep(CONNECT_TIME)
-            await asyncio.to_thread(start_fault, self._common, ["partition", str(message.node)])
+            await asyncio.to_thread(start_fault, self._global_options, ["partition", str(message.node)])
             yield message.text
 
         replies: Replies = []

@@ -51,11 +51,11 @@ def read_file_stamp(path: Path) -> tuple[int, int]:
 class ClusterWatcher(threading.Thread):
     """Keeps the `RoundFeed` up to date and publishes its updates, until `stopped` is set."""
 
-    def __init__(self, common: GlobalOptions, engine: Engine, project: ComposeProject, hub: EventHub) -> None:
+    def __init__(self, global_options: GlobalOptions, engine: Engine, project: ComposeProject, hub: EventHub) -> None:
         super().__init__(name="watcher", daemon=True)
         self.project = project
         self.stopped = threading.Event()
-        self._common = common
+        self._global_options = global_options
         self._engine = engine
         self._hub = hub
         self._lines: deque[LogLine] = deque()
@@ -140,7 +140,7 @@ class ClusterWatcher(threading.Thread):
         if stamp != self._compose_stamp:
             self._compose_stamp = stamp
             with contextlib.suppress(VotesyncError):  # somebody is editing the file; the nodes that run are the same
-                self.project = read_project(self._common)
+                self.project = read_project(self._global_options)
                 self._follow_new_logs(0.0)
 
     def _take_lines(self) -> Iterator[bytes]:

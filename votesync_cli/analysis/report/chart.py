@@ -1,4 +1,4 @@
-"""Charts as SVG: axes with round ticks, lines, steps, bars, markers, a legend. `report.css` colors their classes. Pure."""
+"""Charts as SVG: axes with round ticks, lines, steps, bars, markers, a legend. `report.css` colors their classes. No I/O."""
 
 from __future__ import annotations
 

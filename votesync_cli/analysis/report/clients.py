@@ -1,4 +1,4 @@
-"""How long clients waited for their acknowledgements, and how fair the order of the file is to them. Pure.
+"""How long clients waited for their acknowledgements, and how fair the order of the file is to them. Does no I/O.
 
 A message is *overtaken* if another client's message that was sent later comes before it in the file. The amount is how much
 later the latest such message was sent. A *pair* is a message and one that overtook it.

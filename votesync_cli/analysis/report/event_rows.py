@@ -1,4 +1,4 @@
-"""The rows of the report's table of events, and the fault spans of its plots. Pure."""
+"""The rows of the report's table of events, and the fault spans of its plots. Does no I/O."""
 
 from __future__ import annotations
 

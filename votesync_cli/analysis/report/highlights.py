@@ -1,4 +1,4 @@
-"""Finds and draws the highlights of a run: violations, elections, stalled turns, rejected ballots, slow rounds. Pure.
+"""Finds and draws the highlights of a run: violations, elections, stalled turns, rejected ballots, slow rounds. Does no I/O.
 
 A highlight is a few consecutive rounds; overlapping ones are merged. Only the most interesting ones are drawn.
 """

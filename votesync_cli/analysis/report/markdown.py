@@ -1,4 +1,4 @@
-"""The report as GitHub Markdown: the texts and tables of the page, without pictures. Pure."""
+"""The report as GitHub Markdown: the texts and tables of the page, without pictures. Does no I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The content of a report, computed from the evidence of a run; `page` and `markdown` format it. Pure.
+"""The content of a report, computed from the evidence of a run; `page` and `markdown` format it. Does no I/O.
 
 Times are in microseconds after the start of the report. `missing` explains what is missing from its sections.
 """

@@ -1,4 +1,4 @@
-"""The report as a single HTML page without scripts or external resources. Pure."""
+"""The report as a single HTML page without scripts or external resources. Does no I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The plots of the report, each for wide and for narrow pages, with a description. Pure.
+"""The plots of the report, each for wide and for narrow pages, with a description. Does no I/O.
 
 Nothing depends on color alone: lines have dashes and markers, areas are hatched, and both have a legend.
 """

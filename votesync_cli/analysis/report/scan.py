@@ -1,4 +1,4 @@
-"""Goes through the rounds of a run once, a window at a time, and keeps only what the report needs of them. Pure."""
+"""Goes through the rounds of a run once, a window at a time, and keeps only what the report needs of them. Does no I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Summarizes a run in a few sentences: who sent how much, what failed, who led next, and whether anything was lost. Pure."""
+"""Summarizes a run in a few sentences: who sent how much, what failed, who led next, and whether anything was lost. No I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The texts and tables of a report, shared by the page and the Markdown. Pure.
+"""The texts and tables of a report, shared by the page and the Markdown. Does no I/O.
 
 Numbers have units, and long tables are shortened with a note.
 """

@@ -1,4 +1,4 @@
-"""Statistics from the vote logs: times of rounds, votes and turns of nodes, and leaders. Pure."""
+"""Statistics from the vote logs: times of rounds, votes and turns of nodes, and leaders. Does no I/O."""
 
 from __future__ import annotations
 

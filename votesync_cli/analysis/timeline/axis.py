@@ -1,4 +1,4 @@
-"""Maps time to pixels in a diagram without zoom, so that events do not overlap and longer periods stay longer. Pure.
+"""Maps time to pixels in a diagram without zoom, so that events do not overlap and longer periods stay longer. Does no I/O.
 
 Rounds take milliseconds and are many milliseconds apart, so on a linear scale most of the picture would be empty. Here the
 distance between two events grows with the logarithm of the time, and idle time is shortened (`breaks`).

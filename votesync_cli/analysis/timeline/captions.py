@@ -1,4 +1,4 @@
-"""The page's sentences about the state of a cluster, and about what changed between two states. Pure."""
+"""The page's sentences about the state of a cluster, and about what changed between two states. Does no I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The diagram of nodes that log no votes: their clients, their faults, and the critical sections that they printed. Pure.
+"""The diagram of nodes that log no votes: their clients, their faults, and the critical sections that they printed. No I/O.
 
 Its rounds are those of the file. No log says when a round was written, so it is drawn at the first critical section of its
 writer after its message was sent, or else at its acknowledgement.

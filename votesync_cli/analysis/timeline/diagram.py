@@ -1,4 +1,4 @@
-"""A run as a space-time diagram: the events of each node, and the messages between them. Pure.
+"""A run as a space-time diagram: the events of each node, and the messages between them. Does no I/O.
 
 Each node and each client session has a lane. Messages are not logged, so arrows connect events that belong together
 (docs/guides/timeline.md). Times are in microseconds after `origin`.

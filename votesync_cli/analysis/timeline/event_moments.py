@@ -1,4 +1,4 @@
-"""The moments of the page that come from single events: elections, and notes on rare events. Pure.
+"""The moments of the page that come from single events: elections, and notes on rare events. Does no I/O.
 
 Moments about faults and processes come from changes of the cluster's state: see `state_moments`.
 """

@@ -1,4 +1,4 @@
-"""The state of the cluster over time, in the form in which the page looks it up. Pure.
+"""The state of the cluster over time, in the form in which the page looks it up. Does no I/O.
 
 A frame has everything except the last round of each log. That changes with every round, so it is kept as points of progress.
 Times are in microseconds after `origin`.

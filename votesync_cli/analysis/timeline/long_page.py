@@ -1,4 +1,4 @@
-"""Produces the page's data for a long run in chunks, from one window of rounds at a time. Pure.
+"""Produces the page's data for a long run in chunks, from one window of rounds at a time. Does no I/O.
 
 The result equals that of `page.build_page_data` for the whole run, but the run's events are never all in memory.
 """

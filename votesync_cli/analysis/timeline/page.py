@@ -1,4 +1,4 @@
-"""Builds the data of the interactive page from a run, and assembles the page as one file. Pure.
+"""Builds the data of the interactive page from a run, and assembles the page as one file. Does no I/O.
 
 The same page (templates/page) shows a recorded run and a running cluster. It gets `build_page_data` once. A live page then
 gets more `rounds` and `states`, and all of `between` again whenever that changes. Times are in microseconds.

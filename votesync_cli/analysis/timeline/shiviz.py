@@ -1,4 +1,4 @@
-"""The diagram as a log for ShiViz, with the host and the vector clock of each event. Pure.
+"""The diagram as a log for ShiViz, with the host and the vector clock of each event. Does no I/O.
 
 Arrows that would make a cycle are skipped. They exist because an event may be logged slightly after what it caused.
 """

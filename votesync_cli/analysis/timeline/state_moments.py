@@ -1,4 +1,4 @@
-"""Finds the page's moments in the changes of a cluster's state: one per action, such as a partition or a heal. Pure."""
+"""Finds the page's moments in the changes of a cluster's state: one per action, such as a partition or a heal. Does no I/O."""
 
 from __future__ import annotations
 

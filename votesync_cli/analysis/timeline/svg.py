@@ -1,4 +1,4 @@
-"""The diagram as an SVG: lanes from top to bottom, time from left to right, idle time shortened. Pure.
+"""The diagram as an SVG: lanes from top to bottom, time from left to right, idle time shortened. Does no I/O.
 
 Colors follow the reader's light or dark scheme, and every kind also has its own shape or dashes.
 """
@@ -142,10 +142,10 @@ def _legend(height: int, diagram: Timeline) -> Iterator[str]:
 def _shape(kind: str, x: float, y: int, content: str = "") -> str:
     """Return the element for an event of this kind."""
     style, corners = _SHAPES.get(kind, _DEFAULT_SHAPE)
-    common = f'class="{style} shape" transform="translate({x} {y})"'
+    attributes = f'class="{style} shape" transform="translate({x} {y})"'
     if corners is None:
-        return f'<circle {common} r="3.6">{content}</circle>'
-    return f'<polygon {common} points="{corners}">{content}</polygon>'
+        return f'<circle {attributes} r="3.6">{content}</circle>'
+    return f'<polygon {attributes} points="{corners}">{content}</polygon>'
 
 
 class _SvgDiagram:

@@ -1,4 +1,4 @@
-"""Locates the violations that `verify` found in a diagram. Pure.
+"""Locates the violations that `verify` found in a diagram. Does no I/O.
 
 A counterexample quotes lines of the file, of histories or of vote logs. Each of them leads to a round or a time.
 """

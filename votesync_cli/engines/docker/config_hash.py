@@ -1,6 +1,7 @@
-"""Gets the config hash that docker compose would label a service with. Only compose can compute it, if it is installed.
+"""Gets the config hash that docker compose would label a service with.
 
-With any other value, a later `docker compose up` would recreate every container.
+Only compose can compute it, so compose is run if it is installed. With any other value, a later `docker compose up` would
+recreate every container.
 """
 
 from __future__ import annotations
@@ -15,8 +16,9 @@ _TIMEOUT = 30.0  # seconds; compose v1 takes about one
 
 
 def compose_hashes(project: ComposeProject) -> Sequence[Mapping[str, str]]:
-    """Return compose's hash by service, once for each installed compose that understands the file, v2 first.
+    """Return one {service: hash} mapping for each installed compose that understands the file, v2 first.
 
+    The versions compute different hashes, and a container may have been created by either.
     compose v1 hashes the image's id too, so call this after the image was built.
     """
     files = [word for file in project.files for word in ("-f", str(file))]

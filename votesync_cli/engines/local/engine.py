@@ -263,7 +263,7 @@ class LocalEngine(Engine):
         return descriptors
 
     def _load_lifecycle(self, project: ComposeProject, *, strict: bool = False) -> Lifecycle:
-        """Load the project's services. A damaged state file counts as empty, or with `strict` raises Damaged."""
+        """Load the project's services. A damaged state file counts as empty, or with `strict` raises DamagedStateFile."""
         directory = _engine_dir(project)
         try:
             return Lifecycle(directory, load_state(directory))
@@ -276,7 +276,7 @@ class LocalEngine(Engine):
     def _locked_lifecycle(self, project: ComposeProject) -> Iterator[Lifecycle]:
         """Load the project's services, and hold the lock that keeps other programs from changing them.
 
-        Raises: Damaged, EnvironmentFault if another program holds the lock too long.
+        Raises: DamagedStateFile, EnvironmentFault if another program holds the lock too long.
         """
         with self._hold_state_lock(project):
             lifecycle = self._load_lifecycle(project, strict=True)

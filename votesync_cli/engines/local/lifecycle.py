@@ -6,6 +6,8 @@ Python would take as much as the node. A service that is killed by SIGKILL shows
 
 The supervisor runs in its own session without a terminal, so closing the terminal affects neither process. The shell that
 creates the session exits at once, so the supervisor is not our child and leaves no zombie in a long-lived caller.
+
+Both processes have a "marker" in their environment, which identifies one start of a service even if a pid is reused.
 """
 
 from __future__ import annotations
@@ -38,7 +40,8 @@ _KILL_TIMEOUT = 10.0  # seconds that the kernel may take to end a process after 
 
 # $1 = the marker (for macOS, see processes.py), $2 = the file for the exit code, the rest = the command. Descriptor 1 is a pipe
 # to the caller, 2 the log. SIGPIPE is ignored only after the service was forked, so that the service does not inherit
-# that; a caller that stopped reading must not end the supervisor. A signal interrupts `wait`, which is then repeated.
+# that; a caller that stopped reading must not end the supervisor. SIGHUP and SIGTERM are caught, so that the supervisor
+# survives them to write the exit code. A signal interrupts `wait`, which is then repeated.
 _SUPERVISOR = f"""
 exit_file=$2
 shift 2
@@ -75,13 +78,14 @@ class Lifecycle:
 
     def __init__(self, directory: Path, state: LocalState) -> None:
         self.state = state
-        self._directory = directory
+        self._log_directory = directory
 
     def service_names(self) -> list[str]:
         """Return the recorded services. Without a usable record, return those that still have a process."""
-        return list(self.state.records) or sorted(
-            {service_of(process) for process in find_marked_processes(f"{self.state.directory}|")}
-        )
+        if self.state.records:
+            return list(self.state.records)
+        marker_prefix = f"{self.state.directory}|"  # see `make_marker`
+        return sorted({service_of(process) for process in find_marked_processes(marker_prefix)})
 
     def get_record(self, name: str) -> ServiceRecord:
         """Return the record of a service.
@@ -140,12 +144,12 @@ class Lifecycle:
         """
         self._save_record(record)
         try:
-            supervisor, own = self._spawn(record, pass_fds)
+            supervisor, main_pid = self._spawn(record, pass_fds)
         except EnvironmentFault:
             del self.state.records[record.service]
-            save_state(self._directory, self.state)
+            save_state(self._log_directory, self.state)
             raise
-        self._save_record(dataclasses.replace(record, own=own, supervisor=supervisor))
+        self._save_record(dataclasses.replace(record, own=main_pid, supervisor=supervisor))
 
     def restart(self, record: ServiceRecord, pass_fds: Sequence[int]) -> None:
         """Start an exited service again with the same command, environment and log, and a new marker."""
@@ -157,17 +161,17 @@ class Lifecycle:
 
     def _signal(self, name: str, number: signal.Signals) -> bool:
         """Send a signal to the service's main process. Return False if it has none."""
-        own = self.inspect(name).main
-        return own is not None and send_signal(own, number)
+        main = self.inspect(name).main
+        return main is not None and send_signal(main, number)
 
-    def change_state(self, name: str, state: str, number: signal.Signals) -> None:
-        """Pause or resume a service with a signal, and wait until it is no longer in `state`.
+    def change_state(self, name: str, from_state: str, signal_number: signal.Signals) -> None:
+        """Pause or resume a service with a signal, and wait until it is no longer in `from_state`.
 
-        Raises: CommandFailed if it is not in `state` to begin with.
+        Raises: CommandFailed if it is not in `from_state` to begin with.
         """
-        self.require_state(name, state)
-        self._signal(name, number)
-        _wait_until(lambda: self.inspect(name).state != state, _KILL_TIMEOUT)
+        self.require_state(name, from_state)
+        self._signal(name, signal_number)
+        _wait_until(lambda: self.inspect(name).state != from_state, _KILL_TIMEOUT)
 
     def stop(self, name: str, grace: float = _GRACE) -> None:
         """Send SIGTERM, then SIGKILL after `grace` seconds. Return when none of the service's processes is left."""
@@ -191,17 +195,18 @@ class Lifecycle:
 
     def _save_record(self, record: ServiceRecord) -> None:
         self.state.records[record.service] = record
-        save_state(self._directory, self.state)
+        save_state(self._log_directory, self.state)
 
     def _exit_file(self, record: ServiceRecord) -> Path:
-        return self._directory / f"{record.service}.{record.spawn}.exit"
+        return self._log_directory / f"{record.service}.{record.spawn}.exit"
 
     def _log_variables(self, record: ServiceRecord) -> dict[str, str]:
-        """Return the variables that say which logs a service limits in size: its own, or for `links` also the custom nodes'."""
-        if record.role == "client" or "node_runtime" not in record.command:
+        """Return the variables that say which logs a service limits in size: its own, or for the relay (`links`) all."""
+        is_custom_node = "node_runtime" not in record.command
+        if record.role == "client" or is_custom_node:
             return {}
         pattern = "*.log" if record.role == "links" else f"{record.service}.log"
-        return {"LOG_DIR": str(self._directory), "LOG_PATTERN": pattern}
+        return {"LOG_DIR": str(self._log_directory), "LOG_PATTERN": pattern}
 
     def _spawn(self, record: ServiceRecord, pass_fds: Sequence[int]) -> tuple[int, int]:
         """Start a service under its supervisor. Return the pids of the supervisor and of the service's main process.
@@ -218,13 +223,13 @@ class Lifecycle:
             str(self._exit_file(record)),
         ]
         try:
-            with (self._directory / f"{record.service}.log").open("ab", buffering=0) as log:
+            with (self._log_directory / f"{record.service}.log").open("ab", buffering=0) as log:
                 if record.user is not None:
                     os.fchown(log.fileno(), *record.user)
                 result = subprocess.run(
                     [*supervisor, *record.command],
                     env={**record.environment, **self._log_variables(record), MARKER_VARIABLE: marker},
-                    cwd=record.directory or self._directory,
+                    cwd=record.directory or self._log_directory,
                     stdin=subprocess.DEVNULL,
                     stdout=subprocess.PIPE,
                     stderr=log,

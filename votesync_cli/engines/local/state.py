@@ -62,7 +62,7 @@ class DamagedStateFile(EnvironmentFault):
 def load_state(directory: Path) -> LocalState:
     """Load the state in this directory. Return an empty state if there is none, or if it was copied from another project.
 
-    Raises: Damaged, EnvironmentFault.
+    Raises: DamagedStateFile, EnvironmentFault.
     """
     file = directory / "state.json"
     try:

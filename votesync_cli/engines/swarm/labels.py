@@ -12,16 +12,18 @@ from typing import Any
 
 from votesync_cli.project.services import ComposeProject
 
+# Labels that only votesync sets start with `io.votesync.`; those that an operator may set on a host, with `votesync.`.
+# Running swarms have these labels, so their names cannot change.
 PROJECT = "io.votesync.project"
 SERVICE = "io.votesync.service"
-PORT = "io.votesync.port"
+PORT = "io.votesync.port"  # the port of the service's supervisor (`node_runtime.supervisor`), its parent process
 CLIENT_PORT = "io.votesync.client-port"  # the client port that the service's host publishes
 AUTHORITY = "io.votesync.authority"  # the CA whose certificates the service's supervisor accepts
-HAS_JOURNAL = "io.votesync.mark"  # on a config that records that a node has a journal, wherever that is now
-MEMBER_REMOVED = (
-    "io.votesync.left"  # on a config that records that a member was removed: the next node with its id is a new one
-)
-HEARTBEAT = "io.votesync.heartbeat"  # on the swarm: the original and the current period; plus one label per project
+HAS_JOURNAL = "io.votesync.mark"  # on a Docker config object: a node has a journal, wherever that is now
+MEMBER_REMOVED = "io.votesync.left"  # on a Docker config object: a member was removed, so the next node with its id is new
+# On the swarm, if votesync changed how often hosts report to the managers: "<original> <requested>", in nanoseconds.
+# Each project that needs the change adds the label `<HEARTBEAT>.<project>`.
+HEARTBEAT = "io.votesync.heartbeat"
 ADDRESS = "votesync.address"  # on a host: its address for the operator, if that differs from the one for other hosts
 
 
@@ -36,7 +38,7 @@ class Host:
     is_ready: bool
     is_manager: bool
     labels: Mapping[str, str]
-    is_unknown: bool = False
+    is_unknown: bool = False  # its state in the swarm is "unknown": a newly elected manager has not heard from it yet
 
     @classmethod
     def from_api(cls, node: Mapping[str, Any]) -> Host:
@@ -68,7 +70,7 @@ def swarm_filter(project: ComposeProject) -> dict[str, list[str]]:
 
 
 def placement_label(project: ComposeProject, service: str) -> str:
-    """Return the label of the host that has the service's volume."""
+    """Return the key of the label on the host that has the service's volume."""
     return f"votesync.{project.name}.{service}"
 
 

@@ -30,38 +30,43 @@ class RemoteFile(NamedTuple):
     mtime_ns: int
 
 
-def remote_files(link: SupervisorConnection) -> list[RemoteFile]:
+def remote_files(connection: SupervisorConnection) -> list[RemoteFile]:
     """Return all files of a service.
 
     Raises: VotesyncError.
     """
-    return [RemoteFile(*row) for row in link.ask("files", timeout=30.0).header["files"]]
+    return [RemoteFile(*row) for row in connection.ask("files", timeout=30.0).header["files"]]
 
 
 def fetch_all(supervisors: Supervisors, project: ComposeProject) -> Mapping[str, VotesyncError]:
-    """Copy histories, then journals, then output files. Return the errors by service."""
+    """Copy histories, then journals, then output files. Return the errors by service.
+
+    The cluster may be running. In this order, whatever a history shows as acknowledged is also in the later copies.
+    """
     existing = supervisors.list_services(project)
     names = [service.name for service in project.services if service.name in existing]
     errors = _fetch_matching(supervisors, project, names, is_history)
+    journal_errors = _fetch_matching(supervisors, project, names, _is_journal)
     # A node may have deleted or renamed a file since it listed it, so there is a second try.
-    to_retry = _fetch_matching(supervisors, project, names, _is_journal).keys() - errors.keys()
+    to_retry = journal_errors.keys() - errors.keys()
     errors |= _fetch_matching(supervisors, project, to_retry, _is_journal)
-    return errors | _fetch_matching(supervisors, project, names, lambda name: name == REMOTE_OUTPUT)
+    return errors | _fetch_matching(supervisors, project, names, lambda file_name: file_name == REMOTE_OUTPUT)
 
 
 def _fetch_matching(
     supervisors: Supervisors, project: ComposeProject, names: Iterable[str], is_wanted: Callable[[str], bool]
 ) -> dict[str, VotesyncError]:
+    """Copy the wanted files of the services `names`, and delete outdated copies of journal files. Return errors by service."""
     longest: dict[Path, tuple[str, RemoteFile]] = {}  # several nodes' files may map to one local path; the longest is copied
 
     def listing(name: str) -> list[RemoteFile]:
-        with supervisors.connect(project, name) as link:
-            return [file for file in remote_files(link) if is_wanted(file.name)]
+        with supervisors.connect(project, name) as connection:
+            return [file for file in remote_files(connection) if is_wanted(file.name)]
 
     def copy(target: Path) -> None:
         name, file = longest[target]
-        with supervisors.connect(project, name) as link:
-            fetch_file(link, file, target)
+        with supervisors.connect(project, name) as connection:
+            fetch_file(connection, file, target)
 
     listings, errors = query_in_parallel(names, listing)
     for name, files in listings.items():
@@ -87,6 +92,7 @@ def _local_path(project: ComposeProject, service: Service, name: str) -> Path | 
 def _drop_deleted(service: Service, files: list[RemoteFile]) -> None:
     """Delete the copies of segments and checkpoints that a node has replaced by newer checkpoints."""
     names = {file.name.removeprefix(_JOURNAL) for file in files if file.name.startswith(_JOURNAL)}
+    # An index exists only once the node has written a checkpoint or a restart point. Until then, no copy is deleted.
     if service.data_dir is not None and any(name.endswith(".index") for name in names):
         for copy in service.data_dir.glob("journal/[0-9]*"):
             if copy.name not in names:
@@ -102,23 +108,26 @@ def _is_journal(name: str) -> bool:
     return name.startswith(_JOURNAL) and not name.endswith(".tmp")
 
 
-def _complete_last_round(link: SupervisorConnection, out: BinaryIO, size: int) -> int:
-    """Extend the copy of a shared file to the end of the round that is being written. Return its new size."""
+def _complete_last_round(connection: SupervisorConnection, out: BinaryIO, size: int) -> int:
+    """Extend the copy of a shared file to the end of the round that is being written. Return its new size.
+
+    If the round does not end in time, the copy keeps its incomplete round.
+    """
     round_end = b"\n" + SEPARATOR
     deadline = time.monotonic() + _ROUND_TIMEOUT
-    start = out.seek(max(0, size - len(round_end)))
+    start = out.seek(max(0, size - len(round_end)))  # the copy may already end with all or part of a separator
     tail = b""
     while True:
-        tail += link.ask("read", file=REMOTE_OUTPUT, start=start + len(tail), wait=0.1).body
+        tail += connection.ask("read", file=REMOTE_OUTPUT, start=start + len(tail), wait=0.1).body
         position = tail.find(round_end)
         if position >= 0:
             out.write(tail)
             return start + position + len(round_end)
-        if not size or time.monotonic() > deadline:
+        if not size or time.monotonic() > deadline:  # an empty file has no round to complete
             return size
 
 
-def fetch_file(link: SupervisorConnection, remote: RemoteFile, target: Path) -> None:
+def fetch_file(connection: SupervisorConnection, remote: RemoteFile, target: Path) -> None:
     """Copy a file atomically, with holes for zeros. Skip it if the local file has the same size and modification time.
 
     Raises: VotesyncError.
@@ -131,13 +140,15 @@ def fetch_file(link: SupervisorConnection, remote: RemoteFile, target: Path) -> 
         with temporary.open("wb") as out:
             offset = 0
             while offset < remote.size:
-                reply = link.ask("read", file=remote.name, timeout=30.0, start=offset)
+                reply = connection.ask("read", file=remote.name, timeout=30.0, start=offset)
+                # The supervisor skips holes, so `start` may lie after `offset`. `length` includes the zeros that it strips
+                # from the end of the body.
                 offset = out.seek(int(reply.header["start"]))
                 out.write(reply.body)
                 offset += int(reply.header["length"])
                 if not reply.header["length"]:
                     break  # the file became shorter, as a journal can
             if remote.name == REMOTE_OUTPUT:
-                offset = _complete_last_round(link, out, offset)
+                offset = _complete_last_round(connection, out, offset)
             out.truncate(offset)
         os.utime(temporary, ns=(remote.mtime_ns, remote.mtime_ns))

@@ -50,7 +50,7 @@ HtmlOption = Annotated[Path | None, typer.Option("--html", metavar="FILE", help=
 
 
 def compare(
-    common: GlobalOptions,
+    global_options: GlobalOptions,
     programs: ProgramsArgument,
     nodes: NodesOption = 5,
     messages: MessagesOption = 100,
@@ -69,8 +69,8 @@ def compare(
     names = scenario or DEFAULT_SCENARIOS
     check_known("scenario", names, SCENARIOS)
     entrants = list_contenders(programs)
-    costs = [_measure_cost(contender, nodes, messages, common.engine) for contender in entrants]
-    runs = _play_all(entrants, names, common.engine)
+    costs = [_measure_cost(contender, nodes, messages, global_options.engine) for contender in entrants]
+    runs = _play_all(entrants, names, global_options.engine)
     result = Comparison(nodes, messages, tuple(map(ContenderResult, entrants, costs, runs)))
     if html is not None:
         template = template_file("compare.html.j2").read_text(encoding="utf-8")

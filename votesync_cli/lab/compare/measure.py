@@ -27,12 +27,12 @@ def measure_cost(contender: Contender, nodes: int, messages: int, engine: str | 
             pass
         wait_until(lambda: _count_entries(cluster) >= load.acked, WRITE_TIMEOUT, 0.05)
         sent = _count_peer_messages(cluster) - before
-        case = RunEvidence.from_file("compare", cluster.output, EvidenceOverrides(history=cluster.history))
-        evidence = case.read_for_checker()
+        run_evidence = RunEvidence.from_file("compare", cluster.output, EvidenceOverrides(history=cluster.history))
+        evidence = run_evidence.read_for_checker()
         histories = evidence.histories or Histories()
         client_stats = summarize_clients(histories, None)
         reader = OrderReader(histories, client_stats.sends)
-        check(case.file, evidence, observers=[reader.feed])
+        check(run_evidence.file, evidence, observers=[reader.feed])
     order = reader.result()
     acked = len(client_stats.waits)
     messages_per_entry = None  # unknown if acknowledged entries are missing from the file

@@ -162,7 +162,7 @@ class Comparison:
 
 def _describe_first_violation(column: ContenderResult) -> str:
     for played in column.played:
-        for promise, story in played.broken.items():
+        for promise, failure_report in played.broken.items():
             if promise not in _LIVENESS:
-                return f"{column.contender.name}: {story.what}. See: {column.card.repeat_command(played)}"
+                return f"{column.contender.name}: {failure_report.what}. See: {column.card.repeat_command(played)}"
     return ""

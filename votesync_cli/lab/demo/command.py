@@ -41,7 +41,7 @@ DirectoryOption = Annotated[
 
 
 def demo(
-    common: GlobalOptions, names: NamesArgument = None, auto: AutoOption = False, directory: DirectoryOption = None
+    global_options: GlobalOptions, names: NamesArgument = None, auto: AutoOption = False, directory: DirectoryOption = None
 ) -> CommandResult:
     """Show a vote, a dead leader or a split brain to a class, step by step, on a real cluster that is removed at the end.
 
@@ -58,32 +58,32 @@ def demo(
         table = Table(("scenario", "what it shows"), tuple((row["scenario"], row["summary"]) for row in rows))
         return CommandResult((table, "", "Play one: votesync demo dead-leader"), rows)
     check_known("scenario", names, DEMOS)
-    rows_played = _play(common, list(dict.fromkeys(names)), auto=auto, kept=directory)
-    next_command = _next_command(names[-1], common.engine)
+    rows_played = _play(global_options, list(dict.fromkeys(names)), auto=auto, kept=directory)
+    next_command = _next_command(names[-1], global_options.engine)
     if directory is None:
         return CommandResult((f"Next: {next_command}",), rows_played)
     return CommandResult(_describe_kept_directory(directory.resolve(), next_command), rows_played)
 
 
-def _play(common: GlobalOptions, names: Sequence[str], *, auto: bool, kept: Path | None) -> list[dict[str, object]]:
+def _play(global_options: GlobalOptions, names: Sequence[str], *, auto: bool, kept: Path | None) -> list[dict[str, object]]:
     """Play scenarios in the directory `kept`, or in a temporary one. Return a row for each step.
 
     Raises: VotesyncError if a step fails; Interrupted. In both cases the cluster has been removed.
     """
     from votesync_cli.lab.demo.player import DemoPlayer
 
-    _prepare_environment(common)
+    _prepare_environment(global_options)
     # Closing the terminal ends the demo like Ctrl-C. SIGINT is set too, since a shell ignores it for background
     # jobs.
     for number in platform.STOP_SIGNALS:
         signal.signal(number, signal.default_int_handler)
-    engine = _choose_engine(common)
+    engine = _choose_engine(global_options)
     with contextlib.ExitStack() as stack:
         path = kept or stack.enter_context(tempfile.TemporaryDirectory(prefix="demo-", ignore_cleanup_errors=True))
         directory = Path(path).resolve()  # the project is named after it
         directory.mkdir(parents=True, exist_ok=True)
-        pauses = not auto and not common.json and sys.stdin.isatty() and sys.stdout.isatty()
-        player = DemoPlayer(common, directory, pauses=pauses)
+        pauses = not auto and not global_options.json and sys.stdin.isatty() and sys.stdout.isatty()
+        player = DemoPlayer(global_options, directory, pauses=pauses)
         try:
             player.play(names, engine, fresh=kept is not None)
         except KeyboardInterrupt:
@@ -94,21 +94,21 @@ def _play(common: GlobalOptions, names: Sequence[str], *, auto: bool, kept: Path
         return player.rows
 
 
-def _prepare_environment(common: GlobalOptions) -> None:
+def _prepare_environment(global_options: GlobalOptions) -> None:
     """Set the environment for the demo's commands: pass on the output options, and drop any other project's name."""
     os.environ.pop("COMPOSE_PROJECT_NAME", None)
-    if common.plain:
+    if global_options.plain:
         os.environ["VOTESYNC_PLAIN"] = "1"
-    if common.no_color:
+    if global_options.no_color:
         os.environ["NO_COLOR"] = "1"
 
 
-def _choose_engine(common: GlobalOptions) -> str:
+def _choose_engine(global_options: GlobalOptions) -> str:
     """Return the engine to play on. `auto` means docker if that can start at once, without pulling an image."""
-    if not platform.IS_POSIX and common.engine in {None, "auto"}:
+    if not platform.IS_POSIX and global_options.engine in {None, "auto"}:
         return "docker"
-    if common.engine != "auto":
-        return common.engine or "local"
+    if global_options.engine != "auto":
+        return global_options.engine or "local"
     base = os.environ.get("VOTESYNC_BASE_IMAGE") or DEFAULT_BASE_IMAGE
     try:
         with contextlib.closing(connect_docker()) as engine:

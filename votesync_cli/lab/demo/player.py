@@ -34,13 +34,13 @@ class DemoPlayer:
     `is_up` is true once there is a cluster to remove. `rows` has a row for each step, for `--json`.
     """
 
-    def __init__(self, common: GlobalOptions, directory: Path, *, pauses: bool) -> None:
+    def __init__(self, global_options: GlobalOptions, directory: Path, *, pauses: bool) -> None:
         self.is_up = False
         self.rows: list[dict[str, Any]] = []
         self._directory = directory
         self._pauses = pauses
-        self._silent = common.json
-        self._console = create_console(sys.stdout, color=common.color)
+        self._silent = global_options.json
+        self._console = create_console(sys.stdout, color=global_options.color)
 
     def play(self, names: Sequence[str], engine: str, *, fresh: bool) -> None:
         """Play these scenarios one after the other, on one cluster.
@@ -78,8 +78,8 @@ class DemoPlayer:
     def _play_step(self, name: str, position: str, step: DemoStep) -> None:
         indent = " " * (len(position) + 2)
         self._print("", *textwrap.wrap(step.narration, WIDTH, initial_indent=f"{position}  ", subsequent_indent=indent))
-        look = textwrap.wrap(f"Expect: {step.expectation}", WIDTH, initial_indent=indent, subsequent_indent=indent)
-        self._print(*look, style="event")
+        expectation = textwrap.wrap(f"Expect: {step.expectation}", WIDTH, initial_indent=indent, subsequent_indent=indent)
+        self._print(*expectation, style="event")
         if self._pauses and platform.IS_POSIX:
             import termios
 
@@ -88,7 +88,7 @@ class DemoPlayer:
         self._await_enter()
         started = time.monotonic()
         code, output = self._run_step(step)
-        self._print("", *look, style="event")  # repeated, since the first one has scrolled away
+        self._print("", *expectation, style="event")  # repeated, since the first one has scrolled away
         self.rows.append(
             {
                 "scenario": name,

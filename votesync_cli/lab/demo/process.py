@@ -32,7 +32,10 @@ class RunningCommand:
         self.output = ""
         self.exit_code: int | None = None
         self._lines = queue.SimpleQueue[str]()
-        source, sink = _open_terminal() if platform.IS_POSIX and sys.stdout.isatty() else os.pipe()
+        if platform.IS_POSIX and sys.stdout.isatty():
+            source, sink = _open_terminal()
+        else:
+            source, sink = os.pipe()
         executable = [sys.executable, "-P", "-m", _MODULES[program]] if program in _MODULES else [program]
         self._process = subprocess.Popen(
             [*executable, *self._arguments],

@@ -37,8 +37,8 @@ class DemoStep:
         """Return this step with node ids in place of `$leader`, `$second` and `$third`."""
         words = Template(self.narration).substitute(roles)
         command = Template(self.command).substitute(roles)
-        look = Template(self.expectation).substitute(roles)
-        return DemoStep(words, command, look, self.expected_pattern, self.live, self.exit_code)
+        expectation = Template(self.expectation).substitute(roles)
+        return DemoStep(words, command, expectation, self.expected_pattern, self.live, self.exit_code)
 
 
 @dataclass(frozen=True, slots=True)

@@ -131,7 +131,7 @@ class ScoreCard:
     @property
     def page(self) -> tuple[PagePart, ...]:
         """The table, the breaches of the contract, the smallest counterexample of each broken promise, and the summary."""
-        contract = [part for breach in self.contract_breaches for part in _story_parts(CONTRACT_TITLE, breach)]
+        contract = [part for breach in self.contract_breaches for part in _failure_parts(CONTRACT_TITLE, breach)]
         if self.is_unplayable:
             return (*contract, *_describe_recorded_check(self.played[0], self.breaches[0]), "", self.sentence)
         cells = tuple((PROMISES[row.promise], str(row.grade), self._detail(row)) for row in self.rows)
@@ -161,10 +161,10 @@ class ScoreCard:
 
     def _counterexample(self, row: CardRow) -> Iterator[PagePart]:
         played = row.smallest
-        story = played.broken[row.promise]
-        yield from _story_parts(PROMISES[row.promise], story)
+        failure_report = played.broken[row.promise]
+        yield from _failure_parts(PROMISES[row.promise], failure_report)
         yield f"Scenario {played.scenario}: {SCENARIOS[played.scenario].summary}"
-        commands = [self.repeat_command(played), *_inspection_commands(played, story)]
+        commands = [self.repeat_command(played), *_inspection_commands(played, failure_report)]
         if len(commands) == 1:
             yield "To repeat it:"
         else:
@@ -269,33 +269,33 @@ def _build_row(promise: str, runs: tuple[ScenarioResult, ...]) -> CardRow:
     return CardRow(promise, exercised, broken)
 
 
-def _story_parts(title: str, story: FailureReport) -> Iterator[PagePart]:
-    yield f"\n{title}? No: {story.what.removesuffix('.')}."
-    yield Quote(story.lines)
-    if story.hint:
-        yield f"Hint: {story.hint}"
+def _failure_parts(title: str, failure_report: FailureReport) -> Iterator[PagePart]:
+    yield f"\n{title}? No: {failure_report.what.removesuffix('.')}."
+    yield Quote(failure_report.lines)
+    if failure_report.hint:
+        yield f"Hint: {failure_report.hint}"
 
 
-def _describe_recorded_check(played: ScenarioResult, story: FailureReport) -> Iterator[PagePart]:
+def _describe_recorded_check(played: ScenarioResult, failure_report: FailureReport) -> Iterator[PagePart]:
     if played.run is not None:
         yield f"The nodes' full output is in {played.run / 'votes'}."
-    commands = _inspection_commands(played, story)
+    commands = _inspection_commands(played, failure_report)
     if commands:
         yield "To inspect the recorded run:"
         yield from (FileContent(f"  {command}") for command in commands)
 
 
-def _inspection_commands(played: ScenarioResult, story: FailureReport) -> list[str]:
+def _inspection_commands(played: ScenarioResult, failure_report: FailureReport) -> list[str]:
     if played.run is None or not played.messages:
         return []
     commands = ["timeline"]
-    if story.subject:
-        commands.append(f"explain {story.subject}")
+    if failure_report.subject:
+        commands.append(f"explain {failure_report.subject}")
     commands.append("live")
     return [f"votesync {command} --run {played.run.name}" for command in commands]
 
 
-def _add_failure(case: Xml.Element, story: FailureReport, command: str) -> None:
-    failure = Xml.SubElement(case, "failure", message=story.what)
-    quoted = [f"{kind}: {text}" for kind, text in story.lines]
-    failure.text = "\n".join(filter(None, [*quoted, story.hint, command]))
+def _add_failure(case: Xml.Element, failure_report: FailureReport, command: str) -> None:
+    failure = Xml.SubElement(case, "failure", message=failure_report.what)
+    quoted = [f"{kind}: {text}" for kind, text in failure_report.lines]
+    failure.text = "\n".join(filter(None, [*quoted, failure_report.hint, command]))

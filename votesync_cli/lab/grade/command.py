@@ -71,7 +71,7 @@ class PlannedRun(NamedTuple):
 
 
 def grade(
-    common: GlobalOptions,
+    global_options: GlobalOptions,
     node: CommandArgument = None,
     only: LevelOption = None,
     scenario: ScenarioOption = None,
@@ -98,8 +98,8 @@ def grade(
     check_range("--timeout", timeout, 1, 3600)
     check_range("--repeat", repeat, 1, MAX_REPEAT)
     command = node[0] if node and len(node) == 1 else shlex.join(node or ())
-    setup = GradeSetup(command or None, common.engine, nodes, timeout, repeat)
-    runs_directory = find_runs_directory(compose_sources(common))
+    setup = GradeSetup(command or None, global_options.engine, nodes, timeout, repeat)
+    runs_directory = find_runs_directory(compose_sources(global_options))
     with tempfile.TemporaryDirectory(prefix="votesync-grade-") as scratch:
         runs = RunStore(Path(scratch))
         card = runs.keep(_grade(setup, names, seed, runs), runs_directory)
@@ -113,7 +113,7 @@ def _grade(setup: GradeSetup, names: Sequence[str], seed: int | None, runs: RunS
     if setup.command is not None:
         print_progress("Checking the contract …")
         checked = check_contract(setup, runs)
-    breaches = tuple(breach.story for breach in checked.breaches)
+    breaches = tuple(breach.failure_report for breach in checked.breaches)
     if not checked.can_play:
         return ScoreCard(checked.setup, (_contract_failure_as_run(checked),), breaches)
     for breach in breaches:
@@ -126,7 +126,7 @@ def _grade(setup: GradeSetup, names: Sequence[str], seed: int | None, runs: RunS
 
 def _contract_failure_as_run(checked: ContractResult) -> ScenarioResult:
     """Return a failed contract check as a run, so that programs find the promise that it broke."""
-    broken = {breach.promise: PromiseGrade(breach.promise, Grade.BROKEN, breach.story) for breach in checked.breaches}
+    broken = {breach.promise: PromiseGrade(breach.promise, Grade.BROKEN, breach.failure_report) for breach in checked.breaches}
     findings = tuple(broken.get(promise, PromiseGrade(promise, Grade.NOT_EXERCISED)) for promise in PROMISES)
     return ScenarioResult(CONTRACT, 1, findings, messages=checked.messages, run=checked.run)
 

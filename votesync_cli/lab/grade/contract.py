@@ -57,7 +57,7 @@ class _Unplayable(Exception):
     """Ends the check at a breach after which nothing else can be tried."""
 
     def __init__(self, breach: Breach) -> None:
-        super().__init__(breach.story.what)
+        super().__init__(breach.failure_report.what)
         self.breach = breach
 
 
@@ -132,9 +132,9 @@ class _Probe:
         self._trial_cluster.output.touch()
         if breach.node is not None and self._appends:
             message = self._messages[breach.node]
-            story = replace(breach.story, moment=message.began, subject=f"{message.session}:{message.seq}")
-            breach = replace(breach, story=story)
-        run = runs.record(self._trial_cluster.cluster, None, {breach.promise: breach.story})
+            failure_report = replace(breach.failure_report, moment=message.began, subject=f"{message.session}:{message.seq}")
+            breach = replace(breach, failure_report=failure_report)
+        run = runs.record(self._trial_cluster.cluster, None, {breach.promise: breach.failure_report})
         return ContractResult(self.setup, (breach,), run=run, messages=len(self._appends))
 
     def _write_history(self, append: Exchange) -> None:

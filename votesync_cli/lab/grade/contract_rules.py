@@ -40,12 +40,13 @@ _ERROR_HINTS = {
 
 @dataclass(frozen=True, slots=True)
 class Breach:
-    """A violation of the contract. If it already breaks a `promise`, no scenario can be played.
+    """A violation of the contract.
 
+    `promise` names the promise that it breaks, which ends the grading before any scenario; it is empty if grading can go on.
     `node` is the one whose answer or message was wrong.
     """
 
-    story: FailureReport
+    failure_report: FailureReport
     promise: str = ""
     node: int | None = None
 
@@ -106,7 +107,7 @@ def judge_exchange(exchange: Exchange, outputs: Mapping[int, NodeOutput]) -> Bre
 
 def _hint_for_reply(line: bytes, expected: Mapping[str, Any] | bytes) -> str:
     if isinstance(expected, bytes):
-        return "In the text protocol, answer `committed` or `sleep`."
+        return "In the text protocol, answer `committed`, or `sleep` to make the client try again later."
     reply = parse_json_object(line)
     if not reply and line.lstrip().startswith(b"{'"):
         return "That is a Python dict: encode it with json.dumps()."
@@ -184,6 +185,7 @@ def judge_missing_block(message: TrialMessage, node: int, file: bytes, outputs: 
         what += f"; {failure}"
         hint = _hint_for_error(failure)
     lines = (*expected, *_quote_file(file, 0), *quote_output(outputs, [node]))
+    # If something was written, the file is malformed, which counts against the order. An empty file has lost the message.
     return Breach(FailureReport(what, lines, hint), ORDER if file else NO_LOSS, node)
 
 
@@ -192,7 +194,9 @@ def _hint_for_file(message: TrialMessage, file: bytes) -> str:
         return 'End lines with "\\n" alone: open the file with newline="\\n".'
     if message.line.encode() in file:
         return "End the line with a newline, right after the text of the message."
-    if file.count(BODY_START) == 1 and b" - message: " in file and f" {message.session} ".encode() not in file:
+    # The only block left ("Mensagem: <session> … - message: <text>") belongs to another session.
+    was_overwritten = file.count(BODY_START) == 1 and b" - message: " in file and f" {message.session} ".encode() not in file
+    if was_overwritten:
         return 'Only one message is left: open the file for appending ("a"), not for writing ("w").'
     return "Write exactly these three lines for each message."
 

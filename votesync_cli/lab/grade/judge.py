@@ -86,19 +86,21 @@ def _violations(trial: Trial, promise: str) -> Iterator[FailureReport]:
         if verdict.status is Status.FAIL and verdict.counterexample is not None:
             places = verdict.counterexample.places
             what = verdict.counterexample.what
-            story = describe_violation(trial, what, messages_at(trial, places), places, expected=named.EXPECTED[promise])
-            yield _with_verdict(story, trial.report)
+            failure_report = describe_violation(
+                trial, what, messages_at(trial, places), places, expected=named.EXPECTED[promise]
+            )
+            yield _with_verdict(failure_report, trial.report)
     for violation in trial.reader_violations:
         if violation.promise == promise and not (trial.protocol == "text" and promise == named.NO_LOSS):
             messages = [message for message in trial.messages if (message.session, message.seq) == violation.message]
             yield describe_violation(trial, violation.what, messages, expected=named.EXPECTED[promise])
 
 
-def _with_verdict(story: FailureReport, report: Report | None) -> FailureReport:
+def _with_verdict(failure_report: FailureReport, report: Report | None) -> FailureReport:
     """Add the last line of `verify` to a violation that it has found."""
     if report is None:
-        return story
-    return replace(story, lines=(*story.lines, ("verify", report.summary.text)))
+        return failure_report
+    return replace(failure_report, lines=(*failure_report.lines, ("verify", report.summary.text)))
 
 
 def _reliable_sections(trial: Trial) -> list[CriticalSection]:
@@ -118,12 +120,12 @@ def _unanswered(trial: Trial, awaited: PhaseOutcome) -> Iterator[FailureReport]:
     what = f"message {message.seq} of client {message.session} {_describe_outcome(trial, message, awaited.patience)}"
     is_unwritten = message.answered is not None and not _is_written(trial, message)
     expected = named.EXPECTED[named.NO_LOSS] if is_unwritten else expected_answer(trial, message)
-    story = describe_violation(trial, what, [message], expected=expected, until=awaited.until)
+    failure_report = describe_violation(trial, what, [message], expected=expected, until=awaited.until)
     is_silent = not message.is_rejected and not describe_failure(trial.outputs, ())
     if is_silent:
-        yield replace(story, hint=named.WAITING_HINTS[awaited.proves])
+        yield replace(failure_report, hint=named.WAITING_HINTS[awaited.proves])
     else:
-        yield story
+        yield failure_report
 
 
 def _is_written(trial: Trial, message: TrialMessage) -> bool:

@@ -77,7 +77,9 @@ class TrialPlayer:
                 self._trial_cluster, self._setup, lambda node: self._clients[node].connect(self._stop), self._stop
             )
             if breach is not None:
-                return Trial(problem=breach.story.what, hint=breach.story.hint, outputs=self._trial_cluster.outputs())
+                return Trial(
+                    problem=breach.failure_report.what, hint=breach.failure_report.hint, outputs=self._trial_cluster.outputs()
+                )
             for index, phase in enumerate(self._scenario.phases_for(self._seed, self._setup)):
                 has_start = index == 0 or any(words.startswith("start") for words in phase.faults)
                 self._play_phase(phase, self._setup.timeout_after_start if has_start else self._setup.timeout)
@@ -237,7 +239,7 @@ def _play_once(setup: GradeSetup, name: str, seed: int, stop: Event, runs: RunSt
             is_stuck=trial.is_stuck or trial_cluster.has_waited_for_ports,
             messages=len(trial.messages),
             peer_messages=trial.peer_messages,
-            breaches=tuple(judge_last_seq(wrong).story for wrong in trial.wrong_last_seqs[:1]),
+            breaches=tuple(judge_last_seq(wrong).failure_report for wrong in trial.wrong_last_seqs[:1]),
             notes=_notes(trial, trial_cluster),
         )
         if runs is not None and played.broken and not stop.is_set():

@@ -66,11 +66,17 @@ def _verdict_rows(report: Report | None, broken: Mapping[str, FailureReport]) ->
     rows = list(report.to_json()) if report is not None else [{}]
     summary = rows.pop()
     failed = [row["rule"] for row in rows if row["status"] == "FAIL"]
-    for promise, story in broken.items():
+    for promise, failure_report in broken.items():
         if set(RULES.get(promise, ())).isdisjoint(failed):
-            example = {"what": story.what, "places": [], "votes": [{"mono": story.moment}] if story.moment else []}
+            example = {
+                "what": failure_report.what,
+                "places": [],
+                "votes": [{"mono": failure_report.moment}] if failure_report.moment else [],
+            }
             rows = [row for row in rows if row["rule"] != promise]
-            rows.append({"rule": promise, "status": "FAIL", "detail": story.what, "violations": 1, "counterexample": example})
+            rows.append(
+                {"rule": promise, "status": "FAIL", "detail": failure_report.what, "violations": 1, "counterexample": example}
+            )
             failed.append(promise)
     unchecked = [rule for rule in summary.get("not_checked", ()) if rule not in failed]
     return [*rows, summary | {"verdict": "FAIL", "failed": failed, "not_checked": unchecked}]

@@ -77,7 +77,7 @@ _NORMALIZERS: Mapping[KeyPath, Callable[[Any], Any]] = {
 def merge_values(base: Any, override: Any, path: KeyPath = ()) -> Any:
     """Return `base` with `override` merged into it.
 
-    Raises: Conflict.
+    Raises: MergeConflict.
     """
     if isinstance(override, Tagged):
         return override

@@ -38,7 +38,7 @@ def substitute_variables(text: str, lookup: Lookup, on_unset: Callable[[str], ob
 
     `on_unset` is called with the name of each variable that is not set and has no default.
 
-    Raises: Unset, TooLarge, ValueError for braces that do not contain a valid variable.
+    Raises: UnsetVariable, ExpansionTooLarge, ValueError for braces that do not contain a valid variable.
     """
     parts = []
     length = 0

@@ -179,7 +179,7 @@ class TopApp(Application):
     @work(thread=True)
     def _follow(self) -> None:
         worker = get_current_worker()
-        for snapshot in self._cluster.boards(lambda: worker.is_cancelled):
+        for snapshot in self._cluster.snapshots(lambda: worker.is_cancelled):
             self.call_later(self.show, snapshot)
 
     def show(self, snapshot: ClusterSnapshot) -> None:

@@ -37,9 +37,9 @@ def append(**came):
     ],
 )
 def test_a_wrong_answer_is_shown_with_the_request_and_the_right_answer(exchange, hint):
-    story = judge_exchange(exchange, {0: NodeOutput(("listening",))}).story
-    assert hint in story.hint
-    assert story.lines == (
+    report = judge_exchange(exchange, {0: NodeOutput(("listening",))}).failure_report
+    assert hint in report.hint
+    assert report.lines == (
         ("sent", '{"op":"append"}'),
         ("answered", (exchange.reply or exchange.fragment or b"nothing").decode()),
         ("expected", '{"ok":true,"session":"c0","seq":1}'),
@@ -62,7 +62,7 @@ def test_a_wrong_answer_is_shown_with_the_request_and_the_right_answer(exchange,
     ],
 )
 def test_a_node_that_accepts_no_client_gets_a_hint(output, ports, hint):
-    assert hint in judge_start(0, {0: output}, 3.0, ports).story.hint
+    assert hint in judge_start(0, {0: output}, 3.0, ports).failure_report.hint
 
 
 @pytest.mark.parametrize(
@@ -76,14 +76,14 @@ def test_a_node_that_accepts_no_client_gets_a_hint(output, ports, hint):
     ],
 )
 def test_an_acknowledged_message_that_is_not_found_gets_a_hint(file, hint):
-    assert hint in judge_missing_block(TrialMessage("c0", 1, 7, "1"), 0, file, {}).story.hint
+    assert hint in judge_missing_block(TrialMessage("c0", 1, 7, "1"), 0, file, {}).failure_report.hint
 
 
 def test_other_lines_in_the_file_get_a_hint():
     assert judge_framing(BLOCK + SEPARATOR) is None
-    assert "56 number signs, not 5" in judge_framing(BLOCK + b"#####\n").story.hint
-    assert judge_framing(BLOCK + b"debug\n" + SEPARATOR).story.lines[0] == ("line 3", "debug")
-    assert "End each round" in judge_framing(BLOCK).story.hint
+    assert "56 number signs, not 5" in judge_framing(BLOCK + b"#####\n").failure_report.hint
+    assert judge_framing(BLOCK + b"debug\n" + SEPARATOR).failure_report.lines[0] == ("line 3", "debug")
+    assert "End each round" in judge_framing(BLOCK).failure_report.hint
 
 
 def test_a_broken_connection_does_not_hide_the_real_error_and_is_no_failure_by_itself():
