@@ -128,9 +128,9 @@ def save(name: str, svg: str) -> None:
 async def top() -> None:
     """`votesync top`, in which a key has just killed the leader."""
     quietly("up", "--engine", "local", "--nodes", "5", "--messages", "100000", "--rate", "4")
-    common = GlobalOptions()
-    with open_project(common) as (engine, project):
-        app = TopApp(ClusterControls(common, engine, project, 0.5))
+    global_options = GlobalOptions()
+    with open_project(global_options) as (engine, project):
+        app = TopApp(ClusterControls(global_options, engine, project, 0.5))
         app.ansi_theme_dark = THEME
         async with app.run_test(size=(100, 30), notifications=True) as pilot:
             while (board := app.snapshot) is None or board.leader is None or len(board.rounds) < 100:

@@ -9,7 +9,7 @@ import contextlib
 from collections.abc import Iterable, Iterator
 from difflib import get_close_matches
 
-RECOVER_HINT = "If a majority of the nodes is permanently lost, see `votesync recover`."
+RECOVER_HINT = "If a majority of the nodes is gone for good, see `votesync recover`."
 
 
 class VotesyncError(Exception):

@@ -31,6 +31,7 @@ _READ_BYTES = 64 * 1024  # bytes of old rounds that are read at a time
 _BATCH_SIZE = 2048  # the work between two pauses: this many sessions, or hash buckets of `IdleSessions`
 RESTART_ROUNDS = 4096  # between two restart points; replaying them takes about a quarter of a second
 _MIN_RESTART_ROUNDS = 8
+_RESTART_BYTES_PER_ROUND = 4096  # how much writing the restart points may add to each round, on average
 
 
 class _DamagedCheckpointError(Exception):
@@ -129,11 +130,9 @@ def _checkpoint_or_origin(file: CheckpointFile | None) -> Checkpoint:
 
 def _restart_distance(context: TaskContext, previous: CheckpointFile | None) -> int:
     """Return the number of rounds between two restart points. Each writes all sessions, so many sessions make them rarer."""
-    # As a divisor, RESTART_ROUNDS stands for bytes per round. So a small checkpoint interval shortens the distance, and a large
-    # checkpoint lengthens it until restart points cost about 4 KiB of writing per round.
-    distance = min(RESTART_ROUNDS, context.core.compaction.checkpoint_bytes // RESTART_ROUNDS)
+    distance = min(RESTART_ROUNDS, context.core.compaction.checkpoint_bytes // _RESTART_BYTES_PER_ROUND)
     previous_size = 0 if previous is None else previous.size
-    return max(_MIN_RESTART_ROUNDS, distance, previous_size // RESTART_ROUNDS)
+    return max(_MIN_RESTART_ROUNDS, distance, previous_size // _RESTART_BYTES_PER_ROUND)
 
 
 def _follow_log(context: TaskContext, delta: CheckpointDelta, distance: int) -> Task[None]:

@@ -184,7 +184,7 @@ class CheckpointsAreTrue(Checker):
             "members": [(change.index, change.members) for change in checkpoint.changes]
             == [change for change in truth.lists if change[0] <= index],
             "sessions": len(sessions) == len(positions)
-            and all(list(sessions.row(name)) == position for name, position in positions.items()),
+            and all(list(sessions.positions_of(name)) == position for name, position in positions.items()),
         }
         if not all(facts.values()):
             raise Violation(self, f"the checkpoint of round {index} is not what was decided: {facts}")

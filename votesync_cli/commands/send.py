@@ -150,7 +150,6 @@ def _describe_position(ack: Mapping[str, Any]) -> str:
 
 def _describe_failure(ack: Mapping[str, Any]) -> str:
     code = "" if ack.get("code", "unknown") == "unknown" else f" ({ack['code']})"
-    reason = str(ack.get("error", "no reason given")).removesuffix(
-        f". {RECOVER_HINT}"
-    )  # `summarize_replies` prints the hint once
+    reason = str(ack.get("error", "no reason given"))
+    reason = reason.removesuffix(f". {RECOVER_HINT}")  # `summarize_replies` prints the hint once
     return f"not acknowledged{code}: {reason}"

@@ -58,7 +58,7 @@ OpenOption = Annotated[bool, typer.Option("--open/--no-open", help="Open the pag
 
 
 def live(
-    common: GlobalOptions,
+    global_options: GlobalOptions,
     share: ShareOption = False,
     run: RunOption = None,
     port: PortOption = None,
@@ -86,13 +86,13 @@ def live(
             guest_url = network.build_guest_url(address or network.choose_address(network.list_adapters()), bound_port)
         guard = Guard(_list_host_names(guest_url), secrets.token_urlsafe(12), is_shared, time.monotonic)
         if run is not None:
-            text = render_recorded_page(common, run)
+            text = render_recorded_page(global_options, run)
             app = build_page_app(guard, lambda: text)
             on_exit = None
         else:
-            app, on_exit = stack.enter_context(_serve_cluster(common, guard, network.build_invitation(guest_url)))
+            app, on_exit = stack.enter_context(_serve_cluster(global_options, guard, network.build_invitation(guest_url)))
             own_url += f"#key={guard.key}"
-        _announce(common, own_url, guest_url, open_browser=open_)
+        _announce(global_options, own_url, guest_url, open_browser=open_)
         network.serve_page(app, server_socket, on_exit)
     return 0
 
@@ -105,15 +105,15 @@ def _list_host_names(guest_url: str | None) -> frozenset[str]:
     return frozenset({"localhost", machine, f"{machine}.local", urlsplit(guest_url).hostname or machine})
 
 
-def render_recorded_page(common: GlobalOptions, run: Path) -> str:
+def render_recorded_page(global_options: GlobalOptions, run: Path) -> str:
     """Return the page of a recorded run. Raises: VotesyncError."""
-    with open_run_evidence(common, find_evidence_source(common, run)) as case:
+    with open_run_evidence(global_options, find_evidence_source(global_options, run)) as case:
         return "".join(render_whole_run(case, case.index_votes(), case.saved_verdict()))
 
 
-def _announce(common: GlobalOptions, own_url: str, guest_url: str | None, *, open_browser: bool) -> None:
+def _announce(global_options: GlobalOptions, own_url: str, guest_url: str | None, *, open_browser: bool) -> None:
     """Print the URLs, and open the page if there is a display."""
-    if common.json:
+    if global_options.json:
         sys.stdout.write(json.dumps({"url": own_url, "guests": guest_url}) + "\n")
     else:
         sys.stdout.write(f"Watch and act:  {own_url}\n")
@@ -121,32 +121,32 @@ def _announce(common: GlobalOptions, own_url: str, guest_url: str | None, *, ope
             sys.stdout.write(f"Guests watch:   {guest_url}\n")
     sys.stdout.flush()
     has_screen = sys.platform in ("win32", "darwin") or "DISPLAY" in os.environ or "WAYLAND_DISPLAY" in os.environ
-    if open_browser and has_screen and not common.json:
+    if open_browser and has_screen and not global_options.json:
         webbrowser.open(own_url)
     print_progress("Press Ctrl-C to close the page. The cluster keeps running.")
 
 
 @contextlib.contextmanager
 def _serve_cluster(
-    common: GlobalOptions, guard: Guard, invitation: dict[str, Any]
+    global_options: GlobalOptions, guard: Guard, invitation: dict[str, Any]
 ) -> Iterator[tuple[ASGIApp, Callable[[], None]]]:
     """Start the cluster if needed, and follow it. Yield the application, and a function that disconnects its viewers.
 
     Raises: VotesyncError.
     """
-    _ensure_cluster(common)
-    with open_project(common) as (engine, project):
+    _ensure_cluster(global_options)
+    with open_project(global_options) as (engine, project):
         running_nodes(engine, project)
         hub = EventHub()
-        watcher = ClusterWatcher(common, engine, project, hub)
-        send_message = MessageSender(common, watcher, hub).send
+        watcher = ClusterWatcher(global_options, engine, project, hub)
+        send_message = MessageSender(global_options, watcher, hub).send
         actions = PageActions(
-            partial(page_actions.run_action, common), send_message, LessonRunner(common, watcher, hub).control
+            partial(page_actions.run_action, global_options), send_message, LessonRunner(global_options, watcher, hub).control
         )
         handlers = LiveHandlers(guard, hub, actions, invitation)
         watcher.start()
         run_verify = partial(
-            runner.run_votesync, common, ["verify", "--json"], nice=2 * VIEWER_NICENESS, should_cancel=watcher.is_busy
+            runner.run_votesync, global_options, ["verify", "--json"], nice=2 * VIEWER_NICENESS, should_cancel=watcher.is_busy
         )
         FileChecker(run_verify, watcher, hub).start()
         try:
@@ -155,14 +155,14 @@ def _serve_cluster(
             watcher.stopped.set()
 
 
-def _ensure_cluster(common: GlobalOptions) -> None:
+def _ensure_cluster(global_options: GlobalOptions) -> None:
     """Start the cluster, unless some of its nodes run."""
-    if compose_file_path(common).exists():
-        with open_project(common) as (engine, project), contextlib.suppress(CommandFailed):
+    if compose_file_path(global_options).exists():
+        with open_project(global_options) as (engine, project), contextlib.suppress(CommandFailed):
             running_nodes(engine, project)
             return
     print_progress("There is no cluster here. Starting one.")
-    up(common, ClusterOptions())
+    up(global_options, ClusterOptions())
 
 
 def _render_page(engine: Engine, watcher: ClusterWatcher, hub: EventHub) -> str:

@@ -25,31 +25,31 @@ class CommandCancelled(Exception):
 
 
 def run_votesync(
-    common: GlobalOptions, arguments: Sequence[str], *, nice: int = 0, should_cancel: Callable[[], bool] | None = None
+    global_options: GlobalOptions, arguments: Sequence[str], *, nice: int = 0, should_cancel: Callable[[], bool] | None = None
 ) -> subprocess.CompletedProcess[str]:
     """Run votesync with these arguments for the same project.
 
     Raises: subprocess.TimeoutExpired after two minutes; CommandCancelled as soon as `should_cancel` returns True.
     """
-    command = [*PYTHON_MODULE, "votesync_cli", "--file", str(compose_file_path(common))]
-    if common.project:
-        command += ["-p", common.project]
-    if common.engine:
-        command += ["--engine", common.engine]
+    command = [*PYTHON_MODULE, "votesync_cli", "--file", str(compose_file_path(global_options))]
+    if global_options.project:
+        command += ["-p", global_options.project]
+    if global_options.engine:
+        command += ["--engine", global_options.engine]
     command += arguments
     if nice and platform.IS_POSIX:
         command = ["nice", "-n", str(nice), *command]
-    return run_program(common, command, should_cancel)
+    return run_program(global_options, command, should_cancel)
 
 
 def run_program(
-    common: GlobalOptions, command: Sequence[str], should_cancel: Callable[[], bool] | None = None
+    global_options: GlobalOptions, command: Sequence[str], should_cancel: Callable[[], bool] | None = None
 ) -> subprocess.CompletedProcess[str]:
     """Run any program in the directory of the project. It raises the same errors as `run_votesync`."""
     deadline = time.monotonic() + COMMAND_TIMEOUT
     with subprocess.Popen(
         command,
-        cwd=compose_file_path(common).parent,
+        cwd=compose_file_path(global_options).parent,
         env={**os.environ, "PYTHONPATH": str(Path(__file__).resolve().parents[2]), "COLUMNS": "100", "NO_COLOR": "1"},
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,

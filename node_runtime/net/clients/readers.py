@@ -132,9 +132,9 @@ class Readers:
         if self._token is None:
             why = "this node does not serve reads, since it has no read token and other machines may reach it"
         elif not isinstance(presented, str):
-            why = "reading needs the cluster's read token, which a new file of `votesync access` has"
+            why = "reading needs the cluster's read token; create a new access file with `votesync access`"
         elif not hmac.compare_digest(presented.encode(errors="replace"), self._token.encode()):
-            why = "this is not the cluster's read token, which a new file of `votesync access` has"
+            why = "this is not the cluster's read token; create a new access file with `votesync access`"
         else:
             return
         raise ClientProtocolError("read_denied", f"{why}; see docs/guides/security.md", close=True)

@@ -78,16 +78,16 @@ def retold(page):
         begin, end = f"<!-- begin {name} -->\n", f"<!-- end {name} -->"
         before, _, rest = page.partition(begin)
         names_nodes = any("$" in step.command for step in scenario.steps)
-        steps = [_told(step, shown, takes_seats=number == 0 and names_nodes) for number, step in enumerate(scenario.steps)]
+        steps = [_told(step, shown, finds_roles=number == 0 and names_nodes) for number, step in enumerate(scenario.steps)]
         page = before + begin + "\n".join(steps) + end + rest.partition(end)[2]
     return page
 
 
-def _told(step, shown, *, takes_seats):
+def _told(step, shown, *, finds_roles):
     """A step as a paragraph, its commands, what they print, and another paragraph."""
     words, look = (re.sub(r"\$\w+", r"`\g<0>`", text) for text in (step.narration, step.expectation))
     command = step.command + (f" | grep {step.only}" if step.only else "")
-    commands = "".join(f"{line}\n" for line in ("seats" if takes_seats else "", command, step.afterwards) if line)
+    commands = "".join(f"{line}\n" for line in ("find_roles" if finds_roles else "", command, step.afterwards) if line)
     seen = shown.get(commands, "")
     expectation = textwrap.fill(f"Expect: {look}", 140)
     return f"{textwrap.fill(words, 140)}\n\n```sh\n{commands}```\n\n```text\n{seen}```\n\n{expectation}\n"

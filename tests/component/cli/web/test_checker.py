@@ -54,16 +54,16 @@ def test_a_check_without_a_verdict_is_not_green_and_the_next_one_counts(failure,
 
 
 def test_a_cancelled_command_is_killed(tmp_path):
-    common = GlobalOptions("class", tmp_path / "compose.yml", "local", no_color=True, plain=False)
+    global_options = GlobalOptions("class", tmp_path / "compose.yml", "local", no_color=True, plain=False)
     endless = [sys.executable, "-c", "import threading; open('started', 'w').close(); threading.Event().wait()"]
     with pytest.raises(CommandCancelled):  # `run_program` waits for the process, so this ends only if it was killed
-        run_program(common, endless, should_cancel=(tmp_path / "started").exists)
+        run_program(global_options, endless, should_cancel=(tmp_path / "started").exists)
 
 
 def test_the_page_and_the_demo_import_no_file_of_the_project(tmp_path):
     for module in ("secrets", "json"):
         (tmp_path / f"{module}.py").write_text("open('imported', 'w').close()")
-    common = GlobalOptions("class", tmp_path / "compose.yml", "local", no_color=True, plain=False)
-    assert run_votesync(common, ["send", "--help"]).returncode == 0
+    global_options = GlobalOptions("class", tmp_path / "compose.yml", "local", no_color=True, plain=False)
+    assert run_votesync(global_options, ["send", "--help"]).returncode == 0
     assert RunningCommand("votesync send --help", tmp_path).finish().exit_code == 0
     assert not (tmp_path / "imported").exists()
