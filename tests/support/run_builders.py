@@ -19,7 +19,7 @@ from node_runtime.protocol.votelog import EVENTS, Event, encode
 from tests.support.verify_builders import Row, blocks, closed_round, write_history
 from votesync_cli.analysis.report.model import RunReport
 from votesync_cli.commands.report import compute_report
-from votesync_cli.runs.case import RunEvidence
+from votesync_cli.runs.evidence import RunEvidence
 from votesync_cli.votelog.log_index import VoteLogIndex
 from votesync_cli.votelog.recording import Recording, add_histories, build_recording, read_events
 

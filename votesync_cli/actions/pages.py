@@ -22,8 +22,8 @@ from votesync_cli.errors import Inconclusive
 from votesync_cli.progress import print_progress, track_progress
 from votesync_cli.project import project_files
 from votesync_cli.project.compose.file import template_file
-from votesync_cli.runs.case import RunEvidence
 from votesync_cli.runs.custom import read_custom_run
+from votesync_cli.runs.evidence import RunEvidence
 from votesync_cli.votelog.blocks import parse_file_rounds
 from votesync_cli.votelog.log_index import VoteLogIndex
 from votesync_cli.votelog.recording import Recording, add_histories

@@ -20,7 +20,7 @@ from votesync_cli.errors import VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import CommandResult, Result, Table
-from votesync_cli.runs.case import RunEvidence
+from votesync_cli.runs.evidence import RunEvidence
 from votesync_cli.runs.following import VIEWER_NICENESS, VoteLogFollower, start_of_last_rounds
 from votesync_cli.votelog.events import LogReader, RoundEvent
 from votesync_cli.votelog.rounds import RoundView

@@ -34,7 +34,7 @@ from votesync_cli.project import project_files
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import CommandResult, PagePart, plural
 from votesync_cli.runs import recorder
-from votesync_cli.runs.case import RunEvidence
+from votesync_cli.runs.evidence import RunEvidence
 from votesync_cli.verify.verdict import Report
 
 SeedOption = Annotated[int | None, typer.Option("--seed", metavar="N", help="Repeat the faults of an earlier run.")]

@@ -13,8 +13,8 @@ from votesync_cli.analysis.lookup import explain_line, explain_message, explain_
 from votesync_cli.errors import Inconclusive, UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import HistoryOption, RunOption, VotesOption
-from votesync_cli.runs.case import EvidenceOverrides, open_run_evidence
 from votesync_cli.runs.custom import read_custom_run
+from votesync_cli.runs.evidence import EvidenceOverrides, open_run_evidence
 from votesync_cli.runs.locate import find_evidence_source
 
 TARGET_PATTERN = re.compile(

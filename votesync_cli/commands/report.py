@@ -26,7 +26,7 @@ from votesync_cli.project import project_files
 from votesync_cli.project.compose.file import template_file
 from votesync_cli.result import CommandResult
 from votesync_cli.runs import store
-from votesync_cli.runs.case import ROUND_END_WAIT_SECONDS, EvidenceOverrides, RunEvidence, open_run_evidence
+from votesync_cli.runs.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, RunEvidence, open_run_evidence
 from votesync_cli.runs.locate import find_evidence_source
 from votesync_cli.votelog.recording import Recording
 

@@ -27,7 +27,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import RunOption, parse_point_in_time
 from votesync_cli.progress import print_progress
 from votesync_cli.project.services import ComposeProject
-from votesync_cli.runs.case import RunEvidence
+from votesync_cli.runs.evidence import RunEvidence
 from votesync_cli.runs.following import start_of_last_rounds
 from votesync_cli.runs.locate import find_evidence_source
 from votesync_cli.runs.logs import LogFiles

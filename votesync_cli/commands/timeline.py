@@ -25,7 +25,7 @@ from votesync_cli.errors import Inconclusive, UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.progress import print_progress
-from votesync_cli.runs.case import EvidenceOverrides, open_run_evidence
+from votesync_cli.runs.evidence import EvidenceOverrides, open_run_evidence
 from votesync_cli.runs.locate import find_evidence_source
 from votesync_cli.votelog.log_index import VoteLogIndex
 from votesync_cli.votelog.recording import Recording

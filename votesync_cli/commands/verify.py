@@ -17,7 +17,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.project.project_files import MARKERS_DIR
 from votesync_cli.result import CommandResult
-from votesync_cli.runs.case import ROUND_END_WAIT_SECONDS, EvidenceOverrides, RunEvidence, open_run_evidence
+from votesync_cli.runs.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, RunEvidence, open_run_evidence
 from votesync_cli.runs.locate import find_evidence_source
 from votesync_cli.verify import self_test as selftest
 from votesync_cli.verify.check import Evidence, check

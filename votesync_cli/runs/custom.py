@@ -11,7 +11,7 @@ from collections import defaultdict
 from itertools import chain, islice
 
 from votesync_cli.jsonlines import parse_json_lines
-from votesync_cli.runs.case import RunEvidence
+from votesync_cli.runs.evidence import RunEvidence
 from votesync_cli.votelog.blocks import parse_file_rounds
 from votesync_cli.votelog.custom_run import CustomRun
 from votesync_cli.votelog.events import Fault, Heal

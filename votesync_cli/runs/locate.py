@@ -14,7 +14,7 @@ from votesync_cli.project.compose.sources import ComposeSources
 from votesync_cli.project.project_files import relative_to_cwd
 from votesync_cli.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.runs import store
-from votesync_cli.runs.case import EvidenceSource, StandaloneFile
+from votesync_cli.runs.evidence import EvidenceSource, StandaloneFile
 
 
 def find_evidence_source(

@@ -30,7 +30,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import ClusterOptions, RunOption
 from votesync_cli.progress import print_progress
 from votesync_cli.project.project_files import relative_to_cwd
-from votesync_cli.runs.case import open_run_evidence
+from votesync_cli.runs.evidence import open_run_evidence
 from votesync_cli.runs.following import VIEWER_NICENESS
 from votesync_cli.runs.locate import find_evidence_source
 from votesync_cli.web import page_actions, runner

@@ -9,7 +9,7 @@ from votesync_cli.engines.polling import wait_until
 from votesync_cli.lab.cluster import Cluster
 from votesync_cli.lab.compare.results import Contender, Cost
 from votesync_cli.lab.testbed import TemporaryCluster
-from votesync_cli.runs.case import EvidenceOverrides, RunEvidence
+from votesync_cli.runs.evidence import EvidenceOverrides, RunEvidence
 from votesync_cli.verify.check import check
 from votesync_cli.verify.history import Histories
 

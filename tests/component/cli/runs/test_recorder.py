@@ -27,7 +27,7 @@ from votesync_cli.options import ClusterOptions
 from votesync_cli.project import project_files
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs import gather, recorder, store
-from votesync_cli.runs.case import RunEvidence
+from votesync_cli.runs.evidence import RunEvidence
 from votesync_cli.runs.gather import CopyBudget
 from votesync_cli.runs.recorder import RunStart
 from votesync_cli.verify.check import check

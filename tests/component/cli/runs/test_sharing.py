@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from votesync_cli.runs import store
-from votesync_cli.runs.case import RunEvidence
+from votesync_cli.runs.evidence import RunEvidence
 from votesync_cli.runs.pack import pack_run
 from votesync_cli.runs.results import size_notice
 from votesync_cli.runs.sharing import MIN_BYTES, share_files
