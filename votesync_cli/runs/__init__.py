@@ -1,1 +1,1 @@
-"""Finds a run (`locate`), opens its evidence (`case`), and records, packs and prunes runs."""
+"""Finds a run (`locate`), opens its evidence (`evidence`), and records, packs and prunes runs."""

@@ -45,7 +45,7 @@ def test_only_the_mounted_directories_are_writable_inside(five, engine):
     assert words[2] == "0000000000000000"
     assert words[4] == "1"
     assert b"Read-only file system" in done.stderr
-    assert done.exit_code == 0
+    assert done.code == 0
 
 
 def test_a_container_has_the_labels_of_compose_and_votesync(five):
@@ -118,7 +118,7 @@ def test_ctrl_c_stops_tail_but_not_the_cluster(five):
 
 def test_the_engine_runs_commands_with_stdin_and_separate_outputs(five, engine):
     done = engine.run_command(five.project, "cluster_sync_1", ["sh", "-c", "cat; echo said >&2; exit 3"], stdin=b"x" * 300_000)
-    assert (done.exit_code, done.stdout, done.stderr) == (3, b"x" * 300_000, b"said\n")
+    assert (done.code, done.stdout, done.stderr) == (3, b"x" * 300_000, b"said\n")
 
 
 def test_the_admin_socket_works_from_outside_and_inside(five, engine):
@@ -152,7 +152,7 @@ def test_a_nodes_client_port_is_reachable_at_the_shown_address(five, engine):
 def test_a_split_log_line_is_joined(five, engine):
     script = "head -c 100000 /dev/zero | tr '\\0' x >/proc/1/fd/1; echo >/proc/1/fd/1"
     done = engine.run_command(five.project, "cluster_sync_1", ["sh", "-c", script])
-    assert done.exit_code == 0, done.stderr
+    assert done.code == 0, done.stderr
 
     def there():
         lines = engine.logs(five.project, ["cluster_sync_1"], follow=False, since=None)

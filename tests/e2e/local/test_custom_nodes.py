@@ -60,7 +60,7 @@ def test_the_verbs_work_as_far_as_the_nodes_tell(running):
     run("wait")
     assert "implement `status`" in run("status").stdout
     assert "3 of 3 nodes healthy" in run("top", "--plain").stdout
-    assert "do not say which of them is the leader" in run("kill", "leader", code=1).stderr
+    assert "do not report which of them is the leader" in run("kill", "leader", code=1).stderr
     assert "This is what they print" in run("tail", "--no-follow").stderr
     assert "only on votesync's own nodes" in run("chaos", "--kinds", "skew", code=2).stderr
     run("kill", "2")

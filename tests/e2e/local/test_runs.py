@@ -31,7 +31,7 @@ def test_a_run_outlives_its_cluster(make_cluster):
     assert (run["state"], run["verdict"], run["messages"], run["latest"]) == ("kept", "PASS", 61, True)
     shown = cluster.cli("runs", "show").stdout
     assert "kill cluster_sync_2" in shown
-    assert "messages 20" in shown
+    assert "messages=20" in shown
     archive = cluster.cli("runs", "pack", "-o", "run.tar.gz", "--json").stdout
     assert json.loads(archive)["bytes"] == (cluster.directory / "run.tar.gz").stat().st_size
     for word in (run["run"][:15], f".votesync/runs/{run['run']}"):
