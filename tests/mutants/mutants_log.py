@@ -89,7 +89,7 @@ MUTANTS = (
         (BALLOTS,),
     ),
     Mutant(
-        "stale no obeyed",
+        "stale no accepted",
         "14",
         "core/replication.py",
         "    if vote.request < progress.first_valid_request:\n        return\n",

@@ -9,7 +9,7 @@ LOAD = "tests/simulation/test_load.py"
 TRANSPORT = "tests/component/node/net/peers/test_transport.py"
 TLS = "tests/component/node/net/peers/test_transport_tls.py"
 LOG_WRITER = "tests/component/node/test_log_writer.py"
-TALK = "tests/unit/node/net/test_json_protocol.py"
+JSON_PROTOCOL = "tests/unit/node/net/test_json_protocol.py"
 GATEWAY = "tests/component/node/net/clients/test_gateway.py"
 READS = "tests/scenarios/test_reads.py"
 GATEWAY_READS = "tests/component/node/net/clients/test_gateway_reads.py"
@@ -71,7 +71,7 @@ MUTANTS = (
         "net/clients/json_protocol.py",
         "start = stop = bisect_left(awaiting, first - 1, key=_end_of)",
         "start = stop = sum(feed_eof < first - 1 for _, feed_eof in awaiting) if awaiting else 0",
-        (TALK,),
+        (JSON_PROTOCOL,),
     ),
     Mutant(
         "each answer scans all held errors",
@@ -79,7 +79,7 @@ MUTANTS = (
         "net/clients/json_protocol.py",
         "        ready: list[str] = []\n",
         "        ready: list[str] = [line for seq, _, line in self.held if seq < 0]\n",
-        (TALK,),
+        (JSON_PROTOCOL,),
     ),
     Mutant(
         "a whole read is processed at once",
@@ -87,7 +87,7 @@ MUTANTS = (
         "net/clients/json_protocol.py",
         'data.split(b"\\n", limit)',
         'data.split(b"\\n")',
-        (TALK, GATEWAY),
+        (JSON_PROTOCOL, GATEWAY),
     ),
     Mutant(
         "requests that add no message are not rate-limited",
@@ -243,7 +243,12 @@ MUTANTS = (
         ("tests/component/node/net/clients/test_gateway_tls.py",),
     ),
     Mutant(
-        "a single message needs no token", "87", "net/clients/json_protocol.py", " or not self._may_write or ", " or ", (TALK,)
+        "a single message needs no token",
+        "87",
+        "net/clients/json_protocol.py",
+        " or not self._may_write or ",
+        " or ",
+        (JSON_PROTOCOL,),
     ),
     Mutant(
         "a single message may have control characters",

@@ -7,7 +7,7 @@ from tests.mutants.mutant import Mutant
 TURNS = "tests/scenarios/test_turns.py"
 FILE = "tests/scenarios/test_file.py"
 COPIES = "tests/scenarios/test_copies.py"
-DUTIES = "tests/scenarios/test_effects.py"
+EFFECTS = "tests/scenarios/test_effects.py"
 BALLOTS = "tests/scenarios/test_rounds_and_ballots.py"
 ROUNDS = "tests/unit/node/core/test_rounds.py"
 SHARED = "tests/component/node/disk/test_shared_file.py"
@@ -76,7 +76,7 @@ MUTANTS = (
         "disk/shared_file.py",
         "                position += len(chunk)\n",
         "                position += len(chunk)\n            self._storage.truncate(self._handle, position)\n",
-        (SHARED, DUTIES),
+        (SHARED, EFFECTS),
     ),
     Mutant(
         "holes in the file",
@@ -146,7 +146,7 @@ MUTANTS = (
         (TURNS,),
     ),
     Mutant(
-        "a doubled grant is obeyed twice",
+        "a doubled grant is executed twice",
         "42",
         "core/turns.py",
         "elif (grant.term, grant.round, grant.attempt, grant.turn) > core.writer.last_turn:",
@@ -239,7 +239,7 @@ MUTANTS = (
         "core/state.py",
         "    state: FileState = FileState.UNCHECKED\n",
         "    state: FileState = FileState.GOOD\n",
-        (FILE, DUTIES),
+        (FILE, EFFECTS),
     ),
     Mutant(
         "a takeover compares from what was written",
@@ -255,7 +255,7 @@ MUTANTS = (
         "effects.py",
         "        if previous is not None and previous.end > size:\n",
         "        if True:\n",
-        (DUTIES,),
+        (EFFECTS,),
     ),
     Mutant(
         "turns while the file is compared",
@@ -279,7 +279,7 @@ MUTANTS = (
         "core/file_repair.py",
         "    if core.last_in_file > core.upto.synced:\n        core.out.sync.append(core.last_in_file)\n",
         "    if core.last_in_file > core.upto.synced:\n        core.upto.synced = core.last_in_file\n",
-        (FILE, DUTIES),
+        (FILE, EFFECTS),
     ),
     Mutant(
         "nobody tells what is fsynced",
@@ -289,17 +289,17 @@ MUTANTS = (
         "",
         (FILE,),
     ),
-    Mutant("equal bytes are not written again", "45", "effects.py", "rewrite=not request.scrub)", "rewrite=False)", (DUTIES,)),
+    Mutant("equal bytes are not written again", "45", "effects.py", "rewrite=not request.scrub)", "rewrite=False)", (EFFECTS,)),
     Mutant(
         "a foreign tail is written into",
         "40",
         "core/file_repair.py",
         "        if compared.size > end and not core.seen_written and",
         "        if False and",
-        (DUTIES,),
+        (EFFECTS,),
     ),
     Mutant(
-        "the bytes of a newer leader are a stranger's",
+        "the bytes of a newer leader count as foreign",
         "68",
         "core/file_repair.py",
         " and role.confirmed_request >= file.confirmation:",
@@ -320,7 +320,7 @@ MUTANTS = (
         "effects.py",
         "        except FileDiskError as error:\n            return TurnDone(write, error=error.reason)\n",
         "        except FileDiskError:\n            raise\n",
-        (DUTIES,),
+        (EFFECTS,),
     ),
     Mutant(
         "a failed fsync of the shared file is tried again and nothing else",
@@ -328,7 +328,7 @@ MUTANTS = (
         "core/file_repair.py",
         "    _mark_unchecked(core, core.now + delay)\n",
         "",
-        (DUTIES,),
+        (EFFECTS,),
     ),
     Mutant(
         "a new leader keeps its old descriptor",
@@ -336,7 +336,7 @@ MUTANTS = (
         "effects.py",
         "            if request.reopen:\n                self._file.reopen()\n",
         "",
-        (DUTIES,),
+        (EFFECTS,),
     ),
     Mutant(
         "a copy grows without permission",
@@ -376,6 +376,6 @@ MUTANTS = (
         "startup.py",
         "copied = log.find_offset(prefix.matching_bytes)",
         "copied = synced",
-        (DUTIES,),
+        (EFFECTS,),
     ),
 )

@@ -7,7 +7,7 @@ from tests.mutants.mutant import Mutant
 VOTES = "tests/scenarios/test_terms_and_votes.py"
 LIVENESS = "tests/scenarios/test_liveness.py"
 TIME = "tests/scenarios/test_time.py"
-DUTIES = "tests/scenarios/test_effects.py"
+EFFECTS = "tests/scenarios/test_effects.py"
 QUORUM = "tests/unit/node/core/test_quorum.py"
 READ_INDEX = "tests/scenarios/test_read_index.py"
 SLOW_DISKS = "tests/scenarios/test_slow_disks.py"
@@ -45,7 +45,7 @@ MUTANTS = (
         "        self._send(output.early)\n"
         "        state_us = self._save_state(output.hard_states[-1]) if output.hard_states else 0\n"
         "        if False:",
-        (DUTIES,),
+        (EFFECTS,),
     ),
     Mutant(
         "vote said before the journal has it",
@@ -53,7 +53,7 @@ MUTANTS = (
         "effects.py",
         "            self._driver.flush()  #",
         "            self._send(output.replies)\n            output.replies.clear()\n            self._driver.flush()  #",
-        (DUTIES,),
+        (EFFECTS,),
     ),
     Mutant(
         "stepping down clears the vote",
@@ -88,9 +88,9 @@ MUTANTS = (
         "self.granted.add(voter if voter not in self.granted else -len(self.granted) - 1)",
         (QUORUM, VOTES),
     ),
-    Mutant("strangers counted", "4", "core/quorum.py", "if voter in self._voters:", "if True:", (QUORUM,)),
+    Mutant("non-voters counted", "4", "core/quorum.py", "if voter in self._voters:", "if True:", (QUORUM,)),
     Mutant(
-        "strangers heard",
+        "unknown peers heard",
         "4",
         "core/consensus.py",
         " or sender not in core.links.known_nodes:",
@@ -109,7 +109,7 @@ MUTANTS = (
         (VOTES,),
     ),
     Mutant(
-        "lower terms obeyed", "6", "core/consensus.py", "elif message.term < core.term:", "elif message.term < 0:", (VOTES,)
+        "lower terms accepted", "6", "core/consensus.py", "elif message.term < core.term:", "elif message.term < 0:", (VOTES,)
     ),
     Mutant(
         "stale leader not answered",
@@ -236,7 +236,7 @@ MUTANTS = (
     ),
     Mutant("time steps back", "48", "core/consensus.py", "core.now = max(core.now, now)", "core.now = now", (TIME,)),
     Mutant(
-        "timers before the news",
+        "timers before the inputs",
         "49",
         "core/consensus.py",
         "        for item in inputs:\n            _HANDLERS",

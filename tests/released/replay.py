@@ -1,6 +1,6 @@
 """What released versions stored and answered, and how to ask today's version the same.
 
-Each directory beside this file is named after a commit, whose version wrote what is in it. It is never made anew.
+Each directory beside this file is named after a commit, whose version wrote what is in it. It is never regenerated.
 """
 
 import json
@@ -64,16 +64,21 @@ def fields(rows):
 
 
 @cache
-def verb(*names):
-    """Click's command for `votesync`, a verb, or a verb's own verb, with the context in which it is called."""
-    command = typer.main.get_command(app) if not names else load_command(names[0]) if len(names) == 1 else _inner(*names)
-    parent = verb(*names[:-1])[1] if names else None
+def find_command(*names):
+    """Click's command for `votesync`, a command, or a subcommand, with the context in which it is called."""
+    if not names:
+        command = typer.main.get_command(app)
+    elif len(names) == 1:
+        command = load_command(names[0])
+    else:
+        command = _inner(*names)
+    parent = find_command(*names[:-1])[1] if names else None
     settings = {"parent": parent, "info_name": names[-1] if names else "votesync", **command.context_settings}
     return command, command.context_class(command, **settings)
 
 
 def _inner(*names):
-    return verb(*names[:-1])[0].commands[names[-1]]
+    return find_command(*names[:-1])[0].commands[names[-1]]
 
 
 def parse(words):
@@ -84,7 +89,7 @@ def parse(words):
     names = []
     rest = list(words)
     while True:
-        command, parent = verb(*names)
+        command, parent = find_command(*names)
         context = command.make_context(names[-1] if names else "votesync", rest, parent=parent.parent)
         rest = [*context._protected_args, *context.args]
         if not hasattr(command, "commands"):

@@ -5,7 +5,7 @@ import json
 import pytest
 from typer.exceptions import TyperException
 
-from tests.released.replay import HERE, RELEASES, cases, parse, unpack, verb
+from tests.released.replay import HERE, RELEASES, cases, find_command, parse, unpack
 from tests.support.cli import votesync
 
 
@@ -32,8 +32,8 @@ def test_every_option_is_there(release):
 
 
 def _options(names):
-    """The options of a verb, and those of its own verbs, which may stand before their names."""
-    command, context = verb(*names)
+    """The options of a command, and those of its subcommands, which may stand before their names."""
+    command, context = find_command(*names)
     commands = [command, *(getattr(command, "commands", {}).values() if names else ())]
     params = [param for command in commands for param in command.get_params(context)]
     return {name for param in params for name in [*param.opts, *param.secondary_opts]}

@@ -24,6 +24,6 @@ def test_what_a_newer_version_wrote_is_not_called_damaged(file, tmp_path):
     assert old in text
     path.write_text(text.replace(old, new), encoding="utf-8")
     for run in "latest", str(path.relative_to(project)).removesuffix(f"/{file}"):
-        for verb in ["verify"], ["explain", "1"], ["report"]:
-            stderr = votesync(project, *verb, "--run", run, code=4).stderr
+        for command in ["verify"], ["explain", "1"], ["report"]:
+            stderr = votesync(project, *command, "--run", run, code=4).stderr
             assert re.search(rf"was written by a newer votesync \(format 9; this one reads up to {newest}\)", stderr), stderr

@@ -72,9 +72,9 @@ def _converse(directory, release):
     """Say to a node what clients said to the release, line by line."""
     rows = map(json.loads, votesync(directory, "ps", "--json").stdout.splitlines())
     host, port = next(row["client_address"] for row in rows if row["role"] == "node").rsplit(":", 1)
-    for talk in json.loads((HERE / release / "conversations.json").read_text(encoding="utf-8")):
+    for conversation in json.loads((HERE / release / "conversations.json").read_text(encoding="utf-8")):
         with socket.create_connection((host, int(port)), timeout=180) as connection, connection.makefile("rb") as replies:
-            for request, then in talk:
+            for request, then in conversation:
                 is_text = isinstance(then, str)
                 connection.sendall(request.encode() + b"\n" * (not is_text))
                 if is_text:

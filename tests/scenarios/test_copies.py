@@ -13,7 +13,7 @@ from tests.scenarios.transcript import dedent_transcript, turn_transcript
 from tests.support.node_builders import make_message
 
 
-def seated(nodes: int = 3, policy: Policy = Policy.TURNS) -> Group:
+def group_with_leader(nodes: int = 3, policy: Policy = Policy.TURNS) -> Group:
     """Node 0 leads, each node has an empty copy, nothing of it is in the transcript."""
     group = Group(nodes, policy, copies=True)
     group.elect(0)
@@ -27,7 +27,7 @@ def sizes(group: Group) -> list[int]:
 
 
 def test_invariant_71_a_turn_lets_its_writer_write_what_comes_before_it_and_the_last_report_everybody():
-    group = seated()
+    group = group_with_leader()
     group.drop = lambda sender, receiver, message: isinstance(message, Written)
     three(group)
     group.advance(20)
@@ -50,7 +50,7 @@ def test_invariant_71_a_turn_lets_its_writer_write_what_comes_before_it_and_the_
 
 @pytest.mark.parametrize("policy", list(Policy))
 def test_invariant_71_the_last_report_fills_all_copies_without_a_word_from_the_leader(policy):
-    group = seated(policy=policy)
+    group = group_with_leader(policy=policy)
     three(group)
     group.advance(10)
     group.drop = lambda sender, receiver, message: isinstance(message, Ballot) and not message.rounds
@@ -59,7 +59,7 @@ def test_invariant_71_the_last_report_fills_all_copies_without_a_word_from_the_l
 
 
 def test_invariant_71_a_decided_round_is_in_no_copy_before_it_is_granted():
-    group = seated()
+    group = group_with_leader()
     group.drop = lambda sender, receiver, message: isinstance(message, Grant)
     group.submit(2, make_message("c", 1, 5, 2))
     group.advance(200)
@@ -68,7 +68,7 @@ def test_invariant_71_a_decided_round_is_in_no_copy_before_it_is_granted():
 
 
 def test_invariant_71_a_copy_that_is_repaired_grows_no_further_than_permission_has_gone():
-    group = seated()
+    group = group_with_leader()
     three(group)
     group.advance(100)
     written = truth(group)
@@ -84,7 +84,7 @@ def test_invariant_71_a_copy_that_is_repaired_grows_no_further_than_permission_h
 
 
 def test_invariant_72_a_client_is_answered_when_the_copy_of_its_node_has_the_message():
-    group = seated()
+    group = group_with_leader()
     behind = group.peers[2]
     behind.file_error = "no space left"
     three(group)
@@ -100,7 +100,7 @@ def test_invariant_72_a_client_is_answered_when_the_copy_of_its_node_has_the_mes
 
 
 def test_invariant_72_a_node_whose_copy_is_far_behind_takes_no_turn_until_it_is_repaired():
-    group = seated()
+    group = group_with_leader()
     group.paused.add(2)
     for seq in range(1, 2 * MAX_ROUNDS_PER_COPY):
         group.submit(0, make_message("a", seq, seq))
@@ -116,7 +116,7 @@ def test_invariant_72_a_node_whose_copy_is_far_behind_takes_no_turn_until_it_is_
 @pytest.mark.parametrize("node", [0, 2], ids=["leader", "follower"])
 @pytest.mark.parametrize("harm", ["cut", "gone", "changed", "continued"])
 def test_invariant_73_a_damaged_copy_is_repaired_while_the_node_runs(node, harm):
-    group = seated()
+    group = group_with_leader()
     three(group)
     group.advance(2500)
     copy = group.files[node]
@@ -131,7 +131,7 @@ def test_invariant_73_a_damaged_copy_is_repaired_while_the_node_runs(node, harm)
 
 
 def test_invariant_73_a_damaged_copy_is_repaired_when_the_node_starts_even_alone():
-    group = seated()
+    group = group_with_leader()
     three(group)
     group.advance(2500)
     group.files[2][7] ^= 1
@@ -145,7 +145,7 @@ def test_invariant_73_a_damaged_copy_is_repaired_when_the_node_starts_even_alone
 
 
 def test_a_new_leader_fills_its_copy_and_the_others_follow():
-    group = seated(nodes=5)
+    group = group_with_leader(nodes=5)
     group.drop = lambda sender, receiver, message: isinstance(message, Grant) and receiver != 0
     for node in (1, 2, 3):
         group.submit(node, make_message(f"s{node}", 1, node, node))

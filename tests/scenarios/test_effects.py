@@ -44,7 +44,7 @@ class Process:
         config = NodeConfig(me, "duties", Address("", 5000), Address("", 6000), peers, "/shared", "/data", seed=1)
         config = replace(config, has_copy=has_copy)
         self.core, self.journal, self.file = open_node(config, self.storage, self.ticks)
-        self.duties = Executor(self.core, self.journal, self.file, self)
+        self.executor = Executor(self.core, self.journal, self.file, self)
         self._note_disk()
         self.done.clear()
 
@@ -67,7 +67,7 @@ class Process:
         self.inbox.append(item)
 
     def start_file_sync(self, index: int) -> None:
-        self.inbox.append(self.duties.sync_file(index))
+        self.inbox.append(self.executor.sync_file(index))
 
     def trace(self, event: dict[str, Any]) -> None:
         assert event["event"]
@@ -85,11 +85,11 @@ class Process:
         raise AssertionError(code)
 
     def run(self, *inputs: Input, after: int = 0) -> list[str]:
-        """Step and obey until nothing is owed; what was done on the way."""
+        """Step the core and execute its output until no input is left. Return what was done."""
         self.now += after * MILLISECOND
         owed = list(inputs)
         while True:
-            owed = self.duties.execute(self.core.step(self.now, owed))
+            owed = self.executor.execute(self.core.step(self.now, owed))
             if not owed and self.inbox:
                 owed, self.inbox = self.inbox, []
             if not owed:
@@ -367,5 +367,5 @@ def test_messages_to_several_peers_are_broadcast_once(disk):
     core: Core = process.core
     out = core.step(0, [])
     out.early.extend((peer, message) for peer in (1, 2, 3))
-    process.duties.execute(out)
+    process.executor.execute(out)
     assert said == [([1, 2, 3], message)]

@@ -14,7 +14,7 @@ from tests.scenarios.transcript import turn_transcript
 from tests.support.node_builders import chain_rounds, make_log, make_message, make_noops
 
 
-def seated(nodes: int = 3) -> Group:
+def group_with_leader(nodes: int = 3) -> Group:
     """Node 0 leads, all is quiet, nothing of it is in the transcript."""
     group = Group(nodes)
     group.elect(0)
@@ -35,7 +35,7 @@ def truth(group: Group, node: int = 0) -> bytes:
 
 
 def test_invariant_41_a_file_that_is_too_short_is_reported_and_compared_again():
-    group = seated()
+    group = group_with_leader()
     three(group)
     group.advance(100)
     whole = bytes(group.file)
@@ -48,7 +48,7 @@ def test_invariant_41_a_file_that_is_too_short_is_reported_and_compared_again():
 
 
 def test_invariant_41_a_leader_that_finds_the_file_too_short_compares_again():
-    group = seated()
+    group = group_with_leader()
     three(group)
     group.advance(100)
     del group.file[20:]
@@ -59,7 +59,7 @@ def test_invariant_41_a_leader_that_finds_the_file_too_short_compares_again():
 
 
 def test_invariant_41_after_a_report_of_a_short_file_the_leader_compares_immediately():
-    group = seated()
+    group = group_with_leader()
     group.drop = lambda sender, receiver, message: isinstance(message, Grant)
     group.submit(2, make_message("c", 1, 5, 2))
     group.advance(20)
@@ -97,7 +97,7 @@ def test_invariant_44_unsynced_writes_of_the_last_leader_are_compared_too():
 
 
 def test_invariant_44_a_follower_learns_from_the_leader_what_is_fsynced():
-    group = seated()
+    group = group_with_leader()
     three(group)
     group.advance(3000)
     assert [peer.state.upto.synced for peer in group.peers] == [2, 2, 2]
@@ -123,7 +123,7 @@ def test_invariant_44_a_new_leader_grants_no_turn_before_the_file_is_compared():
 
 
 def test_a_new_leader_continues_where_the_old_one_stopped():
-    group = seated(nodes=5)
+    group = group_with_leader(nodes=5)
     group.drop = lambda sender, receiver, message: isinstance(message, Grant) and receiver != 0
     for node in (1, 2, 3):
         group.submit(node, make_message(f"s{node}", 1, node, node))
@@ -139,7 +139,7 @@ def test_a_new_leader_continues_where_the_old_one_stopped():
 
 
 def test_a_truncated_file_is_noticed_even_without_traffic():
-    group = seated()
+    group = group_with_leader()
     three(group)
     group.advance(2500)
     whole = bytes(group.file)
@@ -190,8 +190,8 @@ def test_invariant_71_who_stops_leading_in_a_step_writes_nothing_more_as_the_lea
     assert isinstance(compared, Compared)
     assert first.state.log.decided == 2, "while the file is still being compared"
     assert not group.file
-    news = Received(1, heartbeat(group.peers[1].state.log, 2))
-    out = first.core.step(group.now, [replace(compared, index=1), news])
+    newer_heartbeat = Received(1, heartbeat(group.peers[1].state.log, 2))
+    out = first.core.step(group.now, [replace(compared, index=1), newer_heartbeat])
     assert isinstance(first.state.role, Follower)
     assert out.compare == []
 
@@ -204,7 +204,7 @@ def test_invariant_68_a_confirmed_leader_reports_foreign_bytes():
 
 
 def test_invariant_60_a_leader_that_cannot_write_the_file_steps_down_for_another():
-    group = seated()
+    group = group_with_leader()
     first = group.peers[0]
     first.file_error = "the mount is gone"
     group.submit(0, make_message("a", 1))
@@ -221,7 +221,7 @@ def test_invariant_60_a_leader_that_cannot_write_the_file_steps_down_for_another
 
 
 def test_invariant_60_the_leader_writes_for_a_node_that_cannot_write_the_file():
-    group = seated()
+    group = group_with_leader()
     group.peers[2].file_error = "the mount is gone"
     three(group)
     group.advance(100)

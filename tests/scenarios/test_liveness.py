@@ -37,7 +37,7 @@ def test_candidates_that_split_the_votes_wait_for_different_times():
         step(peer)
         assert isinstance(peer.state.role, Candidate)
         waits.append(peer.deadline - peer.group.now)
-    assert waits == [400 * MILLISECOND, 420 * MILLISECOND], "drawn anew by each node"
+    assert waits == [400 * MILLISECOND, 420 * MILLISECOND], "drawn again by each node"
 
 
 # --- PreVote ---

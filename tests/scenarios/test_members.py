@@ -25,8 +25,8 @@ from tests.scenarios.harness import Group, Peer, step
 from tests.support.node_builders import make_message
 
 
-def member(seat: int, *, voter: bool = True, journal: bytes | None = None) -> Member:
-    return Member(seat, bytes([seat + 1]) * 16 if journal is None else journal, voter)
+def member(node_id: int, *, voter: bool = True, journal: bytes | None = None) -> Member:
+    return Member(node_id, bytes([node_id + 1]) * 16 if journal is None else journal, voter)
 
 
 def group(nodes: int = 5, first: int = 3) -> Group:
@@ -36,11 +36,11 @@ def group(nodes: int = 5, first: int = 3) -> Group:
     return made
 
 
-def add(made: Group, seat: int, leader: int = 0) -> None:
+def add(made: Group, node_id: int, leader: int = 0) -> None:
     """A node joins and becomes a voter."""
-    made.peers[leader].feed(AddMember(seat, f"node:{seat}"))
+    made.peers[leader].feed(AddMember(node_id, f"node:{node_id}"))
     made.advance(2000)
-    assert seat in made.peers[leader].state.voters
+    assert node_id in made.peers[leader].state.voters
 
 
 def without(*nodes: int) -> object:
@@ -83,8 +83,8 @@ def test_invariant_75_a_new_node_elects_nobody_before_its_log_names_it():
     """Node 2 was away when it was removed. With the new node 1 it would be two of three, while node 0 is one of one."""
     made = group(4)
     made.drop = without(2)
-    for seat in (2, 1):
-        made.peers[0].feed(RemoveMember(seat))
+    for node_id in (2, 1):
+        made.peers[0].feed(RemoveMember(node_id))
         made.advance(2000)
     assert made.peers[0].state.voters == (0,)
     new = made.restart(1, hard=made.peers[3].hard, journal=(), decided=0, synced=0)  # as empty as node 3
@@ -127,7 +127,7 @@ def test_invariant_76_a_node_whose_list_was_cut_off_can_still_join():
     add(made, 3, leader=made.leaders[-1])
 
 
-def test_invariant_76_votes_of_another_journal_in_the_seat_do_not_count():
+def test_invariant_76_votes_of_another_journal_with_the_same_node_id_do_not_count():
     made = group(4)
     add(made, 3)
     made.drop = lambda sender, receiver, message: True
@@ -374,9 +374,9 @@ def test_invariant_86_a_withdrawn_invitation_expels_the_key_too():
     assert made.peers[1].state.voters == (0, 1, 2)
 
 
-def empty(made: Group, seat: int) -> Peer:
-    """The node's disk is gone without a word: it starts anew, as if the cluster had never begun."""
-    peer = made.restart(seat, hard=HardState(), journal=(), decided=0, synced=0)
+def empty(made: Group, node_id: int) -> Peer:
+    """The node's disk is gone without a word: it starts over, as if the cluster had never begun."""
+    peer = made.restart(node_id, hard=HardState(), journal=(), decided=0, synced=0)
     peer.state.identity.journal = b"another journal!"
     return peer
 
@@ -386,7 +386,7 @@ def test_invariant_84_the_first_leader_names_the_journals_before_any_message():
     made.submit(0, make_message("a", 1, 1, 0))
     made.advance(200)
     log = made.peers[1].state.log
-    assert [each.journal for each in log.round(2).members] == [member(seat).journal for seat in range(3)]
+    assert [each.journal for each in log.round(2).members] == [member(node_id).journal for node_id in range(3)]
     assert log.round(3).count == 1
 
 

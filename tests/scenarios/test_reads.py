@@ -9,7 +9,7 @@ from tests.scenarios.harness import MILLISECOND, Group
 from tests.support.node_builders import make_message
 
 
-def seated(nodes: int = 3) -> Group:
+def group_with_leader(nodes: int = 3) -> Group:
     group = Group(nodes)
     group.elect(0)
     group.advance(50)
@@ -21,7 +21,7 @@ def requests(group: Group) -> int:
 
 
 def test_every_node_knows_the_last_number_of_a_session_immediately():
-    group = seated()
+    group = group_with_leader()
     group.submit(1, make_message("m", 1, 5, 1), make_message("m", 2, 6, 1))
     group.advance(50)
     for node in range(3):
@@ -32,7 +32,7 @@ def test_every_node_knows_the_last_number_of_a_session_immediately():
 
 
 def test_invariant_57_a_lagging_node_answers_once_it_has_caught_up():
-    group = seated()
+    group = group_with_leader()
     group.drop = lambda sender, receiver, message: receiver == 2 and isinstance(message, Ballot)
     group.submit(1, make_message("m", 1, 5, 1))
     group.advance(50)
@@ -46,7 +46,7 @@ def test_invariant_57_a_lagging_node_answers_once_it_has_caught_up():
 
 
 def test_invariant_57_a_leader_replaced_during_a_pause_gives_no_stale_answer():
-    group = seated()
+    group = group_with_leader()
     group.paused.add(0)
     group.advance(3000)
     group.peers[0].leader_state.deadline = group.now + 10_000_000  # it does not look how long it has heard nobody
@@ -61,7 +61,7 @@ def test_invariant_57_a_leader_replaced_during_a_pause_gives_no_stale_answer():
 
 
 def test_invariant_57_a_new_leader_reports_what_the_old_one_decided():
-    group = seated()
+    group = group_with_leader()
     group.drop = lambda sender, receiver, message: receiver == 2 and isinstance(message, Ballot)
     group.submit(0, make_message("m", 1, 5, 0))
     group.advance(15)
@@ -80,7 +80,7 @@ def test_invariant_57_a_new_leader_reports_what_the_old_one_decided():
 
 @pytest.mark.parametrize("node", [0, 2])
 def test_invariant_57_without_a_majority_the_answer_is_no_quorum(node):
-    group = seated()
+    group = group_with_leader()
     group.drop = lambda sender, receiver, message: 1 in (sender, receiver) or 2 in (sender, receiver)
     group.ask(node, "m")
     group.submit(node, make_message("m", 5, 5, node))
@@ -91,7 +91,7 @@ def test_invariant_57_without_a_majority_the_answer_is_no_quorum(node):
 
 
 def test_invariant_57_a_session_can_continue_at_a_lagging_node():
-    group = seated()
+    group = group_with_leader()
     group.drop = lambda sender, receiver, message: receiver == 2 and isinstance(message, Ballot)
     group.submit(1, make_message("m", 1, 5, 1))
     group.advance(50)
@@ -102,7 +102,7 @@ def test_invariant_57_a_session_can_continue_at_a_lagging_node():
 
 
 def test_a_node_on_a_slow_link_answers_though_it_repeats_its_request_before_each_reply():
-    group = seated()
+    group = group_with_leader()
     late: list[tuple[int, ReadReply]] = []
 
     def is_late(sender, receiver, message):
@@ -121,7 +121,7 @@ def test_a_node_on_a_slow_link_answers_though_it_repeats_its_request_before_each
 
 
 def test_concurrent_questions_share_a_request_to_the_leader():
-    group = seated()
+    group = group_with_leader()
     group.sent.clear()
     for _ in range(1000):
         group.ask(2, "m")
@@ -134,7 +134,7 @@ def test_concurrent_questions_share_a_request_to_the_leader():
 
 @pytest.mark.parametrize("lost", [ReadRequest, ReadReply])
 def test_a_lost_request_is_repeated(lost):
-    group = seated()
+    group = group_with_leader()
     group.drop = lambda sender, receiver, message: isinstance(message, lost)
     group.ask(2, "m")
     group.advance(100)
@@ -144,7 +144,7 @@ def test_a_lost_request_is_repeated(lost):
 
 
 def test_invariant_37_the_last_number_is_already_in_the_file():
-    group = seated()
+    group = group_with_leader()
     group.drop = lambda sender, receiver, message: isinstance(message, Grant | Written)
     group.submit(1, make_message("m", 1, 5, 1))
     group.advance(50)
@@ -158,7 +158,7 @@ def test_invariant_37_the_last_number_is_already_in_the_file():
 
 
 def test_invariant_57_a_reply_to_a_question_from_before_a_restart_answers_no_new_one():
-    group = seated()
+    group = group_with_leader()
     late: list[ReadReply] = []
 
     def is_late(sender, receiver, message):
@@ -182,7 +182,7 @@ def test_invariant_57_a_reply_to_a_question_from_before_a_restart_answers_no_new
 
 
 def test_invariant_113_a_lagging_node_names_the_end_of_the_log_once_its_file_has_what_was_acknowledged():
-    group = seated()
+    group = group_with_leader()
     group.drop = lambda sender, receiver, message: receiver == 2 and isinstance(message, Ballot)
     group.submit(1, make_message("m", 1, 5, 1))
     group.advance(50)
@@ -199,7 +199,7 @@ def test_invariant_113_a_lagging_node_names_the_end_of_the_log_once_its_file_has
 
 
 def test_invariant_113_a_node_without_a_majority_names_no_end():
-    group = seated()
+    group = group_with_leader()
     group.drop = lambda sender, receiver, message: 0 in (sender, receiver)
     group.ask(0, LOG_END)
     group.advance(6000)
@@ -207,7 +207,7 @@ def test_invariant_113_a_node_without_a_majority_names_no_end():
 
 
 def test_invariant_113_a_round_that_is_not_written_is_not_readable():
-    group = seated()
+    group = group_with_leader()
     group.drop = lambda sender, receiver, message: isinstance(message, Grant)
     group.submit(1, make_message("m", 1, 5, 1))
     group.advance(50)

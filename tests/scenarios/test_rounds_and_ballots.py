@@ -44,7 +44,7 @@ def durable(peer: Peer) -> None:
     peer.core.step(peer.group.now, [Persisted(last.index, last.term)])
 
 
-def seated(nodes: int = 3, rounds_in_flight: int = 4) -> Peer:
+def ready_leader(nodes: int = 3, rounds_in_flight: int = 4) -> Peer:
     """A leader that has decided its no-op."""
     peer = lead(single_node(nodes=nodes, rounds_in_flight=rounds_in_flight))
     last = peer.state.log.last
@@ -97,7 +97,7 @@ def test_invariant_13_a_follower_decides_only_up_to_the_confirmed_round():
 
 
 def test_invariant_18_a_majority_is_of_the_configured_nodes_not_the_connected_ones():
-    peer = seated(nodes=5)
+    peer = ready_leader(nodes=5)
     peer.core.step(peer.group.now, [LinkChanged(node, False) for node in (2, 3, 4)])
     propose(peer, make_message())
     durable(peer)
@@ -170,8 +170,8 @@ def test_invariant_16_a_different_digest_is_a_conflict_even_if_index_and_term_ma
 
 def test_invariant_16_a_round_with_another_parent_is_rejected():
     ours, theirs = make_noops(1), chain_rounds((1, [make_message()]))
-    stranger = replace(build_round(theirs[0], 1, Policy.TURNS, []), offset=0)
-    out = step(single_node(term=1, journal=ours), (1, replace(heartbeat(make_log(ours), 1), rounds=(stranger,))))
+    mismatched = replace(build_round(theirs[0], 1, Policy.TURNS, []), offset=0)
+    out = step(single_node(term=1, journal=ours), (1, replace(heartbeat(make_log(ours), 1), rounds=(mismatched,))))
     assert out.replies == [(1, Vote(1, 1, 1, VoteResult.PARENT))]
     assert out.rounds == []
 
@@ -201,7 +201,7 @@ def test_a_leader_finds_the_last_common_round_and_sends_the_rest():
 
 
 def test_invariant_14_the_match_index_never_decreases():
-    peer = seated()
+    peer = ready_leader()
     propose(peer, make_message())
     step(peer, (1, yes(2, 1)))
     step(peer, (1, yes(1, 1)), (1, yes(0, 1)))
@@ -210,7 +210,7 @@ def test_invariant_14_the_match_index_never_decreases():
 
 
 def test_invariant_14_a_rejection_never_revokes_a_confirmation():
-    peer = seated()
+    peer = ready_leader()
     propose(peer, make_message())
     step(peer, (1, yes(2, 1)))
     step(peer, (1, Vote(1, 99, 0, VoteResult.GAP)))
@@ -230,7 +230,7 @@ def test_invariant_14_a_stale_rejection_is_ignored():
 
 
 def test_invariant_14_a_vote_for_unknown_rounds_is_ignored():
-    peer = seated()
+    peer = ready_leader()
     step(peer, (1, yes(9, 1)))
     assert peer.leader_state.peers[1].match_index == 1
 
@@ -251,7 +251,7 @@ def test_invariant_15_a_durable_point_has_an_index_and_a_term():
 
 
 def test_invariant_17_rounds_in_flight_are_limited():
-    peer = seated(rounds_in_flight=2)
+    peer = ready_leader(rounds_in_flight=2)
     for seq in range(1, 6):
         propose(peer, make_message(seq=seq, time=seq))
     assert peer.state.log.last.index - peer.state.log.decided == 2
@@ -310,7 +310,7 @@ def test_invariant_62_a_peer_with_an_unknown_log_gets_no_rounds_before_it_answer
 
 
 def test_invariant_62_a_reply_about_earlier_rounds_does_not_end_a_probe():
-    peer = seated()
+    peer = ready_leader()
     for seq in (1, 2):
         propose(peer, make_message(seq=seq, time=seq))
     progress = peer.leader_state.peers[1]
@@ -449,7 +449,7 @@ def test_the_writers_of_split_rounds_are_all_waited_for():
 @pytest.mark.parametrize(
     ("sessions", "is_written", "waits"), [(BUSY_SESSIONS, False, 40), (BUSY_SESSIONS, True, 0), (BUSY_SESSIONS - 1, False, 0)]
 )
-def test_the_next_round_waits_longer_only_while_that_of_a_crowd_is_under_way(sessions, is_written, waits):
+def test_the_next_round_waits_longer_only_while_one_with_many_sessions_is_under_way(sessions, is_written, waits):
     group = Group(3)
     log = group.elect(0).state.log
     group.submit(0, make_message("first"))

@@ -31,7 +31,7 @@ def table(peer: Peer) -> dict[str, int]:
     return found
 
 
-def seated(nodes: int = 3) -> Group:
+def group_with_leader(nodes: int = 3) -> Group:
     group = Group(nodes)
     group.elect(0)
     group.advance(50)
@@ -42,7 +42,7 @@ def seated(nodes: int = 3) -> Group:
 
 
 def test_invariant_34_all_nodes_have_the_same_session_table_even_after_a_restart():
-    group = seated()
+    group = group_with_leader()
     for seq in range(1, 4):
         group.submit(1, make_message("b", seq, seq, 1))
         group.submit(2, make_message("c", seq, seq, 2))
@@ -68,7 +68,7 @@ def test_invariant_34_truncated_rounds_are_removed_from_the_session_table():
 
 
 def test_invariant_35_a_message_sent_through_two_nodes_is_written_once():
-    group = seated()
+    group = group_with_leader()
     group.submit(1, make_message("m", 1, 5, 1), client="first")
     group.submit(2, make_message("m", 1, 5, 2), client="second")
     group.advance(50)
@@ -77,7 +77,7 @@ def test_invariant_35_a_message_sent_through_two_nodes_is_written_once():
 
 
 def test_invariant_35_two_messages_with_equal_text_and_time_are_both_written():
-    group = seated()
+    group = group_with_leader()
     group.submit(1, make_message("m", 1, 5, 1, "hello"), make_message("m", 2, 5, 1, "hello"))
     group.submit(2, make_message("n", 1, 5, 2, "hello"))
     group.advance(50)
@@ -85,7 +85,7 @@ def test_invariant_35_two_messages_with_equal_text_and_time_are_both_written():
 
 
 def test_invariant_35_a_duplicate_is_acknowledged_but_not_decided_again():
-    group = seated()
+    group = group_with_leader()
     group.submit(1, make_message("m", 1, 5, 1))
     group.advance(1200)
     for node in range(3):
@@ -97,7 +97,7 @@ def test_invariant_35_a_duplicate_is_acknowledged_but_not_decided_again():
 
 @pytest.mark.parametrize("when", ["in the file", "decided", "under way"])
 def test_invariant_58_a_different_message_with_a_used_number_is_rejected(when):
-    group = seated()
+    group = group_with_leader()
     if when == "decided":
         group.drop = lambda sender, receiver, message: isinstance(message, Grant | Written)
     group.submit(1, make_message("m", 1, 5, 1), client="first")
@@ -113,7 +113,7 @@ def test_invariant_58_a_different_message_with_a_used_number_is_rejected(when):
 
 
 def test_invariant_35_an_early_duplicate_is_written_once_and_answered_on_both_connections():
-    group = seated()
+    group = group_with_leader()
     group.submit(1, make_message("m", 1, 5, 1), client="old")
     group.submit(1, make_message("m", 1, 5, 1), client="new")
     group.advance(50)
@@ -122,7 +122,7 @@ def test_invariant_35_an_early_duplicate_is_written_once_and_answered_on_both_co
 
 
 def test_invariant_35_a_duplicate_of_a_decided_message_waits_until_it_is_written():
-    group = seated()
+    group = group_with_leader()
     group.drop = lambda sender, receiver, message: isinstance(message, Grant | Written)
     group.submit(1, make_message("m", 1, 5, 1))
     group.advance(100)
@@ -137,7 +137,7 @@ def test_invariant_35_a_duplicate_of_a_decided_message_waits_until_it_is_written
 
 
 def test_a_session_continues_its_numbers_at_another_node():
-    group = seated()
+    group = group_with_leader()
     for seq in range(1, 7):
         group.submit(seq % 3, make_message("m", seq, seq, seq % 3))
         group.advance(100)
@@ -173,7 +173,7 @@ def test_waiting_messages_are_forwarded_to_a_new_leader_immediately():
 
 
 def test_a_lost_forward_is_repeated():
-    group = seated()
+    group = group_with_leader()
     group.drop = lambda sender, receiver, message: isinstance(message, Forward)
     group.submit(2, make_message("c", 1, 1, 2))
     group.advance(100)
@@ -186,7 +186,7 @@ def test_a_lost_forward_is_repeated():
 
 
 def test_invariant_36_a_gap_is_rejected_with_the_expected_number():
-    group = seated()
+    group = group_with_leader()
     group.submit(1, make_message("m", 1, 1, 1), make_message("m", 3, 3, 1))
     group.submit(2, make_message("n", 5, 5, 2))
     group.advance(50)
@@ -196,7 +196,7 @@ def test_invariant_36_a_gap_is_rejected_with_the_expected_number():
 
 
 def test_invariant_36_a_message_that_overtakes_an_earlier_one_waits_for_it():
-    group = seated()
+    group = group_with_leader()
     group.peers[0].feed()
     group.send(1, [(0, Forward(1, (make_message("m", 2, 2, 1),)))])
     group.advance(50)
@@ -220,7 +220,7 @@ def test_invariant_36_a_ballot_with_a_duplicate_or_a_gap_is_rejected(seq):
 
 
 def test_invariant_37_no_ack_before_the_decision():
-    group = seated()
+    group = group_with_leader()
     group.drop = lambda sender, receiver, message: isinstance(message, Vote)
     group.submit(0, make_message())
     group.advance(200)
@@ -231,7 +231,7 @@ def test_invariant_37_no_ack_before_the_decision():
 
 
 def test_invariant_37_no_ack_before_the_message_is_in_the_file():
-    group = seated()
+    group = group_with_leader()
     group.drop = lambda sender, receiver, message: isinstance(message, Grant)
     group.submit(2, make_message("c", 1, 1, 2))
     group.advance(200)
@@ -243,7 +243,7 @@ def test_invariant_37_no_ack_before_the_message_is_in_the_file():
 
 
 def test_invariant_37_an_ack_has_the_round_and_the_offset():
-    group = seated()
+    group = group_with_leader()
     group.submit(1, make_message("b", 1, 7, 1), make_message("b", 2, 9, 1))
     group.submit(2, make_message("c", 1, 8, 2))
     group.advance(50)
@@ -256,7 +256,7 @@ def test_invariant_37_an_ack_has_the_round_and_the_offset():
 
 
 def test_invariant_37_without_a_majority_the_answer_is_retry_and_the_message_may_still_be_decided():
-    group = seated()
+    group = group_with_leader()
     group.drop = lambda sender, receiver, message: True
     group.submit(0, make_message("a", 1), make_message("a", 2, 2))
     group.advance(6000)
@@ -329,7 +329,7 @@ def test_invariant_65_what_waits_on_all_nodes_fits_into_the_leader():
 
 
 def test_a_large_forward_is_split():
-    group = seated()
+    group = group_with_leader()
     group.sent.clear()
     group.submit(1, *(make_message("b", seq, seq, 1, "x" * 16_000) for seq in range(1, 101)))
     group.advance(10)

@@ -140,7 +140,7 @@ def test_invariant_04_a_double_vote_counts_once():
     assert isinstance(peer.state.role, Leader)
 
 
-def test_invariant_04_the_vote_of_a_stranger_does_not_count():
+def test_invariant_04_the_vote_of_an_unknown_peer_does_not_count():
     peer = candidate()
     step(peer, (7, VoteReply(1, 1, False, True)), (0, VoteReply(1, 1, False, True)))
     assert isinstance(peer.state.role, Candidate)
@@ -299,7 +299,7 @@ def test_invariant_21_it_votes_again_once_it_has_a_round_of_the_current_leaders_
     assert out.hard_states[-1] == HardState(6, None, False)
 
 
-def test_invariant_04_messages_of_a_stranger_are_ignored():
+def test_invariant_04_messages_of_an_unknown_peer_are_ignored():
     peer = single_node()
     for sender in (0, 3, 77):
         out = step(peer, (sender, heartbeat(make_log([]), 1, *make_noops(1))), (sender, ask(4)))

@@ -10,7 +10,7 @@ from tests.support.node_builders import make_log, make_message
 
 
 def run(offset: int) -> list[str]:
-    """A little life of three nodes whose clocks start at `offset`."""
+    """A short run of three nodes whose clocks start at `offset`."""
     group = Group(3)
     for me in range(3):
         group.now = offset

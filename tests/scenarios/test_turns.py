@@ -13,7 +13,7 @@ from tests.scenarios.transcript import dedent_transcript, transcript, turn_trans
 from tests.support.node_builders import chain_rounds, make_log, make_message
 
 
-def seated(nodes: int = 3, policy: Policy = Policy.TURNS, **options: int) -> Group:
+def group_with_leader(nodes: int = 3, policy: Policy = Policy.TURNS, **options: int) -> Group:
     """Node 0 leads, all is quiet, nothing of it is in the transcript."""
     group = Group(nodes, policy, **options)
     group.elect(0)
@@ -48,7 +48,7 @@ def follower(*rounds: Round, me: int = 1, decided: int = 0) -> Peer:
 
 
 def test_the_permission_passes_between_writers_and_returns_to_the_leader():
-    group = seated()
+    group = group_with_leader()
     three(group)
     group.advance(20)
     assert turn_transcript(group) == dedent_transcript("""
@@ -63,7 +63,7 @@ def test_the_permission_passes_between_writers_and_returns_to_the_leader():
 
 
 def test_the_last_writer_reports_to_the_leader_which_starts_the_next_round():
-    group = seated()
+    group = group_with_leader()
     group.submit(2, make_message("c", 1, 5, 2))
     group.submit(1, make_message("b", 1, 7, 1), make_message("b", 2, 6, 1))
     group.advance(40)
@@ -79,7 +79,7 @@ def test_the_last_writer_reports_to_the_leader_which_starts_the_next_round():
 
 
 def test_the_winner_writes_the_whole_round_and_reports_to_all_nodes():
-    group = seated(policy=Policy.WINNER)
+    group = group_with_leader(policy=Policy.WINNER)
     three(group)
     group.advance(20)
     assert turn_transcript(group) == dedent_transcript("""
@@ -92,7 +92,7 @@ def test_the_winner_writes_the_whole_round_and_reports_to_all_nodes():
 
 
 def test_writers_that_would_alternate_get_a_round_each_on_one_ballot():
-    group = seated(writer_turns=1)
+    group = group_with_leader(writer_turns=1)
     group.submit(1, *(make_message(f"b{time}", 1, time, 1) for time in (1, 3, 5)))
     group.submit(2, *(make_message(f"c{time}", 1, time, 2) for time in (2, 4, 6)))
     group.advance(20)
@@ -109,14 +109,14 @@ def test_writers_that_would_alternate_get_a_round_each_on_one_ballot():
 
 
 def test_consecutive_turns_of_a_node_are_one_write():
-    group = seated()
+    group = group_with_leader()
     group.submit(1, make_message("b", 1, 1, 1), make_message("x", 1, 2, 1), make_message("b", 2, 3, 1))
     group.advance(20)
     assert turn_transcript(group).splitlines() == ["0>1 grant r2 turn 0", "1>0 written r2 turn 0 last"]
 
 
 def test_clients_of_a_writer_are_answered_when_its_turn_is_written():
-    group = seated()
+    group = group_with_leader()
     group.drop = lambda sender, receiver, message: isinstance(message, Grant) and sender == 2
     three(group)
     group.advance(20)
@@ -183,7 +183,7 @@ def test_invariant_39_a_grant_for_a_different_version_of_the_round_is_ignored():
 
 
 def test_invariant_39_no_turn_of_a_round_is_granted_or_written_before_the_round_is_decided():
-    group = seated()
+    group = group_with_leader()
     group.drop = lambda sender, receiver, message: isinstance(message, Vote)
     three(group)
     group.advance(60)
@@ -228,7 +228,7 @@ def test_a_nonexistent_turn_is_ignored(turn):
 
 
 def test_invariant_43_the_leader_replaces_a_stalled_writer_after_the_turn_timeout():
-    group = seated()
+    group = group_with_leader()
     group.submit(1, make_message("b", 1, 5, 1))
     group.submit(2, make_message("c", 1, 7, 2))
     group.drop = lambda sender, receiver, message: isinstance(message, Grant) and receiver == 1
@@ -246,7 +246,7 @@ def test_invariant_43_the_leader_replaces_a_stalled_writer_after_the_turn_timeou
 
 
 def test_after_a_stall_the_leader_grants_each_turn_and_skips_a_writer_that_stalls_again():
-    group = seated()
+    group = group_with_leader()
 
     def drop(sender, receiver, message):
         return isinstance(message, Grant) and receiver == 1
@@ -269,7 +269,7 @@ def test_after_a_stall_the_leader_grants_each_turn_and_skips_a_writer_that_stall
 
 
 def test_a_node_known_to_be_down_costs_no_timeout():
-    group = seated()
+    group = group_with_leader()
     group.submit(1, make_message("b", 1, 1, 1))
     group.submit(2, make_message("c", 1, 2, 2))
     group.deliver()
@@ -290,7 +290,7 @@ def test_the_leader_writes_the_turns_of_absent_nodes():
 
 def test_a_late_writer_of_an_old_attempt_repeats_the_same_bytes():
     """Promise 6: both write; the file is the same."""
-    group = seated()
+    group = group_with_leader()
     three(group)
     group.paused.add(2)
     group.advance(400)
@@ -302,7 +302,7 @@ def test_a_late_writer_of_an_old_attempt_repeats_the_same_bytes():
 
 
 def test_a_late_report_of_an_older_attempt_is_ignored():
-    group = seated()
+    group = group_with_leader()
     three(group)
     group.drop = lambda sender, receiver, message: isinstance(message, Grant) and receiver == 1
     group.advance(20)
@@ -317,7 +317,7 @@ def test_a_late_report_of_an_older_attempt_is_ignored():
 
 
 def test_the_leader_writes_immediately_for_a_writer_that_lacks_the_round():
-    group = seated()
+    group = group_with_leader()
     three(group)
     group.drop = lambda sender, receiver, message: isinstance(message, Grant)
     group.advance(15)
@@ -342,7 +342,7 @@ def test_a_report_about_a_different_version_of_the_round_is_ignored():
 
 
 def test_progress_reports_keep_a_long_round_from_timing_out():
-    group = seated(writer_turns=20)
+    group = group_with_leader(writer_turns=20)
     held: list[tuple[int, int, PeerMessage]] = []
 
     def hold(sender, receiver, message):

@@ -52,7 +52,7 @@ def test_invariant_90_all_nodes_make_the_same_bytes_whenever_they_make_them():
     contents = [[node.disk.content(name) for name in files(node, ".checkpoint")] for node in world.nodes]
     assert len(contents[0]) == 2
     crossing = [round_.index for round_ in world.truth.rounds if round_.offset // 1024 < round_.end // 1024]
-    assert [stretch.last for stretch in late.journal.checkpoints.newest.checkpoint.hashed_ranges()] == crossing
+    assert [hashed.last for hashed in late.journal.checkpoints.newest.checkpoint.hashed_ranges()] == crossing
     assert contents[0] == contents[1] == contents[2]
     world.end()
 

@@ -356,7 +356,7 @@ def test_invariant_107_restart_points_leave_checkpoints_as_they_are():
     restart(node)
     world.write(60)
     crossing = [round_.index for round_ in world.truth.rounds if round_.offset // 4096 < round_.end // 4096]
-    assert [stretch.last for stretch in node.journal.checkpoints.newest.checkpoint.hashed_ranges()] == crossing
+    assert [hashed.last for hashed in node.journal.checkpoints.newest.checkpoint.hashed_ranges()] == crossing
     restart(node)
     assert has_whole_log(node)
     world.end()

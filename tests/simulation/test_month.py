@@ -1,4 +1,4 @@
-"""A month in the life of a cluster: messages every hour, a machine that is off every day, a lost disk every week.
+"""A cluster that runs for a month: messages every hour, a machine that is off every day, a lost disk every week.
 
 Heartbeats are 100 s apart, for those of a real month would take the simulator hours.
 """
@@ -26,10 +26,10 @@ class Month(CheckpointingWorld):
 
     def replace(self, node):
         node.lose_disk()
-        for wish in RemoveMember(node.id), AddMember(node.id, f"node:{node.id}"):
+        for request in RemoveMember(node.id), AddMember(node.id, f"node:{node.id}"):
             self.work(1)
-            assert not rejection_reason(self.leader.state, wish)
-            self.leader.enqueue_input(wish)
+            assert not rejection_reason(self.leader.state, request)
+            self.leader.enqueue_input(request)
         node.boot()
 
 

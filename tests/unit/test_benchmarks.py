@@ -176,15 +176,15 @@ def test_each_call_has_its_own_stream_with_headers_and_data():
     assert first.endswith(b"\0\0\0\0\1x")
 
 
-@pytest.mark.parametrize("piece", [1, 5, 1000])
-def test_replies_may_be_split_anywhere(piece):
+@pytest.mark.parametrize("chunk_size", [1, 5, 1000])
+def test_replies_may_be_split_anywhere(chunk_size):
     link = grpc_wire.Http2("127.0.0.1:1")
     for _ in range(3):
         link.call("/a/B", b"x")
     data = answered(1, b"one") + answered(5, b"three") + answered(3)
     replies = []
-    for start in range(0, len(data), piece):
-        replies += link.feed(data[start : start + piece])[0]
+    for start in range(0, len(data), chunk_size):
+        replies += link.feed(data[start : start + chunk_size])[0]
     assert replies == [b"one", b"three", b""]
 
 

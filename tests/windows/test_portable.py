@@ -73,7 +73,7 @@ def test_only_a_few_places_use_what_only_posix_has():
     assert not misplaced, "ask node_runtime.platform instead:\n" + "\n".join(misplaced)
 
 
-def test_every_module_is_imported_and_every_verb_explains_itself_without_posix():
+def test_every_module_is_imported_and_every_command_explains_itself_without_posix():
     done = subprocess.run(
         [sys.executable, "-c", WITHOUT_POSIX, repr((MODULES, NAMES))], capture_output=True, text=True, timeout=120, check=False
     )

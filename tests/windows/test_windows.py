@@ -83,7 +83,7 @@ def answers(request, base_image, tmp_path_factory):
     return {" ".join(answer["words"][:2]): answer for answer in reversed(answers)} | {"directory": {"path": directory}}
 
 
-def test_every_verb_works_except_for_the_local_engine(answers):
+def test_every_command_works_except_for_the_local_engine(answers):
     failed = [answer for answer in answers.values() if answer.get("code") and answer["words"] != ["up", "--engine", "local"]]
     assert not failed, failed
     assert "The local engine needs Linux, macOS or WSL." in answers["up --engine"]["err"]

@@ -89,7 +89,7 @@ def script(place, shell):
     return path
 
 
-def test_bash_completes_a_verb_an_option_and_a_node(place):
+def test_bash_completes_a_command_an_option_and_a_node(place):
     source = script(place, "bash")
     with contextlib.closing(Typist([needs("bash"), "--norc", "--noprofile", "-i"], place)) as typist:
         typist.type(f". '{source}'; bind 'set enable-bracketed-paste off'; echo rea''dy\n", "ready")
@@ -98,7 +98,7 @@ def test_bash_completes_a_verb_an_option_and_a_node(place):
         typist.type("\x15votesync kill cluster_sync_2 \x15votesync pause lea\t", "votesync pause leader ")
 
 
-def test_zsh_completes_a_verb(place):
+def test_zsh_completes_a_command(place):
     source = script(place, "zsh")
     with contextlib.closing(Typist([needs("zsh"), "-f", "-i"], place)) as typist:
         typist.type("unsetopt zle_bracketed_paste; autoload -Uz compinit && compinit -u -D; echo com''pinit\n", "compinit\r\n")
@@ -107,7 +107,7 @@ def test_zsh_completes_a_verb(place):
         typist.type("--self\t", "-test")
 
 
-def test_fish_completes_verbs_options_and_nodes(place):
+def test_fish_completes_commands_options_and_nodes(place):
     fish, source = needs("fish"), script(place, "fish")
 
     def asked(line):

@@ -1,4 +1,4 @@
-"""What a verb prints reaches its output, whatever the encoding; and where the current directory is gone, it says so."""
+"""What a command prints reaches its output, whatever the encoding; and where the current directory is gone, it says so."""
 
 import contextlib
 import json
@@ -20,12 +20,12 @@ def test_json_keeps_what_the_encoding_of_the_output_lacks(tmp_path):
     assert json.loads(str(result["out"])) == {"line": 1, "text": TEXT}
 
 
-def test_every_verb_says_that_the_current_directory_was_deleted(tmp_path):
+def test_every_command_says_that_the_current_directory_was_deleted(tmp_path):
     gone = tmp_path / "gone"
     gone.mkdir()
     with contextlib.chdir(gone):
         gone.rmdir()
-        results = [run([verb]) for verb in COMMANDS]
+        results = [run([command]) for command in COMMANDS]
     strange = [one for one in results if one["code"] not in {0, 2, 4} or "internal error" in str(one["err"])]
     assert not strange, strange
     assert sum("The current directory no longer exists." in str(one["err"]) for one in results) > len(COMMANDS) / 2

@@ -35,12 +35,12 @@ async def test_promise_2_each_line_is_written_once_although_a_node_dies_with_its
     async with FakeNode() as node, Relay(node) as one, Relay(node) as two:
         node.is_deciding = False
         client = await start(one.address, two.address, history=tmp_path)
-        talk = asyncio.create_task(client.communicate("".join(f"{number}\n" for number in range(250)).encode()))
+        client_output = asyncio.create_task(client.communicate("".join(f"{number}\n" for number in range(250)).encode()))
         await eventually(lambda: len(node.queue) == 100)
         one.is_mute = node.is_deciding = True  # decided, and the answers never come
         node.decide()
         one.cut()
-        stdout, complaints = await talk
+        stdout, complaints = await client_output
         assert stdout.startswith(b"250 lines are in the file"), complaints
         assert texts(node) == [str(number) for number in range(250)]
         assert two.connections == 1

@@ -33,13 +33,13 @@ async def test_promise_2_each_line_is_written_once_although_the_answer_to_one_is
     async with FakeNode() as node, Relay(node) as one, Relay(node) as two:
         node.is_deciding = False
         client = await start(name, one.address, two.address)
-        talk = asyncio.create_task(client.communicate("\n".join(LINES).encode()))
-        await eventually(lambda: len(node.queue) == 1 or talk.done())
+        client_output = asyncio.create_task(client.communicate("\n".join(LINES).encode()))
+        await eventually(lambda: len(node.queue) == 1 or client_output.done())
         first, other = (one, two) if one.connections else (two, one)
         first.is_mute = node.is_deciding = True  # decided, and the answer never comes
         node.decide()
         first.cut()
-        _, complaints = await talk
+        _, complaints = await client_output
         assert client.returncode == 0, complaints.decode()
         assert texts(node) == LINES
         assert (first.connections, other.connections) == (1, 1)

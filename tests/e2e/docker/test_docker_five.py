@@ -1,4 +1,4 @@
-"""Five nodes in containers: how they are made, what the verbs show of them, and what happens when one is harmed.
+"""Five nodes in containers: how they are made, what the commands show of them, and what happens when one is harmed.
 
 The tests share one cluster and leave every node running.
 """
@@ -158,7 +158,7 @@ def test_a_split_log_line_is_joined(five, engine):
         lines = engine.logs(five.project, ["cluster_sync_1"], follow=False, since=None)
         return any(line.line == "x" * 100_000 for line in lines)
 
-    until(there, "the long line is in the log, in one piece")
+    until(there, "the long line is in the log, unsplit")
 
 
 def test_the_cluster_survives_the_kill_and_return_of_its_leader(five, engine):
@@ -213,7 +213,7 @@ def test_compose_lists_what_votesync_started_and_finds_nothing_to_change(five):
     before = {name: five.inspect(name)["Id"] for name in names}
     output = five.compose("up", "-d")
     assert output.count("is up-to-date") == 5
-    assert {name: five.inspect(name)["Id"] for name in names} == before, "no container was made anew"
+    assert {name: five.inspect(name)["Id"] for name in names} == before, "no container was recreated"
 
 
 def test_a_second_up_finds_nothing_to_do_and_builds_nothing(five):

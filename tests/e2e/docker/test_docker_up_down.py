@@ -28,7 +28,7 @@ def assert_nothing_left(cluster):
 
 
 def refused(cluster, *words):
-    """Run a verb that the machine prevents, and that has to leave nothing; what it says."""
+    """Run a command that the machine prevents, and that has to leave nothing; what it says."""
     stderr = cluster.cli(*words, code=4).stderr
     assert_nothing_left(cluster)
     return stderr

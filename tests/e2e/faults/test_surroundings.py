@@ -73,13 +73,13 @@ def hang_up(port: int) -> None:
 @pytest.mark.parametrize("name", ["macos", "virtiofs", "musl"])
 def test_a_node_works_on_another_kernel(name, tmp_path):
     with Nodes(tmp_path, 1, kernel(name, MOUNT=tmp_path) | SMALL) as nodes:
-        for life in range(2):
+        for run in range(2):
             nodes.start(0)
             nodes.leader()
             for port in [nodes.client_ports[0], nodes.peer_ports[0]] * 10:
                 hang_up(port)
             with nodes.dial(0) as link:
-                assert all(append(link, 10 * life + seq)["ok"] for seq in range(1, 11))
+                assert all(append(link, 10 * run + seq)["ok"] for seq in range(1, 11))
             assert nodes.end(0) == 0, (tmp_path / "log0").read_text()
     assert (tmp_path / "shared" / "output.txt").read_text().count(LONG) == 20
     assert len(list((tmp_path / "data0" / "journal").glob("*.log"))) > 2

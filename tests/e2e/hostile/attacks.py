@@ -56,12 +56,12 @@ def dial(address: Address) -> socket.socket:
     return sock
 
 
-def push(address: Address, *pieces: bytes, read: bool = False) -> bytes:
+def push(address: Address, *chunks: bytes, read: bool = False) -> bytes:
     """Connect, send these as far as the other side takes them, and hang up; with `read` wait for its answer to the end."""
     got = b""
     with dial(address) as sock, contextlib.suppress(OSError):
-        for piece in pieces:
-            sock.sendall(piece)
+        for chunk in chunks:
+            sock.sendall(chunk)
         if read:
             sock.shutdown(socket.SHUT_WR)
             while part := sock.recv(65536):
@@ -69,13 +69,13 @@ def push(address: Address, *pieces: bytes, read: bool = False) -> bytes:
     return got
 
 
-def flood(address: Address, piece: bytes, most: int, seconds: float = 20.0) -> int:
+def flood(address: Address, chunk: bytes, limit: int, seconds: float = 20.0) -> int:
     """Send the same data repeatedly until the other side disconnects; returns how many bytes it accepted."""
     sent, deadline = 0, time.monotonic() + seconds
     with dial(address) as sock, contextlib.suppress(OSError):
-        while sent < most and time.monotonic() < deadline:
-            sock.sendall(piece)
-            sent += len(piece)
+        while sent < limit and time.monotonic() < deadline:
+            sock.sendall(chunk)
+            sent += len(chunk)
     return sent
 
 

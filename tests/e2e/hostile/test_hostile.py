@@ -112,8 +112,8 @@ def test_invariant_6_replayed_frames_of_old_terms_have_no_effect(calm):
 
 def test_invariant_52_a_line_of_a_gib_is_rejected_early(calm):
     there = target(calm)
-    for piece in (b"x" * 65536, b'{"op":"append","message":"' + b"y" * 65536, b"client/" + b"z" * 65536):
-        taken = attacks.flood(there.client, piece, attacks.GIB)
+    for chunk in (b"x" * 65536, b'{"op":"append","message":"' + b"y" * 65536, b"client/" + b"z" * 65536):
+        taken = attacks.flood(there.client, chunk, attacks.GIB)
         assert taken < 16 * 1024 * 1024, (
             "it disconnected as soon as the line was too long; the rest was in the sockets' buffers"
         )

@@ -14,8 +14,8 @@ def test_a_run_passes_and_records_its_faults(make_cluster, seconds):
     assert done.stdout.splitlines()[-1].startswith("PASS: seed 11")
     (record,) = (cluster.directory / ".votesync" / "chaos").iterdir()
     planned = [json.loads(line) for line in (record / "schedule.jsonl").read_text().splitlines()]
-    deeds = [json.loads(line) for line in (record / "deeds.jsonl").read_text().splitlines()]
-    assert sorted(deed["step"] for deed in deeds) == [step["number"] for step in planned]
+    actions = [json.loads(line) for line in (record / "deeds.jsonl").read_text().splitlines()]
+    assert sorted(action["step"] for action in actions) == [step["number"] for step in planned]
     assert "Seed 11: " in done.stderr
     assert json.loads((record / "verdict.jsonl").read_text().splitlines()[-1])["verdict"] == "PASS"
     assert cluster.cli("fault", "list").stdout == "No active faults.\n"

@@ -18,7 +18,7 @@ def command(name):
     return f"'{sys.executable}' '{EXAMPLES / name}.py'"
 
 
-def test_a_foreign_node_writes_what_its_clients_send(tmp_path):
+def test_a_custom_node_writes_what_its_clients_send(tmp_path):
     with Cluster(nodes=3, directory=tmp_path, node=command("central_lock")) as cluster:
         assert cluster.send("hello", node=1)["seq"] == 1
         with cluster.load(clients=3, messages=20) as load:
@@ -32,7 +32,7 @@ def test_a_foreign_node_writes_what_its_clients_send(tmp_path):
         assert {verdict.rule for verdict in report.unchecked} == {"one-writer", "majority", "agreement"}
 
 
-def test_links_are_cut_between_foreign_nodes():
+def test_links_are_cut_between_custom_nodes():
     with Cluster(nodes=3, node=command("central_lock")) as cluster:
         cluster.fault("partition 0/1,2")
         cluster.send("the coordinator needs nobody", node=0)
@@ -54,7 +54,7 @@ def running(tmp_path):
     run("down", code=None)
 
 
-def test_the_verbs_work_as_far_as_the_nodes_tell(running):
+def test_the_commands_work_as_far_as_the_nodes_tell(running):
     run = partial(votesync, running)
     assert "led by" not in run("up").stdout
     run("wait")

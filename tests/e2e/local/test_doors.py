@@ -47,8 +47,8 @@ def test_with_tls_everything_works_as_without_it_and_wrong_tokens_and_plain_conn
 def test_an_insecure_cluster_is_called_so(make_cluster, tmp_path, words):
     cluster = make_cluster("open", 1)
     cluster.up("--clients", "0", "--listen", "0.0.0.0", "--publish", str(5900 + len(words)), *words)
-    for verb in ("up", "status"):
-        assert ("INSECURE" in cluster.cli(verb).stdout) is ("--insecure" in words)
+    for command in ("up", "status"):
+        assert ("INSECURE" in cluster.cli(command).stdout) is ("--insecure" in words)
     access = tmp_path / "team.votesync"
     access.write_text(cluster.cli("access", "--host", "lab.example.org").stdout)
     cluster.cli("send", "--access", str(access), "local processes listen on loopback, whatever the file says")

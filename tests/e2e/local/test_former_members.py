@@ -66,5 +66,5 @@ def test_invariant_86_the_key_of_a_node_that_left_opens_nothing_any_more(make_cl
     until(lambda: "former node 2" in answer(cluster, 0, stolen), "it is refused")
     with socket.create_server((place.host, place.port)):  # another program has taken its port, so the new node gets another one
         cluster.cli("up", "--nodes", "3")
-    assert cluster.status(2)["healthy"], "whoever takes the seat has a key of its own"
+    assert cluster.status(2)["healthy"], "the next node with this id has a key of its own"
     assert "former node 2" in answer(cluster, 0, stolen)

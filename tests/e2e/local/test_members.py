@@ -17,7 +17,7 @@ def test_a_running_cluster_grows_and_shrinks_and_nobody_restarts(make_cluster):
     assert [cluster.pid(node) for node in range(3)] == before
     assert cluster.status(0)["nodes"] == 3
     cluster.cli("up", "--nodes", "4")
-    assert cluster.status(3)["healthy"], "a seat that was left is taken by a new journal"
+    assert cluster.status(3)["healthy"], "the id of a removed node is reused with a new journal"
     cluster.await_clients()
     cluster.cli("verify")
 

@@ -51,7 +51,7 @@ def test_a_second_up_only_starts_what_is_missing(cluster):
 
 
 def test_the_commands_for_single_nodes(cluster):
-    for verb, state, code in (
+    for command, state, code in (
         ("kill", "exited", 137),
         ("start", "running", None),
         ("pause", "paused", None),
@@ -60,11 +60,11 @@ def test_the_commands_for_single_nodes(cluster):
         ("start", "running", None),
         ("restart", "running", None),
     ):
-        if verb == "stop":
+        if command == "stop":
             until(lambda: cluster.status(1), "the node is up: one that is still starting does not end with 0")
-        cluster.cli(verb, "1")
+        cluster.cli(command, "1")
         seen = cluster.seen("cluster_sync_2")
-        assert (seen.state, seen.exit_code) == (state, code), verb
+        assert (seen.state, seen.exit_code) == (state, code), command
     until(lambda: cluster.has_caught_up(1), "it catches up")
     killed = cluster.cli("kill", "majority", "--json").stdout.splitlines()
     assert [json.loads(line)["state"] for line in killed] == ["exited", "exited"]
@@ -183,8 +183,8 @@ def test_a_cluster_is_found_after_its_directory_was_renamed(make_cluster):
     cluster.up("--clients", "0")
     cluster.cli("stop", "0")
     renamed = cluster.directory.rename(cluster.directory.with_name("after"))
-    for verb, code in (("ps", 0), ("status", 1), ("down", 0)):
-        assert "after has no cluster, but before has one in this directory" in votesync(renamed, verb, code=code).stderr
+    for command, code in (("ps", 0), ("status", 1), ("down", 0)):
+        assert "after has no cluster, but before has one in this directory" in votesync(renamed, command, code=code).stderr
     assert "removed 1 service" in votesync(renamed, "-p", "before", "down").stdout
     renamed.rename(cluster.directory)
 

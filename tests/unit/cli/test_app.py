@@ -14,13 +14,13 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.typer_adapter import CommandApp
 
 
-@pytest.mark.parametrize("verb", COMMANDS)
-def test_every_verb_has_help_with_examples_that_exist(verb):
-    help_ = CliRunner().invoke(app, [verb, "-h"], prog_name="votesync").output
-    assert help_.startswith(f"Usage: votesync {verb} [OPTIONS]")
+@pytest.mark.parametrize("command", COMMANDS)
+def test_every_command_has_help_with_examples_that_exist(command):
+    help_ = CliRunner().invoke(app, [command, "-h"], prog_name="votesync").output
+    assert help_.startswith(f"Usage: votesync {command} [OPTIONS]")
     examples = help_.partition("Examples:\n")[2].partition("\n\n")[0].splitlines()
-    assert all(f"votesync {verb}" in example for example in examples)
-    assert examples or verb in {"doctor", "fault", "runs"}, "the verbs of a group have examples of their own"
+    assert all(f"votesync {command}" in example for example in examples)
+    assert examples or command in {"doctor", "fault", "runs"}, "the commands of a group have examples of their own"
     assert max(map(len, help_.splitlines())) <= 80
     for words in commands_in("\n".join(examples)):
         check_exists(words)
@@ -37,7 +37,7 @@ def test_the_help_groups_all_commands_by_task_with_the_main_ones_first():
 
 
 def check_exists(words):
-    """Check a verb and its options, without running it."""
+    """Check a command and its options, without running it."""
     place = words.index("--") if "--" in words else len(words)
     done = CliRunner().invoke(app, [*words[:place], "--help", *words[place:]])
     assert done.exit_code == 0, f"votesync {shlex.join(words)}: {done.output}"
@@ -59,15 +59,15 @@ def test_the_commands_in_the_docs_exist_with_their_options(page):
 def test_the_page_of_commands_has_each_one_with_an_example():
     page = (ROOT / "docs/reference/commands.md").read_text("utf-8")
     rows = re.findall(r"(?m)^\| `([a-z ]+)` \|.*\| `votesync ([^`]+)` \|$", page)
-    parts = {f"{group} {verb}" for group in ("fault", "runs") for verb in load_command(group).commands}
-    assert sorted(verb for verb, _ in rows) == sorted({*COMMANDS, *parts} - {"runs list"}), "`runs` alone lists them"
-    for verb, example in rows:
-        assert example.startswith(verb)
+    parts = {f"{group} {command}" for group in ("fault", "runs") for command in load_command(group).commands}
+    assert sorted(command for command, _ in rows) == sorted({*COMMANDS, *parts} - {"runs list"}), "`runs` alone lists them"
+    for command, example in rows:
+        assert example.startswith(command)
         check_exists(shlex.split(example))
 
 
 def code_of(error, context=None):
-    """The exit code of a verb that raises this."""
+    """The exit code of a command that raises this."""
     app = CommandApp(context_settings={"obj": GlobalOptions()})
     error.__context__ = context
 
@@ -101,7 +101,7 @@ def test_a_second_ctrl_c_is_not_reported_as_a_crash():
 
 
 @pytest.mark.parametrize(
-    ("word", "verb"),
+    ("word", "command"),
     [
         ("dwon", "down"),
         ("UP", "up"),
@@ -115,5 +115,5 @@ def test_a_second_ctrl_c_is_not_reported_as_a_crash():
         ("frobnicate", ""),
     ],
 )
-def test_a_mistyped_verb_suggests_the_right_one(word, verb):
-    assert suggest_command(word) == verb
+def test_a_mistyped_command_suggests_the_right_one(word, command):
+    assert suggest_command(word) == command

@@ -41,7 +41,7 @@ def test_a_large_file_is_split_without_loss(tmp_path):
     with file.open("rb") as source:
         batches = list(read_line_batches(source.fileno()))
     assert len(batches) > 1
-    assert all(piece.endswith(b"\n") for piece in batches)
+    assert all(batch.endswith(b"\n") for batch in batches)
     assert b"".join(batches) == file.read_bytes()
 
 

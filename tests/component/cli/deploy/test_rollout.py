@@ -205,7 +205,7 @@ class Outdated(MemoryEngine):
 def test_each_node_catches_up_before_the_next_is_recreated_and_the_leader_is_last(project):
     engine = Outdated(project, {"healthy": False}, {"decided": 8})
     up(engine, project)
-    followers = [f"{verb} cluster_sync_{number}" for number in (2, 3) for verb in ("remove", "create", "await", "await")]
+    followers = [f"{action} cluster_sync_{number}" for number in (2, 3) for action in ("remove", "create", "await", "await")]
     assert engine.calls[1:11] == [*followers, "lead 1", "remove cluster_sync_1"]
 
 

@@ -66,8 +66,8 @@ def test_lines_survive_any_splitting(lines):
 def test_the_raw_log_survives_any_splitting_of_its_frames(bodies, step):
     heads = [bytes([1 + number % 2, 0, 0, 0]) + len(body).to_bytes(4, "big") for number, body in enumerate(bodies)]
     stream = b"".join(head + body for head, body in zip(heads, bodies, strict=True))
-    pieces = (stream[place : place + step] for place in range(0, len(stream), step))
-    assert b"".join(strip_frame_headers(pieces)) == b"".join(bodies)
+    chunks = (stream[place : place + step] for place in range(0, len(stream), step))
+    assert b"".join(strip_frame_headers(chunks)) == b"".join(bodies)
 
 
 def test_the_raw_log_of_a_container_with_a_terminal_has_no_frames():

@@ -103,19 +103,19 @@ def test_a_record_without_a_process_can_be_started_or_removed(local, tmp_path):
 @pytest.mark.usefixtures("system")
 def test_a_reused_pid_is_left_alone(local, waiter):
     local.kill(waiter, "cluster_sync_1")
-    with subprocess.Popen([sys.executable, "-c", WAITER], stdout=subprocess.DEVNULL) as stranger:
+    with subprocess.Popen([sys.executable, "-c", WAITER], stdout=subprocess.DEVNULL) as unrelated:
         try:
             data = json.loads(file_of(waiter).read_text())
-            data["records"]["cluster_sync_1"] |= {"own": stranger.pid, "supervisor": stranger.pid}
+            data["records"]["cluster_sync_1"] |= {"own": unrelated.pid, "supervisor": unrelated.pid}
             file_of(waiter).write_text(json.dumps(data))
             assert seen(local, waiter).state == "exited"
             with pytest.raises(CommandFailed, match="is not running"):
                 local.kill(waiter, "cluster_sync_1")
             local.stop(waiter, "cluster_sync_1")
             remove_all(local, waiter)
-            assert stranger.poll() is None, "the unrelated process keeps running"
+            assert unrelated.poll() is None, "the unrelated process keeps running"
         finally:
-            stranger.kill()
+            unrelated.kill()
 
 
 def test_another_start_of_the_same_service_is_not_signalled(local, waiter):

@@ -25,10 +25,10 @@ def test_twins_can_be_stopped_between_two_messages(tmp_path):
     nodes = {node: Address("127.0.0.1", 1) for node in range(3)}
     reader = FileWatcher(tmp_path / "output.txt")
     clients = [AnsweredLate(nodes, History(tmp_path / f"{node}.jsonl", f"c{node}"), reader, 1.5) for node in nodes]
-    crowd = ClientGroup(clients, Phase(behavior="twins"))
+    group = ClientGroup(clients, Phase(behavior="twins"))
     assert all(AnsweredLate.asked.acquire(timeout=LIMIT) for _ in range(2 * len(clients)))
-    assert [draft.seq for draft in crowd.stop()] == [2, 2, 2]
-    assert crowd.answers == 3
+    assert [draft.seq for draft in group.stop()] == [2, 2, 2]
+    assert group.answers == 3
     for client in clients:
         client.close()
 

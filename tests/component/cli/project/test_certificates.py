@@ -81,7 +81,7 @@ def test_strict_verifiers_accept_the_certificates(authority):
     assert shake_hands(server, client)[0][:3] == ("lab", "node", 1)
 
 
-def test_asked_again_the_authority_has_the_same_certificates_and_a_renewed_seat_has_a_new_key(tmp_path):
+def test_asked_again_the_authority_has_the_same_certificates_and_a_renewed_node_has_a_new_key(tmp_path):
     first = open_authority(tmp_path, "lab")
     before, token = [Path(path).read_bytes() for path in first.node_certificate(3)], first.token_file.read_bytes()
     again = open_authority(tmp_path, "lab")

@@ -107,10 +107,10 @@ def test_without_journals_any_number_of_nodes_is_accepted(project, tmp_path):
     journals.check_journals(other)
 
 
-def draft(directory, nodes, *, anew=False, **more):
-    """What `up --nodes`, or `generate` if `anew`, makes of the file in this directory."""
+def draft(directory, nodes, *, from_defaults=False, **more):
+    """What `up --nodes`, or `generate` if `from_defaults`, makes of the file in this directory."""
     common, file = GlobalOptions(project="demo", file=directory / "compose.yml"), directory / "compose.yml"
-    made = draft_compose_file(common, ClusterOptions(nodes=nodes, **more), force=False, from_defaults=anew)
+    made = draft_compose_file(common, ClusterOptions(nodes=nodes, **more), force=False, from_defaults=from_defaults)
     file.write_text(made.text)
     return made.project
 
@@ -128,7 +128,9 @@ def test_the_first_members_are_those_of_the_journals_whatever_the_file_said_mean
     three = draft(tmp_path, 3)
     has_run(three)
     hashes = [node.config_hash for node in three.nodes]
-    assert [node.config_hash for node in draft(tmp_path, 5, anew=True).nodes[:3]] == hashes, "`generate` restarts nobody"
+    assert [node.config_hash for node in draft(tmp_path, 5, from_defaults=True).nodes[:3]] == hashes, (
+        "`generate` restarts nobody"
+    )
     assert [node.config_hash for node in draft(tmp_path, 3).nodes] == hashes, "nor does going back"
     journals.record_member_count(draft(tmp_path, 5))
     (tmp_path / "compose.yml").unlink()
@@ -211,7 +213,7 @@ def test_another_cluster_on_the_same_journals_is_reported(project):
     directory = project.nodes[1].data_dir
     (project.state_dir / "engine-first").write_text("local\n")
     with (directory / LOCK_NAME).open("wb") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # as a node does for as long as it lives
+        fcntl.flock(lock, fcntl.LOCK_EX)  # as a node does for as long as it runs
         with pytest.raises(CheckFailed, match=r"Another cluster \(first\) is using") as caught:
             journals.check_journals_unlocked(project, {project.nodes[0].name})
         assert "votesync down -p first" in caught.value.hint

@@ -238,7 +238,7 @@ def test_an_interrupted_recording_is_detected_and_repaired(lab, engine):
 
 def test_a_second_recording_never_loses_evidence(lab, engine):
     run = recorder.record_run(engine, lab)
-    engine.lines = 3  # as when a service was made anew
+    engine.lines = 3  # as when a service was recreated
     engine.remove(lab, "cluster_sync_2")
     again = recorder.record_run(engine, lab, end=True)
     for name in ("cluster_sync_1", "cluster_sync_2"):
@@ -268,7 +268,7 @@ def test_the_last_log_lines_of_a_recreated_node_belong_to_the_old_run(lab, engin
     raising = Rollout(engine, lab, time.monotonic() + 60, before_removal=partial(recorder.save_final_log, engine, lab, begun))
     engine.calls.clear()
     raising.execute(again)
-    assert engine.calls == [f"{verb} {one.name}" for one in lab.nodes for verb in ("stop", "remove", "create")]
+    assert engine.calls == [f"{action} {one.name}" for one in lab.nodes for action in ("stop", "remove", "create")]
     logs = {path.name: path.read_text().count("\n") for path in (begun.ended_run.path / store.VOTES).iterdir()}
     assert logs == {"cluster_sync_1.log": 30, "cluster_sync_2.log": 30}
     assert not list(begun.ended_run.path.glob(f"{store.STAGING_PREFIX}*"))

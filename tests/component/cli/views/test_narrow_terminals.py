@@ -55,10 +55,10 @@ def test_no_word_is_broken_and_no_line_is_too_long(columns, monkeypatch):
 
 
 def test_a_long_last_column_is_wrapped_not_truncated(monkeypatch):
-    mend = "Say in many words what has to be done about it, and where, and by whom, and after that run it again."
-    lines = shown(doctor.summarize_checks([doctor.Check("disk", False, "full", mend)]), 60, monkeypatch)
+    fix = "Say in many words what has to be done about it, and where, and by whom, and after that run it again."
+    lines = shown(doctor.summarize_checks([doctor.Check("disk", False, "full", fix)]), 60, monkeypatch)
     assert max(len(line.rstrip()) for line in lines) <= 60
-    assert " ".join(" ".join(line.split()) for line in lines[1:]).split()[3:] == mend.split()
+    assert " ".join(" ".join(line.split()) for line in lines[1:]).split()[3:] == fix.split()
 
 
 def test_plain_sentences_wrap_at_words(monkeypatch):

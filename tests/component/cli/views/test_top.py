@@ -1,4 +1,4 @@
-"""The application behind `votesync top`, driven by keys and clicks, with five nodes in memory. The verbs are the real ones."""
+"""The application behind `votesync top`, driven by keys and clicks, with five nodes in memory. The commands are real."""
 
 import html
 import re
@@ -91,7 +91,7 @@ class Seen:
 
 @pytest.fixture
 def lab(project, monkeypatch):
-    """The engine that every verb finds."""
+    """The engine that every command finds."""
     engine = Voting(project)
     monkeypatch.setattr(selection, "select", lambda *_: engine)
     return engine
@@ -124,7 +124,7 @@ def test_the_cluster_fits_the_terminal(lab, project, size):
     drive(lab, project, test, size)
 
 
-def test_keys_do_what_the_verbs_do_to_the_node_under_the_cursor(lab, project):
+def test_keys_do_what_the_commands_do_to_the_node_under_the_cursor(lab, project):
     async def test(seen: Seen) -> None:
         await seen.press("j", "ctrl+k")
         await seen.hears("Killed node 1")
@@ -136,8 +136,8 @@ def test_keys_do_what_the_verbs_do_to_the_node_under_the_cursor(lab, project):
             await seen.hears(f"{outcome} node 1")
 
     drive(lab, project, test)
-    verbs = [call.split()[0] for call in lab.calls if not call.startswith("lead")]
-    assert verbs == ["kill", "start", "pause", "unpause", "stop", "start", "stop"]
+    actions = [call.split()[0] for call in lab.calls if not call.startswith("lead")]
+    assert actions == ["kill", "start", "pause", "unpause", "stop", "start", "stop"]
 
 
 def test_marked_nodes_are_meant_together(lab, project):

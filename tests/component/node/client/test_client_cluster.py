@@ -11,22 +11,22 @@ from tests.support.gateway_node import FakeNode
 from tests.support.waiting import eventually
 
 
-async def test_promise_1_a_foreign_node_at_a_dead_nodes_address_gets_no_messages():
-    async with FakeNode(cluster="other") as stranger, FakeNode(cluster="mine") as node:
-        addresses = [stranger.address, node.address]
+async def test_promise_1_a_node_of_another_cluster_at_a_dead_nodes_address_gets_no_messages():
+    async with FakeNode(cluster="other") as other_node, FakeNode(cluster="mine") as node:
+        addresses = [other_node.address, node.address]
         async with Client(addresses, "c1", last_seq=0, patience_s=0.1, cluster="mine") as client:
             assert (await client.append("a")).node == 1
-        assert (texts(stranger), texts(node)) == ([], ["a"])
-        assert set(stranger.refused) == {"wrong_cluster"}
+        assert (texts(other_node), texts(node)) == ([], ["a"])
+        assert set(other_node.refused) == {"wrong_cluster"}
 
 
 async def test_a_client_ignores_the_numbers_of_another_cluster():
-    async with FakeNode(cluster="other") as stranger, FakeNode(cluster="mine") as node:
+    async with FakeNode(cluster="other") as other_node, FakeNode(cluster="mine") as node:
         assert await ask_last_seq([node.address], "c1", "mine") == 0
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(0.5):
-                await ask_last_seq([stranger.address], "c1", "mine")
-        assert len(stranger.refused) > 0
+                await ask_last_seq([other_node.address], "c1", "mine")
+        assert len(other_node.refused) > 0
 
 
 async def test_a_client_without_a_cluster_name_is_served_by_any_node():

@@ -135,11 +135,11 @@ async def test_invariant_52_clients_leave_descriptors_for_healthchecks_and_peers
     with (tmp_path / "node.log").open("wb") as log:
         node = await asyncio.create_subprocess_exec(*command, env={**os.environ, **config.to_env()}, stdout=log, stderr=log)
     try:
-        crowd = [await connect(address) for _ in range(250)]
+        connections = [await connect(address) for _ in range(250)]
         while not admin_client.send_request(config.data_dir, {"op": "status"})["refused"]:
             await asyncio.sleep(0.01)
         assert node.returncode is None
-        for _, writer in crowd:
+        for _, writer in connections:
             writer.close()
     finally:
         node.kill()

@@ -28,7 +28,7 @@ def used(disk: SimDisk, kind: str) -> list[str]:
 
 
 class Session:
-    """Successive lives of a node that appends, truncates and votes at random, and what it has promised so far."""
+    """Successive runs of a node that appends, truncates and votes at random, and what it has promised so far."""
 
     def __init__(self, seed: int) -> None:
         self.rng = random.Random(seed)

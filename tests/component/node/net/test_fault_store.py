@@ -33,7 +33,7 @@ def test_a_fault_is_the_same_after_a_restart_less_the_time_that_has_passed(reque
     assert len(load_faults(path, 106 * SECOND)) == ("for_ms" not in request_), "its time is over"
 
 
-def test_a_container_that_was_made_anew_has_none(tmp_path):
+def test_a_recreated_container_has_none(tmp_path):
     path = tmp_path / "faults"
     save_faults(str(path), FAULTS, 0)
     assert len(load_faults(str(path), 0)) == 4

@@ -219,8 +219,8 @@ async def test_a_delay_keeps_the_order_of_bytes_that_are_no_messages():
         link.fault("drop", 0, 1, amount=100)
         data = [bytes([0, number]) for number in range(100)]
         started = steady_ticks()
-        for piece in data:
-            writer.write(piece)
+        for chunk in data:
+            writer.write(chunk)
             await asyncio.sleep(0)
         assert await reader.readexactly(200) == b"".join(data)
         assert steady_ticks() - started >= 30_000

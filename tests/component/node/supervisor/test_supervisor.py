@@ -158,7 +158,7 @@ def test_a_node_answers_through_it_and_its_files_can_be_copied(begin, tmp_path):
     assert b"hello" in (tmp_path / "copy" / "shared/output.txt").read_bytes()
 
 
-def test_a_copied_log_grows_and_begins_anew_with_the_service(begin, tmp_path):
+def test_a_copied_log_grows_and_starts_over_with_the_service(begin, tmp_path):
     port = begin(sys.executable, "-c", TALKER)
     copy = log_copy_path(tmp_path / "logs", "toy")
     with connect_supervisor("127.0.0.1", port, "toy", None) as link:
@@ -258,9 +258,9 @@ def test_only_the_operator_of_its_cluster_gets_in(begin, tmp_path):
             return str(link.ask("look").header["state"])
 
     assert look(own.operator_certificate()) == "created"
-    for stranger in (own.node_certificate(1), other.operator_certificate()):
+    for wrong_certificate in (own.node_certificate(1), other.operator_certificate()):
         with pytest.raises(EnvironmentFault):
-            look(stranger)
+            look(wrong_certificate)
     with pytest.raises(EnvironmentFault), connect_supervisor("127.0.0.1", port, "toy", None) as link:
         link.ask("look")
 
@@ -268,11 +268,11 @@ def test_only_the_operator_of_its_cluster_gets_in(begin, tmp_path):
 def test_half_open_handshakes_do_not_keep_the_operator_out(begin, tmp_path):
     own = open_authority(tmp_path / "own", "lab")
     port = begin(CLUSTER="lab", **dict(zip(TLS_VARIABLES, own.node_certificate(0), strict=True)))
-    crowd = [socket.create_connection(("127.0.0.1", port)) for _ in range(MAX_CONNECTIONS + 10)]
+    connections = [socket.create_connection(("127.0.0.1", port)) for _ in range(MAX_CONNECTIONS + 10)]
     with connect_supervisor("127.0.0.1", port, "toy", client_context(str(own.ca_file), own.operator_certificate())) as link:
         assert link.ask("look").header["state"] == "created"
-    for stranger in crowd:
-        stranger.close()
+    for connection in connections:
+        connection.close()
 
 
 def test_a_service_cannot_answer_for_another_one(begin, tmp_path):

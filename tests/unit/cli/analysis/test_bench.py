@@ -45,12 +45,12 @@ def test_the_load_command_has_every_node_and_every_number():
     assert text.endswith("--clients 7 --in-flight 32 --size 100 --for 1.5")
 
 
-@pytest.mark.parametrize("piece", [1, 7, 63, 64, 65, 1000, 100_000])
-def test_chunk_boundaries_do_not_affect_the_counts(piece):
+@pytest.mark.parametrize("chunk_size", [1, 7, 63, 64, 65, 1000, 100_000])
+def test_chunk_boundaries_do_not_affect_the_counts(chunk_size):
     data = b"".join(a_round(index * 10, [0, 2, 2, 10]) for index in range(50)) + a_round(10_000, [0] * 20)
     meter = FileMeter([0, 1, 2, 10])
-    for start in range(0, len(data), piece):
-        meter.feed(data[start : start + piece])
+    for start in range(0, len(data), chunk_size):
+        meter.feed(data[start : start + chunk_size])
     table, sentence = meter.sample(0.5)
     assert table.rows == (("0", "140", "70"), ("1", "0", "0"), ("2", "200", "100"), ("10", "100", "50"), ("all", "440", "220"))
     assert sentence == f"0 s  102 rounds/s, 4.3 messages each  {2 * len(data) / 1e6:.2f} MB/s"

@@ -1,4 +1,4 @@
-"""`votesync file` on several hosts, whose copies an engine delivers piece by piece."""
+"""`votesync file` on several hosts, whose copies an engine delivers in chunks."""
 
 from types import SimpleNamespace
 

@@ -49,14 +49,14 @@ def test_a_manager_that_others_do_not_reach_is_not_ready():
     assert not Host.from_api(node | {"ManagerStatus": {"Reachability": "unreachable"}}).is_ready
 
 
-class Seats:
-    """A manager that notes in which order seats are given up."""
+class RecordingManager:
+    """A manager that records the order of the calls that remove a node."""
 
     def __init__(self):
-        self.deeds = []
+        self.calls = []
 
     def add_marker(self, project, name, kind):
-        self.deeds.append(f"{kind} {name}")
+        self.calls.append(f"{kind} {name}")
 
     def list_services(self, project, timeout):
         return []
@@ -65,16 +65,16 @@ class Seats:
         return [host(1, {"votesync.demo.cluster_sync_2": "0123", "votesync.demo.client_2": "4567"})]
 
     def label_host(self, host, changes):
-        self.deeds.append(f"label {changes}")
+        self.calls.append(f"label {changes}")
 
     def remove_markers(self, project, names):
-        self.deeds.append(f"unmark {names}")
+        self.calls.append(f"unmark {names}")
 
 
-def test_invariant_76_a_seat_is_marked_as_left_before_its_journal_may_begin_anew(project):
-    seats = Seats()
-    notes = SwarmEngine(seats).discard_remote_data(project, ["cluster_sync_2"])
-    assert seats.deeds == [
+def test_invariant_76_a_node_is_marked_as_left_before_its_journal_may_start_over(project):
+    manager = RecordingManager()
+    notes = SwarmEngine(manager).discard_remote_data(project, ["cluster_sync_2"])
+    assert manager.calls == [
         "io.votesync.left cluster_sync_2",
         "label {'votesync.demo.cluster_sync_2': None}",
         "unmark ['cluster_sync_2']",

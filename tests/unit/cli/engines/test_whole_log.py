@@ -1,4 +1,4 @@
-"""Lines out of a log that comes in pieces."""
+"""Lines out of a log that comes in chunks."""
 
 import pytest
 
@@ -7,7 +7,7 @@ from votesync_cli.engines.context import lines_from_chunks
 
 @pytest.mark.parametrize("end", [b"", b"\n"])
 @pytest.mark.parametrize("size", [1, 2, 5, 100])
-def test_lines_do_not_depend_on_the_pieces(size, end):
+def test_lines_do_not_depend_on_the_chunks(size, end):
     text = b"one\n\ntwo and more\nthree" + end
-    pieces = [text[at : at + size] for at in range(0, len(text), size)]
-    assert list(lines_from_chunks(pieces)) == [b"one", b"", b"two and more", b"three"]
+    chunks = [text[at : at + size] for at in range(0, len(text), size)]
+    assert list(lines_from_chunks(chunks)) == [b"one", b"", b"two and more", b"three"]

@@ -11,12 +11,12 @@ from votesync_cli.lab.demo.grep import grep
 from votesync_cli.lab.demo.player import WIDTH, format_command
 from votesync_cli.lab.demo.scenarios import DEMO_ROLES, DEMOS
 
-SEATED = {seat: node for node, seat in enumerate(DEMO_ROLES)}
+NODE_BY_ROLE = {role: node for node, role in enumerate(DEMO_ROLES)}
 
 
 def steps(name):
     whole = DEMOS[name].all_steps("docker", fresh=True), DEMOS[name].all_steps("local", is_up=True)
-    return [step.with_node_ids(SEATED) for some in whole for step in some]
+    return [step.with_node_ids(NODE_BY_ROLE) for some in whole for step in some]
 
 
 @pytest.mark.parametrize("name", DEMOS)

@@ -13,14 +13,14 @@ from votesync_cli.verify import reader
 from votesync_cli.verify.reader import BlockBatch, FileEnd, Malformed, read_blocks
 
 
-def pieces(data: bytes) -> tuple[list[BlockBatch], list[Malformed], FileEnd]:
+def read_parts(data: bytes) -> tuple[list[BlockBatch], list[Malformed], FileEnd]:
     *rest, end = read_blocks(io.BytesIO(data))
     assert isinstance(end, FileEnd)
     return [one for one in rest if not isinstance(one, Malformed)], [one for one in rest if isinstance(one, Malformed)], end
 
 
 def placed(data: bytes) -> list[tuple[int, bytes, bytes]]:
-    runs, _, _ = pieces(data)
+    runs, _, _ = read_parts(data)
     return [(run.line_of(i), run.nodes[i], run.body_of(i)) for run in runs for i in range(len(run))]
 
 
@@ -35,7 +35,7 @@ def by_lines(data: bytes) -> list[tuple[int, bytes, bytes]]:
 
 
 def ends(data: bytes) -> list[tuple[int, int]]:
-    runs, _, _ = pieces(data)
+    runs, _, _ = read_parts(data)
     return [end for run in runs for end in run.round_ends()]
 
 
@@ -59,7 +59,7 @@ rows = st.tuples(st.integers(0, 63), st.sampled_from(["0", "c2", "t0-ab-1"]), st
 @given(st.lists(st.lists(rows, min_size=1, max_size=5), max_size=8))
 def test_the_reader_reads_what_nodes_write(rounds):
     data = file_of(rounds)
-    _, faults, end = pieces(data)
+    _, faults, end = read_parts(data)
     assert not faults
     assert end == FileEnd(len(data), 0, None, data.count(b"\n") + 1)
     assert placed(data) == by_lines(data)
@@ -71,7 +71,7 @@ def test_no_damaged_byte_is_missed(rounds, data):
     whole = file_of(rounds)
     at = data.draw(st.integers(0, len(whole) - 1))
     damaged = whole[:at] + b"\x00" + whole[at + 1 :]
-    runs, faults, end = pieces(damaged)
+    runs, faults, end = read_parts(damaged)
     assert faults or end.torn is not None
     assert sum(len(run) for run in runs) <= sum(map(len, rounds))
 
@@ -83,7 +83,7 @@ def test_chunk_boundaries_do_not_affect_the_result(size):
             return super().read(size)
 
     data = file_of(good_rounds(20)) + b"garbage\n" + closed_round((1, "é", 5, "x y")) + closed_round((1, "c", 5, "é"))
-    slow = [piece for piece in read_blocks(Drip(data)) if isinstance(piece, BlockBatch)]
+    slow = [part for part in read_blocks(Drip(data)) if isinstance(part, BlockBatch)]
     assert [(run.line_of(i), run.body_of(i)) for run in slow for i in range(len(run))] == [row[::2] for row in by_lines(data)]
     assert [end for run in slow for end in run.round_ends()] == ends_by_lines(data)
 
@@ -108,7 +108,7 @@ def test_chunk_boundaries_do_not_affect_the_result(size):
     ],
 )
 def test_errors_have_their_line_number(data, line, what):
-    _, faults, _ = pieces(data)
+    _, faults, _ = read_parts(data)
     assert faults
     assert faults[0].line == line
     assert what in faults[0].reason
@@ -125,7 +125,7 @@ def test_errors_have_their_line_number(data, line, what):
     ],
 )
 def test_bodies(body, columns):
-    runs, faults, _ = pieces(f"Container 2 \nMensagem: {body}\n".encode() + SEPARATOR)
+    runs, faults, _ = read_parts(f"Container 2 \nMensagem: {body}\n".encode() + SEPARATOR)
     assert not faults
     assert (runs[0].sessions[0], runs[0].times[0], runs[0].texts[0]) == columns
 
@@ -133,7 +133,7 @@ def test_bodies(body, columns):
 @pytest.mark.parametrize("cut", range(1, len(closed_round((1, "a", 5, "1")))))
 def test_a_truncated_file_is_well_formed_but_incomplete(cut):
     data = closed_round((1, "a", 5, "1"))
-    _, faults, end = pieces(data[:-cut])
+    _, faults, end = read_parts(data[:-cut])
     assert not faults
     assert end.torn is not None or end.open_round_line == 1
 
@@ -153,14 +153,14 @@ def test_a_line_of_64_mib_is_skipped_without_buffering_it():
     parts = list(read_blocks(stream))
     _, peak = tracemalloc.get_traced_memory()
     tracemalloc.stop()
-    faults = [piece for piece in parts if isinstance(piece, Malformed)]
+    faults = [part for part in parts if isinstance(part, Malformed)]
     assert [fault.line for fault in faults] == [4]
     assert [(run.line_of(0), run.texts[0]) for run in parts if isinstance(run, BlockBatch)] == [(1, b"1"), (5, b"2")]
     assert peak < 4 * reader.MAX_LINE + 4 * reader.CHUNK_SIZE
 
 
 def test_a_large_garbage_file_has_one_error_per_chunk():
-    _, faults, end = pieces(b"lorem ipsum\n" * 100_000)
+    _, faults, end = read_parts(b"lorem ipsum\n" * 100_000)
     assert sum(fault.count for fault in faults) == 100_000
     assert len(faults) < 100
     assert end.torn_line == 100_001

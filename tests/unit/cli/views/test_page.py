@@ -1,4 +1,4 @@
-"""The output of each verb on 60, 80 and 120 columns, and with `--plain`."""
+"""The output of each command on 60, 80 and 120 columns, and with `--plain`."""
 
 import re
 from collections import Counter
@@ -15,29 +15,29 @@ RESULTS = sample_results()
 SIGNS = re.compile(r"[^\x20-\x7e]|[@#*]{2,}| {2,}|\t")
 
 
-@pytest.mark.parametrize("verb", RESULTS)
-def test_the_output_matches_its_snapshot(verb):
-    snapshots.assert_view_matches(verb, lambda width: render_page_text(RESULTS[verb].page, width))
+@pytest.mark.parametrize("command", RESULTS)
+def test_the_output_matches_its_snapshot(command):
+    snapshots.assert_view_matches(command, lambda width: render_page_text(RESULTS[command].page, width))
 
 
-@pytest.mark.parametrize("verb", RESULTS)
-def test_the_plain_output_matches_its_snapshot(verb):
-    quoted = {line for part in RESULTS[verb].page if isinstance(part, Quote) for _, line in part.lines}
-    lines = list(page_in_words(RESULTS[verb].page))
+@pytest.mark.parametrize("command", RESULTS)
+def test_the_plain_output_matches_its_snapshot(command):
+    quoted = {line for part in RESULTS[command].page if isinstance(part, Quote) for _, line in part.lines}
+    lines = list(page_in_words(RESULTS[command].page))
     assert not [line for line in lines if SIGNS.search(line) and line.partition(": ")[2] not in quoted], (
         "a sign that reads badly"
     )
     assert all(lines), "no empty line: each is a fact"
-    snapshots.assert_matches(f"{verb}_plain", "\n".join(lines) + "\n")
+    snapshots.assert_matches(f"{command}_plain", "\n".join(lines) + "\n")
 
 
-@pytest.mark.parametrize("verb", RESULTS)
+@pytest.mark.parametrize("command", RESULTS)
 @pytest.mark.parametrize("width", [60, 80, 120])
-def test_no_word_is_lost(verb, width):
+def test_no_word_is_lost(command, width):
     def letters(shown):
         return Counter(re.sub(r"[^a-z0-9]", "", shown.lower()))
 
-    page = RESULTS[verb].page
+    page = RESULTS[command].page
     headings = "".join(name for part in page if isinstance(part, Table) for name in part.columns)
     assert letters(render_page_text(page)) - letters(render_page_text(page, width)) <= letters(headings), (
         "only the name of an empty column goes"

@@ -126,7 +126,7 @@ def test_a_verdict_is_quoted_as_verify_words_it():
 
 
 class Listener(RoundFeed):
-    """A chronicle that follows the logs of a fictitious cluster."""
+    """A round feed that follows the logs of a fictitious cluster."""
 
     def __init__(self, maker: FakeCluster, lines=lambda *_: [], nodes=()) -> None:
         super().__init__(lines, nodes)
@@ -142,64 +142,62 @@ class Listener(RoundFeed):
 
 def test_each_round_is_told_once_and_only_when_late_votes_have_had_their_time():
     maker, asked, numbers = FakeCluster(), [], []
-    chronicle = Listener(maker, lambda start, end: asked.append((start, end)) or [ShownMessage(1, 0, "0", "x")])
+    feed = Listener(maker, lambda start, end: asked.append((start, end)) or [ShownMessage(1, 0, "0", "x")])
     for step in range(6):
         maker.round(0, 3)
-        chronicle.listen(float(step))
-        assert chronicle.take_update(step + SETTLE_SECONDS / 2).rows == []
-        numbers += [row[0] for row in chronicle.take_update(step + SETTLE_SECONDS * 1.5).rows]
+        feed.listen(float(step))
+        assert feed.take_update(step + SETTLE_SECONDS / 2).rows == []
+        numbers += [row[0] for row in feed.take_update(step + SETTLE_SECONDS * 1.5).rows]
     assert numbers == list(range(2, 8))
-    assert [row[0] for row in chronicle.rows] == numbers
+    assert [row[0] for row in feed.rows] == numbers
     assert asked[0][0] == 0
     assert asked[-1][1] == len(maker.file)
     whole = build_page_data(draw_timeline(maker.recording()), "t")
-    assert [row[:9] for row in chronicle.rows] == [row[:9] for row in whole["rounds"]], "live and recorded pages show the same"
+    assert [row[:9] for row in feed.rows] == [row[:9] for row in whole["rounds"]], "live and recorded pages show the same"
 
 
 def test_a_round_that_is_never_written_does_not_hold_up_the_others():
-    chronicle = Listener(maker := FakeCluster())
+    feed = Listener(maker := FakeCluster())
     maker.round(0)
     maker.logs[0] = [event for event in maker.logs[0] if event["event"] != "written"]
-    chronicle.listen(0.0)
-    assert chronicle.take_update(SETTLE_SECONDS * 2).rows == []
-    assert [row[0] for row in chronicle.take_update(WRITE_TIMEOUT * 1.1).rows] == [2]
+    feed.listen(0.0)
+    assert feed.take_update(SETTLE_SECONDS * 2).rows == []
+    assert [row[0] for row in feed.take_update(WRITE_TIMEOUT * 1.1).rows] == [2]
 
 
 def test_a_death_is_told_with_its_time_although_the_node_is_back():
-    chronicle = Listener(maker := FakeCluster())
+    feed = Listener(maker := FakeCluster())
     maker.round(0)
-    chronicle.listen(0.0)
-    chronicle.take_update(1.0)
+    feed.listen(0.0)
+    feed.take_update(1.0)
     died = maker.now
     maker.now += 3_000_000
     maker.start(4)
-    chronicle.listen(4.0)
-    news = chronicle.take_update(5.0)
-    (down,) = [band for band in news.between["bands"] if band[3] == "down"]
+    feed.listen(4.0)
+    update = feed.take_update(5.0)
+    (down,) = [band for band in update.between["bands"] if band[3] == "down"]
     assert down[0] == 4
-    assert abs(down[1] + (chronicle.origin or 0) - died) < 10_000
-    assert chronicle.take_update(6.0).between is None, "nothing is new"
+    assert abs(down[1] + (feed.origin or 0) - died) < 10_000
+    assert feed.take_update(6.0).between is None, "nothing is new"
 
 
 def test_a_node_that_was_frozen_by_hand_is_told():
-    chronicle = Listener(maker := FakeCluster())
-    chronicle.listen(0.0)
+    feed = Listener(maker := FakeCluster())
+    feed.listen(0.0)
     row = {"ts": maker.ts, "mono": maker.now, "verb": "pause", "what": "cluster_sync_3"}
-    chronicle.set_manual_actions(parse_manual_actions([json.dumps(row).encode()]), 0.0)
-    news = chronicle.take_update(1.0)
-    assert [moment[2] for moment in news.between["moments"] if moment[3] == (2,)] == ["paused"], "and not resumed yet"
-    assert [(band[3], band[6]) for band in news.between["bands"]] == [("paused", True)]
+    feed.set_manual_actions(parse_manual_actions([json.dumps(row).encode()]), 0.0)
+    update = feed.take_update(1.0)
+    assert [moment[2] for moment in update.between["moments"] if moment[3] == (2,)] == ["paused"], "and not resumed yet"
+    assert [(band[3], band[6]) for band in update.between["bands"]] == [("paused", True)]
 
 
 def test_a_node_without_a_vote_log_is_down_from_its_kill_to_its_start():
-    chronicle, rows = RoundFeed(lambda *_: [], range(3)), []
-    chronicle.origin = 0
-    for second, verb, is_down in ((1, "kill", True), (2, "start", False)):
-        rows.append(json.dumps({"ts": second, "mono": second * 10**6, "verb": verb, "what": "cluster_sync_2"}).encode())
-        chronicle.set_manual_actions(parse_manual_actions(rows), second - 1)
-        assert [(band[0], band[3], band[6]) for band in chronicle.take_update(second).between["bands"]] == [
-            (1, "down", is_down)
-        ]
+    feed, rows = RoundFeed(lambda *_: [], range(3)), []
+    feed.origin = 0
+    for second, command, is_down in ((1, "kill", True), (2, "start", False)):
+        rows.append(json.dumps({"ts": second, "mono": second * 10**6, "verb": command, "what": "cluster_sync_2"}).encode())
+        feed.set_manual_actions(parse_manual_actions(rows), second - 1)
+        assert [(band[0], band[3], band[6]) for band in feed.take_update(second).between["bands"]] == [(1, "down", is_down)]
 
 
 def test_an_idle_node_dies_when_the_others_lose_it():
@@ -211,50 +209,50 @@ def test_an_idle_node_dies_when_the_others_lose_it():
 
 
 def test_of_the_past_only_what_happened_between_the_rounds_is_shown():
-    maker, chronicle, reader = sample_run(), RoundFeed(lambda *_: []), LogReader()
+    maker, feed, reader = sample_run(), RoundFeed(lambda *_: []), LogReader()
     for log in maker.logs.values():
         for line in read_state_lines(map(encode, log), until=2 * EPOCH):
-            chronicle.add_event(reader.read(line), is_shown=False)
-    news = chronicle.take_update(WRITE_TIMEOUT * 2)
-    assert news.rows == []
-    assert news.between["moments"] == build_page_data(draw_timeline(maker.recording()), "t")["between"]["moments"]
+            feed.add_event(reader.read(line), is_shown=False)
+    update = feed.take_update(WRITE_TIMEOUT * 2)
+    assert update.rows == []
+    assert update.between["moments"] == build_page_data(draw_timeline(maker.recording()), "t")["between"]["moments"]
 
 
 def test_a_followed_message_gets_its_round_although_it_was_not_sampled_and_a_node_is_silent(tmp_path):
-    chronicle = Listener(maker := FakeCluster(), nodes=range(5))
-    chronicle.listen(0.0)
-    chronicle.take_update(1.0)
+    feed = Listener(maker := FakeCluster(), nodes=range(5))
+    feed.listen(0.0)
+    feed.take_update(1.0)
     for _ in range(2):
         maker.round(*[3] * 20)
     (tmp_path / "output.txt").write_bytes(maker.file)
     lines = [line for node in (0, 2, 3, 4) for line in maker.log_lines(node) if mentions_round(line, 3)]
     entries = partial(SharedFileReader(tmp_path / "output.txt").read_messages, keep="39")
-    (row,) = chronicle.build_single_round(list(map(LogReader().read, lines)), 3, entries)
+    (row,) = feed.build_single_round(list(map(LogReader().read, lines)), 3, entries)
     assert (row[0], row[8][0], row[10][-1].text) == (3, 3, "39")
 
 
 def test_of_nodes_that_log_no_votes_the_file_tells(tmp_path):
-    maker, chronicle, text = FakeCluster(3), RoundFeed(lambda *_: []), SharedFileReader(tmp_path / "output.txt")
+    maker, feed, text = FakeCluster(3), RoundFeed(lambda *_: []), SharedFileReader(tmp_path / "output.txt")
     assert text.read_closed_rounds() == []
     maker.round(0, 2)
     (tmp_path / "output.txt").write_bytes(maker.file + b"Container 1 \n")
-    chronicle.add_file_rounds(text.read_closed_rounds(), 5_000_000)
+    feed.add_file_rounds(text.read_closed_rounds(), 5_000_000)
     maker.round(1)
     (tmp_path / "output.txt").write_bytes(maker.file)
-    chronicle.add_file_rounds(text.read_closed_rounds(), 7_000_000)
-    rows = chronicle.take_update(0.0).rows
+    feed.add_file_rounds(text.read_closed_rounds(), 7_000_000)
+    rows = feed.take_update(0.0).rows
     assert [(row[0], row[1], row[6]) for row in rows] == [(1, 0, 2), (2, 2_000_000, 1)]
     assert rows[1][10][0].line == 6
 
 
 def test_what_a_new_viewer_gets_is_bounded_and_reaches_back_to_the_begin():
-    chronicle = Listener(maker := FakeCluster(3))
+    feed = Listener(maker := FakeCluster(3))
     for step in range(2 * MAX_ROUNDS // 100):
         for _ in range(100):
             maker.round(0)
-        chronicle.listen(float(step))
-        chronicle.take_update(step + 0.9)
-    numbers = [row[0] for row in chronicle.rows]
+        feed.listen(float(step))
+        feed.take_update(step + 0.9)
+    numbers = [row[0] for row in feed.rows]
     assert len(numbers) <= MAX_ROUNDS
     assert numbers[0] < 50
     assert numbers[-100:] == list(range(numbers[-1] - 99, numbers[-1] + 1)), "the latest are complete"

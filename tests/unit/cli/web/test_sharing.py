@@ -101,7 +101,7 @@ def test_the_past_ends_at_a_time_with_the_last_vote_before_it():
         maker.round(0)
     until = next(event["ts"] for event in maker.logs[1] if event.get("round") == 15)
     text = encode(*maker.logs[1])
-    pieces = [text[start : start + 1000] for start in range(0, len(text), 1000)]
-    events = [json.loads(line) for line in read_state_lines(pieces, until)]
+    chunks = [text[start : start + 1000] for start in range(0, len(text), 1000)]
+    events = [json.loads(line) for line in read_state_lines(chunks, until)]
     assert events[0]["event"] == "start"
     assert events[-1]["round"] == 14

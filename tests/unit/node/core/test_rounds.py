@@ -1,4 +1,4 @@
-"""Gathering, sorting, checking and the turns of a round (invariants 16, 36, 50)."""
+"""Pending messages, sorting, checking and the turns of a round (invariants 16, 36, 50)."""
 
 from dataclasses import replace
 from itertools import groupby

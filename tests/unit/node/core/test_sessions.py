@@ -122,7 +122,7 @@ def test_invariant_65_the_marks_of_busy_sessions_are_bounded_together():
     assert all(seq <= table.round_of("s5", seq) <= seq + 1 + (300 - seq) // 2 for seq in range(1, 301)), "the others nearly"
 
 
-def test_invariant_90_merged_sessions_are_the_same_bytes_in_whatever_order_and_pieces_they_came():
+def test_invariant_90_merged_sessions_are_the_same_bytes_in_whatever_order_and_chunks_they_came():
     older, newer, whole = IdleSessions(), IdleSessions(), IdleSessions()
     for number in range(4000):
         older.store(f"s{number}", 1, 1)

@@ -68,10 +68,10 @@ def test_acks_are_cumulative_and_may_be_split_anywhere():
     wire.requests(5)
     data = ack(2) + ack(5)
     counts = [wire.feed(data[place : place + 1])[0] for place in range(len(data))]
-    assert [news for news in counts if news] == [2, 3]
+    assert [count for count in counts if count] == [2, 3]
 
 
-def test_whole_lines_count_as_much_as_pieces_of_them():
+def test_whole_lines_count_as_much_as_chunks_of_them():
     wire = VotesyncProtocol("s", 4)
     wire.requests(5)
     assert [wire.feed(data)[0] for data in (ack(1), ack(1), ack(2) + ack(3), ack_line("s", (5, 2, 9), 4).encode())] == [

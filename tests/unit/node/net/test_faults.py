@@ -29,8 +29,8 @@ def faults_of(node: int, *requests: dict[str, Any], now: int = 0, seed: int | No
 
 
 def panel_of(node: int = 0, allowed: bool = True) -> tuple[FaultController, LinkFaults, list[NodeFaults]]:
-    faults, handicaps = LinkFaults(node, NODES), list[NodeFaults]()
-    return FaultController(faults, NODES, allowed=allowed, on_change=handicaps.append), faults, handicaps
+    faults, node_faults = LinkFaults(node, NODES), list[NodeFaults]()
+    return FaultController(faults, NODES, allowed=allowed, on_change=node_faults.append), faults, node_faults
 
 
 def test_without_faults_messages_are_sent_normally():
@@ -244,12 +244,12 @@ def test_faults_are_rejected_if_fault_injection_is_off():
 
 
 def test_the_panel_restores_the_clock_after_a_skew_and_reports_expiry_once():
-    panel, _, handicaps = panel_of()
+    panel, _, node_faults = panel_of()
     panel.handle({"op": "fault", "kind": "skew", "amount": 100, "for_ms": 10}, 0)
     assert panel.poll(9 * MS) == []
     assert [fault["kind"] for fault in panel.poll(10 * MS)] == ["skew"]
     assert panel.poll(11 * MS) == []
-    assert handicaps == [NodeFaults(skew=100 * MS), NodeFaults()]
+    assert node_faults == [NodeFaults(skew=100 * MS), NodeFaults()]
 
 
 def test_an_expired_fault_is_reported_even_if_a_message_noticed_it_first():

@@ -13,7 +13,7 @@ from node_runtime.protocol.client_lines import MAX_LINE
 from node_runtime.protocol.messages import MAX_TIME, Message
 
 
-class Desk:
+class FakeGateway:
     """The node and the connection of one conversation; the test decides."""
 
     def __init__(self) -> None:
@@ -23,10 +23,10 @@ class Desk:
         self.room = True
         self.leader = True
         self.left = b""
-        self.talk = TextHandler("t1-ab-1", 1, self, self)
+        self.handler = TextHandler("t1-ab-1", 1, self, self)
 
     def submit(self, messages: list[Message], client: Replies) -> None:
-        assert client is self.talk
+        assert client is self.handler
         self.submitted += messages
 
     def ask_last_seq(self, session: str, answer: Callable[[int | None], None]) -> None:
@@ -60,15 +60,15 @@ class Desk:
         self.say(b"")
 
     def say(self, data: bytes) -> None:
-        self.left = self.talk.feed(self.left + data)
+        self.left = self.handler.feed(self.left + data)
 
     def decide(self) -> None:
         message = self.submitted[-1]
-        self.talk.committed(message.session, [(message.seq, 1, 0)])
+        self.handler.committed(message.session, [(message.seq, 1, 0)])
 
     def expire(self) -> None:
         message = self.submitted[-1]
-        self.talk.failed(message.session, message.seq, "no_quorum", "", True)
+        self.handler.failed(message.session, message.seq, "no_quorum", "", True)
 
 
 def seed(number: int, time: str = "368186") -> bytes:
@@ -80,118 +80,118 @@ def keys(messages: list[Message]) -> list[tuple[str, int]]:
 
 
 def test_the_documented_message():
-    desk = Desk()
-    desk.say(seed(3))
-    assert desk.replies == []
-    desk.decide()
-    assert desk.replies == ["committed"]
+    gateway = FakeGateway()
+    gateway.say(seed(3))
+    assert gateway.replies == []
+    gateway.decide()
+    assert gateway.replies == ["committed"]
     block = b"Container 1 \nMensagem: client 2 time: 368186 - message: 3\n"
-    assert desk.submitted == [Message(368186, 1, "t1-ab-1", 1, block)]
+    assert gateway.submitted == [Message(368186, 1, "t1-ab-1", 1, block)]
 
 
 def test_each_connection_numbers_its_messages():
-    desk = Desk()
+    gateway = FakeGateway()
     for number in range(3):
-        desk.say(seed(number))
-        desk.decide()
-    assert keys(desk.submitted) == [("t1-ab-1", 1), ("t1-ab-1", 2), ("t1-ab-1", 3)]
-    assert desk.replies == ["committed"] * 3
+        gateway.say(seed(number))
+        gateway.decide()
+    assert keys(gateway.submitted) == [("t1-ab-1", 1), ("t1-ab-1", 2), ("t1-ab-1", 3)]
+    assert gateway.replies == ["committed"] * 3
 
 
 def test_the_same_text_twice_is_two_messages():
-    desk = Desk()
+    gateway = FakeGateway()
     for _ in range(2):
-        desk.say(seed(1))
-        desk.decide()
-    assert keys(desk.submitted) == [("t1-ab-1", 1), ("t1-ab-1", 2)], "identity is never the text (invariant 35)"
+        gateway.say(seed(1))
+        gateway.decide()
+    assert keys(gateway.submitted) == [("t1-ab-1", 1), ("t1-ab-1", 2)], "identity is never the text (invariant 35)"
 
 
 @pytest.mark.parametrize("trouble", ["leader", "room"])
 def test_a_message_that_cannot_be_accepted_gets_sleep(trouble):
-    desk = Desk()
-    setattr(desk, trouble, False)
-    desk.say(seed(1))
-    assert (desk.replies, desk.submitted) == (["sleep"], [])
-    setattr(desk, trouble, True)
-    desk.say(seed(1))
-    desk.decide()
-    assert desk.replies == ["sleep", "committed"]
-    assert keys(desk.submitted) == [("t1-ab-1", 1)]
+    gateway = FakeGateway()
+    setattr(gateway, trouble, False)
+    gateway.say(seed(1))
+    assert (gateway.replies, gateway.submitted) == (["sleep"], [])
+    setattr(gateway, trouble, True)
+    gateway.say(seed(1))
+    gateway.decide()
+    assert gateway.replies == ["sleep", "committed"]
+    assert keys(gateway.submitted) == [("t1-ab-1", 1)]
 
 
 def test_promise_2_a_message_sent_again_after_sleep_keeps_its_number():
-    desk = Desk()
-    desk.say(seed(1))
-    desk.expire()
-    desk.say(seed(1))
-    assert keys(desk.submitted) == [("t1-ab-1", 1)] * 2
-    desk.decide()
-    desk.say(seed(2))
-    desk.decide()
-    assert desk.replies == ["sleep", "committed", "committed"]
-    assert keys(desk.submitted)[-1] == ("t1-ab-1", 2)
+    gateway = FakeGateway()
+    gateway.say(seed(1))
+    gateway.expire()
+    gateway.say(seed(1))
+    assert keys(gateway.submitted) == [("t1-ab-1", 1)] * 2
+    gateway.decide()
+    gateway.say(seed(2))
+    gateway.decide()
+    assert gateway.replies == ["sleep", "committed", "committed"]
+    assert keys(gateway.submitted)[-1] == ("t1-ab-1", 2)
 
 
 def test_a_late_commit_is_not_sent_to_a_sleeping_client():
-    desk = Desk()
-    desk.say(seed(1))
-    desk.expire()
-    desk.decide()
-    assert desk.replies == ["sleep"], "it would be taken for the answer to the next request"
-    desk.say(seed(1))
-    assert desk.replies == ["sleep", "committed"]
-    assert len(desk.submitted) == 1
-    desk.say(seed(2))
-    assert keys(desk.submitted)[-1] == ("t1-ab-1", 2)
+    gateway = FakeGateway()
+    gateway.say(seed(1))
+    gateway.expire()
+    gateway.decide()
+    assert gateway.replies == ["sleep"], "it would be taken for the answer to the next request"
+    gateway.say(seed(1))
+    assert gateway.replies == ["sleep", "committed"]
+    assert len(gateway.submitted) == 1
+    gateway.say(seed(2))
+    assert keys(gateway.submitted)[-1] == ("t1-ab-1", 2)
 
 
 def test_an_abandoned_message_does_not_block_later_ones():
-    desk = Desk()
-    desk.say(seed(1))
-    desk.expire()
-    desk.say(seed(2))
-    assert keys(desk.submitted)[-1] == ("t1-ab-1.1", 1)
-    desk.talk.committed("t1-ab-1", [(1, 1, 0)])
-    assert desk.replies == ["sleep"], "the answer to the old one is not the answer to the new one"
-    desk.decide()
-    assert desk.replies == ["sleep", "committed"]
+    gateway = FakeGateway()
+    gateway.say(seed(1))
+    gateway.expire()
+    gateway.say(seed(2))
+    assert keys(gateway.submitted)[-1] == ("t1-ab-1.1", 1)
+    gateway.handler.committed("t1-ab-1", [(1, 1, 0)])
+    assert gateway.replies == ["sleep"], "the answer to the old one is not the answer to the new one"
+    gateway.decide()
+    assert gateway.replies == ["sleep", "committed"]
 
 
 def test_several_messages_in_one_segment_are_processed_in_order():
-    desk = Desk()
-    desk.say(seed(1) + seed(2) + b"\n" + seed(3) + b"\r\n")
+    gateway = FakeGateway()
+    gateway.say(seed(1) + seed(2) + b"\n" + seed(3) + b"\r\n")
     for count in (1, 2, 3):
-        assert len(desk.submitted) == count
-        desk.decide()
-    assert desk.replies == ["committed"] * 3
-    assert [m.block[-2:] for m in desk.submitted] == [b"1\n", b"2\n", b"3\n"]
+        assert len(gateway.submitted) == count
+        gateway.decide()
+    assert gateway.replies == ["committed"] * 3
+    assert [m.block[-2:] for m in gateway.submitted] == [b"1\n", b"2\n", b"3\n"]
 
 
 @given(st.integers(1, 71))
 def test_a_split_message_is_reassembled(at):
-    desk = Desk()
+    gateway = FakeGateway()
     data = seed(1)
-    desk.say(data[:at])
-    assert desk.submitted == []
-    desk.say(data[at:])
-    assert len(desk.submitted) == 1
-    assert not desk.is_closed
+    gateway.say(data[:at])
+    assert gateway.submitted == []
+    gateway.say(data[at:])
+    assert len(gateway.submitted) == 1
+    assert not gateway.is_closed
 
 
 @pytest.mark.parametrize("data", [b"client/id{2}/timestamp{1}/message{}", b"", b"\n"])
 def test_an_empty_message_is_ignored(data):
-    desk = Desk()
-    desk.say(data)
-    assert (desk.replies, desk.submitted, desk.is_closed) == ([], [], False)
-    desk.say(seed(1))
-    assert keys(desk.submitted) == [("t1-ab-1", 1)]
+    gateway = FakeGateway()
+    gateway.say(data)
+    assert (gateway.replies, gateway.submitted, gateway.is_closed) == ([], [], False)
+    gateway.say(seed(1))
+    assert keys(gateway.submitted) == [("t1-ab-1", 1)]
 
 
 @pytest.mark.parametrize("body", ["a}b", "{}", "}", "é {x} /message{y", "client/id{1}", " "])
 def test_the_body_is_written_unchanged(body):
-    desk = Desk()
-    desk.say(f"client/id{{2}}/timestamp{{5}}/message{{{body}}}".encode())
-    assert desk.submitted[0].block == f"Container 1 \nMensagem: {body}\n".encode()
+    gateway = FakeGateway()
+    gateway.say(f"client/id{{2}}/timestamp{{5}}/message{{{body}}}".encode())
+    assert gateway.submitted[0].block == f"Container 1 \nMensagem: {body}\n".encode()
 
 
 @pytest.mark.parametrize(
@@ -222,12 +222,12 @@ def test_invariant_50_an_invalid_timestamp_is_rejected(text):
     ],
 )
 def test_garbage_gets_one_error_line_and_closes_the_connection(data):
-    desk = Desk()
-    desk.say(data)
-    assert desk.is_closed
-    assert len(desk.replies) == 1
-    assert desk.replies[0].startswith("error: ")
-    assert desk.submitted == []
+    gateway = FakeGateway()
+    gateway.say(data)
+    assert gateway.is_closed
+    assert len(gateway.replies) == 1
+    assert gateway.replies[0].startswith("error: ")
+    assert gateway.submitted == []
 
 
 @given(st.binary(max_size=100))
@@ -241,10 +241,10 @@ def test_any_body_is_one_block_or_rejected(body):
 
 
 @given(st.lists(st.sampled_from([seed(1), b"client/", b"id{2}", b"}", b"\n", b"/message{", b"x", b"\xff"]), max_size=12))
-def test_no_bytes_raise_an_exception(pieces):
-    desk = Desk()
-    for piece in pieces:
-        if not desk.is_closed:
-            desk.say(piece)
-            if desk.talk.is_waiting():
-                desk.decide()
+def test_no_bytes_raise_an_exception(chunks):
+    gateway = FakeGateway()
+    for chunk in chunks:
+        if not gateway.is_closed:
+            gateway.say(chunk)
+            if gateway.handler.is_waiting():
+                gateway.decide()

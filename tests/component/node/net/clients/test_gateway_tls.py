@@ -81,12 +81,12 @@ async def test_invariant_87_without_the_token_nothing_is_answered(authority):
 
 @each_loop
 async def test_a_client_learns_why_it_is_not_let_in(authority, tmp_path):
-    stranger = credentials_of(open_authority(tmp_path, "test"))
+    other_cluster = credentials_of(open_authority(tmp_path, "test"))
     right = credentials_of(authority)
     cases = {
-        "wrong_token": Credentials(right.tls, stranger.token),
+        "wrong_token": Credentials(right.tls, other_cluster.token),
         "no_token": Credentials(right.tls, None),
-        "wrong_authority": Credentials(stranger.tls, right.token),
+        "wrong_authority": Credentials(other_cluster.tls, right.token),
     }
     async with guarded(authority) as node:
         for code, credentials in cases.items():
@@ -118,13 +118,13 @@ async def test_the_text_protocol_has_no_token_and_is_refused_where_one_is_wanted
 @each_loop
 async def test_invariant_52_a_handshake_has_a_deadline(authority):
     async with guarded(authority, 0.3) as node:
-        crowd = [await asyncio.open_connection(node.address.host, node.address.port) for _ in range(100)]
-        for _, writer in crowd[::2]:
+        connections = [await asyncio.open_connection(node.address.host, node.address.port) for _ in range(100)]
+        for _, writer in connections[::2]:
             writer.write(b"\x16\x03\x01\x02\x00")
         async with Client([node.address], "c", credentials=credentials_of(authority)) as client:
             await client.append("while the others shake hands for ever")
             await eventually(lambda: node.gateway.connections == 1)
-        for _, writer in crowd:
+        for _, writer in connections:
             writer.close()
 
 
@@ -151,11 +151,11 @@ async def test_invariant_52_one_connection_too_many_does_not_end_the_node(author
     errors: list[dict[str, Any]] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
     async with guarded(authority) as node:
-        crowd = [await asyncio.open_connection(node.address.host, node.address.port) for _ in range(3)]
-        assert await crowd[0][0].read() == b""
+        connections = [await asyncio.open_connection(node.address.host, node.address.port) for _ in range(3)]
+        assert await connections[0][0].read() == b""
         assert node.refused == ["idle"]
         assert errors == [], "in a real node, any of these ends the process (invariant 54)"
-        for _, writer in crowd:
+        for _, writer in connections:
             writer.close()
 
 

@@ -19,11 +19,11 @@ from tests.support.waiting import eventually
 from votesync_cli.project.certificates import open_authority
 
 
-async def say(node: FakeNode, *pieces: bytes) -> str:
+async def say(node: FakeNode, *chunks: bytes) -> str:
     """What a node answers until it closes the connection."""
     reader, writer = await asyncio.open_connection(node.address.host, node.address.port)
-    for piece in pieces:
-        writer.write(piece)
+    for chunk in chunks:
+        writer.write(chunk)
         await writer.drain()
         await asyncio.sleep(0)
     answer = await reader.read()
@@ -60,7 +60,7 @@ async def test_requests_are_answered_as_http_wants_it():
 
 
 @pytest.mark.parametrize(
-    ("pieces", "status"),
+    ("chunks", "status"),
     [
         ((b"GET /health HTTP/1.0\r\n\r\n",), 200),
         ((b"GET /health HTTP/1.1\n\n",), 200),
@@ -72,9 +72,9 @@ async def test_requests_are_answered_as_http_wants_it():
         ((b"GET /health HTTP/1.1\r\nHost",), 408),
     ],
 )
-async def test_each_connection_gets_one_answer(pieces, status):
+async def test_each_connection_gets_one_answer(chunks, status):
     async with FakeNode() as node:
-        answer = await say(node, *pieces)
+        answer = await say(node, *chunks)
         assert answer.startswith(f"HTTP/1.1 {status} ")
         assert answer.count("Content-Length") == 1
         await eventually(lambda: node.gateway.connections == 0)

@@ -99,20 +99,20 @@ async def test_messages_to_a_dead_link_are_dropped_and_counted():
 async def test_a_returning_peer_is_reconnected():
     one, two = peers_of(2)
     async with one:
-        for life in range(3):
+        for run in range(3):
             async with Peer(1, dict(two.config.peers)) as two:
                 await eventually(lambda: one.linked() and two.linked())
-                one.say(1, vote(life))
-                two.say(0, vote(life))
-                await eventually(lambda: two.messages and len(one.messages) > life)  # noqa: B023 — awaited in its own turn
-                assert two.heard(0) == [vote(life)]
+                one.say(1, vote(run))
+                two.say(0, vote(run))
+                await eventually(lambda: two.messages and len(one.messages) > run)  # noqa: B023 — awaited in its own turn
+                assert two.heard(0) == [vote(run)]
             await eventually(lambda: not one.linked())
         assert one.links == [(1, True), (1, False)] * 3
         assert one.heard(1) == [vote(0), vote(1), vote(2)]
         assert one.refused == []
 
 
-async def test_a_node_that_took_over_a_seat_is_found_at_its_own_address():
+async def test_a_node_that_took_over_a_node_id_is_found_at_its_own_address():
     one, two = peers_of(2)
     moved = free_addresses(1)[0]
     async with one, Peer(0, {0: two.address, 1: one.address}):  # somebody else has the port of the node before

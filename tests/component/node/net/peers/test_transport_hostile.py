@@ -62,9 +62,9 @@ async def test_invariant_51_an_invalid_peer_is_rejected_with_a_reason_and_harms_
     async with one, two, three:
         await eventually(lambda: two.linked())
         for number, (data, reason) in enumerate(REFUSED.values()):
-            stranger = await RawConnection.dial(one.address, data)
-            await stranger.hung_up_on()
-            stranger.close()
+            connection = await RawConnection.dial(one.address, data)
+            await connection.hung_up_on()
+            connection.close()
             await eventually(lambda number=number: len(one.refused) > number)
             assert reason in one.refused[number]
             two.say(0, vote(number))
@@ -77,20 +77,20 @@ async def test_invariant_51_an_invalid_peer_is_rejected_with_a_reason_and_harms_
 async def test_invariant_51_frames_before_a_broken_one_are_delivered_and_later_ones_are_not():
     one, _ = peers_of(2)
     async with one:
-        stranger = await RawConnection.dial(one.address, frame(1) + frame(2) + frame(3)[:-1] + b"\x77" + frame(4))
-        await stranger.hung_up_on()
+        connection = await RawConnection.dial(one.address, frame(1) + frame(2) + frame(3)[:-1] + b"\x77" + frame(4))
+        await connection.hung_up_on()
         assert one.heard(1) == [vote(1), vote(2)]
-        stranger.close()
+        connection.close()
 
 
 async def test_invariant_51_an_announced_length_allocates_no_memory():
     one, _ = peers_of(2)
     async with one:
         before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-        strangers = [await RawConnection.dial(one.address, header(codec.MAX_FRAME)) for _ in range(MAX_CONNECTIONS_PER_PEER)]
+        connections = [await RawConnection.dial(one.address, header(codec.MAX_FRAME)) for _ in range(MAX_CONNECTIONS_PER_PEER)]
         await eventually(lambda: one.transport.links()[1].inbound == MAX_CONNECTIONS_PER_PEER)
         assert resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before < 8 * 1024  # KiB; one such frame
-        close_all(strangers)
+        close_all(connections)
 
 
 async def test_invariant_89_a_node_without_a_version_in_common_is_named_with_what_to_do():
@@ -108,10 +108,10 @@ async def test_a_frame_may_arrive_byte_by_byte():
     one, _ = peers_of(2)
     async with one:
         data = frame(1) + frame(2)
-        stranger = await RawConnection.dial(one.address, *(data[place : place + 1] for place in range(len(data))))
+        connection = await RawConnection.dial(one.address, *(data[place : place + 1] for place in range(len(data))))
         await eventually(lambda: len(one.messages) == 2)
         assert one.heard(1) == [vote(1), vote(2)]
-        stranger.close()
+        connection.close()
 
 
 class Wire:
@@ -162,8 +162,8 @@ async def test_invariant_52_an_incomplete_frame_times_out_but_an_idle_connection
         half_header = await RawConnection.dial(one.address, frame(1)[:5])
         half_frame = await RawConnection.dial(one.address, frame(1) + frame(2)[:-1])
         idle = await RawConnection.dial(one.address, codec.encode_hello(TAG, 1))
-        for stranger in (silent, half_header, half_frame):
-            await stranger.hung_up_on()
+        for connection in (silent, half_header, half_frame):
+            await connection.hung_up_on()
         assert one.refused == ["no complete frame in time"] * 3
         assert idle.open
         assert two.links == [(0, True)]  # it has said hello and nothing else all the while
@@ -176,16 +176,18 @@ async def test_invariant_52_an_incomplete_frame_times_out_but_an_idle_connection
 async def test_invariant_52_unidentified_connections_are_limited_and_never_block_a_peer():
     one, two = peers_of(2)
     async with one:
-        crowd = [await RawConnection.dial(one.address) for _ in range(150)]
+        connections = [await RawConnection.dial(one.address) for _ in range(150)]
         async with two:
             await eventually(lambda: two.linked() and one.linked())
-            crowd += [await RawConnection.dial(one.address) for _ in range(150)]
+            connections += [await RawConnection.dial(one.address) for _ in range(150)]
             two.say(0, vote(1))
             await eventually(lambda: one.messages)
-            await eventually(lambda: sum(stranger.open for stranger in crowd) <= MAX_CONNECTIONS_PER_PEER + MAX_UNIDENTIFIED)
-            assert any(stranger.open for stranger in crowd)
+            await eventually(
+                lambda: sum(connection.open for connection in connections) <= MAX_CONNECTIONS_PER_PEER + MAX_UNIDENTIFIED
+            )
+            assert any(connection.open for connection in connections)
             assert two.links == [(0, True)]
-        close_all(crowd)
+        close_all(connections)
 
 
 @each_loop
@@ -227,16 +229,16 @@ async def test_invariant_53_a_returning_peer_is_accepted_despite_its_dead_connec
 async def test_invariant_52_a_busy_peer_with_partial_frames_is_not_disconnected():
     one, _ = peers_of(2, sweep_seconds=0.02)
     async with one:
-        stranger = await RawConnection.dial(one.address, frame(0)[:20])
+        connection = await RawConnection.dial(one.address, frame(0)[:20])
         number = 0
         began = time.monotonic()
         while time.monotonic() - began < 0.02 * (PARTIAL_FRAME_SWEEPS + FIRST_FRAME_SWEEPS) * 3:
             number += 1
-            await stranger.say(frame(number - 1)[20:] + frame(number)[:20])
+            await connection.say(frame(number - 1)[20:] + frame(number)[:20])
             await eventually(lambda: len(one.messages) >= number)  # noqa: B023 — awaited in its own turn
-        assert stranger.open
+        assert connection.open
         assert one.refused == []
-        stranger.close()
+        connection.close()
 
 
 async def test_invariant_53_the_old_and_the_new_connection_of_a_peer_both_deliver():
@@ -252,7 +254,7 @@ async def test_invariant_53_the_old_and_the_new_connection_of_a_peer_both_delive
 
 
 @pytest.mark.parametrize("seconds", [0.03])
-async def test_a_foreign_node_at_a_peers_address_is_never_mistaken_for_it(seconds):
+async def test_a_node_of_another_cluster_at_a_peers_address_is_never_mistaken_for_it(seconds):
     addresses = free_addresses(2)
     one, other = Peer(0, addresses, sweep_seconds=seconds), Peer(1, addresses, cluster="another", sweep_seconds=seconds)
     async with one, other:

@@ -68,10 +68,10 @@ async def test_peers_exchange_messages_of_every_size_over_tls(authority):
 @each_loop
 async def test_invariant_86_whoever_is_no_member_is_refused_with_a_reason(authority, another, tmp_path):
     two = authority.node_certificate(2)
-    operator, stranger = authority.operator_certificate(), another.node_certificate(1)
+    operator, foreign_certificate = authority.operator_certificate(), another.node_certificate(1)
     cases: list[tuple[str, TlsFiles | None, str]] = [
         (str(authority.ca_file), None, "no certificate was shown"),
-        (str(authority.ca_file), stranger, "the certificate is not of this cluster's authority"),
+        (str(authority.ca_file), foreign_certificate, "the certificate is not of this cluster's authority"),
         (two.ca, two, "node 2 of cluster bench claims to be node 1"),
         (operator.ca, operator, "operator 0 of cluster bench claims to be node 1"),
     ]
@@ -166,17 +166,17 @@ async def test_invariant_86_a_former_member_is_cut_off_and_its_key_opens_nothing
 async def test_invariant_52_half_open_handshakes_by_the_hundred_harm_nobody(authority):
     one, two = peers(authority)
     async with one:
-        crowd = [await asyncio.open_connection(one.address.host, one.address.port) for _ in range(150)]
-        for _, writer in crowd[::2]:
+        connections = [await asyncio.open_connection(one.address.host, one.address.port) for _ in range(150)]
+        for _, writer in connections[::2]:
             writer.write(b"\x16\x03\x01\x02\x00")  # the beginning of a handshake
         async with two:
             await eventually(lambda: two.linked() and one.linked())
-            crowd += [await asyncio.open_connection(one.address.host, one.address.port) for _ in range(150)]
+            connections += [await asyncio.open_connection(one.address.host, one.address.port) for _ in range(150)]
             two.say(0, vote(1))
             await eventually(lambda: one.messages)
-            await eventually(lambda: sum(not reader.at_eof() and not reader.exception() for reader, _ in crowd) <= 24)
+            await eventually(lambda: sum(not reader.at_eof() and not reader.exception() for reader, _ in connections) <= 24)
             assert two.links == [(0, True)]
-        for _, writer in crowd:
+        for _, writer in connections:
             writer.close()
 
 

@@ -80,7 +80,7 @@ def test_simultaneous_faults_are_merged():
     spans = merge_fault_intervals(intervals)
     down = FaultSpan(1_500_000, 9_000_000, "down", (3,))
     assert spans[:3] == [FaultSpan(100, 3_000_100, "cut", (0, 2)), FaultSpan(300, 4_000_000, "cut", (4,)), down]
-    assert [stretch.describe(5) for stretch in spans] == ["cut at nodes 0 and 2", "cut at node 4", "node 3 down", "node 1 down"]
+    assert [span.describe(5) for span in spans] == ["cut at nodes 0 and 2", "cut at node 4", "node 3 down", "node 1 down"]
     assert FaultSpan(0, 1, "cut", (0, 1, 2)).describe(3) == "cut at all nodes"
 
 
@@ -93,8 +93,8 @@ def test_manual_actions_are_listed_and_a_pause_lasts_until_unpause():
         {"ts": "x"},
         [1],
     ]
-    deeds = parse_manual_actions([*(json.dumps(row).encode() for row in rows), b"torn {"])
-    events, paused = manual_action_rows(deeds, 1_000_000_000), find_downtimes(deeds, 1_000_000_000, 1_100_000_000)
+    actions = parse_manual_actions([*(json.dumps(row).encode() for row in rows), b"torn {"])
+    events, paused = manual_action_rows(actions, 1_000_000_000), find_downtimes(actions, 1_000_000_000, 1_100_000_000)
     assert [(event.t, event.kind) for event in events] == [(500_000, "pause"), (2_000_000, "unpause"), (1_003_000_000, "pause")]
     assert paused == [(500_000, 2_000_000, 2), (1_003_000_000, 1_100_000_000, 0)]
     assert FaultSpan(0, 1, "paused", (2,)).describe(5) == "node 2 paused"
@@ -104,13 +104,13 @@ def test_the_story_tells_who_led_after_the_leader_was_killed():
     seen = VoteStats(
         leaderships=[LeadershipPeriod(0, 1, 0, 18_000_000, ""), LeadershipPeriod(3, 2, 18_400_000, 30_000_000, "")]
     )
-    deeds = [
+    actions = [
         (9_000_000, ManualAction(0, 0.0, "kill", "cluster_sync_5")),
         (18_000_000, ManualAction(0, 0.0, "kill", "cluster_sync_1")),
     ]
     down = [FaultSpan(18_100_000, 25_000_000, "down", (0,)), FaultSpan(26_000_000, 27_000_000, "down", (1, 2))]
     slow = FaultSpan(2_000_000, 3_000_000, "delay", (0,))
-    assert list(summarize_run(0, (0, 1), seen, None, [slow, *down], deeds, None)) == [
+    assert list(summarize_run(0, (0, 1), seen, None, [slow, *down], actions, None)) == [
         "The links of node 0 were slow at 2 s.",
         "Node 4 was killed at 9 s.",
         "Node 0 was killed at 18 s, and node 3 led 0.4 s later.",

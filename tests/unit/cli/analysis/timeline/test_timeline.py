@@ -271,8 +271,8 @@ def test_the_axis_is_monotonic_and_stays_within_its_bounds():
 
 
 def text(picture: Timeline, width: int = UNLIMITED_WIDTH) -> str:
-    paper = Console(file=io.StringIO(), width=width, color_system=None)
-    return "".join(f"{line.rstrip()}\n" for line in lines(picture, paper))
+    console = Console(file=io.StringIO(), width=width, color_system=None)
+    return "".join(f"{line.rstrip()}\n" for line in lines(picture, console))
 
 
 def test_the_output_fits_and_matches_its_snapshot():

@@ -150,7 +150,7 @@ def test_a_directory_keeps_the_name_that_it_was_reached_by_and_its_containers(tm
     assert [project.name for project in projects.values()] == ["real", "link"]
     assert [project.nodes[0].data_dir for project in projects.values()] == [real / "data", link / "data"]
     hashes = {project.nodes[0].config_hash for project in projects.values()}
-    assert len(hashes) == 1, "nothing is created anew because somebody came another way"
+    assert len(hashes) == 1, "nothing is recreated because somebody came another way"
 
 
 @pytest.mark.parametrize("line", ["    extends: {service: b}\n", "include: [other.yml]\n"])

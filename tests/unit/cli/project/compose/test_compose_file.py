@@ -70,7 +70,7 @@ def test_a_generated_file_can_be_read_back(nodes, clients, messages, rate, write
 @pytest.mark.parametrize(
     ("shape", "warned"), [({}, False), ({"listen": "0.0.0.0"}, False), ({"listen": "0.0.0.0", "insecure": True}, True)]
 )
-def test_a_cluster_that_strangers_can_use_has_a_warning(shape, warned):
+def test_a_cluster_that_anyone_can_use_has_a_warning(shape, warned):
     project = read(render(ClusterSpec(cluster="c", nodes=2, **shape)))
     assert project.insecure_warning.startswith("INSECURE") is warned
     assert project.is_secured is (bool(shape) and not warned)
@@ -176,7 +176,7 @@ def test_faults_can_be_injected_unless_other_machines_reach_the_cluster(port, al
         ({"faults": False}, False),
     ],
 )
-def test_a_file_that_opens_the_cluster_to_strangers_allows_no_faults_unless_asked_to(doors, allowed):
+def test_a_file_that_opens_the_cluster_to_anyone_allows_no_faults_unless_asked_to(doors, allowed):
     text = render(ClusterSpec(cluster="demo", nodes=3, **doors))
     assert ("FAULTS:" in text) is allowed  # plain docker compose runs what stands there
     assert {node.environment.get("FAULTS") for node in read(text).nodes} == {"1" if allowed else None}
