@@ -74,6 +74,7 @@ def test_a_cluster_of_the_previous_release_is_upgraded_while_clients_write(three
     with redirect_progress(watch):
         lab.votesync("up")
     assert len(recreated) == 3
+    until(lab.is_whole, "the recreated clients answer")
     lab.grows("after the upgrade")
     lab.finish()
 

@@ -141,7 +141,7 @@ def _install(world, content, identities):
 def _initialize_checkers(old, new):
     """Feed the recovered log to `Truth`, which checks every message against what its client sent."""
     journal = _journal_of(new.nodes[0])
-    checkpoints = journal.checkpoints()
+    checkpoints = journal.load_checkpoints()
     rounds = old.truth.rounds[: 0 if checkpoints.base is None else checkpoints.base.round.index]
     if journal.read(checkpoints, rounds.append):
         raise Violation("Recovery", "the recovered journal has rounds that do not count as decided")

@@ -185,7 +185,7 @@ def test_invariants_102_and_103_a_leader_with_old_damage_replaces_a_follower():
     replaced.lose_disk()
     replaced.boot()
     leader.enqueue_input(AddMember(replaced.id, "node:1"))
-    world.until(lambda: replaced.id in leader.state.nodes)
+    world.until(lambda: replaced.id in leader.state.voters)
     assert (leader.starts, count(leader, "repaired_journal")) == (1, 1)
     world.write(5)
     world.end()
@@ -211,7 +211,7 @@ def test_invariant_103_a_leader_that_cannot_get_rounds_for_a_member_hands_over()
     serve_no_rounds(world, range(4))
     flip_round(leader, 5)
     leader.enqueue_input(AddMember(3, "node:3"))
-    world.until(lambda: 3 in leader.state.nodes)
+    world.until(lambda: 3 in leader.state.voters)
     assert world.leader is not leader
     assert leader.starts == 1
 

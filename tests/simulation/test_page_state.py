@@ -34,7 +34,7 @@ class PageShowsTheTruth(Checker):
             self._random = random.Random(world.plan.seed)
             self._compare_later(world)
         if event["event"] == "start":
-            event = event | {"nodes": len(node.state.nodes), "pid": 1, "joins": node.state.identity.is_new}
+            event = event | {"nodes": len(node.state.voters), "pid": 1, "joins": node.state.identity.is_new}
         if event["event"] != "state" or not self._old_logs:
             line = encode({"ts": world.now / 1e6, "mono": world.now, "node": node.id, **event})
             event = self._reader.read(line)
@@ -108,9 +108,9 @@ class PageShowsTheTruth(Checker):
         newest_term = max(node.term or 0 for node in shown.nodes.values())
         for leader in leaders:
             if leader.term == newest_term and not self._old_logs:
-                self._expect((shown.voters, shown.decided), (leader.nodes, leader.log.decided), "the voters and the decision")
-                running = [number for number in leader.nodes if world.nodes[number].core and not world.nodes[number].paused]
-                self._expect(shown.has_majority, 2 * len(running) > len(leader.nodes), "whether a majority runs")
+                self._expect((shown.voters, shown.decided), (leader.voters, leader.log.decided), "the voters and the decision")
+                running = [number for number in leader.voters if world.nodes[number].core and not world.nodes[number].paused]
+                self._expect(shown.has_majority, 2 * len(running) > len(leader.voters), "whether a majority runs")
 
     def _expect(self, shown, truth, what):
         if shown != truth:

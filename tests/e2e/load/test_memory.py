@@ -1,5 +1,6 @@
 """Nodes with the memory that they say they need go on, however much their clients pour in (invariant 65)."""
 
+import contextlib
 import json
 import resource
 import socket
@@ -50,7 +51,8 @@ class Pouring(threading.Thread):
 
     def end(self) -> None:
         """Hang up."""
-        self._link.shutdown(socket.SHUT_RDWR)
+        with contextlib.suppress(OSError):  # a node that is short of memory closes a connection whose line arrives too slowly
+            self._link.shutdown(socket.SHUT_RDWR)
         self.join(LIMIT)
         self._link.close()
 

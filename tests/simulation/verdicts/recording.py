@@ -142,7 +142,7 @@ class VoteLogs(Checker):
 
     def on_trace(self, world, node, event) -> None:
         if event["event"] == "start":
-            event = event | {"nodes": len(node.state.nodes), "joins": node.state.identity.is_new, "pid": node.starts}
+            event = event | {"nodes": len(node.state.voters), "joins": node.state.identity.is_new, "pid": node.starts}
             self._lines[node.id] = 0
         self._lines[node.id] += 1
         head = {"ts": world.now / SECOND, "mono": world.now, "node": node.id}
