@@ -107,6 +107,8 @@ class NodeConfig:
     keep: str = "all"  # which journal segments to keep: "all", or "recent" to delete those before a checkpoint
     generation: int = 0  # how often the cluster was recovered after the loss of its majority
     open_reads: bool = False  # without `token_file`: allow reads from any address, not only on loopback
+    # Where the nodes listen today, if that can differ from the addresses in the log: the local engine moves occupied ports.
+    addresses: Mapping[NodeId, Address] | None = None
 
     @property
     def cluster_tag(self) -> bytes:
@@ -152,6 +154,7 @@ class NodeConfig:
             generation=_read_integer(env, "GENERATION", 0, 0, 2**31),
             open_reads=_read_boolean(env, "OPEN_READS"),
             marks_dir=_read_path(env, "MARKS_DIR", "") if env.get("MARKS_DIR") else None,
+            addresses=parse_peers("ADDRESSES", env["ADDRESSES"]) if env.get("ADDRESSES") else None,
         )
 
     def to_env(self) -> dict[str, str]:
@@ -175,6 +178,8 @@ class NodeConfig:
             env["GENERATION"] = str(self.generation)
         if self.marks_dir is not None:
             env["MARKS_DIR"] = self.marks_dir
+        if self.addresses is not None:
+            env["ADDRESSES"] = format_peers(self.addresses)
         if self.faults_allowed:
             env["FAULTS"] = "1"
         if self.open_reads:

@@ -88,13 +88,15 @@ class Transport:
         `journals` has the journal id of each current member, so that a replaced node that is still running can be skipped.
         """
         self._server.add_peers(addresses)
+        configured_addresses = {**(self._config.addresses or {}), **self._config.peers}
         for peer, address in sorted(addresses.items()):
-            if peer in self._links:
-                configured = self._config.peers.get(peer, address)
-                self._links[peer].addresses = (address,) if configured == address else (configured, address)
-            elif peer != self._me:
-                self._links[peer] = self._new_link(peer, address)
+            if peer == self._me:
+                continue
+            configured = configured_addresses.get(peer, address)
+            if peer not in self._links:
+                self._links[peer] = self._new_link(peer, configured)
                 self._start_link(self._links[peer])
+            self._links[peer].addresses = (address,) if configured == address else (configured, address)
         for peer, journal in (journals or {}).items():
             if peer in self._links:
                 self._links[peer].expect_journal(journal)

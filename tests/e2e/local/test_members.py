@@ -1,8 +1,11 @@
 """`up --nodes N` on a running cluster, and `replace`, while clients write."""
 
+import contextlib
 import json
 import shutil
+import socket
 
+import psutil
 import pytest
 
 
@@ -20,6 +23,23 @@ def test_a_running_cluster_grows_and_shrinks_and_nobody_restarts(make_cluster):
     assert cluster.status(3)["healthy"], "the id of a removed node is reused with a new journal"
     cluster.await_clients()
     cluster.cli("verify")
+
+
+@pytest.mark.long
+def test_an_added_node_is_found_although_its_port_is_occupied_at_the_next_start(make_cluster):
+    cluster = make_cluster("moves", 3)
+    cluster.up("--clients", "0")
+    cluster.cli("up", "--nodes", "4")
+    port = int(psutil.Process(cluster.pid(3)).environ()["CLUSTER_PORT"])
+    cluster.cli("down")
+    with socket.socket() as occupant:
+        with contextlib.suppress(OSError):  # another test's cluster has taken the port, which has the same effect
+            occupant.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            occupant.bind(("127.0.0.1", port))
+            occupant.listen()
+        cluster.cli("up", "--engine", "local")
+        assert psutil.Process(cluster.pid(3)).environ()["CLUSTER_PORT"] != str(port)
+        assert cluster.status(3)["healthy"]
 
 
 def test_a_node_that_lost_its_journal_is_replaced(make_cluster):

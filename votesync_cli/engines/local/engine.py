@@ -91,7 +91,7 @@ class LocalEngine(Engine):
                 role=service.role,
                 id=service.id,
                 config_hash=service.config_hash,
-                environment=services.local_environment(service, lifecycle.state.ports),
+                environment=services.local_environment(project, service, lifecycle.state.ports),
                 command=services.local_command(
                     service.command, address_rewriter(lifecycle.state.ports), is_custom_node=service.is_custom_node
                 ),

@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 import node_runtime
-from node_runtime.protocol.config import TLS_VARIABLES, parse_links
+from node_runtime.protocol.config import TLS_VARIABLES, Address, format_peers, parse_links
 from votesync_cli.engines.local.ports import LAST_PORT, address_rewriter
 from votesync_cli.engines.local.state import PortMap
 from votesync_cli.errors import EnvironmentFault
@@ -96,7 +96,7 @@ def describe_moved_ports(project: ComposeProject, before: PortMap, now: PortMap)
     return f"Some ports are in use: {moved[0]} and {len(moved) - 1} more; `votesync ps` shows the addresses."
 
 
-def local_environment(service: Service, ports: Mapping[str, Mapping[int, int]]) -> dict[str, str]:
+def local_environment(project: ComposeProject, service: Service, ports: Mapping[str, Mapping[int, int]]) -> dict[str, str]:
     """Return a service's environment: that of the compose file on loopback, and a few variables of the caller."""
     rewrite = address_rewriter(ports)
     variables = {name: os.environ[name] for name in (*_INHERITED_VARIABLES, *_LIBRARY_VARIABLES) if name in os.environ}
@@ -104,6 +104,8 @@ def local_environment(service: Service, ports: Mapping[str, Mapping[int, int]]) 
     variables |= {variable: str(ports[service.name][port]) for variable, port in node_ports(service).items()}
     if service.role == "node":
         variables["BIND"] = LOOPBACK
+    if service.role == "node" and project.members_changed:
+        variables["ADDRESSES"] = _format_peer_addresses(project, ports)
     mounted = {"SHARED_DIR": service.shared_dir, "DATA_DIR": service.data_dir}
     if marks := service.environment.get("MARKS_DIR"):
         mounted["MARKS_DIR"] = service.host_path(marks)
@@ -115,6 +117,16 @@ def local_environment(service: Service, ports: Mapping[str, Mapping[int, int]]) 
     if not service.is_custom_node:
         variables["PYTHONPATH"] = str(Path(node_runtime.__path__[0]).resolve().parent)
     return variables
+
+
+def _format_peer_addresses(project: ComposeProject, ports: Mapping[str, Mapping[int, int]]) -> str:
+    """Return where each node listens for its peers now.
+
+    The log has the address that a later member had when it was added, and its port may be another one after `down` and `up`.
+    """
+    addresses = {node.id: Address(LOOPBACK, ports[node.name][node_ports(node)["CLUSTER_PORT"]]) for node in project.nodes}
+    has_gaps = sorted(addresses) != list(range(len(addresses)))  # only in an edited file; nodes refuse such a list
+    return "" if has_gaps else format_peers(addresses)
 
 
 def local_command(words: Sequence[str], rewrite: Callable[[str], str], *, is_custom_node: bool = False) -> tuple[str, ...]:
