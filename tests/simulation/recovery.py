@@ -143,7 +143,7 @@ def _initialize_checkers(old, new):
     journal = _journal_of(new.nodes[0])
     checkpoints = journal.load_checkpoints()
     rounds = old.truth.rounds[: 0 if checkpoints.base is None else checkpoints.base.round.index]
-    if journal.read(checkpoints, rounds.append):
+    if journal.read_rounds(checkpoints, rounds.append):
         raise Violation("Recovery", "the recovered journal has rounds that do not count as decided")
     new.texts.update(old.texts)
     for round_ in rounds:
