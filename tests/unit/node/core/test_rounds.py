@@ -4,7 +4,7 @@ from dataclasses import replace
 from itertools import groupby
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from node_runtime.core.log import ORIGIN, Log
@@ -195,6 +195,8 @@ def test_invariant_36_a_session_that_does_not_continue_gets_no_vote(messages):
 
 
 @given(st.lists(st.tuples(st.integers(0, 3), st.integers(0, 2), st.sampled_from("ab")), max_size=6))
+@example([(1, 2, "a"), (1, 1, "b")])  # equal times, the nodes out of order
+@example([(1, 1, "b"), (1, 1, "a")])  # equal times and nodes, the sessions out of order
 def test_invariant_50_messages_are_sorted_by_the_whole_key(keys):
     seqs = {"a": 0, "b": 0}
     messages = []
