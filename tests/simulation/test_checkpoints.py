@@ -254,7 +254,7 @@ def test_invariant_95_a_new_member_joins_from_a_checkpoint_and_knows_who_was_exp
     world.leader.enqueue_input(AddMember(4, "node:4"))
     world.write(60)
     new = world.nodes[4].state
-    assert 4 in new.nodes
+    assert 4 in new.voters
     assert world.totals.happened["installed"]
     assert (new.log.member_lists, [key for _, key in new.log.revoked_keys], new.log.level) == (world.truth.lists, [KEY], 1)
     world.end()
