@@ -37,18 +37,16 @@ class Mutant(NamedTuple):
 
 MUTANTS = {
     "a round without a ballot is a violation": Mutant(
-        1, "rules_votes.py", "self._uncovered.append(first)", "return 'was not voted on'"
+        1, "rules_votes.py", "self._uncovered_lines.append(first)", "return 'was not voted on'"
     ),
     "a line that is read twice is a second grant": Mutant(
         1, "vote_evidence.py", "setdefault(key, granted) != granted", "setdefault(key, granted) is not granted"
     ),
     "a finished history covers its whole session": Mutant(1, "matching.py", "return self.history.is_exclusive and ", "return "),
     "line numbers of a history are ignored": Mutant(1, "history.py", "if number != self._line and", "if False and"),
-    "a missing journal counts as a whole one": Mutant(
-        1, "rules_journal.py", "if not is_known or not voters <= whole:", "if False:"
-    ),
+    "a missing journal counts as a whole one": Mutant(1, "rules_journal.py", "if not voters <= whole:", "if False:"),
     "a damaged journal is taken for a short one": Mutant(
-        2, "rules_journal.py", "if journal.damage]\n        culprit", "if False]\n        culprit"
+        2, "rules_journal.py", "if journal.damage]\n        damaged_evidence", "if False]\n        damaged_evidence"
     ),
     "bytes after the last decided round are accepted": Mutant(
         2, "rules_journal.py", "self._check_undecided(last + 1, end)", "pass"
@@ -56,8 +54,8 @@ MUTANTS = {
     "a second start forgets the evidence before it": Mutant(
         3,
         "vote_evidence.py",
-        "            recreation.on_start(event)\n",
-        "            book = VoteBook() if event['node'] in recreation.had_rounds else book\n",
+        "            newest.on_start(event)\n",
+        "            evidence = VoteIndex() if event['node'] in newest.first_round_times else evidence\n",
     ),
 }
 
@@ -76,3 +74,9 @@ def test_a_defect_of_the_checker_breaks_a_law(tmp_path, name):
     words = [sys.executable, "-c", program, "--seeds", "0:400", "--jobs", "1", "--until", str(mutant.law)]
     done = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert f"breaks law {mutant.law}:" in done.stdout, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize("name", MUTANTS)
+def test_each_defect_applies_to_the_code_of_today(name):
+    mutant = MUTANTS[name]
+    assert (ROOT / "votesync_cli" / "verify" / mutant.file).read_text("utf-8").count(mutant.old) == 1

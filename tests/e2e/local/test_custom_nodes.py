@@ -67,7 +67,7 @@ def test_the_commands_work_as_far_as_the_nodes_tell(running):
     run("fault", "delay", "0", "1ms")
     assert "faults: delay" in run("status").stdout
     assert "links | node 0: fault injected: delay from 0 to" in run("tail", "--no-follow").stdout
-    assert "node 0 delay from 0 to" in run("timeline").stdout
+    assert "node 0: fault injected: delay from 0 to" in run("timeline").stdout
     run("up")
     assert [row["state"] for row in Workspace(running).rows("ps") if row["role"] == "node"] == ["running"] * 3
     checked = run("verify").stdout
