@@ -90,7 +90,7 @@ $(SUITES): $(TESTS)
 
 ##@ Before a release
 
-long: $(TESTS) ## Run everything that make test leaves out: the targets below, one after the other; more than an hour
+long: $(TESTS) ## Run everything that make test leaves out: the targets below, one after the other; about two hours
 	@$(BIN)/python -m tests.run_all $(LONG)
 
 $(SERVERS): $(TESTS) requirements-servers.txt
