@@ -270,6 +270,10 @@ def _is_readable_on_windows(handle: int, timeout: float) -> bool:
 
 def read_input(handle: int, size: int) -> bytes:
     """Read some bytes, or none at end of file. Terminal input on Windows is returned as UTF-8 in any code page."""
+    # Python handles a signal that arrives just before a blocking call only when that call returns.
+    # Short waits keep such a Ctrl-C from being ignored until the next input.
+    while IS_POSIX and not is_readable(handle, 0.2):
+        pass
     if IS_POSIX or not os.isatty(handle):
         return os.read(handle, size)
     return sys.stdin.readline().encode()

@@ -3,7 +3,6 @@
 import os
 import pty
 import re
-import select
 import signal
 import subprocess
 import sys
@@ -60,12 +59,10 @@ def on_terminal(words):
     return pid, terminal
 
 
-def read_until(terminal, text, repeat=b""):
-    """Read from the terminal until it shows this text. `repeat` is typed again whenever the terminal stays silent."""
+def read_until(terminal, text):
+    """Read what stands on the terminal until it has this text."""
     seen = ""
     while text not in seen:
-        while repeat and not select.select([terminal], [], [], 10)[0]:
-            os.write(terminal, repeat)
         seen += os.read(terminal, 4096).decode(errors="replace")
     return seen
 
@@ -74,8 +71,7 @@ def test_on_a_terminal_nothing_begins_before_enter_is_pressed():
     pid, terminal = on_terminal(["vote"])
     read_until(terminal, "--election-max 2500")
     os.write(terminal, b"\x03")
-    # Python notices a signal that arrives just before a blocking read only when that read ends.
-    assert "Creating" not in read_until(terminal, "The demo was ended", repeat=b"\x03")
+    assert "Creating" not in read_until(terminal, "The demo was ended")
     assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 130
     os.close(terminal)
 

@@ -168,7 +168,7 @@ class DemoPlayer:
         """
         if not self._pauses:
             self._print("")
-        elif not sys.stdin.readline():
+        elif not platform.read_input(sys.stdin.fileno(), 4096):  # a terminal delivers one line at a time
             raise Interrupted("The demo was ended.", "")
 
     def _print(self, *lines: str, style: str = "", end: str = "\n") -> None:
