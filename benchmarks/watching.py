@@ -71,7 +71,7 @@ def frames(seconds: float, repetitions: int) -> Result:
 
 
 def _watched(
-    verb: str, watch: Callable[[Path], contextlib.AbstractContextManager[int]], seconds: float, repetitions: int
+    command: str, watch: Callable[[Path], contextlib.AbstractContextManager[int]], seconds: float, repetitions: int
 ) -> Result:
     """Five clients with one message in flight each, on a local cluster of five."""
     alone, watched, busy = list[float](), list[float](), list[float]()
@@ -90,10 +90,10 @@ def _watched(
                 alone.append(_rate(nodes, seconds))
     lost = [100 * (1 - watched_rate / alone_rate) for alone_rate, watched_rate in zip(alone, watched, strict=True)]
     facts = [
-        fact(f"messages acknowledged without `votesync {verb}`", "/s", alone),
+        fact(f"messages acknowledged without `votesync {command}`", "/s", alone),
         fact("the same while it runs", "/s", watched),
         fact("share of the rate that it costs, by pairs of measurements", "%", lost),
-        fact(f"processor time of `votesync {verb}` and of the commands that it runs", "% of one core", busy),
+        fact(f"processor time of `votesync {command}` and of the commands that it runs", "% of one core", busy),
     ]
     return {"facts": facts}
 

@@ -111,7 +111,9 @@ class History:
 
     def ok(self, seq: int, index: int | None, offset: int | None, mono: int) -> None:
         """Record an acknowledgement."""
-        location = f'"round":{"null" if index is None else index},"offset":{"null" if offset is None else offset}'
+        round_json = "null" if index is None else index
+        offset_json = "null" if offset is None else offset
+        location = f'"round":{round_json},"offset":{offset_json}'
         line = self._flushed_lines + len(self._lines) + 1
         self._lines.append(f'{{"event":"ok","session":"{self.session}","seq":{seq},{location},"mono":{mono},"line":{line}}}\n')
 

@@ -47,12 +47,12 @@ for place, gone in names.items():
 import votesync_cli
 import_all()
 from votesync_cli.app import COMMANDS, app
-for verb in COMMANDS:
+for command in COMMANDS:
     try:
-        app([verb, "--help"], prog_name="votesync")
+        app([command, "--help"], prog_name="votesync")
     except SystemExit as ended:
-        assert ended.code == 0, (verb, ended.code)
-print(len(COMMANDS), "verbs")
+        assert ended.code == 0, (command, ended.code)
+print(len(COMMANDS), "commands")
 """
 
 
@@ -78,4 +78,4 @@ def test_every_module_is_imported_and_every_command_explains_itself_without_posi
         [sys.executable, "-c", WITHOUT_POSIX, repr((MODULES, NAMES))], capture_output=True, text=True, timeout=120, check=False
     )
     assert done.returncode == 0, done.stderr[-2000:]
-    assert "verbs" in done.stdout.splitlines()[-1]
+    assert "commands" in done.stdout.splitlines()[-1]

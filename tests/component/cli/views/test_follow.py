@@ -146,17 +146,17 @@ def lines():
     yield from made()
     threading.Event().wait()
 
-def verb(common):
+def command(common):
     return follow_logs(lines(), TailPipeline(VoteStream(range(3)), Selection(), JsonOutput(), Backlog(None)),
     Sampler(), sample=False)
 
-sys.exit(typer_adapter._run(verb, GlobalOptions(), {}))
+sys.exit(typer_adapter._run(command, GlobalOptions(), {}))
 """
 
 
 PLAIN_FOLLOWER = FOLLOWER.replace(
-    "def verb(common):\n",
-    """def verb(common):
+    "def command(common):\n",
+    """def command(common):
     from votesync_cli.views.follow import while_output_is_open
     for number, line in enumerate(while_output_is_open(lines())):
         if number == 0:
