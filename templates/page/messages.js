@@ -1,7 +1,7 @@
 // Messages that are typed on the page: the form, and the list of those that are still waiting.
 const messages = {
   all: [],
-  ownIds: new Set(), // the ids of this tab's messages whose outcome it has not shown yet
+  own: new Map(), // this tab's messages whose outcome it has not shown yet: by id, the effect that is awaited, or null
   unsent: [], // typed, but the server has not answered yet
   get waiting() {
     return [...this.all.filter(({ state }) => state === "waiting"), ...this.unsent];
@@ -10,17 +10,20 @@ const messages = {
     const draft = { text, node, cutsOff };
     this.unsent.push(draft);
     this.draw();
+    const awaited = cutsOff ? player.awaitEffect() : null;
     const reply = await server.post("messages", draft);
     this.unsent = this.unsent.filter((other) => other !== draft);
-    if (reply) this.ownIds.add(reply.id);
+    if (reply) this.own.set(reply.id, awaited);
+    else player.stopAwaiting(awaited);
     this.update(this.all);
     return Boolean(reply);
   },
   update(all) {
     this.all = all;
     for (const { id, state, round, text, reason } of all) {
-      if (state === "waiting" || !this.ownIds.has(id)) continue;
-      this.ownIds.delete(id);
+      if (state === "waiting" || !this.own.has(id)) continue;
+      player.stopAwaiting(this.own.get(id));
+      this.own.delete(id);
       if (state === "written" && round) player.showOwnMessage(round, text);
       else player.showNotice(state === "written" ? `“${text}” is written.` : reason, 8000);
     }

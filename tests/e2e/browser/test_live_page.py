@@ -176,6 +176,7 @@ def test_a_message_to_the_smaller_side_waits_until_the_cluster_is_healed(page, c
 @pytest.mark.long
 def test_a_leader_that_is_cut_off_appends_a_round_which_is_overwritten(page, cluster):
     heal(page, cluster)
+    page.evaluate("(ms) => votesync.player.showNotice('An earlier notice must not hide the captions.', ms)", PATIENCE)
     page.locator("#ring .node.leading").click()
     page.locator("#menu").get_by_text("Cut it off, and send it a message").click()
     expect_caption(page, "but reaches only one of three nodes")
@@ -189,6 +190,7 @@ def test_a_leader_that_is_cut_off_appends_a_round_which_is_overwritten(page, clu
 @pytest.mark.long
 def test_split_the_vote_kills_the_leader_on_slow_links_and_a_new_one_is_elected(page, cluster):
     """Whether the vote does split is chance, so that is not asserted."""
+    heal(page, cluster)
     click_action(page, "Split the vote")
     expect_caption(page, "delay 300 ms")
     expect_caption(page, "and leads term")
