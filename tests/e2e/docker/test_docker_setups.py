@@ -74,17 +74,24 @@ def test_the_first_up_builds_its_image_although_the_credential_helper_is_gone(ma
         cluster.cli("down")
 
 
+def run_in_subprocess(cluster, *words):
+    process = cluster.begin(*words, stdout=subprocess.PIPE)
+    output = process.communicate()
+    assert process.returncode == 0, output
+
+
 def test_a_log_that_rotates_while_it_is_followed_is_read_once_and_whole(make_cluster, engine):
     cluster = make_cluster("rotate")
     override_logging(cluster, {"cluster_sync_1": {"max-size": "32k", "max-file": "500"}})
     cluster.cli(*UP, "--nodes", "1", "--messages", "400", "--rate", "50")
     with ThreadPoolExecutor(1) as pool:
         followed = pool.submit(list, engine.logs(cluster.project, ["cluster_sync_1"], follow=True, since=None))
+        # These run as subprocesses, since `cli` replaces `os.environ` while the other thread reads it.
         try:
-            cluster.cli("wait", "--timeout", "120")
-            assert set(verdicts(cluster).values()) == {"PASS"}
+            run_in_subprocess(cluster, "wait", "--timeout", "120")
+            run_in_subprocess(cluster, "verify", "--strict")
         finally:
-            cluster.cli("stop", "0")
+            run_in_subprocess(cluster, "stop", "0")
     whole = b"".join(engine.raw_log(cluster.project, "cluster_sync_1")).decode()
     assert len(whole) > 4 * 32_000
     assert [line.line for line in followed.result()] == whole.splitlines()

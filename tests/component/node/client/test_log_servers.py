@@ -88,7 +88,8 @@ SERVERS = {
     "gunicorn threads": f"{GUNICORN} --threads 4",
     "gunicorn gevent": f"{GUNICORN} --worker-class gevent",
     "gunicorn gevent preload": f"{GUNICORN} --worker-class gevent --preload",
-    "uwsgi": f"{UWSGI} --max-requests 3 --min-worker-lifetime 0",
+    # If uWSGI gets SIGTERM while it delays a new worker, it starts that worker anyway and waits for it for ever.
+    "uwsgi": f"{UWSGI} --max-requests 3 --min-worker-lifetime 0 --forkbomb-delay 0",
     "uwsgi threads": f"{UWSGI} --threads 4",
     "uvicorn": "uvicorn --port {port} --workers 2 shop:asgi",
 }
