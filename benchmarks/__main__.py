@@ -44,7 +44,7 @@ def span(options: argparse.Namespace, seconds: float) -> Span:
 
 def curve(name: str) -> Run:
     """One of the cost curves."""
-    return lambda o: curves.CURVES[name](o.dir, span(o, 4.0), o.repetitions or 3)
+    return lambda o: curves.CURVES[name](o.dir, span(o, 2.0), o.repetitions or 3)
 
 
 RUNS: Mapping[str, Run] = {
@@ -53,7 +53,7 @@ RUNS: Mapping[str, Run] = {
     "jetstream": lambda o: jetstream.jetstream(o.dir, o.seconds or 2.0, o.repetitions or 6),
     "readers": lambda o: readers.measure_readers(o.seconds or 2.0, o.repetitions or 5),
     **{name: curve(name) for name in curves.CURVES},
-    "crowd": lambda o: crowd.crowd(o.dir, span(o, 3.0), o.repetitions or 9),
+    "crowd": lambda o: crowd.crowd(o.dir, span(o, 2.0), o.repetitions or 5),
     "round-cost": lambda _: {"text": round_cost.all_tables()},
     "long-log": lambda o: curves.long_log(o.dir, o.messages or 10_000_000),
     "day": lambda o: day.day(o.dir, o.messages or (day.MESSAGES if o.full else 5_000_000)),
@@ -62,8 +62,8 @@ RUNS: Mapping[str, Run] = {
     "failover": lambda o: single.failover(o.dir, o.repetitions or 20),
     "handover": lambda o: handover.handover(o.repetitions or 20),
     "idle": lambda o: single.idle(o.dir, o.seconds or 15.0, o.repetitions or 3),
-    "top": lambda o: watching.top(o.seconds or 4.0, o.repetitions or 20),
-    "live": lambda o: watching.live(o.seconds or 10.0, o.repetitions or 5),
+    "top": lambda o: watching.top(o.seconds or 4.0, o.repetitions or 10),
+    "live": lambda o: watching.live(o.seconds or 10.0, o.repetitions or 10),
     "frames": lambda o: watching.frames(o.seconds or 5.0, o.repetitions or 5),
     "catch-up": lambda o: bounds.catch_up(o.dir, full=o.full),
     "steady": lambda o: bounds.steady(o.dir, o.seconds or (3600.0 if o.full else 30.0)),
@@ -85,11 +85,7 @@ def parser() -> argparse.ArgumentParser:
     )
     options.add_argument("--seconds", type=float, help="of each measurement")
     options.add_argument("--warm-up", type=float, default=1.0, help="seconds before, which do not count (default: 1)")
-    options.add_argument(
-        "--repetitions",
-        type=int,
-        help="of each measurement (default: 3; up 5; jetstream 6; crowd 9; failover, handover, top 20)",
-    )
+    options.add_argument("--repetitions", type=int, help="of each measurement (default: 3 for most, and up to 20)")
     options.add_argument("--size", type=int, default=16, help="bytes of a message's text (default: 16)")
     options.add_argument(
         "--only", action="append", metavar="NAME", help="compare: systems whose names begin so; floods: this one"
