@@ -44,33 +44,33 @@ def span(options: argparse.Namespace, seconds: float) -> Span:
 
 def curve(name: str) -> Run:
     """One of the cost curves."""
-    return lambda o: curves.CURVES[name](o.dir, span(o, 2.0), o.repetitions or 3)
+    return lambda o: curves.CURVES[name](o.dir, span(o, 2.0), o.repetitions or 2)
 
 
 RUNS: Mapping[str, Run] = {
     "compare": lambda o: compare.compare(o.dir, span(o, 5.0), o.repetitions or 3, o.only or ()),
-    "writers": lambda o: writers.writers(o.dir, o.lines, o.repetitions or 3),
-    "jetstream": lambda o: jetstream.jetstream(o.dir, o.seconds or 2.0, o.repetitions or 6),
+    "writers": lambda o: writers.writers(o.dir, o.lines, o.repetitions or 1),
+    "jetstream": lambda o: jetstream.jetstream(o.dir, o.seconds or 2.0, o.repetitions or 4),
     "readers": lambda o: readers.measure_readers(o.seconds or 2.0, o.repetitions or 5),
     **{name: curve(name) for name in curves.CURVES},
-    "crowd": lambda o: crowd.crowd(o.dir, span(o, 2.0), o.repetitions or 5),
+    "crowd": lambda o: crowd.crowd(o.dir, span(o, 2.0), o.repetitions or 3),
     "round-cost": lambda _: {"text": round_cost.all_tables()},
-    "long-log": lambda o: curves.long_log(o.dir, o.messages or 10_000_000),
+    "long-log": lambda o: curves.long_log(o.dir, o.messages or 5_000_000),
     "day": lambda o: day.day(o.dir, o.messages or (day.MESSAGES if o.full else 5_000_000)),
     "verify": lambda o: single.verify(o.dir, o.blocks, o.repetitions or 3),
     "up": lambda o: single.up(o.dir, o.repetitions or 5),
     "failover": lambda o: single.failover(o.dir, o.repetitions or 20),
     "handover": lambda o: handover.handover(o.repetitions or 20),
-    "idle": lambda o: single.idle(o.dir, o.seconds or 15.0, o.repetitions or 3),
-    "top": lambda o: watching.top(o.seconds or 4.0, o.repetitions or 10),
-    "live": lambda o: watching.live(o.seconds or 10.0, o.repetitions or 10),
+    "idle": lambda o: single.idle(o.dir, o.seconds or 5.0, o.repetitions or 3),
+    "top": lambda o: watching.top(o.seconds or 4.0, o.repetitions or 6),
+    "live": lambda o: watching.live(o.seconds or 10.0, o.repetitions or 8),
     "frames": lambda o: watching.frames(o.seconds or 5.0, o.repetitions or 5),
     "catch-up": lambda o: bounds.catch_up(o.dir, full=o.full),
-    "steady": lambda o: bounds.steady(o.dir, o.seconds or (3600.0 if o.full else 30.0)),
+    "steady": lambda o: bounds.steady(o.dir, o.seconds or (3600.0 if o.full else 15.0)),
     "many-sessions": lambda o: bounds.many_sessions(o.dir, 10_000_000 if o.full else 300_000),
     "start": lambda o: start.start(o.dir, o.repetitions or 3),
     "slow-disk": lambda o: single.slow_disk(o.dir, o.repetitions or (5 if o.full else 1)),
-    "floods": lambda o: floods.floods(o.dir, o.seconds or 1.0, o.repetitions or 3, o.only or ()),
+    "floods": lambda o: floods.floods(o.dir, o.seconds or 1.0, o.repetitions or 2, o.only or ()),
 }
 BOUNDS = ("catch-up", "steady", "many-sessions", "slow-disk", "start", "floods")
 GROUPS: Mapping[str, Sequence[str]] = {"all": tuple(RUNS), "bounds": BOUNDS, "report": ()}
@@ -85,7 +85,7 @@ def parser() -> argparse.ArgumentParser:
     )
     options.add_argument("--seconds", type=float, help="of each measurement")
     options.add_argument("--warm-up", type=float, default=1.0, help="seconds before, which do not count (default: 1)")
-    options.add_argument("--repetitions", type=int, help="of each measurement (default: 3 for most, and up to 20)")
+    options.add_argument("--repetitions", type=int, help="of each measurement (default: 1 to 20, by benchmark)")
     options.add_argument("--size", type=int, default=16, help="bytes of a message's text (default: 16)")
     options.add_argument(
         "--only", action="append", metavar="NAME", help="compare: systems whose names begin so; floods: this one"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 import tempfile
 import time
@@ -18,6 +17,14 @@ from node_runtime.protocol.blocks import native_block, render_round
 
 SETTLE_S = 2.0
 SLOW_MS = (50, 200, 1000)
+# Linux counts a parent's memory in the peak of its child, so a small process has to start the command.
+_LAUNCHER = """
+import resource, subprocess, sys, time
+began = time.monotonic()
+code = subprocess.call(sys.argv[1:], stdout=subprocess.DEVNULL)
+print(time.monotonic() - began, resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)
+sys.exit(code)
+"""
 
 
 # --- verify ---
@@ -66,17 +73,13 @@ def _run(command: Sequence[str], cwd: Path | None = None, codes: Sequence[int] =
 
     Raises: BenchmarkError where it fails.
     """
-    began = time.monotonic()
-    process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, cwd=cwd, env=child_environment())
-    assert process.stderr is not None
-    stderr = process.stderr.read().decode(errors="replace")
-    _, status, usage = os.wait4(process.pid, 0)
-    took = time.monotonic() - began
-    process.stderr.close()
-    process.returncode = os.waitstatus_to_exitcode(status)
-    if process.returncode not in codes:
-        raise BenchmarkError(f"{command[-2:]} ended with {process.returncode}: {stderr.strip()[-300:]}")
-    return took, usage.ru_maxrss * 1024 / 1e6
+    launcher = python("-I", "-S", "-c", _LAUNCHER, *command)
+    done = subprocess.run(launcher, capture_output=True, cwd=cwd, env=child_environment(), check=False)
+    if done.returncode not in codes or not done.stdout:
+        stderr = done.stderr.decode(errors="replace")
+        raise BenchmarkError(f"{command[-2:]} ended with {done.returncode}: {stderr.strip()[-300:]}")
+    seconds, peak_kib = map(float, done.stdout.split())
+    return seconds, peak_kib * 1024 / 1e6
 
 
 # --- up ---
