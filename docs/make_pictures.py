@@ -110,7 +110,6 @@ def main() -> None:
             quietly("down")
             diagram()
             pages(Path(place))
-            quietly("wait")  # otherwise the next `up` only finishes this batch
             quietly("down")
             asyncio.run(top())
         finally:
@@ -127,7 +126,7 @@ def save(name: str, svg: str) -> None:
 
 async def top() -> None:
     """`votesync top`, in which a key has just killed the leader."""
-    quietly("up", "--engine", "local", "--nodes", "5", "--messages", "100000", "--rate", "4")
+    quietly("up", "--fresh", "--engine", "local", "--nodes", "5", "--messages", "100000", "--rate", "4")
     global_options = GlobalOptions()
     with open_project(global_options) as (engine, project):
         app = TopApp(ClusterControls(global_options, engine, project, 0.5))
