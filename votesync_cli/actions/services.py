@@ -44,7 +44,7 @@ class _Outcome(NamedTuple):
 def _stop(engine: Engine, project: ComposeProject, name: str) -> None:
     if observe_service(engine, project, name).state in _PAUSED:
         engine.unpause(project, name)  # a paused process cannot handle SIGTERM
-    elif project.service(name).role == "node" and project.links is None:
+    elif project.service(name).role == "node":
         transfer_leadership(engine, project, name)
     engine.stop(project, name, project.service(name).stop_grace_period)
 

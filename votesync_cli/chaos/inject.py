@@ -79,7 +79,7 @@ def inject_fault(
 
 def allows_faults(project: ComposeProject) -> bool:
     """Return True if all nodes, or the links between them, allow faults to be injected."""
-    disturbed = project.nodes if project.links is None else (project.links,)
+    disturbed = (project.links,) if project.links else project.nodes
     return all(service.environment.get("FAULTS") in ("1", "true") for service in disturbed)
 
 
@@ -245,7 +245,7 @@ def _ask_running(
     down = {
         node.service: f"{no_response_reason(node.state)}."
         for node in observe_nodes(engine, project)
-        if node.state == "absent" or (node.state != "running" and project.links is None)
+        if node.state == "absent" or (node.state != "running" and not project.has_custom_nodes)
     }
     for node in project.nodes:
         if healed is not None and node.name in down and node.data_dir is not None:

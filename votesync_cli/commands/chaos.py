@@ -95,7 +95,7 @@ def chaos(
             "Start it with `votesync up --faults`, or use --kinds kill,pause,stop,client.",
         )
     with open_engine(global_options, project) as engine:
-        if project.links is not None:
+        if project.has_custom_nodes:
             # These faults are injected inside a node, which is impossible with custom nodes.
             fault_kinds = tuple(kind for kind in fault_kinds if kind not in LOCAL_KINDS)
             if not fault_kinds:
@@ -180,9 +180,7 @@ def _run_chaos(
         project_files.write_file(record / "votes.jsonl", "".join(f"{line}\n" for _, line in logs))
     counts = evaluation.count_activity(traffic, outcomes, events)
     stuck = [f"{name} could not be restarted: {reason}" for name, reason in run.start_errors.items()]
-    unchecked = (
-        evaluation.rules_without_evidence(report) if project.links is None else []
-    )  # custom nodes need not log their votes
+    unchecked = [] if project.has_custom_nodes else evaluation.rules_without_evidence(report)  # they need not log votes
     doubts = (*stuck, *find_inconclusive_reasons(outcomes, counts, len(project.clients), unchecked))
     result = ChaosResult(
         seed, seconds, outcomes, counts, tuple(violations), doubts, report.page, timeline, record, report.summary.text

@@ -43,7 +43,7 @@ def recover(global_options: GlobalOptions, yes: YesOption = False) -> CommandRes
       votesync recover --yes    then run `votesync up`
     """
     project = read_project(global_options)
-    if project.links is not None:
+    if project.has_custom_nodes:
         raise UsageError("Only votesync's own nodes can be recovered.", "To start over, run `votesync up --fresh`.")
     if not platform.IS_POSIX:
         raise EnvironmentFault("Journals can only be written on Linux, macOS or WSL.", "Run `votesync recover` in WSL.")

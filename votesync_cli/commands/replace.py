@@ -33,7 +33,7 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
     """
     with open_project(global_options) as (engine, project):
         service = project.find_node(node)
-        if project.links is not None:
+        if project.has_custom_nodes:
             raise UsageError(
                 f"{service.display_name} has no journal to replace.", "Name a node, by its id: `votesync replace 2`."
             )

@@ -135,7 +135,7 @@ def tail(
 def _show_cluster(engine: Engine, project: ComposeProject, display: DisplayOptions) -> int:
     """Print the last rounds of a cluster and, with --follow, new ones as they come. Return the exit code."""
     nodes = query_node_statuses(engine, project, 1.0)
-    if project.links is not None and not _have_vote_logs(engine, project, nodes):
+    if project.has_custom_nodes and not _have_vote_logs(engine, project, nodes):
         lines = engine.logs(project, project.vote_loggers, follow=display.follow, since=display.selection.since)
         return _print_raw_logs(display.global_options, lines)
     pipeline = _build_pipeline(display, [node.node for node in nodes], partial(read_from_project, engine, project))
@@ -199,7 +199,7 @@ def _wants_rounds(selection: Selection) -> bool:
 
 def _add_current_voters(voters: VoterHistory, engine: Engine, project: ComposeProject, nodes: Sequence[NodeStatus]) -> None:
     """Ask the node with the longest log who votes, since the part of the logs that is read may not contain that."""
-    if project.links is not None:  # the members of a cluster of custom nodes never change
+    if project.has_custom_nodes:  # the members of a cluster of custom nodes never change
         voters.add(0, (node.id for node in project.nodes))
         return
     most_advanced = max(nodes, key=lambda node: int(node.get("decided") or -1))

@@ -103,7 +103,7 @@ def _format_next_steps(project: ComposeProject) -> list[str]:
     flags = project_flags(project)
     output_name = f"*/{OUTPUT_FILE}" if project.has_copies else OUTPUT_FILE
     # Custom nodes need not report which of them is the leader, so suggest an id for them.
-    node = "leader" if project.links is None else len(project.nodes) - 1
+    node = len(project.nodes) - 1 if project.has_custom_nodes else "leader"
     values = {"node": node, "file": f"{project.shared_dir.name}/{output_name}", "duration": _describe_duration(project)}
     width = max(len(command) for command, _ in NEXT_STEPS) + len(flags)
     lines = []

@@ -191,6 +191,8 @@ def transfer_leadership(engine: Engine, project: ComposeProject, name: str) -> N
 
     If no node takes over within a second, the others elect a leader after this one has stopped.
     """
+    if project.has_custom_nodes:
+        return
 
     def is_leader() -> bool:
         return engine.admin_request(project, name, {"op": "status"}, 1.0).get("role") == "leader"

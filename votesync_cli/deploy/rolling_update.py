@@ -19,7 +19,7 @@ REJOIN_SECONDS = 5.0  # after this, a node with new settings is assumed to be un
 def disruptive_steps(run: Rollout, steps: Sequence[Operation]) -> list[Operation]:
     """Return the steps that recreate a healthy node. Empty for custom nodes, which cannot report that they have caught up."""
     recreated = [step for step in steps if (step.role, step.kind) == ("node", "recreate")]
-    if not recreated or run.project.links is not None:
+    if not recreated or run.project.has_custom_nodes:
         return []
     healthy = {node.service for node in query_node_statuses(run.engine, run.project, 5.0) if node.is_healthy}
     return [step for step in recreated if step.service in healthy]

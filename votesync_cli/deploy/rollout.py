@@ -48,8 +48,7 @@ class Rollout:
             if step.kind != "nothing":
                 print_progress(step.progress_line)
                 if step.role == "node" and step.kind in {"remove", "recreate"}:
-                    if self.project.links is None:
-                        transfer_leadership(self.engine, self.project, step.service)
+                    transfer_leadership(self.engine, self.project, step.service)
                     self.before_removal(step.service)
                 self._execute_step(step)
 

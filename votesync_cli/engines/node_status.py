@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from votesync_cli.engines.base import Engine, NodeStatus, ServiceState
 from votesync_cli.engines.polling import query_in_parallel
-from votesync_cli.errors import CommandFailed, VotesyncError
+from votesync_cli.errors import CommandFailed
 from votesync_cli.project.services import ComposeProject
 
 
@@ -15,9 +15,9 @@ def ask_node(
 
     Raises: CommandFailed, TimedOut, EnvironmentFault.
     """
-    if project.links is None:
-        return engine.admin_request(project, name, request, timeout)
-    return engine.admin_request(project, project.links.name, request | {"node": project.service(name).id}, timeout)
+    if links := project.links:
+        return engine.admin_request(project, links.name, request | {"node": project.service(name).id}, timeout)
+    return engine.admin_request(project, name, request, timeout)
 
 
 def query_node_statuses(engine: Engine, project: ComposeProject, timeout: float) -> tuple[NodeStatus, ...]:
@@ -29,16 +29,15 @@ def query_node_statuses(engine: Engine, project: ComposeProject, timeout: float)
     def ask(name: str) -> dict[str, object]:
         return ask_node(engine, project, name, {"op": "status"}, timeout)
 
-    statuses: dict[str, dict[str, object]] = {}
-    errors: dict[str, VotesyncError] = {}
-    if project.links is None:
+    if project.has_custom_nodes:  # the links would also answer for nodes that are down
+        observed = observe_nodes(engine, project)
+        running = [node.service for node in observed if node.state == "running" and not node.problem]
+        statuses, errors = query_in_parallel(running, ask)
+    else:
         statuses, errors = query_in_parallel((node.name for node in project.nodes), ask)
         if statuses and not errors:  # all nodes answered, so all are running
             return tuple(NodeStatus(node.name, node.id, "running", statuses[node.name]) for node in project.nodes)
-    observed = observe_nodes(engine, project)
-    if project.links is not None:  # the links would also answer for nodes that are down
-        running = [node.service for node in observed if node.state == "running" and not node.problem]
-        statuses, errors = query_in_parallel(running, ask)
+        observed = observe_nodes(engine, project)
     nodes = []
     for node in observed:
         status = None

@@ -40,7 +40,7 @@ def check_journals(project: ComposeProject, *, is_running: bool = False, wait: b
 
     Raises: CheckFailed if output.txt is not theirs, a journal is missing, or the journals are for another number of nodes.
     """
-    if is_running and project.links is not None:
+    if is_running and project.has_custom_nodes:
         return  # custom nodes decide what they store, and whether they can continue with it
     marked_nodes = _marked_nodes(project)
     output = project.output
@@ -55,10 +55,10 @@ def check_journals(project: ComposeProject, *, is_running: bool = False, wait: b
             f" {down}`votesync up --fresh`, which moves the file to output-<UTC time>.txt, or move it yourself.",
         )
     without_journal = [node for node in fresh if f"node_{node.id}" in marked_nodes]
-    can_continue = 2 * len(without_journal) < len(project.nodes) and project.links is None
+    can_continue = 2 * len(without_journal) < len(project.nodes) and not project.has_custom_nodes
     if without_journal and (wait or not can_continue):
         start_over = f"run {down}`votesync up --fresh`, which moves the file aside."
-        if project.links is not None:
+        if project.has_custom_nodes:
             remedy = start_over
         elif can_continue:
             commands = ", ".join(["`votesync up --no-wait`", *(f"`votesync replace {node.id}`" for node in without_journal)])

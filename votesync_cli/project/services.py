@@ -207,6 +207,11 @@ class ComposeProject:
         return next((service for service in self.services if service.role == "links"), None)
 
     @property
+    def has_custom_nodes(self) -> bool:
+        """Whether the nodes run a program other than votesync's. They have no admin socket, journal or vote log to rely on."""
+        return self.links is not None
+
+    @property
     def vote_loggers(self) -> tuple[str, ...]:
         """The services that write vote logs: the nodes, and the `links` proxy, which logs the faults of custom nodes."""
         return tuple(service.name for service in (*self.nodes, self.links) if service is not None)

@@ -70,7 +70,7 @@ class ClusterLogs:
         self._engine = engine
         self._project = project
         self.nodes = [service for service in engine.observe(project) if service.role == "node"]
-        self.has_links = project.links is not None
+        self.has_links = project.has_custom_nodes
         self.is_growing = any(node.state == "running" for node in self.nodes)
         self._snapshot: list[bytes] | None = None
 

@@ -177,6 +177,6 @@ def _render_page(engine: Engine, watcher: ClusterWatcher, hub: EventHub) -> str:
         "states": feed.states.to_json(),
         "between": feed.between,
         "proof": None,
-        "live": {"lessons": lessons, "engine": engine.name, "isForeign": project.links is not None, "cursor": cursor},
+        "live": {"lessons": lessons, "engine": engine.name, "isForeign": project.has_custom_nodes, "cursor": cursor},
     }
     return render_page_data(data)

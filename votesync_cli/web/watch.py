@@ -130,7 +130,7 @@ class ClusterWatcher(threading.Thread):
         self._read_manual_actions(now)
         if now >= self._observe_at:
             self._observe(now)
-        if self.project.links is not None:
+        if self.project.has_custom_nodes:
             self.feed.add_file_rounds(self._file_reader.read_closed_rounds(), now_mono())
         self._publish(self.feed.take_update(time.monotonic()))
 

@@ -242,7 +242,7 @@ class LocalEngine(Engine):
             raise CommandFailed(message, "It may still be starting. See `votesync ps` and the log of the node.") from None
 
     def _assign_ports(self, project: ComposeProject, previous: PortMap) -> PortMap:
-        take = partial(self._reservations.reserve, str(_engine_dir(project)), avoid_time_wait=project.links is not None)
+        take = partial(self._reservations.reserve, str(_engine_dir(project)), avoid_time_wait=project.has_custom_nodes)
         return services.assign_ports(project.services, previous, take)
 
     def _reserve_ports(self, project: ComposeProject, recorded: LocalState, name: str) -> list[int]:
