@@ -28,7 +28,7 @@ from votesync_cli.progress import print_progress
 from votesync_cli.project.project_files import file_error
 from votesync_cli.project.recovery import RecoveryDir, current_generation
 from votesync_cli.project.services import OUTPUT_FILE, ComposeProject, Service
-from votesync_cli.project.spec import node_service_name
+from votesync_cli.project.spec import node_service_name, parse_node_service_name
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,9 +97,9 @@ def _data_dirs(project: ComposeProject) -> dict[int, Path]:
     """Return the data directories by node id. A node that the compose file no longer has may still be a member."""
     directories = {}
     for path in (project.state_dir / "data").glob("cluster_sync_*"):
-        number = path.name.removeprefix("cluster_sync_")
-        if number.isdecimal():
-            directories[int(number) - 1] = path
+        node_id = parse_node_service_name(path.name)
+        if node_id is not None:
+            directories[node_id] = path
     for node in project.nodes:
         directories[node.id] = data_dir_of(node)
     return dict(sorted(directories.items()))

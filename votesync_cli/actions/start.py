@@ -22,7 +22,7 @@ from votesync_cli.project import journals
 from votesync_cli.project.project_files import relative_to_cwd
 from votesync_cli.project.recovery import check_recovery
 from votesync_cli.project.services import ComposeProject
-from votesync_cli.project.spec import node_service_name
+from votesync_cli.project.spec import node_service_name, parse_node_service_name
 from votesync_cli.runs import recorder
 
 
@@ -202,7 +202,7 @@ def _change_members(rollout: Rollout, leaving: Sequence[Operation], *, wait: boo
         if wait:
             rollout.check_alive("node")
 
-    leaving_ids = [int(step.service.rpartition("_")[2]) - 1 for step in leaving]  # cluster_sync_1 is node 0
+    leaving_ids = [node for step in leaving if (node := parse_node_service_name(step.service)) is not None]
     change_members(
         rollout.engine,
         rollout.project,

@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 
 from votesync_cli.durations import parse_duration
 from votesync_cli.errors import UsageError, nearest
+from votesync_cli.project.spec import parse_node_id
 
 # The nodes' kinds, and `partition`, which they get as several cuts. Importing their list from `node_runtime` would slow down
 # the start of every command, so a test keeps the two equal.
@@ -43,7 +44,6 @@ _RATE = re.compile(r"(\d+(?:\.\d+)?)([kmg])(?:bit|bps)?(?:/s)?\Z", re.IGNORECASE
 _MEGABITS = {"k": 0.001, "m": 1.0, "g": 1000.0}
 _WITH_JITTER = re.compile(r"(.+?)(?:±|\+-|\+/-|~)(.+)\Z")
 _LINK = re.compile(r"(.+?)(<->|->|→|↔|:)(.+)\Z")
-_SERVICE = re.compile(r"cluster_sync_(\d+)\Z")
 
 T = TypeVar("T")
 Request = dict[str, Any]
@@ -242,13 +242,8 @@ class _FaultParser:
     def _parse_node_or_role(self, text: str) -> Sequence[int]:
         if text in ROLES:
             return self.resolve(text)
-        service = _SERVICE.match(text)
-        node = None
-        if service:
-            node = int(service[1]) - 1
-        elif text.isascii() and text.isdigit():
-            node = int(text)
-        elif similar_role := nearest(text, ROLES):
+        node = parse_node_id(text)
+        if node is None and (similar_role := nearest(text, ROLES)):
             raise self._usage_error(f"there is no node {text!r}: did you mean {similar_role}?")
         if node is None or node not in self.nodes:
             raise self._usage_error(f"there is no node {text!r}: use 0 to {max(self.nodes)}, or a role such as leader")

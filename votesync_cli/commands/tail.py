@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import re
 import sys
 import time
 from collections.abc import Iterable, Iterator, Sequence
@@ -27,6 +26,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import RunOption, parse_point_in_time
 from votesync_cli.progress import print_progress
 from votesync_cli.project.services import ComposeProject
+from votesync_cli.project.spec import parse_node_id
 from votesync_cli.runs.evidence import RunEvidence
 from votesync_cli.runs.following import start_of_last_rounds
 from votesync_cli.runs.locate import find_evidence_source
@@ -257,7 +257,7 @@ def _select_in_run(run_evidence: RunEvidence, names: Sequence[str], events: froz
     if not nodes:
         raise Inconclusive(f"Run {run_evidence.title} has no vote logs.", "See what it has: votesync runs show")
     end = run_evidence.run.kept.timestamp() if run_evidence.run and run_evidence.run.kept else time.time()
-    node_ids = frozenset(_parse_node_id(name, nodes) for name in names)
+    node_ids = frozenset(_find_recorded_node(name, nodes) for name in names)
     start = parse_point_in_time(since, end) if since else None
     return Selection(node_ids, events, start)
 
@@ -268,18 +268,13 @@ def _show_recorded_run(run_evidence: RunEvidence, display: DisplayOptions) -> in
     return print_logs_to_end(run_evidence.logs.lines_by_time(display.selection.since), pipeline)
 
 
-def _parse_node_id(text: str, nodes: Sequence[int]) -> int:
+def _find_recorded_node(text: str, nodes: Sequence[int]) -> int:
     """Find a node of a recorded run by its id or service name.
 
     Raises: UsageError.
     """
-    match = re.fullmatch(r"(cluster_sync_)?(\d{1,4})", text)
-    node = -1
-    if match:
-        node = int(match[2])
-        if match[1]:  # services are numbered from 1, node ids from 0
-            node -= 1
-    if node not in nodes:
+    node = parse_node_id(text)
+    if node is None or node not in nodes:
         raise UsageError(f"There is no node {text!r} in this run.", f"Its nodes are {', '.join(map(str, nodes))}.")
     return node
 

@@ -28,6 +28,8 @@ DEFAULT_BASE_IMAGE = "python:3.12-slim"
 WATCH_RATE = 1.0  # messages per second and client: slow enough to watch
 
 _PROJECT = re.compile(r"[a-z0-9][a-z0-9_-]*\Z")
+_NODE_SERVICE = re.compile(r"cluster_sync_([0-9]{1,9})\Z")
+_NODE_NUMBER = re.compile(r"[0-9]{1,9}\Z")
 _ADDRESS = re.compile(r"\d{1,3}(\.\d{1,3}){3}\Z")
 _VARIABLE = re.compile(r"[A-Z]+(?:_[A-Z]+)+")  # a node's, such as ELECTION_MIN_MS
 _IMAGE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/:@-]*\Z")
@@ -36,6 +38,19 @@ _IMAGE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/:@-]*\Z")
 def node_service_name(node: int) -> str:
     """Return the service name of a node id: 0 is `cluster_sync_1`."""
     return f"cluster_sync_{node + 1}"
+
+
+def parse_node_service_name(name: str) -> int | None:
+    """Return the node id of a service name: `cluster_sync_1` is 0. Return None for any other name."""
+    match = _NODE_SERVICE.match(name)
+    return int(match[1]) - 1 if match else None
+
+
+def parse_node_id(text: str) -> int | None:
+    """Return the node id that a user gave as a number or as a service name, or None if `text` is neither."""
+    if _NODE_NUMBER.match(text):
+        return int(text)
+    return parse_node_service_name(text)
 
 
 def client_service_name(client: int) -> str:

@@ -6,11 +6,12 @@ decoded events on one time axis.
 
 from __future__ import annotations
 
-import re
 from collections import defaultdict
 from itertools import chain, islice
+from pathlib import PurePath
 
 from votesync_cli.jsonlines import parse_json_lines
+from votesync_cli.project.spec import parse_node_service_name
 from votesync_cli.runs.evidence import RunEvidence
 from votesync_cli.votelog.blocks import parse_file_rounds
 from votesync_cli.votelog.custom_run import CustomRun
@@ -19,8 +20,6 @@ from votesync_cli.votelog.log_index import VoteLogIndex
 from votesync_cli.votelog.node_output import NodeOutput
 from votesync_cli.votelog.recording import Recording, add_histories, find_downtimes
 from votesync_cli.votelog.sections import read_sections
-
-_NODE_LOG = re.compile(r"cluster_sync_(\d{1,3})(?:\.log)?\Z")  # service names count from 1, node ids from 0
 
 
 def read_custom_run(evidence: RunEvidence, index: VoteLogIndex) -> Recording | None:
@@ -71,8 +70,9 @@ def read_custom_run(evidence: RunEvidence, index: VoteLogIndex) -> Recording | N
 def _read_outputs(evidence: RunEvidence) -> dict[int, NodeOutput]:
     lines = defaultdict[int, list[str]](list)
     for line in evidence.logs.lines_by_time():
-        if match := _NODE_LOG.search(line.service):
-            lines[int(match[1]) - 1].append(line.line)
+        node = parse_node_service_name(PurePath(line.service).stem)  # a recorded run gives the path of the log
+        if node is not None:
+            lines[node].append(line.line)
     return {node: NodeOutput(tuple(printed)) for node, printed in lines.items()}
 
 

@@ -6,7 +6,6 @@ logged on another machine or after a reboot is placed by its wall clock, and cou
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Sequence
 from copy import copy
 from dataclasses import dataclass, field
@@ -18,6 +17,7 @@ from msgspec.structs import replace
 from node_runtime.protocol.config import HISTORY_VERSION
 from votesync_cli.errors import check_format
 from votesync_cli.jsonlines import parse_json_lines
+from votesync_cli.project.spec import parse_node_service_name
 from votesync_cli.votelog.custom_run import CustomRun
 from votesync_cli.votelog.events import Ballot, Event, LogReader, Members, Start
 from votesync_cli.votelog.rounds import RoundTrace, RoundView, assemble_rounds
@@ -240,8 +240,7 @@ class ManualAction(NamedTuple):
     @property
     def node(self) -> int | None:
         """The id of the node, or None if the service is a client."""
-        match = re.fullmatch(r"cluster_sync_(\d{1,9})", self.target)
-        return int(match[1]) - 1 if match is not None else None
+        return parse_node_service_name(self.target)
 
     def time_on_axis(self, base: int | None) -> int:
         """Return its time on the axis that starts at `base`."""
