@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+RECOVER_HINT = "If a majority of the nodes is gone for good, see `votesync recover`."  # added to every `no_quorum` error
+
 
 class NodeError(Exception):
     """Base class of the errors that a node handles. `exit_code` is the exit status of the process."""

@@ -9,8 +9,6 @@ import contextlib
 from collections.abc import Iterable, Iterator
 from difflib import get_close_matches
 
-RECOVER_HINT = "If a majority of the nodes is gone for good, see `votesync recover`."
-
 
 class VotesyncError(Exception):
     """Base class of all errors that a command may raise; `typer_adapter.py` prints them."""

@@ -15,13 +15,14 @@ from typing import Annotated, Any
 
 import typer
 
+from node_runtime.errors import RECOVER_HINT
 from node_runtime.protocol.blocks import SEND_SESSION_PREFIX, is_session
 from node_runtime.protocol.messages import MAX_TIME
 from votesync_cli import completions
 from votesync_cli.actions.input_lines import read_input_lines
 from votesync_cli.actions.sending import LineBatch, Route, exec_route, network_route
 from votesync_cli.engines.context import open_project
-from votesync_cli.errors import RECOVER_HINT, UsageError
+from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import TimeoutOption
 from votesync_cli.result import CommandResult, plural

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from node_runtime.errors import RECOVER_HINT
 from votesync_cli.engines.base import NodeStatus
 from votesync_cli.engines.context import open_project
 from votesync_cli.engines.node_status import query_node_statuses
-from votesync_cli.errors import RECOVER_HINT
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import TimeoutOption
 from votesync_cli.result import CommandResult, Table

@@ -11,10 +11,11 @@ import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from node_runtime.errors import RECOVER_HINT
 from votesync_cli.engines.base import Engine, NodeStatus
 from votesync_cli.engines.node_status import query_node_statuses
 from votesync_cli.engines.polling import POLL_INTERVAL, poll_for, wait_until
-from votesync_cli.errors import RECOVER_HINT, CommandFailed, TimedOut, VotesyncError
+from votesync_cli.errors import CommandFailed, TimedOut, VotesyncError
 from votesync_cli.progress import print_progress
 from votesync_cli.project.certificates import authority_of
 from votesync_cli.project.services import ComposeProject

@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
+from node_runtime.errors import RECOVER_HINT
 from votesync_cli.deploy.membership import transfer_leadership
 from votesync_cli.deploy.plan import Operation, plan_rollback
 from votesync_cli.deploy.readiness import unmet_conditions, unrepairable_nodes
@@ -14,7 +15,7 @@ from votesync_cli.engines.base import EXITED_STATES, Engine, NodeStatus, Service
 from votesync_cli.engines.context import last_lines
 from votesync_cli.engines.node_status import query_node_statuses
 from votesync_cli.engines.polling import poll_for
-from votesync_cli.errors import RECOVER_HINT, CheckFailed, CommandFailed, EnvironmentFault, TimedOut, VotesyncError
+from votesync_cli.errors import CheckFailed, CommandFailed, EnvironmentFault, TimedOut, VotesyncError
 from votesync_cli.progress import print_progress
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import plural

@@ -86,8 +86,8 @@ class LogLine:
 
 
 @dataclass(frozen=True, slots=True)
-class CommandResult:
-    """The exit code and the output of a command."""
+class ExecResult:
+    """The exit code and the output of a program that was run in a service."""
 
     code: int
     stdout: bytes = b""
@@ -201,7 +201,7 @@ class Engine(Protocol):
 
     def run_command(
         self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
-    ) -> CommandResult:
+    ) -> ExecResult:
         """Run a command with the environment of a running service. `<service>:<port>` in it reaches that service."""
 
     def admin_request(

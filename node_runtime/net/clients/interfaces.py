@@ -10,8 +10,6 @@ from node_runtime.errors import ClientProtocolError
 from node_runtime.net.clients.pacing import SLICE
 from node_runtime.protocol.messages import Message, MessagePosition
 
-RECOVER_HINT = "If a majority of the nodes is gone for good, see `votesync recover`."  # added to every `no_quorum` error
-
 
 class WaitReason(Enum):
     """What the input that a protocol handler has left unprocessed is waiting for."""

@@ -13,8 +13,8 @@ from heapq import heappop, heappush
 from operator import itemgetter
 from typing import Any
 
-from node_runtime.errors import ClientProtocolError
-from node_runtime.net.clients.interfaces import RECOVER_HINT, GatewayBackend, ReplySink, WaitReason, check_cluster
+from node_runtime.errors import RECOVER_HINT, ClientProtocolError
+from node_runtime.net.clients.interfaces import GatewayBackend, ReplySink, WaitReason, check_cluster
 from node_runtime.net.clients.pacing import SLICE
 from node_runtime.protocol.client_lines import (
     MAX_LINE,

@@ -16,8 +16,8 @@ from functools import partial
 from typing import Any, Protocol
 
 from node_runtime.clock import steady_ticks
-from node_runtime.errors import ClientProtocolError
-from node_runtime.net.clients.interfaces import RECOVER_HINT, GatewayBackend, check_cluster
+from node_runtime.errors import RECOVER_HINT, ClientProtocolError
+from node_runtime.net.clients.interfaces import GatewayBackend, check_cluster
 from node_runtime.protocol.block_parser import BLOCK_START
 from node_runtime.protocol.budget import READ_CHUNK, READERS
 from node_runtime.protocol.client_lines import data_line, error_line, ok_line, parse_read

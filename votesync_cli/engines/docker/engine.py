@@ -12,8 +12,8 @@ from typing import Any
 from docker.api.client import APIClient
 
 from votesync_cli.engines.base import (
-    CommandResult,
     Engine,
+    ExecResult,
     LineFilter,
     LogLine,
     ServiceState,
@@ -197,7 +197,7 @@ class DockerEngine(Engine):
 
     def run_command(
         self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
-    ) -> CommandResult:
+    ) -> ExecResult:
         return exec_in_container(self._api, self._container_id(project, name), name, command, stdin, timeout)
 
     def admin_request(

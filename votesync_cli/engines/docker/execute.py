@@ -18,7 +18,7 @@ from docker.api.client import APIClient
 from docker.utils.socket import frames_iter
 
 from node_runtime.net import admin_client
-from votesync_cli.engines.base import CommandResult, no_response_error
+from votesync_cli.engines.base import ExecResult, no_response_error
 from votesync_cli.engines.docker.connection import NAMED_PIPE
 from votesync_cli.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.engines.polling import poll_for
@@ -41,7 +41,7 @@ def ask_directly(pid: int, data_dir: str, name: str, request: dict[str, object],
         return None
 
 
-def ask_through_exec(run: Callable[[Sequence[str]], CommandResult], name: str, request: dict[str, object]) -> dict[str, object]:
+def ask_through_exec(run: Callable[[Sequence[str]], ExecResult], name: str, request: dict[str, object]) -> dict[str, object]:
     """Send a request to a node through a command in its container, and return the answer.
 
     Raises: CommandFailed if the node does not answer, and whatever `run` raises.
@@ -56,7 +56,7 @@ def ask_through_exec(run: Callable[[Sequence[str]], CommandResult], name: str, r
 
 def exec_in_container(
     api: APIClient, container: str, service: str, command: Sequence[str], stdin: bytes, timeout: float
-) -> CommandResult:
+) -> ExecResult:
     """Run a command as `docker exec -i` does. The engine cannot kill it, so after the timeout only its input is closed.
 
     The named pipe of Docker Desktop on Windows cannot be closed in one direction, so `head` ends the input there.
@@ -95,7 +95,7 @@ def exec_in_container(
                 f"{description} did not finish within {timeout:g} seconds.",
                 "See `votesync status`, or allow more time with --timeout.",
             )
-        return CommandResult(_wait_for_exit_code(api, str(created["Id"]), deadline), bytes(outputs[1]), bytes(outputs[2]))
+        return ExecResult(_wait_for_exit_code(api, str(created["Id"]), deadline), bytes(outputs[1]), bytes(outputs[2]))
 
 
 def _write_stdin(sock: socket.socket, data: bytes, is_pipe: bool) -> None:

@@ -25,8 +25,8 @@ from pathlib import Path
 from node_runtime.net import admin_client
 from node_runtime.net.faults.store import FAULTS_FILE
 from votesync_cli.engines.base import (
-    CommandResult,
     Engine,
+    ExecResult,
     LineFilter,
     LogLine,
     ServiceState,
@@ -198,7 +198,7 @@ class LocalEngine(Engine):
 
     def run_command(
         self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
-    ) -> CommandResult:
+    ) -> ExecResult:
         """Run a command with the service's environment. `<service>:<port>` in it is replaced by that service's address."""
         lifecycle = self._load_lifecycle(project, strict=True)
         record = lifecycle.get_record(name)
@@ -223,7 +223,7 @@ class LocalEngine(Engine):
             raise EnvironmentFault(message, "Run the command as the user who ran `votesync up`.") from None
         except OSError as error:
             raise CommandFailed(f"Cannot run {argv[0]}: {error.strerror}.", "Check the spelling of the command.") from None
-        return CommandResult(result.returncode, result.stdout, result.stderr)
+        return ExecResult(result.returncode, result.stdout, result.stderr)
 
     def admin_request(
         self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0

@@ -16,8 +16,8 @@ from typing import Any
 
 from votesync_cli.engines.base import (
     EXITED_STATES,
-    CommandResult,
     Engine,
+    ExecResult,
     LineFilter,
     LogLine,
     ServiceState,
@@ -234,13 +234,13 @@ class SwarmEngine(Engine):
 
     def run_command(
         self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
-    ) -> CommandResult:
+    ) -> ExecResult:
         """Run one of votesync's own programs in the container of the service."""
         if list(command[1:3]) != ["-m", "node_runtime"]:
             raise CommandFailed("On other hosts, only votesync's own programs can be run.", "Use `docker exec` on the host.")
         with self.supervisors.connect(project, name) as link:
             header, output = link.ask("run", stdin, timeout, command=command[3:])
-        return CommandResult(int(header["code"]), output[: header["stdout"]], output[header["stdout"] :])
+        return ExecResult(int(header["code"]), output[: header["stdout"]], output[header["stdout"] :])
 
     def admin_request(
         self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0

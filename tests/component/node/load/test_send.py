@@ -23,7 +23,7 @@ from tests.support.projects import generated
 from tests.support.waiting import LIMIT
 from votesync_cli.actions.sending import LineBatch, network_route, run_client
 from votesync_cli.commands.send import send_batches, summarize_replies
-from votesync_cli.engines.base import CommandResult
+from votesync_cli.engines.base import ExecResult
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.project.services import ComposeProject
 
@@ -125,7 +125,7 @@ class FullDisk(MemoryEngine):
 
     def run_command(
         self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
-    ) -> CommandResult:
+    ) -> ExecResult:
         limited = (
             "import resource, sys; from node_runtime.__main__ import main\n"
             "resource.setrlimit(resource.RLIMIT_FSIZE, (0, resource.getrlimit(resource.RLIMIT_FSIZE)[1]))\n"
@@ -139,7 +139,7 @@ class FullDisk(MemoryEngine):
             timeout=LIMIT,
             check=False,
         )
-        return CommandResult(done.returncode, done.stdout, done.stderr)
+        return ExecResult(done.returncode, done.stdout, done.stderr)
 
 
 def test_send_reports_a_history_that_cannot_be_written(tmp_path):
@@ -154,9 +154,9 @@ def test_send_reports_a_history_that_cannot_be_written(tmp_path):
 def test_a_client_that_dies_runs_again_next_to_another_node_only_if_the_numbers_are_known(project, before_dying, numbers):
     def run_on(project, name, command, stdin, timeout):
         if name == "cluster_sync_1":
-            return CommandResult(137, before_dying)
+            return ExecResult(137, before_dying)
         assert "--first=7" in command
-        return CommandResult(0, b'{"ok":true,"seq":7}\n{"ok":true,"seq":8}\n')
+        return ExecResult(0, b'{"ok":true,"seq":7}\n{"ok":true,"seq":8}\n')
 
     with contextlib.nullcontext() if numbers else pytest.raises(CommandFailed, match="next to node 0 failed: exit code 137"):
         replies = run_client(

@@ -1,6 +1,6 @@
 """What `votesync send` prints for the replies of the nodes."""
 
-from node_runtime.net.clients.interfaces import RECOVER_HINT
+from node_runtime.errors import RECOVER_HINT
 from votesync_cli.commands.send import summarize_replies
 
 
