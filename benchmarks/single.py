@@ -13,7 +13,7 @@ from benchmarks.store import Result, fact
 from benchmarks.systems.base import MEMBERS
 from benchmarks.systems.votesync import BareCluster, conversation, formed
 from node_runtime.net import admin_client
-from node_runtime.protocol.blocks import native_block, render_round
+from node_runtime.protocol.blocks import SEPARATOR, native_block
 
 SETTLE_S = 2.0
 SLOW_MS = (50, 200, 1000)
@@ -64,7 +64,7 @@ def _write_file(file: Path, blocks: int, round_size: int) -> None:
         while written < blocks:
             many = range(written, min(written + round_size, blocks))
             rendered = [native_block(at % MEMBERS, str(at % MEMBERS), stamp + at, f"{at // MEMBERS + 1}") for at in many]
-            out.write(render_round(rendered))
+            out.write(b"".join(rendered) + SEPARATOR)
             written += len(many)
 
 

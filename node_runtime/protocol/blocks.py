@@ -100,12 +100,6 @@ def _text_start(block: bytes) -> int:
     return 0 if match is None else match.end()
 
 
-def render_round(blocks: Iterable[bytes]) -> bytes:
-    """Return the bytes of a round in the file: its blocks and the separator, or nothing if it has no blocks."""
-    joined = b"".join(blocks)
-    return joined + SEPARATOR if joined else b""
-
-
 def parse_body(body: str) -> Body | None:
     """Parse a body in the native format or in the legacy one (`client[3] - 307326 - M[0]`). Return None if it is neither."""
     match = _NATIVE_BODY.match(body) or _LEGACY_BODY.match(body)

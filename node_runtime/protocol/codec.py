@@ -95,13 +95,6 @@ _BYTES_ADDED_SINCE_LEGACY = {1: 1, 2: 16, 4: 16}  # by message type; they were a
 _FIRST_NON_LEGACY_KIND = 9  # the legacy version has only the message types below this
 
 
-class Frame(NamedTuple):
-    """A decoded frame: a message and the node that sent it."""
-
-    sender: int
-    message: PeerMessage
-
-
 def encode_frame(tag: bytes, sender: int, message: PeerMessage) -> bytes:
     """Encode a message as a frame: a header, then the payload. The checksum covers both."""
     kind, encode = _ENCODERS[type(message)]
@@ -251,22 +244,6 @@ def _format_versions(oldest: int, newest: int) -> str:
     if oldest == newest:
         return f"version {newest}"
     return f"versions {oldest} to {newest}"
-
-
-def decode_frame(data: bytes, tag: bytes) -> Frame:
-    """Decode exactly one frame, which must carry a message.
-
-    Raises: PeerProtocolError.
-    """
-    if len(data) < FRAME.size:
-        raise PeerProtocolError("truncated data")
-    _, sender, length = read_header(data, 0, tag)
-    if len(data) != FRAME.size + length:
-        raise PeerProtocolError("wrong frame length")
-    message = read_message(data, 0, len(data))
-    if message is None:
-        raise PeerProtocolError("unexpected hello")
-    return Frame(sender, message)
 
 
 def _frame(tag: bytes, sender: int, kind: int, payload: bytes, version: int = PROTOCOL_VERSION) -> bytes:

@@ -11,7 +11,7 @@ import re
 import struct
 from array import array
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from operator import add, attrgetter
 
 from node_runtime.errors import PeerProtocolError
@@ -272,19 +272,6 @@ def _decode_member_change(index: int, data: bytes) -> tuple[tuple[Member, ...], 
 def digest_of(encoded: bytes) -> Digest:
     """Return the digest of an encoded round. It includes the parent's digest, so it covers the whole log (invariant 16)."""
     return hashlib.sha256(encoded).digest()[:DIGEST_SIZE]
-
-
-def messages_of(round_: Round) -> Iterator[Message]:
-    """Yield the messages of a round in order."""
-    next_seqs = list(round_.sessions.firsts)
-    start = round_.blocks_start
-    for time, node, session_index, length in zip(
-        round_.times, round_.nodes, round_.session_indexes, round_.lengths, strict=True
-    ):
-        session = round_.sessions.names[session_index]
-        yield Message(time, node, session, next_seqs[session_index], round_.encoded[start : start + length])
-        start += length
-        next_seqs[session_index] += 1
 
 
 def file_bytes_of(round_: Round) -> bytes:

@@ -25,6 +25,7 @@ from node_runtime.protocol.checkpoint import Checkpoint, decode_head, encode_hea
 from node_runtime.protocol.config import NodeConfig
 from node_runtime.protocol.messages import GENESIS, Message, Policy
 from tests.support.disks import SimulatedDiskFixture, make_rounds, open_journal, write_journal
+from tests.support.formats import decode_frame, messages_of
 from votesync_cli.chaos.fault_parser import parse_fault
 from votesync_cli.errors import UsageError
 from votesync_cli.verify.reader import BlockBatch, FileEnd, read_blocks
@@ -97,10 +98,10 @@ def frame(data: bytes) -> None:
     kind, payload = (data[0] % 10, data[1:]) if data else (0, b"")
     for whole in (codec._frame(TAG, 1, kind, payload), data):
         try:
-            found = codec.decode_frame(whole, TAG)
+            found = decode_frame(whole, TAG)
         except PeerProtocolError:
             continue
-        again = codec.decode_frame(codec.encode_frame(TAG, found.sender, found.message), TAG)
+        again = decode_frame(codec.encode_frame(TAG, found.sender, found.message), TAG)
         assert again == found
 
 
@@ -114,7 +115,7 @@ def round_(data: bytes) -> None:
             found = round_codec.decode_round(encoded)
         except PeerProtocolError:
             continue
-        messages = list(round_codec.messages_of(found))
+        messages = list(messages_of(found))
         assert b"".join(message.block for message in messages) == found.blocks
 
 

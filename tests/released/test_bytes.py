@@ -13,8 +13,9 @@ from node_runtime.disk.frames import (
     encode_segment_header,
     read_segment_owner,
 )
-from node_runtime.protocol.round_codec import encode_round, file_bytes_of, messages_of, pack_rounds, unpack_rounds
+from node_runtime.protocol.round_codec import encode_round, file_bytes_of, pack_rounds, unpack_rounds
 from tests.released.replay import unpack
+from tests.support.formats import messages_of
 
 
 class Stored:

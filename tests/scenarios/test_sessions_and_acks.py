@@ -8,12 +8,12 @@ from node_runtime.core.steps import Persisted, Submitted
 from node_runtime.protocol.budget import PENDING_MESSAGES
 from node_runtime.protocol.messages import Ballot, Forward, Grant, PeerMessage, Policy, Round, Vote, VoteResult, Written
 from tests.scenarios.harness import MILLISECOND, Group, Peer, heartbeat, single_node, step
+from tests.support.formats import messages_of
 from tests.support.node_builders import chain_rounds, make_log, make_message, make_noops
 
 
 def placed(group: Group) -> list[tuple[str, int]]:
     """Every (session, seq) in the log of node 0, in order."""
-    from node_runtime.protocol.round_codec import messages_of
 
     log = group.peers[0].state.log
     rounds: list[Round] = [log.round(index) for index in range(1, log.decided + 1)]

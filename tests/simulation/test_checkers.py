@@ -9,13 +9,14 @@ import pytest
 
 from node_runtime.core.steps import WriteTurn
 from node_runtime.protocol.messages import Ballot, Message, Round, VoteReply, VoteRequest
-from node_runtime.protocol.round_codec import encode_round, messages_of
+from node_runtime.protocol.round_codec import encode_round
 from tests.simulation.checkers import Violation
 from tests.simulation.log_checkers import MajorityHolds
 from tests.simulation.node_disk import OUTPUT
 from tests.simulation.plan import SECOND, Plan
 from tests.simulation.truth import block_of
 from tests.simulation.world import World
+from tests.support.formats import messages_of
 
 
 @pytest.fixture

@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from node_runtime.protocol.messages import Member, Round
-from node_runtime.protocol.round_codec import messages_of
 from tests.simulation.checkers import Checker, Violation
+from tests.support.formats import messages_of
 
 if TYPE_CHECKING:
     from tests.simulation.process import SimNode

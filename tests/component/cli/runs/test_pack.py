@@ -13,7 +13,8 @@ from pathlib import Path
 import pytest
 
 from node_runtime.protocol.block_parser import BLOCK_START, ROUND_END
-from node_runtime.protocol.blocks import native_block, render_round
+from node_runtime.protocol.blocks import native_block
+from tests.support.formats import render_round
 from tests.support.run_builders import sample_run
 from votesync_cli.errors import EnvironmentFault, UsageError
 from votesync_cli.runs import store

@@ -4,8 +4,9 @@ import json
 
 from node_runtime.client.history import History, read_progress
 from node_runtime.load.batch import _has_configured_size
-from node_runtime.protocol.blocks import native_block, render_round
+from node_runtime.protocol.blocks import native_block
 from node_runtime.protocol.config import LoadConfig
+from tests.support.formats import render_round
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import read_histories
 

@@ -4,7 +4,8 @@ import json
 
 import pytest
 
-from node_runtime.protocol.blocks import native_block, render_round
+from node_runtime.protocol.blocks import native_block
+from tests.support.formats import render_round
 from tests.support.result_builders import BENCH
 from votesync_cli.analysis.bench import (
     MAX_HISTOGRAM_ROWS,

@@ -13,9 +13,10 @@ from node_runtime.client.credentials import NO_CREDENTIALS, Access
 from node_runtime.client.entries import EntryParser, LogReplaced
 from node_runtime.client.places import ClusterLocation
 from node_runtime.client.read_cursor import Cursor
-from node_runtime.protocol.blocks import native_block, render_round
+from node_runtime.protocol.blocks import native_block
 from node_runtime.protocol.client_lines import data_line, error_line, ok_line
 from node_runtime.protocol.config import Address
+from tests.support.formats import render_round
 
 DOWN = "down"
 HANGS = "hangs"

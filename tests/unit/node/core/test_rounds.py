@@ -21,7 +21,8 @@ from node_runtime.core.rounds import (
 from node_runtime.core.sessions import SessionTable
 from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.messages import Message, Policy, Round, VoteResult
-from node_runtime.protocol.round_codec import encode_round, file_bytes_of, messages_of
+from node_runtime.protocol.round_codec import encode_round, file_bytes_of
+from tests.support.formats import messages_of
 from tests.support.node_builders import chain_rounds, make_log, make_message
 
 NODES = st.integers(0, 4)

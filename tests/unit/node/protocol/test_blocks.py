@@ -6,6 +6,7 @@ from hypothesis import strategies as st
 
 from node_runtime.protocol import blocks as records
 from node_runtime.protocol.messages import MAX_MESSAGE, MAX_SESSION, MAX_TIME
+from tests.support.formats import render_round
 
 CONTROLS = [*range(0x09), *range(0x0A, 0x20), *range(0x7F, 0xA0), 0x2028, 0x2029, 0xD800, 0xDBFF, 0xDC00, 0xDFFF]
 FORGERIES = [
@@ -33,7 +34,7 @@ def test_invariant_38_no_accepted_text_can_forge_a_block(messages):
     for node, session, time, text in taken:
         wanted += [f"Container {node} ", f"Mensagem: client {session} time: {time} - message: {text}"]
     wanted += ["#" * 56] if taken else []
-    data = records.render_round(blocks)
+    data = render_round(blocks)
     assert data.decode().split("\n") == [*wanted, ""]
     assert data.decode().splitlines() == wanted, "a reader with another idea of a line sees other blocks"
     assert data.count(records.SEPARATOR) <= 1 + sum(text.count("#" * 56) for *_, text in taken)
@@ -112,9 +113,9 @@ def test_invariant_46_the_documented_example_is_rendered_byte_for_byte():
         records.render_block(2, records.native_body("2", 368186, "3")),
         records.render_block(4, records.native_body("4", 526895, "3")),
     ]
-    assert records.render_round(blocks) == (
+    assert render_round(blocks) == (
         b"Container 2 \nMensagem: client 2 time: 368186 - message: 3\n"
         b"Container 4 \nMensagem: client 4 time: 526895 - message: 3\n"
         b"########################################################\n"
     )
-    assert records.render_round([]) == b""
+    assert render_round([]) == b""

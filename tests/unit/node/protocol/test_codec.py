@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from node_runtime.errors import PeerProtocolError
 from node_runtime.protocol import codec, round_codec
-from node_runtime.protocol.blocks import native_body, render_block, render_round
+from node_runtime.protocol.blocks import native_body, render_block
 from node_runtime.protocol.messages import (
     ANY_JOURNAL,
     DIGEST_SIZE,
@@ -39,6 +39,7 @@ from node_runtime.protocol.messages import (
     VoteResult,
     Written,
 )
+from tests.support.formats import Frame, decode_frame, messages_of, render_round
 
 TAG = b"cluster0"
 U64 = st.integers(0, 2**64 - 1)
@@ -112,7 +113,7 @@ PEER_MESSAGES: st.SearchStrategy[PeerMessage] = st.one_of(
 @given(NODES, PEER_MESSAGES)
 def test_every_message_survives_a_round_trip(sender, message):
     frame = codec.encode_frame(TAG, sender, message)
-    assert codec.decode_frame(frame, TAG) == codec.Frame(sender, message)
+    assert decode_frame(frame, TAG) == Frame(sender, message)
 
 
 @given(messages_in_order())
@@ -120,7 +121,7 @@ def test_a_round_contains_its_messages_and_renders_them(messages):
     encoded = round_codec.encode_round(7, 3, GENESIS, Policy.TURNS, 100, messages)
     decoded = round_codec.decode_round(encoded.encoded)
     assert decoded == encoded
-    assert list(round_codec.messages_of(decoded)) == messages
+    assert list(messages_of(decoded)) == messages
     assert round_codec.file_bytes_of(decoded) == render_round(message.block for message in messages)
     assert decoded.end == 100 + len(round_codec.file_bytes_of(decoded))
 

@@ -31,6 +31,7 @@ from node_runtime.protocol.messages import (
     VoteResult,
     Written,
 )
+from tests.support.formats import decode_frame, messages_of
 
 TAG = b"cluster0"
 HEADER = codec.FRAME.size
@@ -46,7 +47,7 @@ EVERY_KIND: list[PeerMessage] = [
     VoteReply(1, 2, False, True),
     Ballot(1, 2, 3, 4, GENESIS, 5, 6, 7, (small_round(), small_round(0))),
     Vote(1, 2, 3, VoteResult.GAP),
-    Forward(1, tuple(round_codec.messages_of(small_round()))),
+    Forward(1, tuple(messages_of(small_round()))),
     Grant(1, 2, GENESIS, 3, 4, frozenset({0, 63})),
     Written(1, 2, GENESIS, 3, 4, True),
     TurnRefused(1, 2, 3, 4, True),
@@ -70,9 +71,9 @@ def test_invariant_51_every_truncation_of_a_frame_is_refused(message):
     frame = codec.encode_frame(TAG, 1, message)
     for length in range(len(frame)):
         with pytest.raises(PeerProtocolError):
-            codec.decode_frame(frame[:length], TAG)
+            decode_frame(frame[:length], TAG)
     with pytest.raises(PeerProtocolError):
-        codec.decode_frame(frame + b"\0", TAG)
+        decode_frame(frame + b"\0", TAG)
 
 
 @each_kind
@@ -80,9 +81,9 @@ def test_invariant_51_a_payload_of_the_wrong_length_is_refused_although_its_chec
     payload = codec.encode_frame(TAG, 1, message)[HEADER:]
     for length in range(len(payload)):
         with pytest.raises(PeerProtocolError):
-            codec.decode_frame(framed(kind_of(message), payload[:length]), TAG)
+            decode_frame(framed(kind_of(message), payload[:length]), TAG)
     with pytest.raises(PeerProtocolError):
-        codec.decode_frame(framed(kind_of(message), payload + b"\0"), TAG)
+        decode_frame(framed(kind_of(message), payload + b"\0"), TAG)
 
 
 @each_kind
@@ -93,7 +94,7 @@ def test_invariant_51_every_flipped_bit_is_noticed(message):
             bad = bytearray(frame)
             bad[place] ^= 1 << bit
             with pytest.raises(PeerProtocolError):
-                codec.decode_frame(bytes(bad), TAG)
+                decode_frame(bytes(bad), TAG)
 
 
 def test_invariant_51_a_wrong_cluster_version_magic_or_type_is_rejected_by_the_header_alone():
@@ -121,7 +122,7 @@ def test_a_hello_without_versions_and_a_hello_as_a_message_are_refused():
     with pytest.raises(PeerProtocolError):
         codec.read_message(silent, 0, len(silent))
     with pytest.raises(PeerProtocolError):
-        codec.decode_frame(codec.encode_hello(TAG, 1), TAG)
+        decode_frame(codec.encode_hello(TAG, 1), TAG)
 
 
 @given(st.binary(max_size=300))
@@ -134,10 +135,10 @@ def test_invariant_38_any_bytes_are_a_round_or_a_protocol_error(data):
 @given(st.integers(1, 8), st.binary(max_size=200))
 def test_invariant_38_any_payload_is_a_message_or_a_protocol_error(kind, payload):
     try:
-        frame = codec.decode_frame(framed(kind, payload), TAG)
+        frame = decode_frame(framed(kind, payload), TAG)
     except PeerProtocolError:
         return
-    assert codec.decode_frame(codec.encode_frame(TAG, 1, frame.message), TAG) == frame
+    assert decode_frame(codec.encode_frame(TAG, 1, frame.message), TAG) == frame
 
 
 @given(st.data())
@@ -150,7 +151,7 @@ def test_invariant_38_a_corrupted_round_is_safe_to_iterate_or_rejected(data):
         round_ = round_codec.decode_round(bytes(bad))
     except PeerProtocolError:
         return
-    messages = list(round_codec.messages_of(round_))
+    messages = list(messages_of(round_))
     assert len(messages) == round_.count
     again = round_codec.encode_round(round_.index, round_.term, round_.parent, round_.policy, round_.offset, messages)
     assert (again.blocks, again.times, again.nodes, again.size) == (round_.blocks, round_.times, round_.nodes, round_.size)
@@ -236,10 +237,10 @@ def test_invariant_50_forwarded_messages_out_of_bounds_are_refused(changes):
     for message, fits in ((good, True), (good._replace(**changes), False)):
         frame = codec.encode_frame(TAG, 1, Forward(1, (good, message)))
         if fits:
-            codec.decode_frame(frame, TAG)
+            decode_frame(frame, TAG)
         else:
             with pytest.raises(PeerProtocolError):
-                codec.decode_frame(frame, TAG)
+                decode_frame(frame, TAG)
 
 
 def test_invariant_51_hostile_counts_take_no_memory():
@@ -250,7 +251,7 @@ def test_invariant_51_hostile_counts_take_no_memory():
     try:
         for kind, payload in ((3, ballot), (3, ballot + codec._U32.pack(2**32 - 1)), (5, forward), (3, ballot + round_)):
             with pytest.raises(PeerProtocolError):
-                codec.decode_frame(framed(kind, payload), TAG)
+                decode_frame(framed(kind, payload), TAG)
         assert tracemalloc.get_traced_memory()[1] < 20 * 1024 * 1024
     finally:
         tracemalloc.stop()

@@ -19,6 +19,7 @@ from node_runtime.protocol.messages import (
     VoteResult,
     Written,
 )
+from tests.support.formats import decode_frame
 
 TAG = b"cluster0"
 MESSAGE = Message(5, 3, "s", 1, b"Container 3 \nMensagem: x\n")
@@ -68,7 +69,7 @@ FRAMES: list[tuple[PeerMessage, str]] = [
 @pytest.mark.parametrize(("message", "frame"), FRAMES, ids=lambda each: type(each).__name__)
 def test_invariant_89_its_frames_are_read_and_written(message, frame):
     data = bytes.fromhex(frame)
-    assert codec.decode_frame(data, TAG) == (3, message)
+    assert decode_frame(data, TAG) == (3, message)
     assert codec.to_legacy_frame(codec.encode_frame(TAG, 3, message)) == data
 
 
