@@ -42,14 +42,14 @@ STAGES = {
     "node_runtime.core": "core",
     "node_runtime.net.peers.inbound": "peers' frames in",
     "node_runtime.node": "driver",
+    "node_runtime.backend": "driver",
     "node_runtime.clock": "driver",
     "node_runtime.effects": "driver",
     "node_runtime.net.faults.rules": "driver",
     "node_runtime.net.peers.transport": "frames out",
     "node_runtime.net.peers.outbound": "frames out",
     "node_runtime.disk": "journal and file",
-    "node_runtime.node.Node.trace": "vote log",
-    "node_runtime.node.Node._write_events": "vote log",
+    "node_runtime.event_log": "vote log",
     "node_runtime.net": "clients in and out",
     "benchmarks": "",
     __name__: "",
@@ -166,8 +166,8 @@ class VirtualCluster:
         *self.loops, outside = self.world.loops
         self.nodes = [self._node(number, policy, directory) for number in range(NODES)]
         self.world.run([(loop, node.start()) for loop, node in zip(self.loops, self.nodes, strict=True)])
-        self.world.run_until(lambda: all(node.has_leader() for node in self.nodes))
-        self.leader: int = self.nodes[0].status()["leader"]
+        self.world.run_until(lambda: all(node.backend.has_leader() for node in self.nodes))
+        self.leader: int = self.nodes[0].backend.status()["leader"]
         self.clients = [LoopingClient(number, (number - self.leader - 1) % sessions / sessions) for number in range(sessions)]
         self.world.run([(outside, self._connect(outside, number)) for number in range(sessions)])
 
@@ -180,7 +180,7 @@ class VirtualCluster:
         """Everything that was counted so far, for each node."""
         return [
             loop.counts
-            + Counter(frame=sum(link.sent for link in node.transport.links().values()), rounds=node.status()["decided"])
+            + Counter(frame=sum(link.sent for link in node.transport.links().values()), rounds=node.backend.status()["decided"])
             for loop, node in zip(self.loops, self.nodes, strict=True)
         ]
 

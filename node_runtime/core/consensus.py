@@ -14,6 +14,7 @@ from operator import attrgetter
 from typing import Any
 
 from node_runtime.core import compaction, damage, election, file_repair, health, members, reads, replication, turns
+from node_runtime.core.answers import Answer
 from node_runtime.core.intake import Intake
 from node_runtime.core.log import Log
 from node_runtime.core.state import (
@@ -175,6 +176,16 @@ class Core:
         if core.now >= core.compaction.due_at or core.log.last.end >= core.compaction.due_offset:
             _run_periodic_checks(core)
         return out
+
+    def expire_requests(self, now: int) -> list[Answer]:
+        """Refuse the clients' requests that have timed out, and return the answers.
+
+        This takes the place of `step` while the last output waits for disk space. It touches neither the log nor the role.
+        """
+        core = self.state
+        core.intake.check_timeouts(now)
+        reads.expire_reads(core, now)
+        return core.intake.take_answers(now)
 
     def deadline(self) -> int:
         """Return the tick at which `step` has to be called next, even if there is no input."""

@@ -59,6 +59,16 @@ class RoundCursor:
     next_message: int = 0  # its index in the round
 
 
+@dataclass(slots=True)
+class Incoming:
+    """The messages that the driver has received and will submit in the next step. The driver keeps this up to date."""
+
+    size: int = 0  # of their blocks
+
+
+_NOTHING_INCOMING = Incoming()
+
+
 class Intake:
     """The pending messages of this node's clients, in one queue per session."""
 
@@ -79,7 +89,6 @@ class Intake:
         self.bytes = 0  # the size of their blocks
         self.held = 0  # messages outside the queues, which wait for a read that tells whether they follow a gap
         self._held_bytes = 0
-        self.incoming_bytes = 0  # bytes of messages that the driver has received and will submit in the next step
 
         self.due_at = 0  # when to call `check_timeouts`
         self.stalled_since = 0  # when the slowest queue last made progress, as of the last `check_timeouts`
@@ -88,13 +97,13 @@ class Intake:
 
     # --- backpressure ---
 
-    def has_room(self, *, has_pending: bool = False) -> bool:
+    def has_room(self, incoming: Incoming = _NOTHING_INCOMING, *, has_pending: bool = False) -> bool:
         """Return True if the node can take messages.
 
         The last quarter of the capacity is reserved for clients that have no messages here yet. Others pass `has_pending`.
         """
         count = self.count + self.held + self.answers.waiter_count
-        size = self.bytes + self._held_bytes + self.incoming_bytes + MESSAGE_OVERHEAD * count
+        size = self.bytes + self._held_bytes + incoming.size + MESSAGE_OVERHEAD * count
         if has_pending:
             return 4 * count < 3 * self._max_messages and 4 * size < 3 * self.max_bytes
         return count < self._max_messages and size < self.max_bytes
@@ -116,7 +125,6 @@ class Intake:
 
         Return the messages that follow a gap in their session, as far as this node knows. They are not queued (invariant 36).
         """
-        self.incoming_bytes = 0  # the driver submits everything that it has received in one step
         if len(messages) == 1:
             # Fast path: the next message of a session that has no other pending message.
             message = messages[0]
@@ -205,7 +213,7 @@ class Intake:
         return taken
 
     def take_answers(self, now: int) -> list[Answer]:
-        """Remove and return the answers that are ready. The driver uses this when it refuses messages outside of a step."""
+        """Remove and return the answers that are ready."""
         return self.answers.take(now)
 
     # --- retries and timeouts ---

@@ -129,12 +129,12 @@ def test_invariant_70_a_node_counts_dropped_events_and_reports_them_later(tmp_pa
         clock = Clock()
         node = Node(config, *open_node(config, OsStorage(), clock.ticks), clock, log)
         await node.start()
-        await eventually(lambda: node.health()[0])
+        await eventually(lambda: node.backend.health()[0])
         has_room = True
         await node.close("done")
         missing = [event for event in events_of(refused) if event["event"] != "dropped"]
         dropped, stop = events_of(accepted)
         assert (dropped["event"], stop["event"]) == ("dropped", "stop")
-        assert dropped["count"] == len(missing) == node.status()["dropped_events"] > 1
+        assert dropped["count"] == len(missing) == node.backend.status()["dropped_events"] > 1
 
     run(work())

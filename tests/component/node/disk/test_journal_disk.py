@@ -348,7 +348,7 @@ def test_invariant_24_a_node_whose_disk_has_failed_says_nothing_more(tmp_path):
             for _ in range(5):
                 await asyncio.sleep(0)
         assert isinstance(errors[0]["exception"], DiskError)
-        assert node.status()["term"] == 70
+        assert node.backend.status()["term"] == 70
         await node.close("disk failed")
 
     run(work())
