@@ -9,6 +9,8 @@ import contextlib
 from collections.abc import Iterable, Iterator
 from difflib import get_close_matches
 
+from node_runtime.errors import RECOVER_HINT as RECOVER_HINT  # 0.3.0 offered it in this module
+
 
 class VotesyncError(Exception):
     """Base class of all errors that a command may raise; `typer_adapter.py` prints them."""

@@ -1,6 +1,7 @@
 """What a version offers to programs in Python: the names of docs/reference/python-api.md, with their parameters.
 
-Run as a program, with a release first in PYTHONPATH, it prints the `python-names.json` of that release.
+Run with a release first in PYTHONPATH, `offered.py python` prints its `python-names.json`, and `offered.py options` its
+`cli-options.json`.
 """
 
 import ast
@@ -19,8 +20,21 @@ NAMES = (  # what the page imports, and what no annotation names: the parts of a
     "node_runtime.client.credentials:read_access",
     "votesync_cli.result:Table",
     "node_runtime.protocol.config:LoadConfig",
+    "node_runtime.protocol.config:Address",
+    "node_runtime.client.history:History",
 )
-CLIENT = ("open", "open_async", "Log", "AsyncLog", "LogHandler", "Entry", "NotWritten", "Unknown", "NoClusterError")
+CLIENT = (
+    "open",
+    "open_async",
+    "Log",
+    "AsyncLog",
+    "LogHandler",
+    "Entry",
+    "NotWritten",
+    "Unknown",
+    "NoClusterError",
+    "LogReplaced",
+)
 # Members that the library's own parts call on each other. They have no underscore, but no page has ever named them.
 UNDOCUMENTED = {"AsyncLog": {"writer", "locator"}, "Client": {"is_connected", "seq_of", "stop", "withdraw"}}
 OURS = ("votesync_cli.", "node_runtime.")
@@ -72,7 +86,7 @@ def offered():
     """`module:Class.member` -> its parameters."""
     todo = [*NAMES, *(name for module in MODULES for name in _defined(module))]
     if importlib.util.find_spec("votesync") is not None:  # since 0.2.0
-        todo += [f"votesync:{name}" for name in CLIENT]
+        todo += [f"votesync:{name}" for name in CLIENT if hasattr(importlib.import_module("votesync"), name)]
     names = {}
     for name in todo:  # grows meanwhile
         if name not in names:
@@ -87,5 +101,25 @@ def offered():
     return names | {"options": parameters(options)}
 
 
+def list_options():
+    """Return the options of each command and subcommand; `/` stands for `votesync` itself."""
+    import typer
+
+    from votesync_cli import app
+
+    root = typer.main.get_command(app.app)
+    parent = root.context_class(root, **root.context_settings)
+    todo = [("/", root), *((name, app.load_command(name)) for group in app.COMMANDS_BY_TASK.values() for name in group)]
+    options = {}
+    for name, command in todo:  # grows meanwhile
+        context = command.context_class(command, parent=parent, **command.context_settings)
+        flags = (sorted([*param.opts, *param.secondary_opts]) for param in command.get_params(context))
+        options[name] = sorted(" ".join(words) for words in flags if words[0].startswith("-"))
+        if name != "/":
+            todo += [(f"{name} {inner}", subcommand) for inner, subcommand in getattr(command, "commands", {}).items()]
+    return options
+
+
 if __name__ == "__main__":
-    print("{\n" + ",\n".join(f" {json.dumps(name)}: {json.dumps(words)}" for name, words in sorted(offered().items())) + "\n}")
+    found = {"python": offered, "options": list_options}[sys.argv[1]]()
+    print("{\n" + ",\n".join(f" {json.dumps(name)}: {json.dumps(words)}" for name, words in sorted(found.items())) + "\n}")

@@ -22,7 +22,7 @@ def run(*words, directory):
 def test_the_version_names_the_commit(tmp_path):
     version = votesync(tmp_path, "--version").stdout.split()
     assert version[0] == "votesync"
-    assert tuple(map(int, version[1].split("."))) > (0, 1, 0), (
+    assert tuple(map(int, version[1].split("."))) > (0, 3, 0), (
         "pip keeps the old code where the number is that of a released version"
     )
     if (ROOT / ".git").exists():

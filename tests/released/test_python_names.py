@@ -3,17 +3,18 @@
 import importlib
 import inspect
 import json
+import re
 
 import pytest
 
-from tests.released.offered import members
+from tests.released.offered import members, offered
 from tests.released.replay import HERE
 from votesync_cli import Cluster
 
-LISTS = sorted(HERE.glob("*/python-names.json"))  # 1274c96 has none: it offered nothing to programs in Python
+LISTS = sorted(HERE.glob("*/*python-names.json"))  # 1274c96 has none: it offered nothing to programs in Python
 
 
-@pytest.fixture(params=LISTS, ids=lambda path: path.parent.name)
+@pytest.fixture(params=LISTS, ids=lambda path: f"{path.parent.name}/{path.stem}")
 def names(request):
     return json.loads(request.param.read_text(encoding="utf-8"))
 
@@ -54,5 +55,17 @@ def test_every_name_is_there_with_its_parameters(names):
     assert not broken, "programs for this release could use these:\n" + "\n".join(broken)
 
 
-def test_a_cluster_takes_every_option(names):
-    Cluster(**dict.fromkeys(word.removesuffix("=") for word in names["options"]))
+def test_a_cluster_takes_every_option():
+    lists = (json.loads(path.read_text(encoding="utf-8")) for path in LISTS)
+    options = {word.removesuffix("=") for names in lists for word in names.get("options", ())}
+    assert "nodes" in options
+    Cluster(**dict.fromkeys(options))
+
+
+def test_the_next_release_records_every_name_of_the_manual():
+    """With it come the methods of each class, so that none of them can be renamed later."""
+    page = (HERE.parent.parent / "docs/reference/python-api.md").read_text(encoding="utf-8")
+    rows = re.findall(r"^\| `([\w.]+)` \| (.*) \|$", page, re.MULTILINE)
+    documented = {f"{module}:{name}" for module, names in rows for name in re.findall(r"`(\w+)`", names)}
+    assert len(documented) > 30
+    assert documented - offered().keys() == set()

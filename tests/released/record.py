@@ -1,0 +1,256 @@
+"""`python -m tests.released.record COMMIT`: records what a release stores, accepts and answers, in tests/released/COMMIT.
+
+It runs the code of that commit on the local engine. When a release adds a command or a format, add a step here first.
+"""
+
+import json
+import os
+import shlex
+import shutil
+import socket
+import subprocess
+import sys
+import tarfile
+import tempfile
+from pathlib import Path
+
+from tests.released.replay import HERE, fields
+from tests.released.versions import ROOT
+
+FREQUENT_CHECKPOINTS = {"CHECKPOINT_BYTES": "2048"}  # so that a short run is compacted
+WRITE_AS_JOB = """
+import votesync
+with votesync.open(".", session="job", timeout=120) as log:
+    for number in range(60):
+        log.append(f"paid {number}: Olá, 世界")
+"""
+
+
+class Version:
+    """Runs the commands of one version in the projects below `root`, and keeps their exit codes and JSON fields."""
+
+    def __init__(self, code, root):
+        self.code = code
+        self.root = root
+        self.project = root
+        self.cases = []
+
+    def enter(self, name):
+        self.project = self.root / name
+        self.project.mkdir()
+
+    def run_python(self, *words):
+        environment = {name: value for name, value in os.environ.items() if not name.startswith(("VOTESYNC_", "COMPOSE_"))}
+        environment["PYTHONPATH"] = str(self.code)
+        command = [sys.executable, *words]
+        return subprocess.run(command, cwd=self.project, env=environment, capture_output=True, text=True, check=False)
+
+    def read_output(self, *words):
+        done = self.run_python(*words)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    def run(self, line, codes=(0,)):
+        """Run `votesync LINE`, and return its JSON rows."""
+        words = shlex.split(line)
+        done = self.run_python("-m", "votesync_cli", *words)
+        assert done.returncode in codes, f"votesync {line} ended with {done.returncode}:\n{done.stdout}{done.stderr}"
+        case = {"in": self.project.name, "args": words, "exit": done.returncode}
+        rows = []
+        if "--json" in words:
+            rows = [json.loads(row) for row in done.stdout.splitlines()]
+            case["fields"] = fields(rows)
+        self.cases.append(case)
+        return rows
+
+    def run_each(self, lines):
+        for line in lines.strip().splitlines():
+            self.run(line)
+
+    def pack_project(self):
+        """Archive the project as it is, without the processes of the local engine and the code of the node image."""
+
+        def keep(member):
+            return None if member.name.endswith((".votesync/local", "image/node_runtime")) else member
+
+        with tarfile.open(self.root / f"{self.project.name}.tar.gz", "w:gz") as tar:
+            tar.add(self.project, self.project.name, filter=keep)
+
+    def remove_clusters(self):
+        for compose_file in self.root.glob("*/compose.yml"):
+            self.project = compose_file.parent
+            self.run_python("-m", "votesync_cli", "down", "--no-keep")
+
+
+def play_compacted(version):
+    """A cluster with copies and compacted journals, whose nodes are all killed at once."""
+    version.enter("compacted")
+    services = {f"cluster_sync_{number}": {"environment": FREQUENT_CHECKPOINTS} for number in (1, 2, 3)}
+    (version.project / "compose.override.yml").write_text(json.dumps({"services": services}), "utf-8")
+    version.run("up --engine local --nodes 3 --clients 2 --messages 60 --copies --keep recent --json")
+    version.run("wait --timeout 90 --json")
+    version.read_output("-c", WRITE_AS_JOB)
+    version.run_each("""
+        status --json
+        ps --json
+        file --messages --json
+        file --messages --session job
+        file --messages --after 0 --json
+        send --encoding utf-8 text
+        verify --json
+        verify --strict
+        explain 1 --json
+        timeline --json
+        report --json
+        tail --no-follow -n all --json
+        tail --no-follow --dense
+        top --once --json
+        who --json
+        access --json
+        up --dry-run --keep all
+        runs keep --json
+        runs show --json
+        runs --json
+        runs pack -o ../compacted-run.tar.gz --json
+        kill all --json
+    """)
+    version.pack_project()
+    version.run("down --json")
+    version.run("verify --run ../compacted-run.tar.gz --json")
+
+
+def play_defaults(version):
+    """A cluster with default settings that has had faults and is removed with `down`."""
+    version.enter("defaults")
+    version.run_each("""
+        up --engine local --nodes 3 --faults --json
+        send one two --json
+        fault delay 1 5ms --for 1s --json
+        fault list --json
+        kill leader --json
+        start all --json
+    """)
+    version.run("chaos --for 3s --seed 7 --json", codes=(0, 3))  # so short a run may show too little
+    version.run_each("""
+        status --json
+        tail --no-follow -n all --json
+        timeline --json
+        timeline --html ../a.html
+        report --json
+        verify --json
+        verify --self-test --json
+        doctor --json
+        down --json
+        runs show --json
+        explain 1 --json
+        runs pack -o ../defaults-run.tar.gz
+    """)
+    version.pack_project()
+
+
+def play_recovered(version):
+    """A cluster that has lost two of its three journals, was recovered, and has written more since."""
+    version.enter("recovered")
+    version.run("up --engine local --nodes 3 --clients 2 --messages 20 --json")
+    version.run("wait --timeout 90 --json")
+    version.run("down --json")
+    for number in 1, 2:
+        shutil.rmtree(version.project / f".votesync/data/cluster_sync_{number}")
+    version.run_each("""
+        recover --json
+        recover --yes --json
+        up --engine local --json
+        send 'after the recovery' --json
+        wait --timeout 90 --json
+        status --json
+        verify --json
+        down --json
+        runs pack -o ../recovered-run.tar.gz --json
+    """)
+    version.pack_project()
+
+
+def play_foreign(version):
+    """A cluster of custom nodes."""
+    version.enter("foreign")
+    shutil.copy(version.code / "examples/nodes/token_ring.py", version.project)
+    version.run_each("""
+        up --engine local --node 'python token_ring.py' --nodes 3 --messages 6 --rate 30 --json
+        wait --timeout 90
+        status --json
+        verify --json
+        down --json
+    """)
+    version.pack_project()
+    version.run_each("""
+        grade --engine local --only calm --json python token_ring.py
+        compare --engine local --nodes 3 --messages 5 --scenario all-at-once token_ring.py --json
+        demo --json
+        generate --force --json
+    """)
+
+
+PLAYS = (play_compacted, play_defaults, play_recovered, play_foreign)
+
+
+def record_conversations(version):
+    """Send a node the requests that were sent to 0.2.0, and return them with its replies."""
+    version.enter("talk")
+    version.run("up --engine local --nodes 3 --clients 0")
+    host, port = version.run("ps --json")[0]["client_address"].rsplit(":", 1)
+    conversations = json.loads((HERE / "229abfe/conversations.json").read_text("utf-8"))
+    for conversation in conversations:
+        with socket.create_connection((host, int(port)), timeout=180) as connection, connection.makefile("rb") as replies:
+            for exchange in conversation:
+                if isinstance(exchange[1], str):
+                    connection.sendall(exchange[0].encode())
+                    exchange[1] = connection.recv(100).decode()
+                else:
+                    connection.sendall(exchange[0].encode() + b"\n")
+                    exchange[1] = json.loads(replies.readline())
+    return conversations
+
+
+def write_rows(path, rows):
+    """Write a JSON array with one row on each line."""
+    lines = (json.dumps(row, separators=(",", ":")) for row in rows)
+    path.write_text("[\n" + ",\n".join(lines) + "\n]\n", "utf-8")
+
+
+def record_release(commit, scratch):
+    """Return a directory in `scratch` with the recorded files of a commit."""
+    code = scratch / "code"
+    result = scratch / "result"
+    subprocess.run(["git", "clone", "--quiet", "--shared", "--no-checkout", ROOT, code], check=True)
+    subprocess.run(["git", "checkout", "--quiet", "--detach", commit], cwd=code, check=True)
+    result.mkdir()
+    version = Version(code, scratch)
+    try:
+        for play in PLAYS:
+            play(version)
+        write_rows(result / "conversations.json", record_conversations(version))
+    finally:
+        version.remove_clusters()
+    write_rows(result / "cli-cases.json", version.cases)
+    offered = str(HERE / "offered.py")
+    (result / "python-names.json").write_text(version.read_output(offered, "python"), "utf-8")
+    (result / "cli-options.json").write_text(version.read_output(offered, "options"), "utf-8")
+    for archive in scratch.glob("*.tar.gz"):
+        shutil.copy(archive, result)
+    return result
+
+
+def main(arguments):
+    if len(arguments) != 1:
+        sys.exit(__doc__)
+    commit = subprocess.check_output(["git", "rev-parse", "--short=7", arguments[0]], cwd=ROOT, text=True).strip()
+    target = HERE / commit
+    if target.exists():
+        sys.exit(f"{target} exists. The files of a release are never recorded again.")
+    with tempfile.TemporaryDirectory() as scratch:
+        shutil.copytree(record_release(commit, Path(scratch)), target)
+    print(f"Recorded {commit}. Add its archives to the lists in test_stored.py, and commit {target.relative_to(ROOT)}.")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])
