@@ -28,7 +28,8 @@ PURE = words("""
     votesync_cli/chaos/results votesync_cli/votelog/* votesync_cli/analysis/* votesync_cli/jsonlines
     votesync_cli/lab/grade/promises votesync_cli/lab/grade/scenarios votesync_cli/lab/grade/trial
     votesync_cli/lab/grade/failure_report votesync_cli/lab/grade/setup votesync_cli/lab/grade/contract_rules
-    votesync_cli/lab/grade/judge votesync_cli/lab/grade/card votesync_cli/web/feed votesync_cli/web/guard
+    votesync_cli/lab/grade/judge votesync_cli/lab/grade/card votesync_cli/lab/grade/traffic
+    votesync_cli/web/feed votesync_cli/web/guard
 """)
 NOT_PURE = words("""
     votesync_cli/project/project_files votesync_cli/project/certificates votesync_cli/project/journals

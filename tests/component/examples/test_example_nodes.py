@@ -87,7 +87,7 @@ def started(program: str, count: int, shared: Path) -> Iterator[Nodes]:
             nodes.kill(node)
 
 
-@pytest.mark.parametrize("program", SOUND)
+@pytest.mark.parametrize("program", [*SOUND, "raft"])
 def test_a_cluster_keeps_all_that_it_promises(program, tmp_path):
     async def work():
         await asyncio.gather(nodes.send(0, 20), nodes.send(1, 20), nodes.send(2, 60, in_flight=20))
@@ -222,4 +222,4 @@ def test_an_example_is_one_short_file():
             for name in ([node.module or ""] if isinstance(node, ast.ImportFrom) else [alias.name for alias in node.names])
         }
         assert imports <= sys.stdlib_module_names, path.name
-        assert path.read_text("utf-8").count("\n") <= 155, path.name
+        assert path.read_text("utf-8").count("\n") <= (330 if path.stem == "raft" else 155), path.name

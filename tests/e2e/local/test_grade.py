@@ -10,6 +10,7 @@ from functools import partial
 
 import pytest
 
+from tests.e2e.local.raft_bugs import CAUGHT_BY, SCENARIOS, breaks_a_promise, raft_with
 from tests.support.cli import ROOT, votesync
 from tests.support.ports import free_port
 from votesync_cli.engines.local.ports import PortReservations
@@ -128,6 +129,20 @@ def test_a_correct_node_passes(tmp_path, node, scenario, words, kept):
     assert {grades[promise] for promise in kept.split()} == {"kept"}
     assert total["protocol"] == ("text" if "text_node" in str(node) else "json")
     assert not (tmp_path / ".votesync").exists()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("bug", CAUGHT_BY)
+def test_a_classic_bug_of_raft_is_caught(bug):
+    assert any(breaks_a_promise(bug, CAUGHT_BY[bug], seed) for seed in range(1, 7))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("nodes", ["3", "5"])
+@pytest.mark.parametrize("scenario", SCENARIOS)
+def test_a_correct_raft_survives_the_scenarios_about_elections(tmp_path, scenario, nodes):
+    grades, _, _ = graded(tmp_path, raft_with("none"), scenario, "--nodes", nodes, code=0)
+    assert grades["recovery"] == grades["no-loss"] == grades["prefix"] == "kept"
 
 
 @pytest.mark.long

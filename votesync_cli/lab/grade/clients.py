@@ -147,6 +147,12 @@ class JsonClient(TrialClient):
             halt.wait(RETRY_DELAY)
         return False
 
+    def offer_message(self, halt: threading.Event, seconds: float) -> None:
+        """Send the message that still lacks an answer, or else a new one, to the home node once."""
+        if not self.messages or self.messages[-1].answered is not None:
+            self.new_message(time.time_ns() // 1000)
+        self.try_node(self.nodes[0], self.messages[-1], halt, seconds)
+
     def try_node(
         self,
         node: int,

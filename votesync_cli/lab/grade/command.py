@@ -120,7 +120,8 @@ def _grade(setup: GradeSetup, names: Sequence[str], seed: int | None, runs: RunS
         print_progress(f"The contract is not kept: {breach.what}.")
     plan = plan_runs(checked.setup, names, seed)
     if not plan:
-        raise Inconclusive(f"The text protocol cannot express the scenario {names[0]}.", "Choose another one with --scenario.")
+        reason = "The text protocol cannot express" if setup.command else "Only a node of your own can play"
+        raise Inconclusive(f"{reason} the scenario {names[0]}.", "Choose another one with --scenario.")
     return ScoreCard(checked.setup, play_all(checked.setup, plan, runs), breaches, checked.notes)
 
 

@@ -15,12 +15,14 @@ from votesync_cli.lab.grade.card import ScenarioResult
 from votesync_cli.lab.grade.client_group import ClientGroup
 from votesync_cli.lab.grade.clients import JsonClient, TextClient, TrialClient
 from votesync_cli.lab.grade.contract_rules import judge_last_seq
+from votesync_cli.lab.grade.fault_log import LINK_FAULTS, FaultLog
 from votesync_cli.lab.grade.judge import judge_trial
 from votesync_cli.lab.grade.reader import FileWatcher
 from votesync_cli.lab.grade.run_store import RunStore
 from votesync_cli.lab.grade.scenarios import SCENARIOS, Phase
 from votesync_cli.lab.grade.setup import GradeSetup
-from votesync_cli.lab.grade.trial import PhaseOutcome, Trial, TrialFault, TrialMessage, read_all_blocks
+from votesync_cli.lab.grade.steering import NoLeader, Steering
+from votesync_cli.lab.grade.trial import PhaseOutcome, Trial, TrialMessage, read_all_blocks
 from votesync_cli.lab.grade.trial_cluster import REUSE_ADVICE, TrialCluster
 from votesync_cli.lab.grade.waiting import Deadline, await_clients
 from votesync_cli.votelog.sections import is_marker_without_time, read_sections
@@ -33,11 +35,6 @@ OPEN_DELAY = 0.02  # seconds for which opening the shared file then takes longer
 SPLIT_OPEN_DELAY = 0.2
 IDLE_SECONDS = 0.5  # seconds without a message after which the links count as idle
 IDLE_ATTEMPTS = 4
-FAULTS_ENDED_BY = {
-    "heal": ("partition", "cut", "delay", "drop", "dup", "reorder"),
-    "start": ("kill", "fill-disk"),
-    "unpause": ("pause",),
-}
 PORTS_NOTE = f"After a kill, the node's ports were blocked for a minute, so other seeds were skipped. {REUSE_ADVICE}"
 ENTER_LEAVE_NOTE = 'ENTER and LEAVE count only if the Unix time follows: print(f"ENTER {time.time()}").'
 _POLL = 0.01
@@ -53,7 +50,8 @@ class TrialPlayer:
         self._trial_cluster = trial_cluster
         self._stop = stop
         self._reader = FileWatcher(trial_cluster.output)
-        self._faults: list[TrialFault] = []
+        self._log = FaultLog(trial_cluster)
+        self._lacks_leader = False
         self._awaited: list[PhaseOutcome] = []
         self._clients = {node: self._create_client(node) for node in trial_cluster.addresses}
 
@@ -101,7 +99,8 @@ class TrialPlayer:
         messages = [message for client in self._clients.values() for message in client.messages]
         return Trial(
             messages=tuple(message for message in messages if message.attempts),
-            faults=tuple(self._faults),
+            faults=tuple(self._log.faults),
+            lacks_leader=self._lacks_leader,
             phase_outcomes=tuple(self._awaited),
             reader_violations=tuple(self._reader.violations),
             changes_seen=self._reader.changes_seen,
@@ -123,11 +122,11 @@ class TrialPlayer:
             self._inject_faults(phase)
         group = ClientGroup(list(self._clients.values()), phase)
         try:
-            if phase.faults and not phase.faults_first:  # inject under load; the seed decides after how many answers
+            if phase.has_faults and not phase.faults_first:  # inject under load; the seed decides after how many answers
                 wanted = ((self._seed - 1) % 10 + 1) * len(self._clients)
                 self._wait(lambda: group.answers >= wanted or group.is_done, lambda: group.answers, timeout)
                 self._inject_faults(phase)
-            group.victims = self._victims()
+            group.victims = self._log.victims
             group.faults_injected.set()
             self._await_client_group(group, phase, timeout)
         finally:
@@ -139,9 +138,8 @@ class TrialPlayer:
             self._awaited.append(PhaseOutcome(phase.proves, group.answers + len(late), now_mono(), timeout, keys))
         self._reader.check_prefix()
         if traffic is not None and self._trial_cluster.peer_messages() == traffic:  # a fault on an unused link has no effect
-            link_faults = FAULTS_ENDED_BY["heal"]
-            self._faults = [
-                replace(fault, had_effect=False) if fault.command in link_faults else fault for fault in self._faults
+            self._log.faults = [
+                replace(fault, had_effect=False) if fault.command in LINK_FAULTS else fault for fault in self._log.faults
             ]
 
     def _await_client_group(self, group: ClientGroup, phase: Phase, timeout: float) -> None:
@@ -169,14 +167,9 @@ class TrialPlayer:
         while time.monotonic() < until and not group.is_done and not self._stop.wait(_POLL / 5):
             self._trial_cluster.stall_file(delay)
 
-    def _victims(self) -> set[int]:
-        """Return the nodes that are dead, paused or cut off now."""
-        active = [fault for fault in self._faults if fault.ended is None]
-        return {node for fault in active for node in fault.victims}
-
     def _unwritten(self) -> list[TrialMessage]:
         """Return the acknowledged messages that are not in the file."""
-        excused = self._victims() if self._setup.protocol == "text" else set()  # they may still hold a message
+        excused = self._log.victims if self._setup.protocol == "text" else set()  # they may still hold a message
         answered = []
         for node, client in self._clients.items():
             if node not in excused:
@@ -200,19 +193,17 @@ class TrialPlayer:
 
     def _inject_faults(self, phase: Phase) -> None:
         for words in phase.faults:
-            began = now_mono()
-            command = words.split()[0]
-            if command == "start":  # only in phases that begin with their faults, so no client is running
+            if words.startswith("start"):  # only in phases that begin with their faults, so no client is running
                 for client in self._clients.values():
                     client.close_ended_connections()
-            done = self._trial_cluster.inject(words)
-            if command in FAULTS_ENDED_BY:
-                ended = [fault for fault in self._faults if fault.ended is None and fault.command in FAULTS_ENDED_BY[command]]
-                self._faults = [replace(fault, ended=now_mono()) if fault in ended else fault for fault in self._faults]
-            else:
-                self._faults.append(
-                    TrialFault(command, done.text or words, began, had_effect=bool(done.text), victims=done.victims)
-                )
+            self._log.inject(words)
+        if phase.script:
+            clients = {node: client for node, client in self._clients.items() if isinstance(client, JsonClient)}
+            steering = Steering(self._setup, self._trial_cluster, self._log, clients, self._reader, self._stop)
+            try:
+                getattr(steering, phase.script)()
+            except NoLeader:
+                self._lacks_leader = not self._log.faults
 
 
 def play_scenario(setup: GradeSetup, name: str, seed: int, stop: Event, runs: RunStore | None = None) -> ScenarioResult:
@@ -236,7 +227,7 @@ def _play_once(setup: GradeSetup, name: str, seed: int, stop: Event, runs: RunSt
             seed=seed,
             findings=judge_trial(trial),
             seconds=time.monotonic() - began,
-            is_stuck=trial.is_stuck or trial_cluster.has_waited_for_ports,
+            is_stuck=trial.is_stuck or trial.lacks_leader or trial_cluster.has_waited_for_ports,
             messages=len(trial.messages),
             peer_messages=trial.peer_messages,
             breaches=tuple(judge_last_seq(wrong).failure_report for wrong in trial.wrong_last_seqs[:1]),

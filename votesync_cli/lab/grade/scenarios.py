@@ -22,7 +22,7 @@ class Phase:
 
     `proves` is the promise that is kept if all are answered, or "" if no answers are required. `behavior` is a key
     of `BEHAVIORS`. With `faults_first`, the faults are injected before anything is sent. With `stalls`, the disk is
-    slow for a while.
+    slow for a while. `script` names a method of `Steering`, which injects faults that depend on what the nodes do.
     """
 
     faults: tuple[str, ...] = ()
@@ -31,6 +31,12 @@ class Phase:
     behavior: str = "plain"
     faults_first: bool = False
     stalls: bool = False
+    script: str = ""
+
+    @property
+    def has_faults(self) -> bool:
+        """Whether it injects or ends any fault."""
+        return bool(self.faults or self.script)
 
 
 BEHAVIORS = {
@@ -65,7 +71,9 @@ class Scenario:
         return range(1, (setup.nodes if has_victim else self.seeds) + 1)
 
     def is_playable(self, setup: GradeSetup) -> bool:
-        """Return whether the node's protocol can express what the scenario is about."""
+        """Return whether the node's protocol can express the scenario, and whether there are links if a script needs them."""
+        if any(phase.script for phase in self.phases):
+            return setup.protocol == "json" and setup.command is not None
         return setup.protocol == "json" or not self.needs_json
 
     def phases_for(self, seed: int, setup: GradeSetup) -> tuple[Phase, ...]:
@@ -170,6 +178,22 @@ SCENARIOS = {
     ),
     "reordering": Scenario(
         "cruel", "The nodes' messages arrive out of order.", (Phase(("reorder all 50%",), faults_first=True), RECOVERY_PHASE)
+    ),
+    "leader-changes": Scenario(
+        "cruel",
+        "Under load, one leader after the other is cut off, and comes back as soon as the others have a new one.",
+        (Phase(script="change_leaders", proves=RECOVERY),),
+        seeds=2,
+    ),
+    "old-entries": Scenario(
+        "cruel",
+        "Two leaders each get a message while they are cut off, and then take turns with the same followers.",
+        (Phase(), Phase(script="replace_old_entries", proves="", messages=0, faults_first=True), RECOVERY_PHASE),
+    ),
+    "election-restart": Scenario(
+        "cruel",
+        "The nodes that have elected a leader restart; then a node that missed the election asks for their votes.",
+        (Phase(), Phase(script="restart_voters", proves="", messages=0, faults_first=True), RECOVERY_PHASE),
     ),
 }
 

@@ -132,6 +132,7 @@ class Trial:
     wrong_last_seqs: tuple[WrongLastSeq, ...] = ()
     peer_messages: int | None = None  # how many the nodes sent each other; None if nobody counted them
     protocol: Protocol = "json"
+    lacks_leader: bool = False  # the scenario is about the leader, and none was found
 
     @property
     def is_stuck(self) -> bool:

@@ -16,6 +16,7 @@ from node_runtime.protocol.config import Address
 from votesync_cli.engines.polling import poll_for
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.lab.grade.setup import GradeSetup
+from votesync_cli.lab.grade.traffic import Traffic
 from votesync_cli.lab.testbed import TemporaryCluster
 from votesync_cli.progress import print_progress
 from votesync_cli.votelog.node_output import NodeOutput
@@ -24,7 +25,7 @@ LINKS_LIMIT = 60.0  # seconds for the service that holds the links to start
 TIME_WAIT_LIMIT = 75.0  # seconds; Linux keeps a closed connection for 60
 REUSE_ADVICE = "Set SO_REUSEADDR on its sockets before bind(), so that it can listen again at once."
 
-_REQUIRED_STATE = {"kill": "running", "pause": "running", "unpause": "paused", "start": "exited"}
+_REQUIRED_STATES = {"kill": ("running", "paused"), "pause": ("running",), "unpause": ("paused",), "start": ("exited",)}
 
 
 class InjectedFault(NamedTuple):
@@ -63,29 +64,32 @@ class TrialCluster:
                     return
         raise EnvironmentFault("The links between the nodes did not start.", "Run `votesync doctor` to check this machine.")
 
-    def inject(self, words: str) -> InjectedFault:
-        """Inject or end a fault, given in the syntax of the command line.
+    def inject(self, words: str, seconds: float | None = None) -> InjectedFault:
+        """Inject or end a fault, given in the syntax of the command line. One on the links may end by itself after `seconds`.
 
         Raises: VotesyncError.
         """
         command, *rest = words.split()
-        if command in _REQUIRED_STATE:
+        if command in _REQUIRED_STATES:
             return self._apply_action(command, rest[0])
         if command == "fill-disk":
             return InjectedFault(self._fill_disk(int(rest[0])))
         try:
-            done = self.cluster.heal() if command == "heal" else self.cluster.fault(words, seed=self._seed)
+            done = self.cluster.heal() if command == "heal" else self.cluster.fault(words, seconds=seconds, seed=self._seed)
         except CommandFailed:
             if any(row["state"] == "running" for row in self._refresh_nodes()):
                 raise
             return InjectedFault("")  # all nodes have crashed, which the missing answers will show
         return InjectedFault(done.text if done.applied else "", _isolated_nodes(command, rest))
 
+    def read_traffic(self) -> Traffic | None:
+        """Return what the links have seen so far; None for votesync's own nodes, which have no links to ask."""
+        return Traffic.parse(self.cluster.request_links("traffic")["links"]) if self._has_links else None
+
     def peer_messages(self) -> int | None:
-        """Count the messages that the nodes have sent each other; None for votesync's own, which have no links to ask."""
-        if not self._has_links:
-            return None
-        return sum(int(link["messages"]) for link in self.cluster.request_links("traffic")["links"])
+        """Count the messages that the nodes have sent each other; None for votesync's own."""
+        traffic = self.read_traffic()
+        return None if traffic is None else traffic.messages.total()
 
     def exit_codes(self) -> Mapping[int, int]:
         """Return the exit codes of the nodes that have ended by themselves so far."""
@@ -132,7 +136,7 @@ class TrialCluster:
     def _apply_action(self, command: str, selector: str) -> InjectedFault:
         """Act on those nodes that are in the right state: some may have ended by themselves."""
         selected = self._select(selector)
-        nodes = self._in_state(_REQUIRED_STATE[command], selected)
+        nodes = self._in_state(_REQUIRED_STATES[command], selected)
         if not nodes:
             return InjectedFault("", tuple(selected))
         if command == "start":
@@ -146,7 +150,7 @@ class TrialCluster:
         try:
             getattr(self.cluster, command)(*nodes)
         except CommandFailed:
-            if self._in_state(_REQUIRED_STATE[command], nodes):
+            if self._in_state(_REQUIRED_STATES[command], nodes):
                 raise
             # Otherwise a node has crashed at the same moment.
         if command == "kill":
@@ -157,7 +161,7 @@ class TrialCluster:
         deadline = time.monotonic() + TIME_WAIT_LIMIT
         for attempt, _ in enumerate(poll_for(TIME_WAIT_LIMIT + 1, 1.0)):
             try:
-                exited = self._in_state("exited", nodes)
+                exited = self._in_state(_REQUIRED_STATES["start"], nodes)
                 self.cluster.start(*(exited or nodes))
                 break
             except EnvironmentFault:
@@ -171,10 +175,12 @@ class TrialCluster:
     def _select(self, selector: str) -> list[int]:
         if selector == "all":
             return list(self.addresses)
-        return [self._last_writer() if selector == "writer" else int(selector)]
+        if selector == "writer":
+            return [self._last_writer()]
+        return [int(node) for node in selector.split(",")]
 
-    def _in_state(self, state: str, nodes: Sequence[int]) -> list[int]:
-        return [row["id"] for row in self._refresh_nodes() if row["state"] == state and row["id"] in nodes]
+    def _in_state(self, states: Sequence[str], nodes: Sequence[int]) -> list[int]:
+        return [row["id"] for row in self._refresh_nodes() if row["state"] in states and row["id"] in nodes]
 
     def _refresh_nodes(self) -> Sequence[Mapping[str, Any]]:
         """Return the nodes as they are now, and remember their processes and exit codes."""

@@ -1,0 +1,61 @@
+"""The Raft of examples/nodes with one classic bug: `python buggy_raft.py forgets-vote`.
+
+Each bug overrides one method, so it does not depend on the text of the example, and fails loudly if that method is gone.
+"""
+
+import asyncio
+import sys
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[4] / "examples" / "nodes"))
+
+import raft
+
+
+class CommitsOldTerm(raft.Raft):
+    def is_of_this_term(self, index):
+        return True
+
+
+class ForgetsVote(raft.Raft):
+    def load(self):
+        super().load()
+        self.voted_for = None
+
+
+class AcknowledgesEarly(raft.Raft):
+    def last_index_on_majority(self):
+        return len(self.log) - 1
+
+
+class VotesForAnyLog(raft.Raft):
+    def is_up_to_date(self, last_term, last_index):
+        return True
+
+
+class ForgetsLog(raft.Raft):
+    def load(self):
+        super().load()
+        del self.log[1:]
+
+
+class IgnoresEntryTerms(raft.Raft):
+    def has_entry(self, index, term):
+        return index < len(self.log)
+
+
+BUGS = {
+    "none": raft.Raft,
+    "commits-old-term": CommitsOldTerm,
+    "forgets-vote": ForgetsVote,
+    "acknowledges-early": AcknowledgesEarly,
+    "votes-for-any-log": VotesForAnyLog,
+    "forgets-log": ForgetsLog,
+    "ignores-entry-terms": IgnoresEntryTerms,
+}
+
+if __name__ == "__main__":
+    variant = BUGS[sys.argv[1]]
+    for name, value in vars(variant).items():
+        assert not callable(value) or hasattr(raft.Raft, name), f"the example has no method {name} any more"
+    asyncio.run(raft.serve(variant()))

@@ -1,0 +1,56 @@
+"""Counts how often `votesync grade` catches each bug of `graded_nodes/buggy_raft.py`, and prints a Markdown table.
+
+    python -m tests.e2e.local.raft_bugs                     every bug, and `none`, 10 runs of each scenario
+    python -m tests.e2e.local.raft_bugs --runs 3 forgets-vote
+
+A run counts if it breaks any promise. Its seed is its number; the nodes' own timeouts are random.
+"""
+
+import argparse
+import os
+import shlex
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+
+from votesync_cli.lab.grade.play import play_scenario
+from votesync_cli.lab.grade.setup import GradeSetup
+
+PROGRAM = Path(__file__).parent / "graded_nodes" / "buggy_raft.py"
+SCENARIOS = ("leader-changes", "old-entries", "election-restart")
+CAUGHT_BY = {
+    "commits-old-term": "old-entries",
+    "forgets-vote": "election-restart",
+    "acknowledges-early": "old-entries",
+    "votes-for-any-log": "leader-changes",
+    "forgets-log": "election-restart",
+    "ignores-entry-terms": "old-entries",
+}
+
+
+def raft_with(bug):
+    return shlex.join(["python", str(PROGRAM), bug])
+
+
+def breaks_a_promise(bug, scenario, seed):
+    return bool(play_scenario(GradeSetup(raft_with(bug)), scenario, seed, threading.Event()).broken)
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("bugs", nargs="*", default=["none", *CAUGHT_BY])
+    parser.add_argument("--runs", type=int, default=10)
+    parser.add_argument("--scenario", action="append")
+    options = parser.parse_args()
+    scenarios = options.scenario or SCENARIOS
+    print(f"| bug | {' | '.join(scenarios)} |\n|{' --- |' * (len(scenarios) + 1)}")
+    with ThreadPoolExecutor(os.cpu_count()) as pool:
+        for bug in options.bugs:
+            seeds = range(1, options.runs + 1)
+            counts = [sum(pool.map(partial(breaks_a_promise, bug, scenario), seeds)) for scenario in scenarios]
+            print(f"| {bug} | {' | '.join(f'{count} of {options.runs}' for count in counts)} |", flush=True)
+
+
+if __name__ == "__main__":
+    main()

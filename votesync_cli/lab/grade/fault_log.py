@@ -1,0 +1,48 @@
+"""Injects the faults of one run, and remembers when each began and ended."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from node_runtime.client.history import now_mono
+from votesync_cli.lab.grade.trial import TrialFault
+from votesync_cli.lab.grade.trial_cluster import TrialCluster
+
+LINK_FAULTS = ("partition", "cut", "delay", "drop", "dup", "reorder")
+_REPAIRS = ("heal", "start", "unpause")
+_FAULTS_ENDED_BY = {
+    "heal": LINK_FAULTS,
+    "start": ("kill", "fill-disk"),
+    "unpause": ("pause",),
+    "kill": ("pause",),
+    "partition": ("partition",),
+}
+
+
+class FaultLog:
+    """The faults of one run, in the order in which they were injected."""
+
+    def __init__(self, trial_cluster: TrialCluster) -> None:
+        self.faults: list[TrialFault] = []
+        self._trial_cluster = trial_cluster
+
+    @property
+    def victims(self) -> set[int]:
+        """The nodes that are dead, paused or cut off now."""
+        return {node for fault in self.faults if fault.ended is None for node in fault.victims}
+
+    def inject(self, words: str, seconds: float | None = None) -> None:
+        """Inject or end a fault, given in the syntax of the command line. One on the links may end by itself after `seconds`.
+
+        Raises: VotesyncError.
+        """
+        began = now_mono()
+        command = words.split()[0]
+        done = self._trial_cluster.inject(words, seconds)
+        for index, fault in enumerate(self.faults):
+            is_addressed = not done.victims or command == "partition" or {*fault.victims} <= {*done.victims}
+            if fault.ended is None and fault.command in _FAULTS_ENDED_BY.get(command, ()) and is_addressed:
+                self.faults[index] = replace(fault, ended=now_mono())
+        if command not in _REPAIRS:
+            ended = None if seconds is None else now_mono() + round(seconds * 1e6)
+            self.faults.append(TrialFault(command, done.text or words, began, ended, bool(done.text), done.victims))
