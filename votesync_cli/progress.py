@@ -1,4 +1,4 @@
-"""Progress messages. They go to stderr unless a caller redirects them."""
+"""Progress messages and steps. They go to stderr as lines, unless a caller redirects them."""
 
 from __future__ import annotations
 
@@ -8,12 +8,25 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextvars import ContextVar
-from typing import TypeVar
+from typing import Literal, NamedTuple, TypeVar
 
 T = TypeVar("T")
 
 TERMINAL_INTERVAL = 0.5  # seconds between two reports of `track_progress`
 LOG_INTERVAL = 3.0
+
+Phase = Literal["pending", "busy", "done"]
+
+
+class Step(NamedTuple):
+    """How far the work on one thing has come. `kind` is file, image, the role of a service, or cluster for all of it."""
+
+    kind: str
+    name: str
+    state: str  # such as "building"
+    phase: Phase = "busy"
+    detail: str = ""  # such as "step 3 of 12"
+    id: int | None = None  # of a service
 
 
 def _print(text: str) -> None:
@@ -27,6 +40,7 @@ def _write(text: str) -> None:
 
 
 _listener: ContextVar[Callable[[str], None]] = ContextVar("listener", default=_print)
+_step_listener: ContextVar[Callable[[Step], None] | None] = ContextVar("step_listener", default=None)
 
 
 def print_progress(text: str) -> None:
@@ -44,12 +58,41 @@ def redirect_progress(listener: Callable[[str], None]) -> Iterator[None]:
         _listener.reset(token)
 
 
+def report_step(step: Step, line: str = "") -> None:
+    """Pass a step to the display that shows steps in place. Without such a display, print `line` if there is one."""
+    listener = _step_listener.get()
+    if listener is not None:
+        listener(step)
+    elif line:
+        print_progress(line)
+
+
+def report_activity(activity: str, line: str = "") -> None:
+    """Report what is happening to the cluster as a whole, as `report_step` does. An empty text means that it is over."""
+    report_step(Step("cluster", "", activity), line)
+
+
+@contextlib.contextmanager
+def redirect_steps(listener: Callable[[Step], None]) -> Iterator[None]:
+    """Send steps to `listener` instead of printing their lines, inside the `with` block."""
+    token = _step_listener.set(listener)
+    try:
+        yield
+    finally:
+        _step_listener.reset(token)
+
+
+def is_progress_on_terminal() -> bool:
+    """Return whether progress goes to a terminal that can redraw a line."""
+    return _listener.get() is _print and sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
+
+
 def track_progress(items: Sequence[T], label: str, clock: Callable[[], float] = time.monotonic) -> Iterator[T]:
     """Yield items, and report the percentage that is done once the work has taken a while.
 
     A terminal gets one line that is updated and then erased; other listeners get a line now and then.
     """
-    is_terminal = _listener.get() is _print and sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
+    is_terminal = is_progress_on_terminal()
     interval = TERMINAL_INTERVAL if is_terminal else LOG_INTERVAL
     report_at = clock() + interval
     shown = ""

@@ -16,7 +16,7 @@ from votesync_cli.engines.context import compose_file_path, compose_sources, res
 from votesync_cli.engines.docker.build_context import REPOSITORY, image_name, write_context
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import Step, print_progress, report_step
 from votesync_cli.project.compose.document import ComposeDocument
 from votesync_cli.project.compose.file import Authorship, authorship, load, read_text, render
 from votesync_cli.project.journals import initial_member_count, is_compacted
@@ -137,7 +137,8 @@ def save_draft(draft: ComposeDraft) -> None:
                 chown_to_invoking_user(backup)
             print_progress(f"Kept the old file as {backup.name}.")
         write_file(path.resolve(), draft.text)  # resolved, so that a symlink is not replaced
-        print_progress(f"{'Wrote' if draft.author is None else 'Rewrote'} {path.name} ({plural(len(project.nodes), 'node')}).")
+        line = f"{'Wrote' if draft.author is None else 'Rewrote'} {path.name} ({plural(len(project.nodes), 'node')})."
+        report_step(Step("file", path.name, "written", "done"), line)
     if note := ensure_state_dir(project.state_dir):
         print_progress(f"note: {note}")
     _make_certificates(project)

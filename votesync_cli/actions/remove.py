@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from votesync_cli.engines import selection
 from votesync_cli.engines.base import Engine, ServiceState
 from votesync_cli.engines.polling import query_in_parallel
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import Phase, Step, print_progress, report_activity, report_step
 from votesync_cli.project import journals
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs import recorder, store
@@ -31,14 +31,20 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
     # Clients first, then nodes; highest id first.
     services = sorted(engine.observe(project), key=lambda observed: (observed.role == "node", -observed.id))
     has_nodes = any(service.role == "node" for service in services)
+    _report(services, "waiting", "pending")
     stop_all(engine, project, services)
-    run = recorder.finish_run(engine, project) if record and has_nodes else None
+    run = None
+    if record and has_nodes:
+        report_activity("Recording the run")
+        run = recorder.finish_run(engine, project)
+        report_activity("")
     if volumes:
         for line in engine.discard_remote_data(project):
             print_progress(line)
     for service in services:
-        print_progress(f"Removing {service.service}")
+        _report([service], "removing", "busy", f"Removing {service.service}")
         engine.remove(project, service.service)
+        _report([service], "removed", "done")
     others = list(engine.teardown(project))
     if volumes:
         others += journals.remove_journals(project)
@@ -58,9 +64,16 @@ def stop_all(engine: Engine, project: ComposeProject, services: Sequence[Service
         running = [observed for observed in services if observed.role == role and observed.state in {"running", "restarting"}]
         # A service with a problem cannot be reached, only removed.
         names = [observed.service for observed in running if not observed.problem]
+        _report(running, "stopping", "busy")
         _, errors = query_in_parallel(names, lambda name: engine.stop(project, name, grace.get(name, 5.0)))
         if errors and is_last_try:
             raise next(iter(errors.values()))
         if errors:
             stop_all(engine, project, engine.observe(project), is_last_try=True)
             return
+        _report(running, "stopped", "busy")
+
+
+def _report(services: Sequence[ServiceState], state: str, phase: Phase, line: str = "") -> None:
+    for service in services:
+        report_step(Step(service.role, service.service, state, phase, id=service.id), line)

@@ -27,12 +27,16 @@ from votesync_cli.runs import recorder
 
 
 class StartResult(NamedTuple):
-    """The result of `start_cluster`: the changes made, and the status of the nodes if they were waited for."""
+    """The result of `start_cluster`: the changes made, and the status of the nodes if they were waited for.
+
+    `is_new` is True if none of the services existed before.
+    """
 
     project: ComposeProject
     engine: str
     changes: Sequence[Operation]
     nodes: Sequence[NodeStatus] | None
+    is_new: bool
 
 
 def start_cluster(
@@ -69,7 +73,7 @@ def start_cluster(
             with recorder.open_run_afterwards(engine, project, recorded_options, begun):
                 nodes = execute_plan(rollout, steps, before, wait=wait, rollback=rollback)
             _warn_of_frozen_outputs(project)
-            return StartResult(project, engine.name, effective_operations(steps), nodes)
+            return StartResult(project, engine.name, effective_operations(steps), nodes, is_new=not before)
 
 
 def _warn_of_frozen_outputs(project: ComposeProject) -> None:
@@ -144,6 +148,7 @@ def execute_plan(
     """
     can_roll_back = rollback
     try:
+        rollout.announce(steps)
         _prepare_engine(rollout)
         phases = _split_into_phases(rollout, steps)
         rollout.execute(phases.immediate)

@@ -13,6 +13,7 @@ from votesync_cli.engines.context import open_engine, read_project_or_empty
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.project import journals
 from votesync_cli.result import Said, plural
+from votesync_cli.views.steps import show_steps
 
 
 def down(
@@ -28,7 +29,7 @@ def down(
     """
     project = read_project_or_empty(global_options)
     lock = selection.project_lock(project, 10.0) if project.state_dir.is_dir() else contextlib.nullcontext()
-    with lock, open_engine(global_options, project) as engine:
+    with lock, show_steps(global_options), open_engine(global_options, project) as engine:
         result = remove_cluster(engine, project, record=keep, volumes=volumes)
     removed = result.services
     run = result.run

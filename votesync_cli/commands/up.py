@@ -17,8 +17,9 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import ClusterOptions, ForceOption, TimeoutOption
 from votesync_cli.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.result import CommandResult, Said, Table, plural
+from votesync_cli.views.steps import show_steps
 
-# Suggested after a successful start: a command and its description.
+# Suggested after a cluster was created: a command and its description.
 NEXT_STEPS = (
     ("tail", "watch the votes; Ctrl-C ends only the view"),
     ("kill {node}", "break something, in another terminal"),
@@ -56,7 +57,10 @@ def up(
             refuse_second_engine(project, engine)
             steps = plan(project, engine.observe(project), engine.describe_placement(project))
             return describe_plan(project.name, engine.name, steps)
-    started = start_cluster(global_options, cluster, force=force, timeout=timeout, wait=wait, rollback=rollback, fresh=fresh)
+    with show_steps(global_options):
+        started = start_cluster(
+            global_options, cluster, force=force, timeout=timeout, wait=wait, rollback=rollback, fresh=fresh
+        )
     return _summarize(started)
 
 
@@ -72,7 +76,7 @@ def _steps_to_json(steps: Sequence[Operation]) -> list[dict[str, str]]:
 
 
 def _summarize(started: StartResult) -> Said:
-    """Return the output of `up`: what is running, and what to try next."""
+    """Return the output of `up`: what is running, and what to try next with a new cluster."""
     project = started.project
     facts: dict[str, object] = {
         "project": project.name,
@@ -93,8 +97,8 @@ def _summarize(started: StartResult) -> Said:
     lines = [headline]
     if project.insecure_warning:
         lines.append(project.insecure_warning)
-    lines.append("Next:")
-    lines += _format_next_steps(project)
+    if started.is_new:
+        lines += ["Next:", *_format_next_steps(project)]
     return Said("up", "\n".join(lines), facts)
 
 

@@ -26,11 +26,14 @@ class Operation:
     reason: str = ""
 
     @property
+    def activity(self) -> str:
+        """What happens during this step, such as `creating`."""
+        return "stopping" if self.kind == "stop" else f"{self.kind.removesuffix('e')}ing"
+
+    @property
     def progress_line(self) -> str:
         """The progress line of this step."""
-        action = f"{self.kind.removesuffix('e').capitalize()}ing"
-        if self.kind == "stop":
-            action = "Stopping"
+        action = self.activity.capitalize()
         if self.kind in {"recreate", "remove"}:
             return f"{action} {self.service}: {self.reason}"
         return f"{action} {self.service}"

@@ -10,14 +10,15 @@ from functools import partial
 from node_runtime.errors import RECOVER_HINT
 from votesync_cli.deploy.membership import transfer_leadership
 from votesync_cli.deploy.plan import Operation, plan_rollback
-from votesync_cli.deploy.readiness import unmet_conditions, unrepairable_nodes
+from votesync_cli.deploy.readiness import UnmetCondition, unmet_conditions, unrepairable_nodes
 from votesync_cli.engines.base import EXITED_STATES, Engine, NodeStatus, ServiceState
 from votesync_cli.engines.context import last_lines
 from votesync_cli.engines.node_status import query_node_statuses
 from votesync_cli.engines.polling import poll_for
 from votesync_cli.errors import CheckFailed, CommandFailed, EnvironmentFault, TimedOut, VotesyncError
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import Phase, Step, print_progress, report_activity, report_step
 from votesync_cli.project.services import ComposeProject
+from votesync_cli.project.spec import parse_node_service_name
 from votesync_cli.result import plural
 
 _ENVIRONMENT_EXIT_CODE = EnvironmentFault.exit_code  # a node exits with this code too: a full disk, a port in use
@@ -38,6 +39,19 @@ class Rollout:
     before_removal: Callable[[str], None] = lambda _: None
     is_upgrade: bool = False
 
+    def announce(self, steps: Sequence[Operation]) -> None:
+        """Report all services of a plan, so that a display has its rows from the start."""
+        for step in steps:
+            if step.kind == "nothing":
+                self._report(step, step.reason.removeprefix("already "), "done")
+            else:
+                self._report(step, "waiting", "pending")
+
+    def _report(self, step: Operation, state: str, phase: Phase, line: str = "") -> None:
+        ids = {service.name: service.id for service in self.project.services}
+        service_id = ids.get(step.service, parse_node_service_name(step.service))
+        report_step(Step(step.role, step.service, state, phase, id=service_id), line)
+
     def execute(self, steps: Sequence[Operation]) -> None:
         """Execute these steps in order.
 
@@ -47,11 +61,15 @@ class Rollout:
             if time.monotonic() > self.deadline:
                 raise TimedOut(f"Timed out before starting {step.service}.", "Allow more time with --timeout.")
             if step.kind != "nothing":
-                print_progress(step.progress_line)
+                self._report(step, step.activity, "busy", step.progress_line)
                 if step.role == "node" and step.kind in {"remove", "recreate"}:
                     transfer_leadership(self.engine, self.project, step.service)
                     self.before_removal(step.service)
                 self._execute_step(step)
+                if step.kind == "remove":
+                    self._report(step, "removed", "done")
+                else:  # a node is done only when it is ready
+                    self._report(step, "started", "busy" if step.role == "node" else "done")
 
     def _execute_step(self, step: Operation) -> None:
         engine = self.engine
@@ -93,7 +111,10 @@ class Rollout:
         progress = ""
         for _ in poll_for(self.deadline - time.monotonic()):
             nodes = query_node_statuses(self.engine, self.project, 5.0)
-            if not (unmet := unmet_conditions(nodes)):
+            unmet = unmet_conditions(nodes)
+            _report_readiness(nodes, unmet)
+            if not unmet:
+                report_activity("")
                 return nodes
             self.check_alive("node")
             if damaged := unrepairable_nodes(nodes):
@@ -105,7 +126,7 @@ class Rollout:
                 )
             if progress != str(unmet[0]):
                 progress = str(unmet[0])
-                print_progress(f"Waiting for {progress} …")
+                report_activity(f"Waiting for {progress}", f"Waiting for {progress} …")
         reason = f" ({unmet[0].reason.rstrip('.')})" if unmet[0].condition == "answer" else ""
         hint = "Allow more time with --timeout, or run `votesync up --no-wait` and see `votesync status`."
         if all(node.get("leader") is None for node in nodes):
@@ -158,3 +179,13 @@ class Rollout:
             except VotesyncError as error:  # continue with the remaining steps
                 print_progress(f"Rollback: {error.message} {error.hint}")
         self.done = []
+
+
+def _report_readiness(nodes: Sequence[NodeStatus], unmet: Sequence[UnmetCondition]) -> None:
+    unready = {node.service for condition in unmet for node in condition.nodes}
+    for node in nodes:
+        role = str(node.get("role", ""))
+        if node.service in unready:
+            report_step(Step("node", node.service, "started", "busy", role, node.node))
+        else:
+            report_step(Step("node", node.service, "ready", "done", role, node.node))

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from node_runtime import platform
 from votesync_cli.errors import EnvironmentFault, UsageError, VotesyncError, importing
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import print_progress, report_activity
 from votesync_cli.project.project_files import hold_lock, make_directory, translate_os_errors, write_file
 
 if TYPE_CHECKING:
@@ -104,8 +104,10 @@ def _select_automatically(project: ComposeProject) -> Engine:
     selected, *unused = available
     for engine in unused:
         engine.close()
-    if selected.name != last:
-        print_progress(f"Using the {selected.name} engine{reason or '.'}")
+    if selected.name != last and reason:
+        print_progress(f"Using the {selected.name} engine{reason}")
+    elif selected.name != last:
+        report_activity("", f"Using the {selected.name} engine.")  # on a terminal, the summary names the engine
     return selected
 
 

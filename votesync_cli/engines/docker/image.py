@@ -31,12 +31,15 @@ from votesync_cli.engines.docker.sdk_errors import (
     translate_sdk_errors,
 )
 from votesync_cli.errors import EnvironmentFault, VotesyncError
-from votesync_cli.progress import print_progress
+from votesync_cli.progress import Step, print_progress, report_step
 from votesync_cli.project.services import Build, ComposeProject
+from votesync_cli.result import plural
 
 _BASE_HINT = "Name an image on this machine with Python 3.11 or newer: --base-image NAME (`docker images` lists them)"
-_STEP = re.compile(r"Step (\d+/\d+) : (\S.*)")
+_STEP = re.compile(r"Step (\d+)/(\d+) : (\S.*)")
 _CREATED_LAYER = re.compile(r"^ ---> ([0-9a-f]{12})$", re.MULTILINE)
+_CONTROL_CODES = re.compile(r"\x1b\[[\d;]*m|[\x00-\x08\x0b-\x1f\x7f-\x9f]")
+_FAILED_BUILD_LINES = 20  # how much of the output of a failed build is shown
 
 
 def ensure_images(api: APIClient, project: ComposeProject) -> None:
@@ -63,12 +66,13 @@ def _ensure_built(api: APIClient, image: str, build: Build) -> None:
             return
         hint = f"{_BASE_HINT}, run `docker pull {base}` with network access, {WITHOUT_DOCKER_HINT}."
         _ensure_present(api, base, hint)
-    print_progress(f"Building the image {image}" + (f" from {base}" if base else ""))
+    report_step(Step("image", image, "building"), f"Building the image {image}" + (f" from {base}" if base else ""))
     _build(api, image, build, labels)
     if find_image(api, image) is None:
         raise EnvironmentFault(
             f"The image {image} was built but cannot be found.", "Check the engine's disk: docker system df."
         )
+    report_step(Step("image", image, "built", "done"))
 
 
 def find_image(api: APIClient, name: str) -> Mapping[str, Any] | None:
@@ -109,10 +113,11 @@ def _is_current(image: Mapping[str, Any], base: Mapping[str, Any] | None, conten
 
 def _ensure_present(api: APIClient, name: str, hint: str) -> None:
     if find_image(api, name) is None:
-        print_progress(f"Pulling the image {name}")
+        report_step(Step("image", name, "pulling"), f"Pulling the image {name}")
         _pull(api, name, hint)
         if find_image(api, name) is None:
             raise EnvironmentFault(f"The image {name} was pulled but cannot be found.", hint)
+        report_step(Step("image", name, "pulled", "done"))
 
 
 def _pull(api: APIClient, name: str, hint: str) -> None:
@@ -120,15 +125,21 @@ def _pull(api: APIClient, name: str, hint: str) -> None:
     complete_layers: set[str] = set()
     try:
         for event in api.pull(repository, tag=tag or "latest", stream=True, decode=True):
-            if "error" in event:
-                raise _pull_error(name, str(event["error"]), hint)
+            if reason := _error_of(event):
+                raise _pull_error(name, reason, hint)
             if event.get("status") == "Pull complete":
                 complete_layers.add(str(event.get("id")))
-                print_progress(f"Pulling {name}: {len(complete_layers)} layers")
+                layers = plural(len(complete_layers), "layer")
+                report_step(Step("image", name, "pulling", detail=layers), f"Pulling {name}: {layers}")
     except Exception as error:
         if not is_sdk_failure(error):
             raise
         raise _pull_error(name, str(getattr(error, "explanation", None) or error), hint) from None
+
+
+def _error_of(event: Mapping[str, Any]) -> str:
+    """Return the error that an event of a pull or a build reports, or "". The field `error` is deprecated."""
+    return str((event.get("errorDetail") or {}).get("message") or event.get("error") or "")
 
 
 def _pull_error(name: str, reason: str, hint: str) -> VotesyncError:
@@ -156,10 +167,19 @@ def _build(api: APIClient, name: str, build: Build, labels: Mapping[str, str]) -
             text = str(event.get("stream", ""))
             output += text
             if step := _STEP.match(text):
-                print_progress(f"Step {step[1]}: {shorten(step[2], 66, placeholder=' …')}")
-            if "error" in event:
+                line = f"Step {step[1]}/{step[2]}: {shorten(step[3], 66, placeholder=' …')}"
+                report_step(Step("image", name, "building", detail=f"step {step[1]} of {step[2]}"), line)
+            if reason := _error_of(event):
                 _remove_partial_layers(api, output)
-                raise _build_error(str(event["error"]), output, build)
+                _print_build_output(output)
+                raise _build_error(reason, output, build)
+
+
+def _print_build_output(output: str) -> None:
+    """Print the end of what the last step of a failed build wrote."""
+    last_step = re.split(r"^(?=Step \d+/\d+ : )", output, flags=re.MULTILINE)[-1]
+    for line in _CONTROL_CODES.sub("", last_step).splitlines()[-_FAILED_BUILD_LINES:]:
+        print_progress(f"  build | {line}")
 
 
 def _remove_partial_layers(api: APIClient, output: str) -> None:

@@ -88,12 +88,12 @@ def describe_moved_ports(project: ComposeProject, before: PortMap, now: PortMap)
             actual = now[node.name][port]
             published = [mapping.published for mapping in node.ports if mapping.target == port]
             if actual != port and actual not in published:
-                moved.append(f"{port} ({node.name} uses {actual})")
+                moved.append(port)
     if not moved:
         return ""
     if len(moved) == 1:
-        return f"Some ports are in use: {moved[0]}."
-    return f"Some ports are in use: {moved[0]} and {len(moved) - 1} more; `votesync ps` shows the addresses."
+        return f"note: Port {moved[0]} is taken, so a node uses another one (see `votesync ps`)."
+    return "note: The usual ports are taken, so the nodes use others (see `votesync ps`)."
 
 
 def local_environment(project: ComposeProject, service: Service, ports: Mapping[str, Mapping[int, int]]) -> dict[str, str]:

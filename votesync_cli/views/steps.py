@@ -1,0 +1,168 @@
+"""The display of `up` and `down` on a terminal: a row for the image, each node and the clients, updated in place."""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import get_args
+
+from rich.console import Console, Group, RenderableType
+from rich.live import Live
+from rich.spinner import Spinner
+from rich.table import Table
+from rich.text import Text
+
+from node_runtime import platform
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.progress import Phase, Step, is_progress_on_terminal, redirect_steps
+from votesync_cli.views.terminal import create_console
+
+MAX_NODE_ROWS = 9  # more nodes share one row, as the clients always do
+_RESERVED_LINES = 6  # lines of the terminal for the other rows and the prompt
+_SUBJECT_WIDTH = 11
+_STATE_WIDTH = 23  # enough for most states, so that the times do not jump
+_ROW_ORDER = ("file", "image", "links", "node", "client")
+
+
+@dataclass(slots=True)
+class _Entry:
+    """The latest step of a file, an image or a service, and when the work on it began and ended."""
+
+    step: Step
+    began: float | None = None
+    ended: float | None = None
+
+
+class StepTable:
+    """Collects steps, and draws the latest one of each file, image and service."""
+
+    def __init__(self, console: Console, clock: Callable[[], float] = time.monotonic) -> None:
+        self._clock = clock
+        self._max_node_rows = min(MAX_NODE_ROWS, console.height - _RESERVED_LINES)
+        self._spinner = Spinner("line" if console.options.ascii_only else "dots", style="yes")
+        self._entries: dict[tuple[str, str], _Entry] = {}
+        self._activity = ""
+
+    def add(self, step: Step) -> None:
+        """Record a step. One about the whole cluster is shown below the rows, until the next one replaces it."""
+        if step.kind == "cluster":
+            self._activity = step.state
+            return
+        entry = self._entries.setdefault((step.kind, step.name), _Entry(step))
+        entry.step = step
+        if step.phase == "busy" and entry.began is None:
+            entry.began = self._clock()
+        if step.phase != "done":
+            entry.ended = None
+        elif entry.ended is None:
+            entry.ended = self._clock()
+
+    def finish(self) -> None:
+        """Mark everything as done: the command has succeeded."""
+        self._activity = ""
+        for entry in list(self._entries.values()):
+            self.add(entry.step._replace(phase="done"))
+
+    def __rich__(self) -> RenderableType:
+        table = Table.grid(padding=(0, 2, 0, 0))
+        table.add_column(no_wrap=True, min_width=_SUBJECT_WIDTH)
+        table.add_column(overflow="ellipsis")  # the names are shortened first, on a narrow terminal
+        table.add_column(no_wrap=True, min_width=_STATE_WIDTH)
+        table.add_column(no_wrap=True, justify="right")
+        for entries in self._group_into_rows():
+            title = Text.assemble(self._draw_mark(entries), " ", _describe_subject(entries))
+            names = Text(_describe_names(entries), "dim", no_wrap=True, overflow="ellipsis")
+            table.add_row(title, names, _describe_state(entries), self._draw_time(entries))
+        if not self._activity:
+            return table
+        return Group(table, Text(f"  {self._activity} …", "dim", no_wrap=True, overflow="ellipsis"))
+
+    def _group_into_rows(self) -> Iterator[list[_Entry]]:
+        # A copy, since the display draws in a thread of its own.
+        entries = sorted(self._entries.copy().values(), key=lambda entry: entry.step.id or 0)
+        for kind in _ROW_ORDER:
+            of_kind = [entry for entry in entries if entry.step.kind == kind]
+            share_a_row = kind == "client" or (kind == "node" and len(of_kind) > self._max_node_rows)
+            if of_kind and share_a_row:
+                yield of_kind
+            else:
+                yield from ([entry] for entry in of_kind)
+
+    def _draw_mark(self, entries: Sequence[_Entry]) -> Text:
+        phases = {entry.step.phase for entry in entries}
+        if phases == {"done"}:
+            return Text("✓", "good")
+        if phases == {"pending"}:
+            return Text("·", "dim")
+        frame = self._spinner.render(self._clock())
+        assert isinstance(frame, Text)  # a spinner without a text of its own
+        return frame
+
+    def _draw_time(self, entries: Sequence[_Entry]) -> Text:
+        begun = [entry.began for entry in entries if entry.began is not None]
+        if not begun:
+            return Text()
+        ended = max(entry.ended or self._clock() for entry in entries)
+        return Text(f"{ended - min(begun):.1f}s", "dim")
+
+
+def _describe_subject(entries: Sequence[_Entry]) -> str:
+    step = entries[0].step
+    if len(entries) > 1:
+        return f"{len(entries)} {step.kind}s"
+    if step.kind in {"node", "client"} and step.id is not None:
+        return f"{step.kind} {step.id}"
+    return step.kind
+
+
+def _describe_names(entries: Sequence[_Entry]) -> str:
+    if len(entries) == 1:
+        return entries[0].step.name
+    return f"{entries[0].step.name} to {entries[-1].step.name}"
+
+
+def _describe_state(entries: Sequence[_Entry]) -> Text:
+    steps = [entry.step for entry in entries]
+    counts = Counter(step.state for step in steps)
+    if len(counts) > 1 and all(step.phase == "done" for step in steps):
+        return Text(", ".join(f"{count} {state}" for state, count in counts.items()))
+    step = max(steps, key=lambda step: get_args(Phase).index(step.phase))  # the one that has come furthest
+    if len(counts) > 1:
+        return Text(f"{counts[step.state]} of {len(steps)} {step.state}")
+    text = Text(step.state, "dim" if step.phase == "pending" else "")
+    if step.detail and len(entries) == 1:
+        text.append(", ")
+        text.append(step.detail, "good" if step.detail == "leader" else "")
+    return text
+
+
+@contextlib.contextmanager
+def show_steps(options: GlobalOptions) -> Iterator[None]:
+    """Show the steps of the `with` block in place, and other messages above them. Pipes, `--plain` and `--json` get lines.
+
+    The rows stay as a summary. After an error they are erased, since a rollback may have undone what they say.
+    """
+    is_terminal = is_progress_on_terminal() and sys.stdout.isatty() and platform.enable_ansi_escapes(sys.stderr)
+    if options.json or not options.can_redraw or not is_terminal:
+        yield
+        return
+    console = create_console(sys.stderr, color=options.color)
+    table = StepTable(console)
+    live = Live(table, console=console, refresh_per_second=10, transient=True, redirect_stdout=False)
+
+    def add(step: Step) -> None:
+        table.add(step)
+        if step.kind != "cluster":
+            live.start()  # not earlier: ssh may ask for a passphrase while the engine is connected
+
+    try:
+        with redirect_steps(add):
+            yield
+    finally:
+        live.stop()
+    table.finish()
+    console.print(table)
