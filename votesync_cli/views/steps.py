@@ -156,7 +156,7 @@ def show_steps(options: GlobalOptions) -> Iterator[None]:
 
     def add(step: Step) -> None:
         table.add(step)
-        if step.kind != "cluster":
+        if step.kind != "cluster" and console.is_interactive:  # it is not with TTY_INTERACTIVE=0
             live.start()  # not earlier: ssh may ask for a passphrase while the engine is connected
 
     try:

@@ -3,6 +3,7 @@
 import json
 import os
 import pty
+import re
 import signal
 import sys
 
@@ -41,6 +42,7 @@ def test_a_second_up_only_starts_what_is_missing(cluster):
     done = cluster.cli(*UP, "--json")
     assert cluster.processes() == before
     assert json.loads(done.stdout.splitlines()[0])["operations"] == []
+    assert "Next:" not in cluster.cli(*UP).stdout, "the advice is for a new cluster"
     cluster.cli("kill", "1")
     rest = cluster.processes()
     assert len(rest) == len(before) - 2, "the node and its supervisor are gone"
@@ -136,19 +138,22 @@ def test_concurrent_ups_of_a_project_start_one_cluster(make_cluster):
     cluster.judge()
 
 
-def test_the_cluster_outlives_the_terminal(make_cluster):
+def test_a_terminal_gets_a_display_and_the_cluster_outlives_it(make_cluster):
     cluster = make_cluster("terminal", 1)
+    on_terminal = cluster.environment | {"TERM": "xterm", "NO_COLOR": "1", "COLUMNS": "80", "LINES": "24"}
     pid, terminal = pty.fork()
     if pid == 0:
         os.chdir(cluster.directory)
-        os.execvpe(
-            sys.executable, cluster.command("up", "--engine", "local", "--nodes", "1", "--messages", "5"), cluster.environment
-        )
+        os.execvpe(sys.executable, cluster.command("up", "--engine", "local", "--nodes", "1", "--messages", "5"), on_terminal)
     screen = b""
     while b"votesync down" not in screen:  # the last of the next commands to paste
         screen += os.read(terminal, 4096)
     os.close(terminal)  # SIGHUP to all that hangs on it
     os.waitpid(pid, 0)
+    redrawn, _, summary = screen.decode().rpartition("\x1b[2K")  # the last line that was erased
+    assert "waiting" in redrawn
+    assert "Creating" not in redrawn
+    assert re.search(r"✓ node 0 +cluster_sync_1 +ready, leader", summary)
     cluster.await_clients()
     assert cluster.leader() == 0
     cluster.judge()

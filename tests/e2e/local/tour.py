@@ -26,10 +26,11 @@ COLUMNS = 100
 
 _PAIR = re.compile(r"```sh\n(?P<commands>.*?)```\n\n```text\n(?P<shown>.*?)```", re.DOTALL)
 # Progress, and what other programs on the machine do.
-_DROPPED = re.compile(r"(Waiting for |Some ports are in use|note: )")
+_DROPPED = re.compile(r"(Waiting for |note: )")
 
 # What may differ, in this order. Everything else is compared as it is.
 FORMS = (
+    (re.compile(r"^(✓ node .*ready|✓ \d+ clients).*"), r"\1"),  # who happens to lead, and whom `up` had to start
     (re.compile(r"^│ (term |leader | ).*"), ""),  # the further lines of a round in `tail`: who voted, how many messages
     (re.compile(r"([━─])\1{2,}"), r"\1"),  # the borders of a table, which is as wide as the terminal
     (re.compile(r"send-[0-9a-f]{12}"), "SESSION"),
@@ -117,6 +118,7 @@ class Shell:
         fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("HHHH", 50, COLUMNS, 0, 0))
         kept = {name: value for name, value in os.environ.items() if not name.startswith(("VOTESYNC", "COMPOSE", "COLUMNS"))}
         environment = {**kept, "PATH": install_script(directory), "TERM": "xterm-256color", "NO_COLOR": "1"}
+        environment["TTY_INTERACTIVE"] = "0"  # `up` and `down` print only their summary
         self._program, self._place = directory / "bin" / "votesync", directory / name
         self._place.mkdir()
         self._bash = subprocess.Popen(

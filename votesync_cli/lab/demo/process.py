@@ -40,7 +40,7 @@ class RunningCommand:
         self._process = subprocess.Popen(
             [*executable, *self._arguments],
             cwd=directory,
-            env=os.environ | {"PYTHONIOENCODING": sys.stdout.encoding, "PYTHONUNBUFFERED": "1"},
+            env=os.environ | {"PYTHONIOENCODING": sys.stdout.encoding, "PYTHONUNBUFFERED": "1", "TTY_INTERACTIVE": "0"},
             stdin=subprocess.DEVNULL,
             stdout=sink,
             stderr=sink,
