@@ -8,6 +8,8 @@ The supervisor runs in its own session without a terminal, so closing the termin
 creates the session exits at once, so the supervisor is not our child and leaves no zombie in a long-lived caller.
 
 Both processes have a "marker" in their environment, which identifies one start of a service even if a pid is reused.
+
+The main process of a custom node may be a script, so every signal also goes to the processes that it has started.
 """
 
 from __future__ import annotations
@@ -21,15 +23,20 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import psutil
+
 from votesync_cli.engines.local.processes import (
     MAIN_PROCESS_VARIABLE,
     MARKER_VARIABLE,
     MarkedProcess,
+    drop_exited,
+    find_children,
     find_marked_processes,
     inspect_process,
     make_marker,
     send_signal,
     service_of,
+    signal_children,
 )
 from votesync_cli.engines.local.state import LocalState, ServiceRecord, save_state
 from votesync_cli.engines.polling import poll_for, wait_until
@@ -154,15 +161,34 @@ class Lifecycle:
     def restart(self, record: ServiceRecord, pass_fds: Sequence[int]) -> None:
         """Start an exited service again with the same command, environment and log, and a new marker."""
         _wait_until(lambda: self.inspect(record.service).supervisor is None, _KILL_TIMEOUT)
+        self._kill_children(record.service)  # of a script that has exited by itself
         self._exit_file(record).unlink(missing_ok=True)
         self.start(
             dataclasses.replace(record, spawn=os.urandom(8).hex(), started_at=time.time(), own=None, supervisor=None), pass_fds
         )
 
-    def _signal(self, name: str, number: signal.Signals) -> bool:
-        """Send a signal to the service's main process. Return False if it has none."""
+    def _signal(self, name: str, number: signal.Signals) -> None:
+        """Send a signal to the service's main process, if it has one."""
         main = self.inspect(name).main
-        return main is not None and send_signal(main, number)
+        if main is not None:
+            send_signal(main, number)
+
+    def _find_children(self, name: str) -> list[psutil.Process]:
+        """Return the other processes of a service's program. votesync's own programs start none."""
+        record = self.state.records.get(name)
+        if record is not None and "node_runtime" in record.command:
+            return []
+        marker = make_marker(self.state.directory, name, record.spawn if record is not None else "")
+        return find_children(marker, self.inspect(name).main)
+
+    def _kill_children(self, name: str, known: Sequence[psutil.Process] = ()) -> None:
+        """Kill the other processes of a service's program, and any that they start meanwhile."""
+        signal_children(known, signal.SIGKILL)
+        for _ in poll_for(_KILL_TIMEOUT, 0.01):
+            children = drop_exited(known) or self._find_children(name)
+            if not children:
+                return
+            signal_children(children, signal.SIGKILL)
 
     def change_state(self, name: str, from_state: str, signal_number: signal.Signals) -> None:
         """Pause or resume a service with a signal, and wait until it is no longer in `from_state`.
@@ -172,13 +198,23 @@ class Lifecycle:
         self.require_state(name, from_state)
         self._signal(name, signal_number)
         _wait_until(lambda: self.inspect(name).state != from_state, _KILL_TIMEOUT)
+        signalled = set[psutil.Process]()
+        while children := [child for child in self._find_children(name) if child not in signalled]:
+            signal_children(children, signal_number)
+            signalled.update(children)
+            if signal_number == signal.SIGCONT:  # only a pause has to catch up with children that were just being started
+                return
 
     def stop(self, name: str, grace: float = _GRACE) -> None:
         """Send SIGTERM, then SIGKILL after `grace` seconds. Return when none of the service's processes is left."""
-        if grace and self._signal(name, signal.SIGTERM):
-            self._signal(name, signal.SIGCONT)  # a paused process does not act on SIGTERM
-            _wait_until(lambda: self.inspect(name).main is None, grace)
+        children = self._find_children(name)
+        if grace:
+            for number in signal.SIGTERM, signal.SIGCONT:  # a paused process does not act on SIGTERM
+                self._signal(name, number)
+                signal_children(children, number)
+            _wait_until(lambda: self.inspect(name).main is None and not drop_exited(children), grace)
         self._signal(name, signal.SIGKILL)
+        self._kill_children(name, children)
         if _wait_until(lambda: not self._processes(name), 1.0):
             return
         # The supervisor did not exit by itself. Kill it too, and any process that it was just starting.

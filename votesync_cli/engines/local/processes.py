@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import signal
+from collections.abc import Iterable
 from typing import NamedTuple
 
 import psutil
@@ -64,6 +65,40 @@ def send_signal(target: MarkedProcess, number: signal.Signals) -> bool:
             "Run the command as the user who ran `votesync up`.",
         ) from None
     return True
+
+
+def find_children(marker: str, main: MarkedProcess | None) -> list[psutil.Process]:
+    """Return the processes that a service's main process has started, such as the program behind a script, oldest first.
+
+    The marker finds those whose parent has exited, and their parent those that have a new environment.
+    """
+    marked = {process.pid for process in find_marked_processes(marker) if process.is_main}
+    started_at = {}
+    for pid in marked:
+        with contextlib.suppress(psutil.NoSuchProcess):
+            process = psutil.Process(pid)
+            for member in (process, *process.children(recursive=True)):
+                with contextlib.suppress(psutil.NoSuchProcess):
+                    started_at[member] = (member.create_time(), member.pid)
+    children = [process for process in started_at if main is None or process.pid != main.pid]
+    return drop_exited(sorted(children, key=started_at.__getitem__))
+
+
+def drop_exited(processes: Iterable[psutil.Process]) -> list[psutil.Process]:
+    """Return those of these processes that have not exited."""
+    alive = []
+    for process in processes:
+        with contextlib.suppress(psutil.NoSuchProcess):
+            if process.is_running() and process.status() not in {psutil.STATUS_DEAD, psutil.STATUS_ZOMBIE}:
+                alive.append(process)
+    return alive
+
+
+def signal_children(children: Iterable[psutil.Process], number: signal.Signals) -> None:
+    """Send a signal to those of these processes that still exist and belong to this user."""
+    for process in children:
+        with contextlib.suppress(psutil.NoSuchProcess, psutil.AccessDenied):
+            process.send_signal(number)
 
 
 def make_marker(directory: str, service: str, nonce: str) -> str:

@@ -83,6 +83,43 @@ def test_a_killed_service_shows_137_and_stays_dead_until_start(local, waiter):
     assert again.client_address == first.client_address
 
 
+@pytest.fixture(params=["", "env -i ", "setsid "], ids=["child", "new-environment", "new-session"])
+def scripted(request, launch, tmp_path):
+    """A node that a script starts: its project, and the process of the program behind the script."""
+    script = f'{request.param}"$0" -c "$1"; echo the script goes on'
+    made = launch(replace(node(tmp_path, 0), command=("/bin/sh", "-c", script, sys.executable, WAITER)))
+    until(lambda: log_of(made, "cluster_sync_1").endswith("\n"), "the program runs")
+    return made, psutil.Process(int(log_of(made, "cluster_sync_1").split()[1]))
+
+
+def test_pause_and_kill_reach_the_program_behind_a_script(local, scripted):
+    made, program = scripted
+    local.pause(made, "cluster_sync_1")
+    until(lambda: program.status() == psutil.STATUS_STOPPED, "the program is paused")
+    local.unpause(made, "cluster_sync_1")
+    until(lambda: program.status() != psutil.STATUS_STOPPED, "the program goes on")
+    local.kill(made, "cluster_sync_1")
+    assert not is_alive(program.pid)
+    assert "goes on" not in log_of(made, "cluster_sync_1")
+
+
+def test_the_program_behind_a_script_may_handle_sigterm(local, scripted):
+    made, program = scripted
+    local.stop(made, "cluster_sync_1")
+    assert not is_alive(program.pid)
+    assert "bye" in log_of(made, "cluster_sync_1")
+
+
+@pytest.mark.parametrize("scripted", [""], indirect=True)
+@pytest.mark.parametrize("action", ["start", "remove"])
+def test_a_program_that_outlives_its_script_is_not_left_behind(local, scripted, action):
+    made, program = scripted
+    program.parent().kill()
+    until(lambda: seen(local, made).state == "exited", "the script has ended")
+    getattr(local, action)(made, "cluster_sync_1")
+    assert not is_alive(program.pid)
+
+
 def test_the_exit_code_is_awaited_if_the_machine_is_busy(local, waiter):
     pid = pid_of(local, waiter)
     supervisor = psutil.Process(pid).parent()
