@@ -17,7 +17,17 @@ from node_runtime.core.intake import Incoming
 from node_runtime.core.members import rejection_reason
 from node_runtime.core.reads import LOG_END, readable_end
 from node_runtime.core.state import CoreState
-from node_runtime.core.steps import FILE, AddMember, HandOver, Input, ReadRequested, RemoveMember, Submitted
+from node_runtime.core.steps import (
+    FILE,
+    AddMember,
+    ForceTimeout,
+    HandOver,
+    HoldTimer,
+    Input,
+    ReadRequested,
+    RemoveMember,
+    Submitted,
+)
 from node_runtime.disk.faulty import FaultyDisks
 from node_runtime.disk.shared_file import SharedFile
 from node_runtime.effects import Executor
@@ -33,7 +43,15 @@ from node_runtime.net.peers.transport import Transport
 from node_runtime.protocol.client_lines import ok_line
 from node_runtime.protocol.config import Address, NodeConfig
 from node_runtime.protocol.messages import KEY_SIZE, MAX_NODES, Message, NodeId
-from node_runtime.status import QUORUM_ADVICE, build_status, check_health, describe_members, has_current_leader, has_lost_quorum
+from node_runtime.status import (
+    HOLD_ADVICE,
+    QUORUM_ADVICE,
+    build_status,
+    check_health,
+    describe_members,
+    has_current_leader,
+    has_lost_quorum,
+)
 
 MembershipRequest = AddMember | RemoveMember | HandOver
 
@@ -50,6 +68,9 @@ class RunningNode(Protocol):
 
     def enqueue_input(self, item: Input) -> None:
         """Append an input to the inbox, and schedule a step of the core."""
+
+    def defer_input(self, item: Input) -> None:
+        """Keep an input for the next step of the core, without scheduling one."""
 
     def schedule_step(self) -> None:
         """Schedule a step of the core, after which the queued events are written."""
@@ -195,7 +216,9 @@ class Backend:
         reasons = [why]
         for peer, problem in self._node.transport.incompatible_peers.items():
             reasons.append(f"node {peer} {problem}")
-        if not self._node.transport.incompatible_peers and has_lost_quorum(self._state, self._core_started_at):
+        if self._state.election.is_held:
+            reasons.append(HOLD_ADVICE)
+        elif not self._node.transport.incompatible_peers and has_lost_quorum(self._state, self._core_started_at):
             reasons.append(QUORUM_ADVICE)
         return False, "; ".join(reasons)
 
@@ -223,7 +246,9 @@ class Backend:
     def fault(self, request: dict[str, Any]) -> dict[str, Any]:
         """Handle a request to inject, heal or list faults, if the cluster allows faults."""
         answer = self.fault_controller.handle(request, self._clock.steady())
-        if answer.get("applied"):
+        if answer.get("applied") and request["kind"] == "timeout":
+            self._node.enqueue_input(ForceTimeout())
+        elif answer.get("applied"):
             self._node.events.add("fault", fault=answer["fault"].get("kind"), detail=answer["fault"])
         for rule in answer.get("healed", ()):
             self._node.events.add("heal", fault=rule.get("kind"))
@@ -239,11 +264,12 @@ class Backend:
             self._node.events.add("fault", fault=rule["kind"], detail=rule)
 
     def _apply_node_faults(self, faults: NodeFaults) -> None:
-        """Apply the faults that affect this node itself: its clock, its disks and its clients."""
+        """Apply the faults that affect this node itself: its clock, its disks, its clients and its election timer."""
         self._clock.set_skew(faults.skew)
         if self._disks is not None:
             self._disks.set_faults(faults.fsync, fails=faults.eio)
         self.gateway.reject_clients(faults.move)
+        self._node.defer_input(HoldTimer(faults.hold))
 
 
 def parse_membership_request(request: dict[str, Any]) -> MembershipRequest | None:

@@ -128,6 +128,8 @@ class Executor:
         state_log = self._state_log
         if watched_fields(state) != state_log.last_fields or output.contacts or state.log.decided >= state_log.awaited_round:
             state_log.update(state)
+        elif output.check_followers:
+            state_log.check_followers(state)
         if output.tasks:
             self.tasks.run_once(output.tasks)
         if output.foreign_writes:

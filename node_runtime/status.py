@@ -13,6 +13,7 @@ from node_runtime.protocol.messages import ANY_JOURNAL, NodeId
 QUORUM_ADVICE = (
     "start any stopped nodes and check the network; if a majority of the nodes is lost for good, run `votesync recover`"
 )
+HOLD_ADVICE = "its election timer is held: run `votesync fault timeout NODE` or `votesync fault heal hold`"
 
 _STARTUP_TICKS = 10_000_000  # how long the nodes of a cluster may take to start and elect their first leader
 _MAX_WAITING_WRITERS = 16  # listed in the status
@@ -26,6 +27,7 @@ def build_status(core: CoreState, connected: Mapping[NodeId, bool]) -> dict[str,
         "role": role_name(core),
         "term": core.term,
         "leader": core.role.leader,
+        "voted_for": core.voted_for,
         "decided": core.log.decided,
         "leader_decided": max(core.progress.leader_decided, core.log.decided),
         "last": core.log.last.index,
@@ -100,10 +102,11 @@ def _checkpoint_fields(core: CoreState) -> dict[str, Any]:
 def _peer_fields(core: CoreState, peer: NodeId, connected: bool) -> dict[str, Any]:
     role = core.role
     if not isinstance(role, Leader):
-        return {"connected": connected, "match": None, "lag": None, "heard_ms": None}
+        return {"connected": connected, "next": None, "match": None, "lag": None, "heard_ms": None}
     progress = role.peers[peer]
     return {
         "connected": connected,
+        "next": progress.next_index,
         "match": progress.match_index,
         "lag": core.log.last.index - progress.match_index,
         "heard_ms": (core.now - progress.heard_at) // 1000,

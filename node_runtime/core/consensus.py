@@ -42,7 +42,9 @@ from node_runtime.core.steps import (
     FileFailed,
     FileShort,
     FileSynced,
+    ForceTimeout,
     HandOver,
+    HoldTimer,
     Input,
     LinkBusy,
     LinkChanged,
@@ -335,7 +337,9 @@ def _run_deferred_work(core: CoreState) -> None:
 def _on_deadline(core: CoreState) -> None:
     """Handle the deadline of the current role: a leader checks its quorum, and any other node starts an election."""
     role = core.role
-    if isinstance(role, Leader):
+    if core.election.is_held:
+        role.deadline = core.new_election_deadline()
+    elif isinstance(role, Leader):
         if not replication.check_quorum(core, role):
             election.become_follower(core, core.term, None, "no majority was heard within an election timeout")
     elif core.now >= role.deadline + core.election.slack:
@@ -404,6 +408,8 @@ _HANDLERS: dict[type, Callable[[CoreState, Any], None]] = {
     AddMember: members.on_add,
     RemoveMember: members.on_remove,
     HandOver: members.on_hand_over,
+    HoldTimer: election.on_hold_timer,
+    ForceTimeout: election.on_force_timeout,
     ResumeTasks: compaction.on_resume_tasks,
     Checkpointed: compaction.on_checkpointed,
     Fetched: compaction.on_fetched,

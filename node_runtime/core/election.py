@@ -14,6 +14,7 @@ from node_runtime.core import members
 from node_runtime.core.quorum import VoteTally
 from node_runtime.core.replication import become_leader
 from node_runtime.core.state import Candidate, CoreState, FileState, Follower, Leader
+from node_runtime.core.steps import ForceTimeout, HoldTimer
 from node_runtime.protocol.messages import NodeId, VoteReply, VoteRequest
 
 
@@ -57,7 +58,25 @@ def resign(core: CoreState, reason: str) -> None:
     core.role.deadline += core.timing.election_max
 
 
-def on_timeout(core: CoreState) -> None:
+def on_hold_timer(core: CoreState, item: HoldTimer) -> None:
+    """Hold or release the election timer. A released timer starts over."""
+    if core.election.is_held and not item.is_held:
+        core.role.deadline = core.new_election_deadline()
+    core.election.is_held = item.is_held
+
+
+def on_force_timeout(core: CoreState, _: ForceTimeout) -> None:
+    """Act as if the timer had expired: a leader steps down, and any other node asks for pre-votes.
+
+    This is always safe, because a real timer may expire at any moment too.
+    """
+    if isinstance(core.role, Leader):
+        resign(core, "it was made to time out")
+    else:
+        on_timeout(core, forced=True)
+
+
+def on_timeout(core: CoreState, *, forced: bool = False) -> None:
     """Handle an election timeout: ask for pre-votes, if this node is eligible (invariant 29)."""
     role = core.role
     assert not isinstance(role, Leader)
@@ -68,7 +87,7 @@ def on_timeout(core: CoreState) -> None:
         return
     if _lacks_decided(core, core.log.last.index):
         return
-    campaign(core, pre=True)
+    campaign(core, pre=True, forced=forced)
 
 
 def on_vote_request(core: CoreState, sender: NodeId, request: VoteRequest) -> None:
@@ -129,11 +148,11 @@ def on_vote_reply(core: CoreState, sender: NodeId, reply: VoteReply) -> None:
         _check_tally(core, role, tally)
 
 
-def campaign(core: CoreState, *, pre: bool, handover: bool = False) -> None:
+def campaign(core: CoreState, *, pre: bool, handover: bool = False, forced: bool = False) -> None:
     """Become a candidate, and ask all peers for their vote in the next term.
 
     With `pre`, only ask whether they would vote, and leave the term unchanged. `handover` means that the leader has asked this
-    node to take over.
+    node to take over, and `forced` that the operator has made its timer expire.
     """
     term = core.term + 1
     core.election.pending_campaign = None
@@ -143,7 +162,7 @@ def campaign(core: CoreState, *, pre: bool, handover: bool = False) -> None:
         core.save_hard_state()
         core.election.voted_at = core.now
         core.counters["elections"] += 1
-    core.trace("election", pre=pre)
+    core.trace("election", pre=pre, forced=forced)
 
     tally = VoteTally(core.voters)
     tally.add(core.me)

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from node_runtime.core.members import is_uninvited
 from node_runtime.core.quorum import majority
-from node_runtime.core.state import CoreState, FileState, Leader
+from node_runtime.core.state import CoreState, FileState, Follower, Leader
 
 # Error codes for clients.
 NO_QUORUM = "no_quorum"
@@ -108,6 +108,10 @@ def _check_follower(core: CoreState) -> Problem | None:
     progress = core.progress
     if core.role.leader is None:
         return Problem(NO_QUORUM, "no leader known")
+    if core.election.is_held and isinstance(core.role, Follower):  # it does not give up a leader that is silent
+        silent_for = core.now - core.role.heard_at
+        if silent_for > core.timing.election_max + core.election.slack:
+            return Problem(NO_QUORUM, f"the leader, node {core.role.leader}, is silent")
     is_unheard = core.now - progress.unheard_at <= core.timing.election_min
     unheard_for = progress.unheard_at - progress.unheard_since
     if is_unheard and unheard_for > core.timing.election_max + core.election.slack:

@@ -196,6 +196,7 @@ def send_ballots(core: CoreState, leader: Leader) -> None:
     if is_heartbeat_due:
         leader.heartbeat_at = core.now + core.timing.heartbeat
         leader.recently_decided.append(core.log.decided)
+        core.out.check_followers = True
     # Only one confirmation is in flight at a time.
     wants_confirmation = leader.confirmation_wanted > leader.confirmation_sent
     if is_heartbeat_due or (wants_confirmation and leader.confirmed_request >= leader.confirmation_sent):
@@ -342,6 +343,8 @@ def on_vote(core: CoreState, sender: NodeId, vote: Vote) -> None:
         progress.is_connected = True
         core.links.down.discard(sender)
 
+    if progress.probing:
+        core.out.check_followers = True
     if vote.reason is not VoteResult.YES:
         _on_rejection(core, leader, sender, vote)
         return

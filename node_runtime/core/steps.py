@@ -7,7 +7,7 @@ later step. Durations are in ticks (microseconds).
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import field
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -151,6 +151,18 @@ class HandOver:
 
 
 @value_class
+class HoldTimer:
+    """The operator holds this node's election timer, so that it never expires by itself, or releases it."""
+
+    is_held: bool
+
+
+@value_class
+class ForceTimeout:
+    """The operator makes this node's election timer expire now, even if it is held."""
+
+
+@value_class
 class ResumeTasks:
     """The background tasks may have more work to do."""
 
@@ -243,6 +255,8 @@ Input = (
     | AddMember
     | RemoveMember
     | HandOver
+    | HoldTimer
+    | ForceTimeout
     | ResumeTasks
     | Checkpointed
     | Fetched
@@ -311,7 +325,7 @@ class CheckCopy:
 BackgroundTask = ResumeTasks | CatchUp | CheckCopy | Received | Search
 
 
-@value_class
+@dataclass(slots=True)
 class Output:
     """What the driver has to do after a step, like `Ready` in etcd's raft package.
 
@@ -349,6 +363,8 @@ class Output:
     compact: list[int] = field(default_factory=list)
     # Events for the vote log.
     trace: list[dict[str, Any]] = field(default_factory=list)
+    # The leader's view of its followers may have changed in a way that the vote log has to report.
+    check_followers: bool = False
     # Background tasks, each to be run for a short while. Their events are logged after those of the step.
     tasks: list[BackgroundTask] = field(default_factory=list)
     # End the process, because another program has written to the file from this offset on.

@@ -18,7 +18,7 @@ _MAX_PATH_BYTES = 100  # bytes of a socket path that work on every system (macOS
 _PRIME = 2**64 - 59  # the largest 64-bit prime
 _USAGE = """usage: python -m node_runtime ctl [--data-dir DIR] [--timeout SECONDS] COMMAND
   status | health | faults | heal [ID]
-  fault cut|delay|rate|drop|dup|reorder|skew|fsync|eio|move
+  fault cut|delay|rate|drop|dup|reorder|skew|fsync|eio|move|hold|timeout
         [--from IDS] [--to IDS] [--amount N] [--jitter MS] [--for-ms MS] [--seed N]
   '{"op": …}'   (one request as JSON)"""
 

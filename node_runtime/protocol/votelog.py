@@ -21,12 +21,24 @@ EVENTS: dict[str, tuple[str, ...]] = {
     "stop": ("reason",),
     "peer_up": ("peer",),
     "peer_down": ("peer", "reason"),
-    "election": ("pre",),  # this node started an election (pre: a pre-vote)
+    "election": ("pre", "forced"),  # this node started an election (pre: a pre-vote; forced: by the fault `timeout`)
     "voted": ("candidate",),  # this node voted in an election
     "leader": ("votes", "took_us"),  # this node won; votes = ids
     "follow": ("leader",),  # this node heard a new leader
     "step_down": ("reason",),
-    "state": ("role", "leader", "last", "decided", "terms", "voters", "learners", "silent_us", "timeout_us"),  # see state_log
+    "state": (
+        "role",
+        "leader",
+        "last",
+        "decided",
+        "terms",
+        "voters",
+        "learners",
+        "silent_us",
+        "timeout_us",
+        "voted_for",
+        "followers",
+    ),  # see state_log
     "ballot": ("round", "digest", "count", "offset", "size", "messages"),  # leader; messages = {node: [count, earliest time]}
     "vote": ("first", "round", "digest", "ok", "reason", "persist_us"),  # a follower's vote on rounds first..round
     "decided": ("round", "digest", "votes", "quorum_us"),  # leader; votes = {node: microseconds after the ballot}

@@ -6,12 +6,13 @@ import errno
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from node_runtime.core.steps import ForceTimeout, HoldTimer
 from tests.simulation.clients import ENDLESS
 from tests.simulation.damage import damage_old_data, roll_back_later
 from tests.simulation.disk import SimDisk
 from tests.simulation.membership import change_members, is_membership_stable, lose_a_disk_unnoticed
 from tests.simulation.node_disk import CALLS, STAGES, PlannedDeath, PlannedFreeze
-from tests.simulation.plan import DEAD, MEMBERS, MILLI, SECOND, VANISH
+from tests.simulation.plan import DEAD, MEMBERS, MILLI, SECOND, TIMERS, VANISH
 from tests.simulation.rot import flip_random_bit
 from tests.simulation.shapes import all_links, draw_cut
 
@@ -76,6 +77,8 @@ class FaultInjector:
                 node.storage.break_mount(False)
             node.pause(False)
             node.boot()
+            if TIMERS in world.plan.kinds:
+                node.enqueue_input(HoldTimer(is_held=False))
             for other in world.nodes:
                 if other is not node and node.core is not None:
                     node.link(other.id, True)
@@ -166,6 +169,18 @@ def _draw_freeze(world: World) -> PlannedFreeze:
 def _jump_clock(world: World, node: SimNode) -> None:
     """Make the clock jump. After a jump back, the core's time stands still until the clock catches up."""
     node.skew += world.rng.choice((-2, -1, 1, 2, 30)) * SECOND // 2
+
+
+def _control_timers(world: World, node: SimNode) -> None:
+    """Make this node time out, or hold or release the election timers of some nodes or of all."""
+    rng = world.rng
+    if rng.random() < 0.6:
+        node.enqueue_input(ForceTimeout())
+        return
+    is_held = rng.random() < 0.6
+    count = rng.choice((len(world.nodes), rng.randint(1, len(world.nodes))))
+    for other in rng.sample(world.nodes, count):
+        other.enqueue_input(HoldTimer(is_held))
 
 
 # --- the network ---
@@ -321,6 +336,7 @@ _INJECTORS: dict[str, Callable[[World, SimNode], None]] = {
     "reconnect": _reconnect,
     "rollback": roll_back_later,
     "rot": _flip_bit,
+    "timers": _control_timers,
     "torn_write": _torn_write,
     "dead": _kill_permanently,
     "vanish": lose_a_disk_unnoticed,

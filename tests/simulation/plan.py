@@ -46,6 +46,7 @@ KINDS = (
 MEMBERS = "members"
 OLD_DAMAGE = "old_damage"  # in the journal of a running node, behind its checkpoints
 ROLLBACK = "rollback"  # a node returns from a snapshot
+TIMERS = "timers"  # election timers are held, and made to expire
 DEAD = "dead"  # processes that nobody starts again
 VANISH = "vanish"  # a disk is lost with its journal's marker file; only with copies of the file
 
@@ -115,6 +116,8 @@ class Plan:
             plan = replace(plan, kinds=plan.kinds - {"rot"} | {VANISH})  # one fault of a disk at a time
         elif seed % 7 == 1 and seed % 5:
             plan = replace(plan, kinds=plan.kinds - {"rot"} | {DEAD})
+        if seed % 7 == 3:
+            plan = replace(plan, kinds=plan.kinds | {TIMERS})
         if seed % 5 == 0:
             plan = plan.with_members()
         return plan.with_slow_damage()

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.simulation.node_disk import CALLS
-from tests.simulation.plan import DEAD, KINDS, MEMBERS, OLD_DAMAGE, ROLLBACK
+from tests.simulation.plan import DEAD, KINDS, MEMBERS, OLD_DAMAGE, ROLLBACK, TIMERS
 from tests.simulation.runner import run_many
 from tests.simulation.shapes import SHAPES
 from tests.simulation.shrink import explain
@@ -28,7 +28,7 @@ def test_every_seed_keeps_every_promise_with_copies_of_the_file(seeds):
 
 def test_every_seed_keeps_every_promise_and_together_they_cover_every_fault():
     totals = totals_of(range(SEEDS))
-    assert set(totals.faults) == {*KINDS, DEAD, MEMBERS, OLD_DAMAGE, ROLLBACK}
+    assert set(totals.faults) == {*KINDS, DEAD, MEMBERS, OLD_DAMAGE, ROLLBACK, TIMERS}
     assert set(totals.shapes) == set(SHAPES)
     assert set(totals.deaths) == set(CALLS), "processes died in every kind of disk call"
     assert set(totals.sizes) == set(range(1, 10))

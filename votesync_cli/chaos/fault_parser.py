@@ -17,7 +17,8 @@ from votesync_cli.project.spec import parse_node_id
 
 # The nodes' kinds, and `partition`, which they get as several cuts. Importing their list from `node_runtime` would slow down
 # the start of every command, so a test keeps the two equal.
-FAULT_KINDS = ("partition", "cut", "delay", "rate", "drop", "dup", "reorder", "skew", "fsync", "eio", "move")
+TIMER_KINDS = ("hold", "timeout")
+FAULT_KINDS = ("partition", "cut", "delay", "rate", "drop", "dup", "reorder", "skew", "fsync", "eio", "move", *TIMER_KINDS)
 EXAMPLES = {
     "partition": "votesync fault partition 0,1/2",
     "cut": "votesync fault cut 0:1",
@@ -30,6 +31,8 @@ EXAMPLES = {
     "fsync": "votesync fault fsync 1 200ms",
     "eio": "votesync fault eio 1",
     "move": "votesync fault move 1",
+    "hold": "votesync fault hold",
+    "timeout": "votesync fault timeout 1",
 }  # all are valid in a cluster of three nodes
 # The nodes accept no more than these.
 _MAX_DELAY_MS = 60_000.0
@@ -168,6 +171,14 @@ class _FaultParser:
     def parse_move(self, words: list[str]) -> Injection:
         """Parse nodes."""
         return self._make_node_fault(words, "the clients of {}")
+
+    def parse_hold(self, words: list[str]) -> Injection:
+        """Parse nodes. The default is all."""
+        return self._make_node_fault(words or ["all"], "the election timer of {}")
+
+    def parse_timeout(self, words: list[str]) -> Injection:
+        """Parse nodes."""
+        return self._make_node_fault(words, "of {}")
 
     def _split_arguments(
         self, words: list[str], read: Callable[[str], T | None], usage: str, default: T | None = None

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from node_runtime.net.faults.store import FAULTS_FILE, remove_faults
-from votesync_cli.chaos.fault_parser import FAULT_KINDS, Injection, Request, parse_fault
+from votesync_cli.chaos.fault_parser import FAULT_KINDS, TIMER_KINDS, Injection, Request, parse_fault
 from votesync_cli.engines.base import Engine, NodeStatus
 from votesync_cli.engines.node_status import ask_node, no_response_reason, observe_nodes, query_node_statuses
 from votesync_cli.engines.polling import query_in_parallel
@@ -15,6 +15,7 @@ from votesync_cli.errors import CommandFailed, UsageError
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import CommandResult, PagePart, Table
 from votesync_cli.votelog.faults import FaultRule, describe_expiry, merge_cuts_by_node
+from votesync_cli.votelog.text import format_nodes
 
 T = TypeVar("T")
 
@@ -57,11 +58,15 @@ def inject_fault(
     injection = parse_fault(words, nodes, lambda role: resolve_role(engine, project, role))
     if not allows_faults(project):
         raise CommandFailed("Fault injection is off.", "Turn it on with `votesync up --faults`; the cluster keeps its data.")
+    if injection.kind in TIMER_KINDS:
+        _check_timer_control(engine, project)
     options: Request = {} if seed is None else {"seed": seed}
     if seconds is not None:
         options["for_ms"] = seconds * 1000
     requests = [request | options for request in injection.requests]
     applied, unreached = send_to_all_nodes(engine, project, requests, replace_partition=injection.kind == "partition")
+    if injection.kind in TIMER_KINDS:  # only the named nodes matter
+        unreached = {name: why for name, why in unreached.items() if project.service(name).id in injection.groups[0]}
     duration = "" if seconds is None else f" for {seconds:g} s"
     titles = {node.id: node.display_name for node in project.nodes}
     text = injection.describe(titles.__getitem__, ", ")
@@ -72,9 +77,34 @@ def inject_fault(
         lines = [f"Partitioned the cluster{duration}:", *_describe_partition(injection, titles, down)]
     elif injection.kind == "cut":
         lines = [f"Cut {text.removeprefix('cut ')}{duration}."]
+    elif injection.kind == "hold":
+        held = "every node" if len(applied) == len(nodes) else format_nodes(applied)
+        lines = [f"Holding the election timer of {held}{duration or ' until `votesync fault heal hold`'}."]
+    elif injection.kind == "timeout":
+        lines = [f"Made {format_nodes(applied)} time out."]
     else:
         lines = [f"Injected {text}{duration}."]
     return FaultDone(injection.describe(), applied, unreached, (*lines, *_describe_unreached(project, unreached)), seconds)
+
+
+def _check_timer_control(engine: Engine, project: ComposeProject) -> None:
+    """Make sure that all nodes can hold and force their election timers, so that a fault is not applied to some of them only.
+
+    Raises: CommandFailed.
+    """
+    if project.has_custom_nodes:
+        raise CommandFailed(
+            "votesync cannot control the election timers of your own nodes.",
+            "To cause an election, cut the leader off: `votesync fault partition leader`.",
+        )
+    statuses = query_node_statuses(engine, project, RESPONSE_TIMEOUT_S)
+    # The versions that have these faults are those that report `voted_for`.
+    outdated = [node.node for node in statuses if node.status and "voted_for" not in node.status]
+    if outdated:
+        raise CommandFailed(
+            f"The older version of votesync on {format_nodes(outdated)} cannot hold or force election timers.",
+            "Upgrade the nodes with `votesync up`; the cluster keeps its data.",
+        )
 
 
 def allows_faults(project: ComposeProject) -> bool:

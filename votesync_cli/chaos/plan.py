@@ -10,11 +10,11 @@ from dataclasses import dataclass, replace
 from random import Random
 
 from node_runtime.net.faults.rules import LOCAL_KINDS
-from votesync_cli.chaos.fault_parser import FAULT_KINDS, Request
+from votesync_cli.chaos.fault_parser import FAULT_KINDS, TIMER_KINDS, Request
 from votesync_cli.result import Table
 
 NODE_KINDS = ("kill", "pause", "stop")
-CHAOS_KINDS = (*NODE_KINDS, "client", *FAULT_KINDS)
+CHAOS_KINDS = (*NODE_KINDS, "client", *(kind for kind in FAULT_KINDS if kind not in TIMER_KINDS))
 TARGET_ROLES = ("leader", "holder")
 _TARGETS = ("one", "one", "leader", "leader", "holder", "holder", "minority", "minority", "majority", "all")
 _FIRST_FAULT_S = 0.5  # after the start of the run

@@ -24,7 +24,7 @@ from votesync_cli.typer_adapter import CommandApp
 
 fault = CommandApp(
     no_args_is_help=True,
-    help="""Inject faults into links, clocks and disks, list them, heal them.
+    help="""Inject faults into links, clocks, disks and election timers, list them, heal them.
 
     LINK is a node (all of its links), 1:3 (from node 1 to node 3), '1<->3' (both ways) or all. A node is an id, a service,
     or a role such as leader or minority.
@@ -165,6 +165,30 @@ def move(global_options: GlobalOptions, nodes: TargetsArgument, options: FaultOp
       votesync fault move 1 --for 5s
     """
     return start_fault(global_options, ["move", nodes], options.seconds, options.seed)
+
+
+@fault.register()
+def hold(global_options: GlobalOptions, options: FaultOptions, nodes: TargetsArgument = "all") -> FaultDone:
+    """Hold the election timers: no election begins by itself, and a leader without a majority does not step down.
+
+    Examples:
+      votesync fault hold
+      votesync fault hold 0,1 --for 1m
+    """
+    return start_fault(global_options, ["hold", nodes], options.seconds, options.seed)
+
+
+@fault.register()
+def timeout(global_options: GlobalOptions, nodes: TargetsArgument) -> FaultDone:
+    """Make an election timer expire now, even if it is held. A leader steps down.
+
+    Any other node asks for pre-votes. It gets none from the nodes that still hear their leader.
+
+    Examples:
+      votesync fault timeout 3
+      votesync fault timeout leader
+    """
+    return start_fault(global_options, ["timeout", nodes])
 
 
 @fault.register("list")

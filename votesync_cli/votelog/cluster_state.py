@@ -7,7 +7,7 @@ log no `state`, so a node's log is unknown, and so is its term while another nod
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
@@ -27,7 +27,7 @@ class NodeState:
 
     `process` is `unknown` if a peer has lost the node and it has logged nothing since. `role` is leader, follower, candidate or
     recovering. `voters` and `learners` are the members according to its own log. `logs_state` is true if it logs
-    `state` events.
+    `state` events. `followers` is as in the event `State`.
     """
 
     process: ProcessState = "unknown"
@@ -39,6 +39,8 @@ class NodeState:
     voters: tuple[int, ...] = ()
     learners: tuple[int, ...] = ()
     logs_state: bool = False
+    voted_for: int | None = None
+    followers: Mapping[int, tuple[int | None, int]] | None = None
 
     @property
     def is_leader(self) -> bool:
@@ -246,7 +248,8 @@ class ClusterTracker:
                 self._last[event.node] = event.last
                 self._decide(event.decided, event.terms)
                 members = replace(node, voters=event.voters, learners=event.learners, logs_state=True)
-                return replace(members, role=event.role, leader=event.leader, terms=event.terms)
+                votes = replace(members, voted_for=event.voted_for, followers=event.followers)
+                return replace(votes, role=event.role, leader=event.leader, terms=event.terms)
             case events.Start():
                 self._faults.pop(event.node, None)  # it logs the faults that survive a restart again
                 self._last.pop(event.node, None)

@@ -97,6 +97,8 @@ class ClusterEvent(Event):
     def is_routine(self) -> bool:
         """Whether it is routine: votes of an election, PreVotes, links that come up, a check that found nothing to repair."""
         match self:
+            case Election(forced=True):
+                return False
             case Voted() | Follow() | PeerUp() | Election(pre=True) | Repair(changed=0) | Checkpoint() | Compacted() | State():
                 return True
         return False
@@ -254,9 +256,13 @@ class PeerDown(ClusterEvent):
 
 
 class Election(ClusterEvent):
-    """A node starts an election, or with `pre` a PreVote, which only asks whether it could win."""
+    """A node starts an election, or with `pre` a PreVote, which only asks whether it could win.
+
+    `forced` means that the fault `timeout` has made its timer expire.
+    """
 
     pre: bool = False
+    forced: bool = False
 
 
 class Voted(ClusterEvent):
@@ -288,6 +294,7 @@ class State(ClusterEvent):
     """A node's role, log or members have changed. `terms` are (first round, term) for the newest terms of its log.
 
     If it has just lost its leader, it last heard from it `silent_us` ago, and its election timeout was `timeout_us`.
+    A leader lists (next index, match index) for the `followers` that do not keep up; it is None up to 0.3.0.
     """
 
     role: str
@@ -299,6 +306,8 @@ class State(ClusterEvent):
     leader: int | None = None
     silent_us: int | None = None
     timeout_us: int | None = None
+    voted_for: int | None = None
+    followers: dict[int, tuple[int | None, int]] | None = None
 
 
 class Members(ClusterEvent):

@@ -37,6 +37,7 @@ _KEY_FIELDS = (
     "round",
     "turn",
     "pre",
+    "forced",
     "peer",
     "leader",
     "candidate",
@@ -94,6 +95,8 @@ def describe_event(event: Event, *, several_nodes: bool = False) -> str:
     if template := _PHRASES.get(type(event)):
         return template.format(e=event, s=s, because=_reason_suffix(getattr(event, "reason", "")))
     match event:
+        case events.Election(forced=True):
+            return f"time{s} out on request, and start{s} a pre-vote"
         case events.Election(pre=True):
             return f"start{s} a pre-vote"
         case events.Election():

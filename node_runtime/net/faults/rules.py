@@ -14,8 +14,8 @@ from typing import Any, NamedTuple
 
 from node_runtime.protocol.messages import NodeId
 
-KINDS = ("cut", "delay", "rate", "drop", "dup", "reorder", "skew", "fsync", "eio", "move")
-LOCAL_KINDS = frozenset({"skew", "fsync", "eio", "move"})  # disturb the node itself, not its links
+KINDS = ("cut", "delay", "rate", "drop", "dup", "reorder", "skew", "fsync", "eio", "move", "hold", "timeout")
+LOCAL_KINDS = frozenset({"skew", "fsync", "eio", "move", "hold", "timeout"})  # disturb the node itself, not its links
 _MESSAGE_KINDS = frozenset({"drop", "dup", "reorder"})
 MAX_RULES = 256
 _REORDER_DELAY = (2_000, 20_000)  # ticks for which a reordered message is held back
@@ -33,6 +33,8 @@ _AMOUNT: dict[str, tuple[str, float, float] | None] = {
     "fsync": ("milliseconds", 0, 1_000),
     "eio": None,
     "move": None,
+    "hold": None,
+    "timeout": None,
 }
 
 
@@ -71,6 +73,8 @@ class FaultRequest:
             raise FaultError(f"{_with_article(kind)} has no `to`. List the nodes to disturb in `from`.")
         if "jitter" in request and kind != "delay":
             raise FaultError(f"{_with_article(kind)} has no jitter. Only a delay takes one.")
+        if kind == "timeout" and request.get("for_ms") is not None:
+            raise FaultError("a timeout happens once, so it has no for_ms.")
         amount = _parse_amount(request, kind)
         sources = _parse_nodes(request, "from", all_nodes)
         targets = _parse_nodes(request, "to", all_nodes)
@@ -140,6 +144,7 @@ class NodeFaults(NamedTuple):
     fsync: int = 0  # extra ticks for each fsync of the journal
     eio: bool = False  # an fsync of the shared file fails
     move: bool = False  # clients are rejected
+    hold: bool = False  # the election timer is held
 
 
 class LinkFaults:
@@ -160,7 +165,7 @@ class LinkFaults:
 
         Raises: FaultError if too many faults are active.
         """
-        is_source = self._node in fault.sources
+        is_source = self.is_source(fault)
         affects_node = is_source and fault.kind in LOCAL_KINDS
         sends_to = frozenset[NodeId]()
         if is_source and not affects_node:
@@ -180,6 +185,10 @@ class LinkFaults:
         self._rules.append(rule)
         self.active = True
         return rule
+
+    def is_source(self, fault: FaultRequest) -> bool:
+        """Return whether this node is among the sources of a fault."""
+        return self._node in fault.sources
 
     def heal(self, number: int | None = None) -> list[FaultRule]:
         """Remove one rule, or all, and return them. Messages that are already held back still arrive."""
@@ -262,7 +271,7 @@ class LinkFaults:
             if rule.fault.kind in LOCAL_KINDS:
                 ticks[rule.fault.kind] += int(rule.fault.amount * 1000)
         kinds = {rule.fault.kind for rule in self._rules}
-        return NodeFaults(ticks["skew"], ticks["fsync"], "eio" in kinds, "move" in kinds)
+        return NodeFaults(ticks["skew"], ticks["fsync"], "eio" in kinds, "move" in kinds, "hold" in kinds)
 
     def _expire(self, now: int) -> None:
         expired = [rule for rule in self._rules if rule.has_expired(now)]
@@ -331,7 +340,10 @@ class FaultController:
     def _start(self, request: Mapping[str, Any], now: int) -> dict[str, Any]:
         if not self._allowed:
             raise FaultError("fault injection is off. Start the cluster with `votesync up --faults`.")
-        rule = self._faults.add(FaultRequest.parse(request, self._nodes), now)
+        fault = FaultRequest.parse(request, self._nodes)
+        if fault.kind == "timeout":  # it happens once and leaves no rule; the caller passes it to the core
+            return {"ok": True, "applied": self._faults.is_source(fault), "fault": None}
+        rule = self._faults.add(fault, now)
         self._on_change(self._faults.node_faults(now))
         return {"ok": True, "applied": rule is not None, "fault": None if rule is None else rule.describe(now)}
 

@@ -88,6 +88,27 @@ def test_a_leader_that_cannot_sync_the_file_goes_on(faulty):
     until(lambda: not faulty.status(faulty.leader()).get("file_error"), "the leader has a sound disk")
 
 
+def test_with_held_timers_the_chosen_node_is_elected_and_the_hold_survives_a_restart(faulty):
+    assert faulty.cli("fault", "hold").stdout == "Holding the election timer of every node until `votesync fault heal hold`.\n"
+    until(lambda: unwell(faulty, set()), "all are well")
+    old = faulty.leader()
+    term = faulty.status(old)["term"]
+    faulty.cli("kill", str(old))
+    others = [node for node in range(5) if node != old]
+    until(lambda: all("is silent; its election timer is held" in faulty.status(node)["why"] for node in others), "they say why")
+    assert {faulty.status(node)["term"] for node in others} == {term}
+
+    chosen = max(others, key=lambda node: faulty.status(node)["last"])
+    assert faulty.cli("fault", "timeout", str(chosen)).stdout == f"Made node {chosen} time out.\n"
+    until(lambda: faulty.status(chosen)["role"] == "leader", "it is elected")
+    status = faulty.status(chosen)
+    assert (status["term"], status["voted_for"]) == (term + 1, chosen)
+    assert status["peers"][str(old)]["match"] == 0 < status["peers"][str(old)]["next"]
+    faulty.cli("start", str(old))
+    until(lambda: unwell(faulty, set()), "all are well")
+    assert [fault["kind"] for fault in faulty.status(old)["faults"]] == ["hold"]
+
+
 def test_clients_go_on_at_other_nodes_while_theirs_turns_them_away(faulty):
     history = faulty.history(2)
 

@@ -29,6 +29,7 @@ FAULT_TEXTS = {
     "fsync": "the disk of {} was slow",
     "eio": "the disk of {} failed",
     "move": "{} turned clients away",
+    "hold": "the election timer of {} was held",
 }
 
 
