@@ -59,7 +59,6 @@ ALSO = {  # further imports, each with its reason
     "votesync_cli/votelog/events": {"msgspec"},  # a parser is pure
     "votesync_cli/votelog/recording": {"msgspec.structs"},  # copies an event
     "votesync_cli/votelog/wording": {"msgspec"},  # the same
-    "votesync_cli/analysis/timeline/event_moments": {"msgspec"},  # the same
     "votesync_cli/verify/vote_evidence": {"msgspec"},  # a parser is pure
     "votesync_cli/verify/history": {"msgspec"},  # the same
     "votesync_cli/verify/check": {"time", "os", "tempfile"},  # how long it took, the size of the file, an empty one

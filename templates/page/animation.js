@@ -22,8 +22,7 @@ class SceneAnimation {
     this.scene = scene;
     this.isRound = scene.kind === "round";
     const hasClients = scene.arrows.some((arrow) => arrow.kind === "send");
-    const hasLeadIn = (this.isRound && !hasClients) || scene.kind === "log";
-    this.leadIn = hasLeadIn ? LEAD_IN_MS : 0;
+    this.leadIn = this.isRound && !hasClients ? LEAD_IN_MS : 0;
     this.arrows = scene.arrows.map((arrow) => ({ ...arrow }));
     this.holds = scene.holds.map((hold) => ({ ...hold }));
     this.keyframes = []; // [milliseconds on the screen, microseconds in the scene]
@@ -70,8 +69,19 @@ class SceneAnimation {
     }
     return this.cachedSteps;
   }
-  // Return the time of the run that is shown after `ms` milliseconds.
+  // Return the time of the run that is shown after `ms` milliseconds. It never reaches into another moment.
   timeAt(ms) {
+    const { scene } = this;
+    const earliest = run.moments[indexAfter(run.moments, scene.start) - 1]?.start ?? -Infinity;
+    return clamp(this.unlimitedTimeAt(ms), earliest, run.lastTimeOf(scene));
+  }
+  // Return the last position, up to the end of the messages, at which a time has not been passed.
+  positionOf(t) {
+    let ms = 0;
+    while (ms < this.finishedAt && this.timeAt(ms + 1) <= t) ms++;
+    return ms;
+  }
+  unlimitedTimeAt(ms) {
     const { scene, keyframes } = this;
     if (ms >= this.finishedAt) {
       const end = Math.max(scene.end, scene.start + keyframes.at(-1)[1]);

@@ -6,11 +6,6 @@ const countText = (count, noun) => `${spellNumber(count)} ${noun}${count === 1 ?
 const joinSentences = (...sentences) => sentences.filter(Boolean).join(" ");
 const formatClock = (us) => new Date((run.began + us / 1e6) * 1000).toLocaleTimeString("en-GB");
 
-function nodesText(nodes) {
-  if (nodes.length <= 1) return `node ${nodes[0] ?? ""}`;
-  return `nodes ${nodes.slice(0, -1).join(", ")} and ${nodes.at(-1)}`;
-}
-
 function withThreeDigits(value) {
   if (value < 9.995) return value.toFixed(2);
   if (value < 99.95) return value.toFixed(1);
@@ -62,20 +57,13 @@ function describeRound(round, snapshot) {
   return `Node ${round.leader ?? "?"} proposes ${name} with ${size}, and asks everybody for a vote.`;
 }
 
-function describeElection(moment, snapshot) {
-  const isOver = moment.isWon ? snapshot.isDecided || snapshot.isFinished : snapshot.isFinished;
-  if (isOver) return joinSentences(moment.text, snapshot.leaders.length > 1 ? snapshot.outlook : "");
-  const asks = moment.nodes.length > 1 ? "are candidates, and ask" : "is a candidate, and asks";
-  return `${capitalize(nodesText(moment.nodes))} ${asks} for votes in term ${moment.term}.`;
-}
-
-// Return the caption of a scene. Sentences about the state (`text`, `outlook`) are computed in Python.
+// Return the caption of a scene. That of a moment is part of the state, so it always fits the picture.
 function describeScene(scene, snapshot) {
   if (scene.kind === "round") return describeRound(scene, snapshot);
-  if (scene.kind === "election" || scene.kind === "tie") return describeElection(scene, snapshot);
   if (scene.kind === "violation") return `A promise is broken: ${scene.text}.`;
-  if (scene.kind === "stuck" || scene.kind === "log") return scene.text;
-  return joinSentences(scene.text, snapshot.outlook);
+  if (scene.kind === "election") return joinSentences(snapshot.caption, snapshot.leaders.length > 1 ? snapshot.outlook : "");
+  if (["tie", "stuck", "log"].includes(scene.kind)) return snapshot.caption;
+  return joinSentences(snapshot.caption, snapshot.outlook);
 }
 
 // Return the caption of a live page that has played all scenes.
@@ -83,7 +71,7 @@ function describePresent(scene, snapshot) {
   const waiting = messages.waiting.at(-1);
   if (waiting) return joinSentences(describeWaitingMessage(waiting, snapshot), snapshot.canDecide ? "" : snapshot.outlook);
   if (scene.kind === "violation" || (!snapshot.canDecide && !snapshot.outlook)) return describeScene(scene, snapshot);
-  if (!snapshot.canDecide || snapshot.leaders.length > 1) return joinSentences(scene.text, snapshot.outlook);
+  if (!snapshot.canDecide || snapshot.leaders.length > 1) return joinSentences(snapshot.caption, snapshot.outlook);
   if (snapshot.outlook) return snapshot.outlook;
   return `Nothing to vote on. ${server.isPresenter ? "Write a message, or break something." : "Waiting for the next message."}`;
 }

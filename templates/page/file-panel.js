@@ -29,9 +29,11 @@ const filePanel = {
       }
       const lineCount = isNew ? this.countWrittenLines(round, writtenTurns) : round.lines.length;
       for (const line of round.lines.slice(0, lineCount).reverse()) rows.push(this.createEntry(round, line, isNew));
-      const gap = index > 0 ? round.number - run.rounds[index - 1].number - 1 : 0;
-      // A single missing round gets no note.
-      if (gap > 1) rows.push(createElement("p", `⋯ ${gap.toLocaleString("en")} more rounds`));
+      const previous = run.rounds[index - 1];
+      // Rounds without messages have numbers too, so only the positions in the file tell whether something is left out.
+      if (previous?.bytes && round.bytes && previous.bytes[1] < round.bytes[0]) {
+        rows.push(createElement("p", `⋯ ${(round.bytes[0] - previous.bytes[1]).toLocaleString("en")} bytes are left out`));
+      }
     }
     $("entries").replaceChildren(...rows.reverse());
   },
@@ -84,6 +86,7 @@ function openDetail(title, paragraphs, rows) {
     createElement("li", [createElement("time", label), createElement("span", text)], attributes),
   );
   $("detail").hidden = false;
+  $("detail").dataset.shows = "";
   $("detail").replaceChildren(
     createButton("Close", close),
     createElement("h3", title),
@@ -130,10 +133,16 @@ function showVerdict(result) {
   button.className = { PASS: "", FAIL: "broken" }[result.verdict] ?? "open";
   button.textContent = `${VERDICT_SYMBOLS[result.verdict] ?? "…"} ${result.text}`;
   button.onclick = () => openVerdictDetail(result);
+  if (!$("detail").hidden && $("detail").dataset.shows === "verdict") drawVerdictDetail(result);
   if (isNewFailure) openVerdictDetail(result);
 }
 
 function openVerdictDetail(result) {
+  drawVerdictDetail(result);
+  player.nextViolation(); // does nothing if there is none
+}
+
+function drawVerdictDetail(result) {
   const title = result.verdict === "FAIL" ? "A promise is broken" : "What was checked";
   const quotes = (result.quotes ?? []).map(([source, text]) => createElement("pre", `${source}\n${text}`));
   const rows = result.rules.map(([status, rule, text]) => [
@@ -143,5 +152,5 @@ function openVerdictDetail(result) {
   ]);
   // `before` is the last verdict, if it is out of date.
   openDetail(title, [createElement("p", result.before ?? ""), ...quotes], rows);
-  player.nextViolation(); // does nothing if there is none
+  $("detail").dataset.shows = "verdict";
 }

@@ -32,6 +32,7 @@ const COLOR_BY_KIND = invertTable({
 });
 const DASHES = { vote: [5, 3], late: [1.5, 3], refusal: [2, 2], written: [7, 3], elects: [5, 3], leads: [1.5, 3], ack: [5, 3] };
 const MAX_DETAILED_ROUNDS = 160; // more rounds than this are not drawn one by one
+const MOMENT_PADDING_US = 1.5e6; // a fault has no messages, so the lanes show what happened around it
 const LANES_FONT = "12px system-ui, sans-serif";
 // The margins, in pixels:
 const LEFT = 78;
@@ -41,9 +42,8 @@ const BOTTOM = 24;
 
 // Format a time of the ruler, with the precision of its step.
 function formatTick(t, step) {
-  if (step >= 1e6) return `${t / 1e6} s`;
-  if (step >= 1000) return `${(t / 1e6).toFixed(3)} s`;
-  return `${(t / 1e3).toFixed(2)} ms`;
+  const digits = clamp(6 - Math.floor(Math.log10(step)), 0, 6);
+  return `${(t / 1e6).toFixed(digits)} s`;
 }
 
 const lanes = {
@@ -91,7 +91,8 @@ const lanes = {
     this.showRange(this.from + offset, this.to + offset);
   },
   showScene(scene) {
-    const padding = Math.max(600, (scene.end - scene.start) * 0.4);
+    const minimum = scene.kind === "round" || scene.arrows.length ? 600 : MOMENT_PADDING_US;
+    const padding = Math.max(minimum, (scene.end - scene.start) * 0.4);
     this.showRange(scene.start - padding, scene.end + padding);
     this.followsPlayer = true;
   },

@@ -1,5 +1,5 @@
 // The live page: updates from the server, and actions on the cluster. The page of a recorded run uses none of this.
-const NO_EFFECT_MS = 2500; // if an action has changed nothing after this time, the server's reply is shown as the caption
+const NO_EFFECT_MS = 4000; // if an action has changed nothing after this time, the server's reply is shown as the caption
 
 const server = {
   isPresenter: false, // whether this tab has the key, and may act on the cluster

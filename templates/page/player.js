@@ -7,6 +7,7 @@ const QUIET_MS = 1500; // after this time without new rounds, a live page skips 
 const player = {
   scene: null,
   ms: 0, // the position in the animation of the scene
+  shownTime: -Infinity, // the latest time of the run that was drawn; only the viewer can go back from there
   playing: true,
   speed: 1,
   view: "ring",
@@ -23,22 +24,27 @@ const player = {
   previousRound: null, // the number of the round that was shown before that
   ownMessage: null, // the round and the text of the last message that this tab sent
   wantedRound: null, // its round, until that has been shown
-  awaited: null, // after an action: the moments from before it, to recognize its effect
+  awaited: null, // after an action: the start of the last moment before it, to recognize its effect
 
   requestFrame() {
     if (this.isFrameRequested) return;
     this.isFrameRequested = true;
     requestAnimationFrame((now) => this.onFrame(now));
   },
-  show(scene, ms = 0) {
+  show(scene, ms = 0, earliest = -Infinity) {
     this.scene = scene;
     this.ms = ms;
+    this.shownTime = earliest;
     if (scene?.kind === "round" && scene.number === this.wantedRound) this.wantedRound = null;
     presenter.announce();
     this.requestFrame();
   },
+  // Show the present of a live page. A recorded run begins when all nodes have started.
   start() {
-    this.show(data.live ? run.scenes.at(-1) : run.scenes[0]);
+    const last = run.scenes.at(-1);
+    const isKnown = (scene) => Object.values(states.at(scene.end).nodes).every((node) => node.process !== "unknown");
+    if (!data.live) this.show(run.scenes.slice(0, 50).find(isKnown) ?? run.scenes[0]);
+    else if (last) this.show(last, animationOf(last).length);
   },
   onFrame(now) {
     this.isFrameRequested = false;
@@ -65,19 +71,19 @@ const player = {
   },
   // Go to where the run would be by now without slow motion. Only rounds are skipped. Return false if there is no next scene.
   advance(animation) {
-    const current = run.scenes.indexOf(this.scene);
-    const last = run.scenes.length - 1;
+    const later = run.scenes.slice(run.scenes.indexOf(this.scene) + 1).filter((scene) => this.isAhead(scene));
     const target = this.scene.start + animation.length * 1000;
-    const isNeeded = (scene) => scene.kind !== "round" || scene.start >= target || scene.number === this.wantedRound;
-    let next = run.scenes.findIndex((scene, index) => index > current && isNeeded(scene));
     const isQuiet = !data.live || performance.now() - this.lastRoundAt > QUIET_MS;
-    if (next < 0 && current < last && isQuiet) next = last;
-    if (next < 0) {
-      if (!data.live) this.setPlaying(false);
-      return false;
-    }
-    this.show(run.scenes[next]);
-    return true;
+    const isNeeded = (scene) => scene.kind !== "round" || scene.start >= target || scene.number === this.wantedRound;
+    const next = later.find(isNeeded) ?? (isQuiet ? later.at(-1) : undefined);
+    if (next) this.show(next, 0, this.shownTime);
+    else if (!data.live) this.setPlaying(false);
+    return Boolean(next);
+  },
+  // Return whether a scene can be played without going back in time. One whose log was read very late cannot.
+  isAhead(scene) {
+    if (scene.kind === "round") return Math.min(scene.end, run.lastTimeOf(scene)) >= this.shownTime;
+    return run.lastTimeOf(scene) >= this.shownTime;
   },
   // Handle a change of the scenes: find the current one among them, and jump to what the viewer is waiting for.
   refresh() {
@@ -89,18 +95,26 @@ const player = {
     seekBar.histogram = null;
     filePanel.drawnKey = "";
     if (!this.scene) this.start();
-    else if (!run.scenes.includes(this.scene)) this.scene = run.findScene(this.scene);
+    else if (!run.scenes.includes(this.scene)) this.replaceScene(run.findScene(this.scene));
     this.jumpToEffect();
     this.jumpToWantedRound();
     this.requestFrame();
   },
+  // Continue in the new version of the scene, from the time that is shown.
+  replaceScene(scene) {
+    const afterEnd = this.ms - animationOf(this.scene).finishedAt;
+    const hasGrown = scene.kind !== "round" && scene.end > this.scene.end;
+    if (afterEnd >= 0 && hasGrown) this.ms = animationOf(scene).positionOf(this.shownTime);
+    else if (afterEnd >= 0) this.ms = animationOf(scene).finishedAt + afterEnd;
+    this.scene = scene;
+  },
   jumpToEffect() {
-    const { awaited } = this;
-    if (!awaited) return;
-    const effect = run.moments.find(({ start }) => start >= awaited.end - 1e6 && !awaited.starts.has(start));
+    const effect = this.awaited && run.moments.find(({ start }) => start > this.awaited.after);
     if (!effect) return;
+    this.awaited = null;
     this.noticeUntil = 0;
-    this.goTo(effect);
+    if (effect.start > this.scene.start && this.isAhead(effect)) this.show(effect, 0, this.shownTime);
+    if (this.view === "lanes") lanes.showScene(this.scene);
     this.setPlaying(true);
   },
   // Go to the round of the viewer's own message, unless that would skip something other than rounds.
@@ -118,9 +132,10 @@ const player = {
     const { scene } = this;
     const animation = animationOf(scene);
     const ms = Math.min(this.ms, animation.length);
-    const isLast = scene === run.scenes.at(-1);
-    const isPresent = Boolean(data.live) && this.playing && isLast && ms >= animation.length;
-    const snapshot = isPresent ? animation.snapshotAt(ms, run.end) : animation.snapshotAt(ms);
+    const isOver = ms >= animation.length && !run.scenes.slice(run.scenes.indexOf(scene) + 1).some((s) => this.isAhead(s));
+    const isPresent = Boolean(data.live) && this.playing && isOver;
+    this.shownTime = Math.max(this.shownTime, animation.timeAt(ms), isPresent ? run.end : -Infinity);
+    const snapshot = animation.snapshotAt(ms, this.shownTime);
     this.snapshot = snapshot;
     if (this.view === "ring") {
       ring.draw(scene, ms, snapshot, this.isLive(animation));
@@ -227,7 +242,7 @@ const player = {
   },
   // Call this before an action, to show its effect as soon as it is logged without playing what came before.
   awaitEffect() {
-    this.awaited = { end: run.end, starts: new Set(run.moments.map((moment) => moment.start)) };
+    this.awaited = { after: run.moments.at(-1)?.start ?? -1 };
     this.setPlaying(true);
     return this.awaited;
   },

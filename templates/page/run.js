@@ -47,12 +47,13 @@ const parseHold = ([lane, start, duration, turn, lastTurn, attempt, isExact]) =>
 });
 
 // `events` are [time in the round, lane, kind, text], `lines` are [line, node, session, text], and `votes` are node ids.
+// `bytes` is [start, end] in the file, or null.
 // Arrows and holds are parsed on first use, since most rounds of a long run are never drawn in detail.
 class Round {
-  constructor([number, start, duration, state, leader, term, count, flatArrows, flatHolds, events, lines, votes]) {
+  constructor([number, start, duration, state, leader, term, count, flatArrows, flatHolds, events, lines, votes, bytes]) {
     this.kind = "round";
     this.end = start + duration;
-    Object.assign(this, { number, start, state, leader, term, count, flatArrows, flatHolds, events, lines, votes });
+    Object.assign(this, { number, start, state, leader, term, count, flatArrows, flatHolds, events, lines, votes, bytes });
   }
   get arrows() {
     this.parsedArrows ??= parseArrows(this.flatArrows);
@@ -67,14 +68,18 @@ class Round {
   }
 }
 
-// Something that happened between the rounds, such as an election or a fault.
+// Something that happened between the rounds, such as an election or a fault. Moments never overlap. Their captions are part
+// of the states; `text` is the last one.
 class Moment {
-  constructor([start, duration, kind, lanes, term, text, flatArrows]) {
-    Object.assign(this, { start, kind, lanes, term, text });
-    this.end = start + duration;
-    this.arrows = parseArrows(flatArrows);
+  constructor(row) {
+    const [start, end, kind, nodes, term, text, flatArrows] = row;
+    Object.assign(this, { start, end, kind, nodes, term, text, key: JSON.stringify(row) });
+    const laneOf = (node) => run.nodeIds.indexOf(node);
+    this.arrows = splitRows(flatArrows, ARROW_FIELDS).map(([kind, from, to, ...times]) =>
+      parseArrow([kind, laneOf(from), laneOf(to), ...times]),
+    );
     this.holds = [];
-    this.nodes = lanes.map((lane) => run.nodeIds[lane]);
+    this.lanes = nodes.map(laneOf);
     this.isWon = kind === "election";
     this.decisionTime = this.arrows.find((arrow) => arrow.kind === "elects")?.end;
   }
@@ -98,12 +103,22 @@ const run = {
       this.began = began;
       this.nodeIds = lanes.slice(0, nodes).map((name) => Number(name.split(" ")[1]));
     }
-    if (stateRows) states.add(stateRows);
+    if (stateRows) {
+      states.add(stateRows);
+      this.addMoments(stateRows);
+    }
     this.addRounds(rows);
     if (between) this.setBetweenRounds(between);
     if (violations) this.setViolations(violations);
     this.scenes = [...this.rounds, ...this.moments, ...this.violations].sort((a, b) => a.start - b.start);
-    this.end = Math.max(1, this.end, end ?? 0, ...this.scenes.slice(-50).map((scene) => scene.end));
+    this.end = Math.max(this.end, end ?? 0);
+  },
+  // Replace the moments from `since` on. The first of the rows may have begun earlier.
+  addMoments({ since, moments: rows }) {
+    const replaced = this.moments.splice(indexAfter(this.moments, Math.min(since, rows[0]?.[0] ?? since) - 1));
+    for (const moment of rows.map((row) => new Moment(row))) {
+      this.moments.push(replaced.find(({ key }) => key === moment.key) ?? moment);
+    }
   },
   addRounds(rows) {
     for (const row of rows) {
@@ -113,18 +128,22 @@ const run = {
         this.rounds.push(round);
         continue;
       }
-      // An older round was sent again after the connection was lost, or was fetched for a message from the page.
+      // An older round has got more events, was sent again after the connection was lost, or was fetched for a message.
       const index = this.rounds.findLastIndex(({ number }) => number <= round.number);
       const known = this.rounds[index];
-      if (known?.number !== round.number) this.rounds.splice(index + 1, 0, round);
-      else if (round.lines.length > known.lines.length) known.lines = round.lines;
+      if (known?.number !== round.number) {
+        this.rounds.splice(index + 1, 0, round);
+        continue;
+      }
+      if (known.lines.length > round.lines.length) round.lines = known.lines;
+      if (round.events.length > known.events.length) this.rounds[index] = round;
+      else known.lines = round.lines;
     }
     if (this.rounds.length > MAX_ROUNDS) {
       this.rounds = this.rounds.filter((_, index) => index > MAX_ROUNDS / 2 || index % 2 === 1);
     }
   },
-  setBetweenRounds({ moments, marks: events, bands }) {
-    this.moments = moments.map((row) => new Moment(row));
+  setBetweenRounds({ marks: events, bands }) {
     this.events = events.map(([t, lane, kind, term, text]) => ({ t, lane, kind, term, text }));
     this.bands = bands.map(([lane, start, duration, kind, text, links, isOpen]) => ({
       lane,
@@ -144,7 +163,7 @@ const run = {
   },
   setViolations(rows) {
     this.violations = rows.map(([rule, start, duration, round, text]) => {
-      const moment = new Moment([start, duration, "violation", [], undefined, text, []]);
+      const moment = new Moment([start, start + duration, "violation", [], undefined, text, []]);
       return Object.assign(moment, { rule, round });
     });
   },
@@ -152,9 +171,14 @@ const run = {
     return this.rounds.find((round) => round.number === number);
   },
   // Find a scene again after an update. Its kind may have changed, for instance from a tie to an election.
-  findScene({ kind, start }) {
+  findScene({ kind, start, number }) {
+    if (number !== undefined && this.findRound(number)) return this.findRound(number);
     const candidates = this.scenes.filter((scene) => scene.start === start);
     return candidates.find((scene) => scene.kind === kind) ?? candidates[0] ?? this.sceneAt(start);
+  },
+  // Return the last time at which a scene is still the newest thing that has happened.
+  lastTimeOf(scene) {
+    return (this.moments[indexAfter(this.moments, scene.start)]?.start ?? Infinity) - 1;
   },
   sceneAt(t) {
     return this.scenes[Math.max(0, indexAfter(this.scenes, t) - 1)];

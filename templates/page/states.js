@@ -14,6 +14,7 @@ const UNKNOWN_STATE = {
   canDecide: false,
   isDown: false,
   summary: "",
+  caption: "",
   outlook: "",
 };
 
@@ -22,10 +23,12 @@ class TimeSeries {
   points = [];
   add(start, value) {
     const last = this.points.at(-1);
-    if (last?.start > start) return; // updates from the server may overlap, so older points can arrive again
-    if (last?.start === start) this.points.pop();
+    if (last?.start >= start) this.dropFrom(start);
     this.points.push({ start, value });
     if (this.points.length > MAX_POINTS) this.points.splice(0, MAX_POINTS / 2);
+  }
+  dropFrom(t) {
+    this.points.length = indexAfter(this.points, t - 1);
   }
   at(t) {
     return this.points[indexAfter(this.points, t) - 1]?.value;
@@ -36,12 +39,13 @@ class TimeSeries {
 const termAt = (terms, round) => terms.findLast(([firstRound]) => firstRound <= round)?.[1] ?? null;
 
 const states = {
-  frames: new TimeSeries(), // snapshots of the whole cluster
+  frames: new TimeSeries(), // the whole cluster, with its caption
   progress: new Map(), // node -> the last round of its log, over time
   timers: new Map(), // node -> its election timer, over time
-  // Add an update. Its first frame has all nodes, and later frames only those that changed. `progress` is a flat list of
-  // time, node, round, time, node, round, …; `timers` has one array for each timer.
-  add({ frames, progress, timers }) {
+  // Add an update, which replaces everything from `since` on. Its first frame has all nodes, and later frames only those that
+  // changed. `progress` is a flat list of time, node, round, time, node, round, …; `timers` has one array for each timer.
+  add({ since, frames, progress, timers }) {
+    for (const series of [this.frames, ...this.progress.values(), ...this.timers.values()]) series.dropFrom(since);
     let nodes = {};
     for (const [t, frame] of frames) {
       nodes = { ...nodes, ...frame.nodes };

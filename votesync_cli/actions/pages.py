@@ -8,15 +8,8 @@ from typing import Any
 
 from votesync_cli.analysis.timeline.custom import OVERLAP_RULE, draw_custom_run
 from votesync_cli.analysis.timeline.diagram import WHOLE_RUN, DiagramScope, Timeline, draw_timeline
-from votesync_cli.analysis.timeline.long_page import LongPageBuilder
-from votesync_cli.analysis.timeline.page import (
-    PAGE_FILES,
-    assemble_page,
-    build_page_data,
-    describe_run,
-    encode_data,
-    list_shown_messages,
-)
+from votesync_cli.analysis.timeline.page import PAGE_FILES, assemble_page, encode_data
+from votesync_cli.analysis.timeline.recorded_page import RecordedPage
 from votesync_cli.analysis.timeline.verdict import add_violations
 from votesync_cli.errors import Inconclusive
 from votesync_cli.progress import print_progress, track_progress
@@ -25,6 +18,7 @@ from votesync_cli.project.compose.file import template_file
 from votesync_cli.runs.custom import read_custom_run
 from votesync_cli.runs.evidence import RunEvidence
 from votesync_cli.votelog.blocks import parse_file_rounds
+from votesync_cli.votelog.events import RoundEvent
 from votesync_cli.votelog.log_index import VoteLogIndex
 from votesync_cli.votelog.recording import Recording, add_histories
 
@@ -63,7 +57,8 @@ def _write_long_page(run_evidence: RunEvidence, index: VoteLogIndex, verdict: Ve
     placeholder = {"data": "follows"}
     head, _, tail = render_page_data(placeholder).partition(encode_data(placeholder))
     outline = index.read_outline()
-    long_page = LongPageBuilder(outline, index.rounds, parse_file_rounds(run_evidence.file_lines()))
+    events = [event for event in outline.events if not isinstance(event, RoundEvent)]
+    long_page = RecordedPage(draw_timeline(outline), events, index.rounds, parse_file_rounds(run_evidence.file_lines()))
     yield head + '{"rounds":['
     separator = ""
     for window in read_windows(index):
@@ -73,7 +68,7 @@ def _write_long_page(run_evidence: RunEvidence, index: VoteLogIndex, verdict: Ve
     if has_violations(verdict):
         add_histories(outline, run_evidence.history_lines())
         add_violations(long_page.diagram, outline, verdict, run_evidence.file_lines(), long_page.rounds_by_offset)
-    summary = describe_run(long_page.diagram, run_evidence.title, verdict, long_page.finish())
+    summary = long_page.finish(run_evidence.title, verdict)
     yield "]," + encode_data(summary)[1:] + tail  # without the opening brace, since the object is already open
 
 
@@ -97,13 +92,11 @@ def build_timeline(
 
 def render_run_page(run_evidence: RunEvidence, recording: Recording, verdict: VerdictRows, timeline: Timeline) -> str:
     """Return the timeline as an interactive page, with the file's messages and the verdict."""
-    numbers = recording.rounds_by_offset
-    lines = {
-        numbers[round_.start]: list_shown_messages(round_)
-        for round_ in parse_file_rounds(run_evidence.file_lines())
-        if round_.start in numbers
-    }
-    return render_page_data(build_page_data(timeline, run_evidence.title, verdict, lines, recording.events))
+    numbers = [span.round for span in timeline.rounds]
+    rounds = range(min(numbers, default=0), max(numbers, default=-1) + 1)
+    page = RecordedPage(timeline, recording.events, rounds, parse_file_rounds(run_evidence.file_lines()))
+    rows = page.build_rows(timeline, recording.rounds_by_offset)
+    return render_page_data({"rounds": rows, **page.finish(run_evidence.title, verdict)})
 
 
 def render_page_data(data: Mapping[str, Any]) -> str:

@@ -111,7 +111,7 @@ class FileChecker(threading.Thread):
                 continue
             example = row.get("counterexample") or {}
             named_rounds = [vote["round"] for vote in example.get("votes") or () if isinstance(vote.get("round"), int)]
-            rounds = (candidate[:3] for candidate in list(feed.rows) if candidate[0] in named_rounds)
+            rounds = (found[:3] for number, found in feed.rows.items() if number in named_rounds)
             number, start, duration = next(rounds, [None, feed.end, 0])
             violations.append([row["rule"], start, duration, number, example.get("what") or row["detail"]])
         return violations

@@ -20,8 +20,6 @@ import typer
 from starlette.types import ASGIApp
 
 from votesync_cli.actions.pages import render_page_data, render_whole_run
-from votesync_cli.analysis.timeline.diagram import Timeline
-from votesync_cli.analysis.timeline.page import build_page_data
 from votesync_cli.commands.up import up
 from votesync_cli.engines.base import Engine
 from votesync_cli.engines.context import compose_file_path, open_project, running_nodes
@@ -170,12 +168,10 @@ def _render_page(engine: Engine, watcher: ClusterWatcher, hub: EventHub) -> str:
     project = watcher.project
     feed = watcher.feed
     lessons = list(LESSON_SUMMARIES.items())
-    data = build_page_data(Timeline(), project.name) | watcher.describe_axis()
+    data = feed.builder.describe(feed.diagram, project.name) | watcher.describe_axis()
     data |= {
         "path": str(relative_to_cwd(project.output)),
-        "rounds": list(feed.rows),
-        "states": feed.states.to_json(),
-        "between": feed.between,
+        "rounds": list(feed.rows.values()),
         "proof": None,
         "live": {"lessons": lessons, "engine": engine.name, "isForeign": project.has_custom_nodes, "cursor": cursor},
     }

@@ -1,26 +1,45 @@
-"""Turns the events of a running cluster into the data of its page: rounds, states, and the moments between rounds. No I/O."""
+"""Passes the events of a running cluster to the `PageBuilder`, and decides when they are shown. Does no I/O.
+
+The logs of the nodes arrive with different delays. What the page ends up with does not depend on them, because the builder
+revises what it has built. So that viewers rarely see a revision, an event is held back until one of these is true:
+
+- the logs of all running nodes have been read up to its time;
+- a later round is written, and `SETTLE_SECONDS` have passed since that was read;
+- it has waited for `MAX_WAIT`. An idle node logs nothing, so its log cannot be told from one that is late.
+"""
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from votesync_cli.analysis.timeline.builder import Item, PageBuilder
 from votesync_cli.analysis.timeline.diagram import Band, Timeline, draw_rounds
 from votesync_cli.analysis.timeline.history import ProcessChange, StateHistory, StateRows
-from votesync_cli.analysis.timeline.page import ShownMessage, build_round_rows, describe_between_rounds, list_shown_messages
+from votesync_cli.analysis.timeline.page import (
+    ROW_MESSAGES,
+    ShownMessage,
+    build_round_rows,
+    describe_between_rounds,
+    list_shown_messages,
+)
 from votesync_cli.votelog.blocks import FileRound
 from votesync_cli.votelog.cluster_state import ClusterState, ProcessState
-from votesync_cli.votelog.events import ClusterEvent, Election, Event, Members, RoundEvent, Start, State
+from votesync_cli.votelog.events import Election, Event, Members, PeerDown, RoundEvent, Start, State, Written
 from votesync_cli.votelog.recording import ManualAction, Recording, build_recording, clock_offset, find_downtimes
 from votesync_cli.votelog.rounds import RoundTrace
 
-SETTLE_SECONDS = 0.3  # seconds after an event in which earlier events of other nodes, and late votes, may still be read
+SETTLE_SECONDS = 0.3
+MAX_WAIT = 1.5  # seconds
 WRITE_TIMEOUT = 5.0  # seconds after which a decided round is shown although it is not written
 MAX_ROUNDS = 3000  # rows that a new viewer gets; above this, every second row of the older half is dropped
 MAX_EVENTS = 5000  # events between the rounds that are kept
 MAX_PROGRESS = 60_000  # points in the history of the state
-MAX_MOMENTS = 2000
+MAX_CHECKPOINTS = 120  # updates that can be revised: half a minute or more
+MAX_CRASH_DELAY_US = 10_000_000  # an engine reports a crash at most this long after the peers have noticed it
+_REVISED_ROUNDS = 200  # the latest rounds, whose rows are built again if more of their events arrive
 _EVENTS_FOR_ROUNDS = 100  # the latest events between the rounds, which may tell how an open round ended
 _PROCESS_AFTER: Mapping[str, ProcessState] = {
     "kill": "down",
@@ -34,10 +53,10 @@ MessagesBetween = Callable[[int, int], Iterable[ShownMessage]]  # the messages b
 
 
 class FeedUpdate(NamedTuple):
-    """What is new. `between` has everything between the rounds if that has changed; `end` is the time of the last event."""
+    """What is new or revised. `between` has all marks and bands if they have changed; `end` is the page's present."""
 
     rows: list[list[Any]]
-    states: StateRows
+    states: StateRows | None
     between: dict[str, Any] | None
     end: int
 
@@ -46,26 +65,25 @@ class RoundFeed:
     """The page's data for the run so far. `now` is in seconds on any clock; page times are in microseconds after `origin`."""
 
     def __init__(self, read_messages: MessagesBetween, nodes: Sequence[int] = ()) -> None:
-        self.rows: deque[list[Any]] = deque()
-        self.states = StateRows()
-        self.state = ClusterState()
-        self.between: dict[str, Any] = {"moments": [], "marks": [], "bands": []}
+        self.builder = PageBuilder(StateHistory(0, nodes), MAX_CHECKPOINTS, MAX_PROGRESS)
+        self.rows: dict[int, list[Any]] = {}  # by round
+        self.diagram = Timeline()  # without rounds
         self.lane_count = max(nodes, default=-1) + 1  # the number of a node is that of its lane
         self.origin: int | None = None
         self.end = 0
-        self._nodes = nodes
         self._read_messages = read_messages
-        self._history: StateHistory | None = None
         self._base: int | None = None  # when the axis begins, in Unix microseconds
         self._shifts: dict[int, int] = {}  # from the clock of each node to the axis
-        self._pending: list[tuple[float, Event | ProcessChange]] = []  # not yet in the history, each with when it was read
+        self._held: list[tuple[float, Item]] = []  # not shown yet, each with the time at which its wait ends
+        self._new_items: list[Item] = []  # not passed to the builder yet
+        self._running = set(nodes)
+        self._crashes: set[ProcessChange] = set()
         self._manual_actions: Sequence[ManualAction] = ()
         self._events: deque[Event] = deque(maxlen=MAX_EVENTS)  # the events between the rounds
         self._last_events: dict[int, Event] = {}  # the last event of each node, which dates its crash if it has crashed
-        self._open_events: list[RoundEvent] = []  # of rounds that have no row yet
+        self._round_events: list[RoundEvent] = []  # of the latest rounds
+        self._open_rounds: dict[int, float] = {}  # rounds whose row is missing or outdated, with when they last had an event
         self._file_rows: list[list[Any]] = []  # rows of rounds that are only known from the file
-        self._last_row = 0
-        self._is_between_stale = False
 
     @property
     def began(self) -> float | None:
@@ -74,19 +92,26 @@ class RoundFeed:
             return None
         return (self._base + self.origin) / 1e6
 
+    @property
+    def state(self) -> ClusterState:
+        """The state of the cluster in the page's present."""
+        return self.builder.history.current_state()
+
     def add_event(self, event: Event, *, is_shown: bool = True) -> None:
         """Add an event; those of a node come in order. A round that is not shown gets no row, but counts for the state."""
         if isinstance(event, Start) or event.node not in self._shifts:
             self._shifts[event.node] = self._find_shift(event.t, event.ts)
         event.t += self._shifts[event.node]
-        self._pending.append((event.read_at, event))
+        self._held.append((event.read_at + (SETTLE_SECONDS if isinstance(event, Written) else MAX_WAIT), event))
+        self._new_items.append(event)
         named = (*event.voters, *event.learners) if isinstance(event, State | Members) else ()
         self.lane_count = max(self.lane_count, *(node + 1 for node in (event.node, *named)))
         previous = self._last_events.get(event.node)
         self._last_events[event.node] = event
         if isinstance(event, RoundEvent):
-            if is_shown and event.round > self._last_row:
-                self._open_events.append(event)
+            if is_shown:
+                self._round_events.append(event)
+                self._open_rounds[event.round] = event.read_at
             return
         is_repeated_pre_vote = _is_pre_vote(event) and _is_pre_vote(previous)
         if isinstance(event, State) or is_repeated_pre_vote:
@@ -108,33 +133,45 @@ class RoundFeed:
         t += self._find_shift(t, ts)
         for node, process in processes.items():
             self.lane_count = max(self.lane_count, node + 1)
-            self._pending.append((now, ProcessChange(t, node, process)))
+            change = ProcessChange(t, node, process)
+            self._held.append((now + MAX_WAIT, change))
+            self._new_items.append(change)
+            if process == "running":
+                self._running.add(node)
+            else:
+                self._running.discard(node)
 
     def add_file_rounds(self, rounds: Iterable[FileRound], t: int) -> None:
         """Add rounds that nodes without vote logs have written by `t`, in microseconds of the monotonic clock."""
-        if self._last_row or self._open_events:
+        if self._round_events:
             return
         for round_ in rounds:
-            if self.origin is None:
-                self.origin = t
-            start = t - self.origin
+            start = t - self._begin_at(t)
             self.end = max(self.end, start)
             count = len(round_.blocks)
             self._file_rows.append(
-                [round_.ordinal, start, 0, "written", None, 0, count, [], [], [], list_shown_messages(round_), []]
+                [round_.ordinal, start, 0, "written", None, 0, count, [], [], [], list_shown_messages(round_), [], None]
             )
 
     def take_update(self, now: float) -> FeedUpdate:
-        """Return what has become complete since the last call."""
-        states = self._advance_history(now)
+        """Return what is new or revised since the last call."""
+        self.builder.add(self._new_items)
+        if self._crashes or any(isinstance(item, PeerDown | ProcessChange) for item in self._new_items):
+            self._date_crashes()
+        self._new_items = []
+        states = None
+        between = None
+        if self.builder.items:
+            self._begin_at(self.builder.items[0].t)
+            states = self.builder.advance(self._release(now))
+        if states is not None and (states.frames or self._has_event_since(states.since)):
+            between = self._redraw_between_rounds()
         rows = [*self._file_rows, *self._take_rows(now)]
         self._file_rows = []
-        self._store_rows(rows)
-        before = self.between
-        if self._is_between_stale:
-            self.between = self._describe_between()
-            self._is_between_stale = False
-        return FeedUpdate(rows, states, self.between if self.between != before else None, self.end)
+        if rows:
+            self._store_rows(rows)
+        self.end = max(self.end, self._find_present(now))
+        return FeedUpdate(rows, states, between, self.end)
 
     def build_single_round(self, events: Sequence[Event], number: int, read_messages: MessagesBetween) -> list[list[Any]]:
         """Return the row of one round, built only from these events; no row if they do not show it as written."""
@@ -152,74 +189,95 @@ class RoundFeed:
             self._base = clock_start
         return clock_offset(clock_start, self._base)
 
-    def _advance_history(self, now: float) -> StateRows:
-        """Add the pending items to the history that are so old that no earlier ones can arrive any more."""
-        settled = [item.t for read_at, item in self._pending if now - read_at >= SETTLE_SECONDS]
-        if not settled:
-            return StateRows()
-        until = max(settled)
-        items = sorted((item for _, item in self._pending if item.t <= until), key=lambda item: item.t)
-        self._pending = [(read_at, item) for read_at, item in self._pending if item.t > until]
-        if self._history is None:
-            if self.origin is None:
-                self.origin = items[0].t
-            self._history = StateHistory(self.origin, self._nodes, max_moments=MAX_MOMENTS)
-        for item in items:
-            self._history.add(item)
-        states = self._history.take_new_rows()
-        has_events = any(isinstance(item, ClusterEvent) and not _is_pre_vote(item) for item in items)
-        moments = self._history.moment_finder.moments
-        has_new_moment = bool(moments) and moments[-1].end + self._history.origin >= items[0].t
-        self._is_between_stale |= has_events or has_new_moment or bool(states.frames)
-        if states or has_events:
-            self.end = max(self.end, self._history.now)
-            self.state = self._history.current_state()
-            self.states.extend(states, MAX_PROGRESS)
-        return states
+    def _begin_at(self, t: int) -> int:
+        """Return the origin, which is the first time that is passed."""
+        if self.origin is None:
+            self.origin = t
+        self.builder.history.origin = self.origin
+        return self.origin
+
+    def _release(self, now: float) -> float:
+        """Return the time up to which nothing is held back any longer."""
+        last_times = [self._last_events[node].t if node in self._last_events else -math.inf for node in self._running]
+        until = max([min(last_times, default=-math.inf), *(item.t for due, item in self._held if due <= now)])
+        self._held = [(due, item) for due, item in self._held if item.t > until]
+        return until
+
+    def _date_crashes(self) -> None:
+        """Let each node that the engine reports as down be down since a peer lost it, which may be seconds earlier."""
+        lost_at: dict[int, int] = {}
+        crashes = set()
+        for item in self.builder.items:
+            if isinstance(item, PeerDown):
+                lost_at.setdefault(item.peer, item.t)
+            if isinstance(item, Event) or item.process == "paused":
+                lost_at.pop(item.node, None)
+            elif item.process == "down" and item not in self._crashes:
+                t = lost_at.get(item.node, item.t)
+                if 0 < item.t - t < MAX_CRASH_DELAY_US:
+                    crashes.add(ProcessChange(t, item.node, "down"))
+        if withdrawn := self._crashes - crashes:
+            self.builder.remove(lambda item: isinstance(item, ProcessChange) and item in withdrawn)
+        self.builder.add(crashes - self._crashes)
+        self._crashes = crashes
+
+    def _has_event_since(self, since: int) -> bool:
+        """Return whether there is an event between the rounds from this time of the page on."""
+        return any(event.t - (self.origin or 0) >= since for event in self._events)
+
+    def _find_present(self, now: float) -> int:
+        """Return the time of the last change, but not beyond the start of a round whose row is about to follow."""
+        coming = {number for number, read_at in self._open_rounds.items() if now - read_at <= MAX_WAIT} - self.rows.keys()
+        starts = [event.t - (self.origin or 0) for event in self._round_events if event.round in coming]
+        return min([self.builder.history.changed_at, *(start - 1 for start in starts)])
 
     def _make_recording(self, events: Iterable[Event]) -> Recording:
         unique = {id(event): event for event in events}
         return build_recording(sorted(unique.values(), key=lambda event: event.seq), self._base, range(self.lane_count))
 
     def _take_rows(self, now: float) -> list[list[Any]]:
-        if self.origin is None or not self._open_events:
+        """Return the rows of the open rounds that have ended. A round that gets another event later is open again."""
+        if self.origin is None or not self._open_rounds:
             return []
-        recording = self._make_recording([*list(self._events)[-_EVENTS_FOR_ROUNDS:], *self._open_events])
-        ready = self._find_ready(recording, now)
-        if not ready:
-            return []
-        self._last_row = max(ready)
-        self._open_events = [event for event in self._open_events if event.round > self._last_row]
-        diagram = draw_rounds(recording, ready, self.origin, recording.events[-1].t)
-        return build_round_rows(
-            diagram, {number: _read_round_messages(trace, self._read_messages) for number, trace in ready.items()}
-        )
-
-    def _find_ready(self, recording: Recording, now: float) -> dict[int, RoundTrace]:
-        """Return the open rounds that are finished, and for which no more events are expected."""
-        read_at: dict[int, float] = {}
-        for event in self._open_events:
-            read_at[event.round] = max(read_at.get(event.round, 0.0), event.read_at)
+        first_open = min(self._open_rounds)
+        events = [event for event in self._round_events if event.round >= first_open]
+        recording = self._make_recording([*list(self._events)[-_EVENTS_FOR_ROUNDS:], *events])
         ready = {}
-        for number in sorted(read_at.keys() & recording.traces.keys()):
+        for number in sorted(self._open_rounds.keys() & recording.traces.keys()):
             trace = recording.traces[number]
+            waited = now - self._open_rounds[number]
             if trace.state not in ("written", "decided") or trace.winner is None or trace.winner.leader is None:
                 continue  # another leader may decide another round with this number
-            delay = SETTLE_SECONDS if trace.state == "written" else WRITE_TIMEOUT
-            if now - read_at[number] < delay:
+            if trace.written and trace.written[0].t > self.builder.built_until:
                 break  # later ones wait, so that rows are in order
+            if not trace.written and waited < (MAX_WAIT if trace.state == "written" else WRITE_TIMEOUT):
+                break
             ready[number] = trace
-        return ready
+        if not ready:
+            return []
+        self._open_rounds = {number: read_at for number, read_at in self._open_rounds.items() if number > max(ready)}
+        kept = sorted({event.round for event in self._round_events if event.round <= max(ready)})[-_REVISED_ROUNDS:]
+        self._round_events = [event for event in self._round_events if event.round >= kept[0]]
+        diagram = draw_rounds(recording, ready, self.origin, recording.events[-1].t)
+        return build_round_rows(diagram, {number: self._find_messages(trace) for number, trace in ready.items()})
 
-    def _describe_between(self) -> dict[str, Any]:
-        assert self._history is not None
+    def _find_messages(self, trace: RoundTrace) -> list[ShownMessage]:
+        """Return the messages of a round. They are read only once, because going back in the file is slow."""
+        known: list[ShownMessage] = self.rows[trace.round][ROW_MESSAGES] if trace.round in self.rows else []
+        return known or _read_round_messages(trace, self._read_messages)
+
+    def _redraw_between_rounds(self) -> dict[str, Any] | None:
+        """Draw the events between the rounds up to the present. Return the marks and bands if they have changed."""
         assert self.origin is not None
-        last = self.origin + self._history.now + 1  # one more, so that what has just ended does not count as open
+        last = int(self.builder.built_until) + 1  # one more, so that what has just ended does not count as open
         recording = self._make_recording(event for event in (*self._events, *self._last_events.values()) if event.t <= last)
         recording.paused = find_downtimes(self._manual_actions, self._base, last)
         diagram = draw_rounds(recording, {}, self.origin, last)
         diagram.bands += self._find_unlogged_downtime(recording, diagram, last)
-        return describe_between_rounds(diagram, self._history)
+        before = describe_between_rounds(self.diagram)
+        self.diagram = diagram
+        after = describe_between_rounds(diagram)
+        return after if after != before else None
 
     def _find_unlogged_downtime(self, recording: Recording, diagram: Timeline, last: int) -> list[Band]:
         """Return when nodes without a vote log were down. Only the manual actions show that."""
@@ -232,10 +290,11 @@ class RoundFeed:
         ]
 
     def _store_rows(self, rows: Iterable[list[Any]]) -> None:
-        self.rows.extend(rows)
-        if len(self.rows) > MAX_ROUNDS:
-            older = len(self.rows) // 2
-            self.rows = deque(row for index, row in enumerate(self.rows) if index >= older or index % 2)
+        by_round = self.rows | {row[0]: row for row in rows}  # a copy, because other threads read it
+        numbers = sorted(by_round)
+        if len(numbers) > MAX_ROUNDS:
+            del numbers[: len(numbers) // 2 : 2]
+        self.rows = {number: by_round[number] for number in numbers}
 
 
 def _is_pre_vote(event: Event | None) -> bool:

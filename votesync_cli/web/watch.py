@@ -25,13 +25,13 @@ from votesync_cli.votelog.cluster_state import ProcessState
 from votesync_cli.votelog.events import LogReader, PeerDown, RoundEvent, Start
 from votesync_cli.votelog.recording import parse_manual_actions
 from votesync_cli.votelog.sampling import mentions_round
-from votesync_cli.web.feed import FeedUpdate, RoundFeed
+from votesync_cli.web.feed import MAX_WAIT, FeedUpdate, RoundFeed
 from votesync_cli.web.file_reader import SharedFileReader
 from votesync_cli.web.hub import EventHub
 from votesync_cli.web.log_filter import LogFilter, read_state_lines
 
 UPDATE_INTERVAL = 0.25  # seconds between two updates
-LOG_DELAY = 1.0  # seconds until what a node has logged is on the page
+LOG_DELAY = MAX_WAIT + 2 * UPDATE_INTERVAL  # seconds until what a node has logged is on the page
 OBSERVE_EVERY = 2.0  # seconds between two checks of the processes, unless a node reports that it has lost another
 PAST_ROUNDS = 200  # the number of earlier rounds that the page starts with
 REOPEN_AFTER = 0.5  # seconds after which logs that have ended are opened again
@@ -71,6 +71,7 @@ class ClusterWatcher(threading.Thread):
         self._reader = LogReader()
         self._file_reader = SharedFileReader(self.project.output)
         self._actions_stamp = (0, 0)
+        self._end = 0  # as published
 
     def is_busy(self) -> bool:
         """Return whether the cluster decides so many rounds that only a sample of them is shown."""
@@ -132,7 +133,8 @@ class ClusterWatcher(threading.Thread):
             self._observe(now)
         if self.project.has_custom_nodes:
             self.feed.add_file_rounds(self._file_reader.read_closed_rounds(), now_mono())
-        self._publish(self.feed.take_update(time.monotonic()))
+        # `now` is from before the logs were read, so that a slow step does not end the wait for lines that it has not read.
+        self._publish(self.feed.take_update(now))
 
     def _reread_project(self) -> None:
         """Follow the nodes that `up --nodes` has added."""
@@ -195,8 +197,8 @@ class ClusterWatcher(threading.Thread):
         # Running nodes are dated before the query and the others after it, so that no event in between contradicts them.
         running = {node: process for node, process in processes.items() if process == "running"}
         others = {node: process for node, process in processes.items() if process != "running"}
-        self.feed.record_processes(running, start_mono, start_wall, now)
-        self.feed.record_processes(others, now_mono(), time.time(), now)
+        self.feed.record_processes(running, start_mono, start_wall, time.monotonic())
+        self.feed.record_processes(others, now_mono(), time.time(), time.monotonic())
 
     def _report_problem(self, problem: str) -> None:
         if problem != self._problem:
@@ -204,8 +206,10 @@ class ClusterWatcher(threading.Thread):
             self._hub.publish("problem", problem)
 
     def _publish(self, update: FeedUpdate) -> None:
-        if update.rows or update.states:
-            self._hub.append("update", {"rows": update.rows, "states": update.states.to_json(), **self.describe_axis()})
+        if update.rows or update.states or update.end != self._end:
+            self._end = update.end
+            states = update.states.to_json() if update.states else None
+            self._hub.append("update", {"rows": update.rows, "states": states, **self.describe_axis()})
         if update.between is not None:
             self._hub.publish("between", {"between": update.between, **self.describe_axis()})
 

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from node_runtime.net.faults.rules import LOCAL_KINDS
 from votesync_cli.result import plural
 from votesync_cli.votelog.cluster_state import ClusterState
+from votesync_cli.votelog.events import Ballot, Leader
 from votesync_cli.votelog.faults import FaultRule
 from votesync_cli.votelog.text import format_list, format_nodes
 
@@ -205,12 +206,42 @@ def _group_by_text(faults: Iterable[tuple[int, str]]) -> dict[str, list[int]]:
     return groups
 
 
-def describe_election_win(winner: int, term: int, votes: int, state: ClusterState) -> str:
+def describe_candidates(candidates: list[int], term: int, before: ClusterState) -> str:
+    """Return sentences on an election that nobody has won so far. `before` is the state before it began."""
+    if not candidates:
+        return f"Term {term} has no leader."
+    asks = "are candidates, and ask" if len(candidates) > 1 else "is a candidate, and asks"
+    text = f"{capitalize(format_nodes(candidates))} {asks} for votes in term {term}."
+    had_candidates = sum((node.role, node.term) == ("candidate", term - 1) for node in before.nodes.values()) > 1
+    if had_candidates and not _has_rounds_of(term - 1, before):
+        return f"Nobody has a majority in term {term - 1}. {text}"
+    return text
+
+
+def _has_rounds_of(term: int, state: ClusterState) -> bool:
+    """Whether a log ends with a round of this term, or may do so. Each leader adds one when it is elected."""
+    return any(not node.logs_state or (node.terms and node.terms[-1][1] == term) for node in state.nodes.values())
+
+
+def describe_win(win: Leader, state: ClusterState) -> str:
     """Return a sentence on an election, with the size that the cluster had then."""
-    voters = len(state.nodes[winner].voters or state.voters)
+    winner = state.nodes[win.node]
+    if not winner.is_leader or winner.term != win.term:
+        return f"Node {win.node} has won term {win.term}, but no longer leads."
+    votes = len(win.votes)
+    voters = len(winner.voters or state.voters)
     if 0 < votes <= voters < 2 * votes:
-        return f"Node {winner} has {spell_number(votes)} of {spell_number(voters)} votes, and leads term {term}."
-    return f"Node {winner} leads term {term}."
+        return f"Node {win.node} has {spell_number(votes)} of {spell_number(voters)} votes, and leads term {win.term}."
+    return f"Node {win.node} leads term {win.term}."
+
+
+def describe_stuck(first: Ballot, last_round: int, state: ClusterState) -> str:
+    """Return sentences on the rounds that a leader proposes although it cannot reach a majority."""
+    share = describe_share(len(state.reachable_voters(first.node)), state)
+    return (
+        f"Node {first.node} proposes {describe_rounds(first.round, last_round)}, but reaches only {share} nodes."
+        " That is not a majority, so the messages wait."
+    )
 
 
 def describe_log_changes(dropped: dict[int, range], caught_up: Iterable[int]) -> str:

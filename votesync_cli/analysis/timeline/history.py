@@ -1,18 +1,21 @@
 """The state of the cluster over time, in the form in which the page looks it up. Does no I/O.
 
-A frame has everything except the last round of each log. That changes with every round, so it is kept as points of progress.
-Times are in microseconds after `origin`.
+A frame is the one value from which the ring, the header, the logs and the caption are drawn. It has everything except the last
+round of each log, which changes with every round and is kept as points of progress. Times are in microseconds after `origin`.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import chain
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 from votesync_cli.analysis.timeline import captions
-from votesync_cli.analysis.timeline.state_moments import MomentFinder
+from votesync_cli.analysis.timeline.diagram import ARROW_KINDS
+from votesync_cli.analysis.timeline.state_moments import Moment, MomentFinder
 from votesync_cli.votelog import events
 from votesync_cli.votelog.cluster_state import ClusterState, ClusterTracker, NodeState, ProcessState
 from votesync_cli.votelog.events import Event
@@ -53,27 +56,44 @@ class Timer(NamedTuple):
     timeout: int
 
 
+class MomentRow(NamedTuple):
+    """The frames from `start` to `end`, which the page plays as one scene. `text` is the caption of the last one.
+
+    `arrows` has five numbers for each message: its kind, sender, receiver, when it left after `start`, and its duration.
+    """
+
+    start: int
+    end: int
+    kind: str
+    nodes: Sequence[int]
+    term: int
+    text: str
+    arrows: list[int]
+
+
 @dataclass(slots=True)
 class StateRows:
-    """A part of the history."""
+    """The history from the time `since` on. The first of the `moments` may have begun earlier."""
 
+    since: int = 0
     frames: list[Frame] = field(default_factory=list)
     progress: list[Progress] = field(default_factory=list)
     timers: list[Timer] = field(default_factory=list)
+    moments: list[MomentRow] = field(default_factory=list)
 
-    def __bool__(self) -> bool:
-        return bool(self.frames or self.progress or self.timers)
-
-    def extend(self, rows: StateRows, limit: int) -> None:
-        """Append later rows. If a list exceeds its limit, drop its older half."""
-        self.frames = _newer_half(self.frames + rows.frames, limit // 10)
-        self.timers = _newer_half(self.timers + rows.timers, limit // 10)
-        progress = self.progress + rows.progress
+    def extended(self, rows: StateRows, limit: float) -> StateRows:
+        """Return these rows, continued or revised by later ones. If a list exceeds its limit, drop its older half."""
+        frames = _newer_half(_rows_before(self.frames, rows.since, "t") + rows.frames, limit / 10)
+        timers = _newer_half(_rows_before(self.timers, rows.since, "end") + rows.timers, limit / 10)
+        moments_since = min([rows.since, *(moment.start for moment in rows.moments[:1])])
+        moments = _rows_before(self.moments, moments_since, "start") + rows.moments
+        moments = _newer_half([moment for moment in moments if moment.start >= frames[0].t], limit / 10)
+        progress = _rows_before(self.progress, rows.since, "t") + rows.progress
         if len(progress) > limit:
             kept = _newer_half(progress, limit)
             latest = {point.node: point.round for point in progress[: -len(kept)]}
             progress = [*(Progress(kept[0].t, node, round_number) for node, round_number in latest.items()), *kept]
-        self.progress = progress
+        return StateRows(0, frames, progress, timers, moments)
 
     def to_json(self) -> dict[str, Any]:
         """Return the rows for the page. Each frame has only the nodes that differ from the frame before it."""
@@ -83,29 +103,31 @@ class StateRows:
             changed = {number: node for number, node in content["nodes"].items() if known.get(number) != node}
             frames.append([t, content | {"nodes": changed}])
             known = content["nodes"]
-        flat_progress = list(chain.from_iterable(self.progress))
-        return {"frames": frames, "progress": flat_progress, "timers": self.timers}
+        progress = list(chain.from_iterable(self.progress))
+        return {"since": self.since, "frames": frames, "progress": progress, "timers": self.timers, "moments": self.moments}
 
 
-def _newer_half(rows: list[Any], limit: int) -> list[Any]:
+def _rows_before(rows: list[Any], t: int, time_field: str) -> list[Any]:
+    return rows[: bisect_left(rows, t, key=attrgetter(time_field))]
+
+
+def _newer_half(rows: list[Any], limit: float) -> list[Any]:
     return rows[len(rows) // 2 :] if len(rows) > limit else rows
 
 
 class StateHistory:
     """Builds the history from events and process changes, which are added in the order of time.
 
-    With `shown_rounds`, progress is kept only around those rounds and before each frame. `max_moments` bounds the moments.
+    With `shown_rounds`, progress is kept only around those rounds and before each frame.
     """
 
-    def __init__(
-        self, origin: int, nodes: Iterable[int] = (), shown_rounds: Container[int] | None = None, max_moments: int | None = None
-    ) -> None:
-        self.state = ClusterState()  # as of the last frame
-        self.moment_finder = MomentFinder(max_moments)
-        self.election_captions: dict[int, str] = {}  # a sentence for each term that has a leader
-        self.now = 0
+    def __init__(self, origin: int, nodes: Iterable[int] = (), shown_rounds: Container[int] | None = None) -> None:
         self.origin = origin
-        self._step_time: int | None = None  # `now` before it is limited to 0
+        self.now = 0
+        self.changed_at = -1  # when the page last got something new to show
+        self._state = ClusterState()  # as of the last frame
+        self._moment_finder = MomentFinder()
+        self._step_time: int | None = None  # `now` on the axis of the events, and not limited to `origin`
         self._shown_rounds = shown_rounds
         self._fold = ClusterTracker(nodes)
         self._rows = StateRows()
@@ -117,33 +139,25 @@ class StateHistory:
 
     def add(self, item: Event | ProcessChange) -> None:
         """Add the next item. An item that arrives out of order gets the time of the item before it."""
-        if self._step_time is None or item.t - self.origin > self._step_time:
+        if self._step_time is None or item.t > self._step_time:
             self._finish_step()
-            self._step_time = item.t - self.origin
-            self.now = max(0, self._step_time)
+            self._step_time = item.t
+            self.now = max(0, item.t - self.origin)
         if isinstance(item, ProcessChange):
             self._has_changed |= self._fold.set_process(item.node, item.process)
             return
         self._has_changed |= self._fold.apply(item)
         self._touched.add(item.node)
-        match item:
-            case events.Ballot():
-                self.moment_finder.on_ballot(self._step_time, item, self.state)
-            case events.Vote():
-                self.moment_finder.on_vote(self._step_time, item)
-            case events.Leader():
-                self.election_captions[item.term] = captions.describe_election_win(
-                    item.node, item.term, len(item.votes), self._fold.state()
-                )
-            case events.State(silent_us=int(silent), timeout_us=int(timeout)) if timeout > 0:
-                self._rows.timers.append(Timer(item.node, self._step_time - silent, self._step_time, timeout))
+        self._moment_finder.add_event(item, self._state)
+        if isinstance(item, events.State) and item.silent_us is not None and (item.timeout_us or 0) > 0:
+            self._rows.timers.append(Timer(item.node, self.now - item.silent_us, self.now, item.timeout_us or 0))
 
     def take_new_rows(self) -> StateRows:
-        """Return the rows that were not returned before."""
+        """Return the rows that were not returned before, and the newest moment again."""
         self._finish_step()
         self._flush_skipped()
         rows = self._rows
-        self._rows = StateRows()
+        self._rows = StateRows(self.now + 1, moments=rows.moments[-1:])
         return rows
 
     def current_state(self) -> ClusterState:
@@ -154,49 +168,70 @@ class StateHistory:
         """Record the state after all items with the same time. A node logs several events for one atomic step."""
         if self._step_time is None:
             return
-        if self._has_changed:
+        last_rounds = {node: self._fold.last_round(node) for node in sorted(self._touched)}
+        for node, last in last_rounds.items():
+            if last is not None and last != self._rounds.get(node):
+                self._moment_finder.add_progress(node, last, self._fold.decided)
+        if self._has_changed or self._moment_finder.changes:
             self._add_frame(self._step_time)
-        for node in sorted(self._touched):
-            last = self._fold.last_round(node)
-            if self._add_progress(node, UNKNOWN if last is None else last) and last is not None:
-                self.moment_finder.on_progress(self._step_time, node, last, self._fold.decided)
+        for node, last in last_rounds.items():
+            self._add_progress(node, UNKNOWN if last is None else last)
         self._add_progress(DECIDED, self._fold.decided)
         self._touched.clear()
         self._has_changed = False
 
     def _add_frame(self, t: int) -> None:
-        nodes = {number: self._with_last_round(number, node) for number, node in self.state.nodes.items()}
-        before = replace(self.state, nodes=nodes, decided=self._rounds.get(DECIDED, 0))
-        self.state = self._fold.state()
-        self.moment_finder.on_state(t, before, self.state)
-        content = describe_frame(self.state)
+        nodes = {number: self._with_last_round(number, node) for number, node in self._state.nodes.items()}
+        before = replace(self._state, nodes=nodes, decided=self._rounds.get(DECIDED, 0))
+        self._state = self._fold.state()
+        if moment := self._moment_finder.finish_step(t, before, self._state):
+            self._add_moment(moment)
+        content = describe_frame(self._state, self._moment_finder.newest)
         if content != self._content:
             self._content = content
             self._flush_skipped()
             self._rows.frames.append(Frame(self.now, content))
+            self.changed_at = self.now
+
+    def _add_moment(self, moment: Moment) -> None:
+        """Add the row of a moment that has just begun, or replace that of one that continues."""
+        if moment.end < self.origin:
+            return  # before the part of the run that is shown
+        start = max(moment.start, self.origin)
+        arrows: list[int] = []
+        for change in moment.changes:
+            for kind, sender, receiver, sent, arrives in change.messages:
+                arrows += (ARROW_KINDS.index(kind), sender, receiver, sent - start, arrives - sent)
+        kind, nodes, text, term = moment.describe(self._state)
+        row = MomentRow(start - self.origin, self.now, kind, nodes, term, text, arrows)
+        moments = self._rows.moments
+        if moments and moments[-1].start == row.start:
+            moments.pop()
+        moments.append(row)
+        self.changed_at = self.now
 
     def _with_last_round(self, number: int, node: NodeState) -> NodeState:
         last = self._rounds.get(number, UNKNOWN)
         return replace(node, last=None if last == UNKNOWN else last)
 
-    def _add_progress(self, node: int, round_number: int) -> bool:
-        """Record the last round of a node's log. Return True if it changed."""
+    def _add_progress(self, node: int, round_number: int) -> None:
+        """Record the last round of a node's log."""
         if self._rounds.get(node, UNKNOWN) == round_number:
-            return False
+            return
+        self.changed_at = self.now
         self._rounds[node] = round_number
         self._skipped[node] = Progress(self.now, node, round_number)
         shown = self._shown_rounds
         if self._has_changed or shown is None or any(round_number + offset in shown for offset in (-1, 0, 1)):
             self._rows.progress.append(self._skipped.pop(node))
-        return True
 
     def _flush_skipped(self) -> None:
         self._rows.progress.extend(self._skipped.values())
         self._skipped.clear()
 
 
-def describe_frame(state: ClusterState) -> dict[str, Any]:
-    """Return all that the page draws of a state, except the last rounds."""
+def describe_frame(state: ClusterState, moment: Moment | None = None) -> dict[str, Any]:
+    """Return all that the page draws of a state, except the last rounds. `moment` is the newest one."""
     faults = dict(captions.list_node_faults(state))
     return {
         "nodes": {number: _describe_node(node, faults.get(number, "")) for number, node in state.nodes.items()},
@@ -209,6 +244,7 @@ def describe_frame(state: ClusterState) -> dict[str, Any]:
         "canDecide": captions.can_decide(state),
         "isDown": captions.is_down(state),
         "summary": captions.summarize_state(state),
+        "caption": moment.describe(state).text if moment else "",
         "outlook": captions.describe_outlook(state),
     }
 

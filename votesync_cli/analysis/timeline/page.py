@@ -1,32 +1,24 @@
-"""Builds the data of the interactive page from a run, and assembles the page as one file. Does no I/O.
+"""Converts a diagram and a verdict to the form that the interactive page reads, and assembles the page. Does no I/O.
 
-The same page (templates/page) shows a recorded run and a running cluster. It gets `build_page_data` once. A live page then
-gets more `rounds` and `states`, and all of `between` again whenever that changes. Times are in microseconds.
+The same page (templates/page) shows a recorded run and a running cluster. It gets `PageBuilder.describe` and its `rounds` once.
+A live page then gets more `rounds` and `states`, and all of `between` again whenever that changes. Times are in microseconds.
 """
 
 from __future__ import annotations
 
 import hashlib
-import heapq
 import json
 import re
 from base64 import b64encode
 from collections import defaultdict
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
-from itertools import takewhile
-from operator import attrgetter
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from votesync_cli.analysis.timeline.captions import capitalize
 from votesync_cli.analysis.timeline.diagram import ARROW_KINDS, Arrow, Bar, DiagramPoint, Timeline, list_noticed_bands
-from votesync_cli.analysis.timeline.event_moments import Moment, find_moments
-from votesync_cli.analysis.timeline.history import ProcessChange, StateHistory
 from votesync_cli.analysis.timing import RoundSpan
-from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.verify.summary import summarize
 from votesync_cli.votelog.blocks import FileRound
-from votesync_cli.votelog.events import Decided, Event
-from votesync_cli.votelog.text import one_two_five_series
+from votesync_cli.votelog.events import Ballot, Decided
 
 # The scripts share one scope, and are concatenated in this order.
 SCRIPTS = (
@@ -50,10 +42,8 @@ SCRIPTS = (
 PAGE_FILES = ("page.html", "page.css", *SCRIPTS)
 MAX_SHOWN_MESSAGES = 12  # messages of a round that are shown
 MAX_SHOWN_CHARS = 160  # characters of a message that are shown
-MAX_PAGE_ROUNDS = 20_000  # a longer run is sampled: its page has every second, fifth, tenth … round
+ROW_MESSAGES = 10  # the index of the messages in the row of a round
 NOT_CHECKED_VERDICT = {"verdict": "", "text": "Not checked yet: votesync verify", "rules": []}
-
-_time_of = attrgetter("t")
 
 
 class ShownMessage(NamedTuple):
@@ -70,70 +60,6 @@ def list_shown_messages(round_: FileRound, keep: str | None = None) -> list[Show
     kept = [block for block in round_.blocks[MAX_SHOWN_MESSAGES:] if block.text == keep]
     blocks = [*round_.blocks[:MAX_SHOWN_MESSAGES], *kept[:1]]
     return [ShownMessage(block.line, block.node, block.session, block.text[:MAX_SHOWN_CHARS]) for block in blocks]
-
-
-def sampling_step(round_count: int) -> int:
-    """Return n such that the page has room for every n-th round of a run."""
-    return next(step for step in one_two_five_series() if round_count <= step * MAX_PAGE_ROUNDS)
-
-
-def build_page_data(
-    diagram: Timeline,
-    title: str,
-    verdict: Sequence[Mapping[str, Any]] = (),
-    lines: Mapping[int, Sequence[ShownMessage]] | None = None,
-    events: Iterable[Event] | None = None,
-) -> dict[str, Any]:
-    """Return all data of the page. `verdict` has the rows of `verify --json`, `lines` the messages by round number.
-
-    The state of the cluster is computed from `events`, which are in the order of time and default to those of the diagram.
-    """
-    rows = build_round_rows(diagram, lines or {})[:: sampling_step(len(diagram.rounds))]
-    if events is None:
-        events = (point.event for point in diagram.points if point.event is not None)
-    history = _replay(diagram, events, {row[0] for row in rows})
-    return {"rounds": rows, **describe_run(diagram, title, verdict, history)}
-
-
-def describe_run(diagram: Timeline, title: str, verdict: Sequence[Mapping[str, Any]], history: StateHistory) -> dict[str, Any]:
-    """Return all that the page needs except its `rounds`."""
-    return {
-        "title": title,
-        **pick_attributes(diagram, "lanes", "nodes", "began", "end", "notes"),
-        "proof": describe_verdict(verdict) or NOT_CHECKED_VERDICT,
-        "kinds": list(ARROW_KINDS),
-        "states": history.take_new_rows().to_json(),
-        "between": describe_between_rounds(diagram, history),
-        "violations": [
-            [violation.rule, violation.start, violation.end - violation.start, violation.round, violation.text]
-            for violation in diagram.violations
-        ],
-    }
-
-
-def _replay(diagram: Timeline, events: Iterable[Event], shown_rounds: Container[int]) -> StateHistory:
-    """Return the history of the cluster's state up to the end of a diagram."""
-    history = StateHistory(diagram.origin, shown_rounds=shown_rounds)
-    end = diagram.origin + diagram.end
-    changes = sorted(find_process_changes(diagram), key=_time_of)
-    items: Iterable[Event | ProcessChange] = heapq.merge(events, changes, key=_time_of)
-    for item in takewhile(lambda item: item.t <= end, items):
-        history.add(item)
-    return history
-
-
-def find_process_changes(diagram: Timeline) -> Iterator[ProcessChange]:
-    """Yield the changes that are only known afterwards: a node was paused, or it must have been down since it restarted."""
-    for silent, band in zip(diagram.bands, list_noticed_bands(diagram), strict=True):
-        node = diagram.node_of(band.lane)
-        start = diagram.origin + band.start
-        if band.kind == "paused":
-            yield ProcessChange(start, node, "paused")
-            if not band.is_open:
-                yield ProcessChange(diagram.origin + band.end, node, "running")
-        elif band.kind == "down" and not band.is_open:
-            was_noticed = band.start > silent.start
-            yield ProcessChange(start, node, "down" if was_noticed else "unknown")
 
 
 def build_round_rows(diagram: Timeline, lines: Mapping[int, Sequence[ShownMessage]]) -> list[list[Any]]:
@@ -166,6 +92,7 @@ def _round_row(
     arrows = [arrow for arrow in arrows if arrow.t >= start or arrow.kind == "send"]
     term = next((point.term for point in points if point.term), 0)
     deciding_nodes = next((list(point.event.votes) for point in points if isinstance(point.event, Decided)), [])
+    ballots = [point.event for point in points if isinstance(point.event, Ballot)]
     return [
         span.round,
         start,
@@ -179,51 +106,20 @@ def _round_row(
         [[point.t - start, point.lane, point.kind, point.text] for point in points],
         list(messages),
         deciding_nodes,
+        [ballots[0].offset, ballots[0].end] if ballots else None,
     ]
 
 
-def describe_between_rounds(diagram: Timeline, history: StateHistory) -> dict[str, Any]:
-    """Return what happened between the rounds: moments for the player, and single events and bands for the lanes."""
-    moments = [*_list_event_moments(diagram, history), *_list_state_moments(diagram, history)]
-    moments.sort(key=_time_of)
+def describe_between_rounds(diagram: Timeline) -> dict[str, Any]:
+    """Return what the lanes show between the rounds: single events and bands."""
     points = [point for point in diagram.points if point.round is None and point.kind != "state"]
     return {
-        "moments": [_moment_row(moment) for moment in moments],
         "marks": [[point.t, point.lane, point.kind, point.term, point.text] for point in points],
         "bands": [
             [band.lane, band.start, band.end - band.start, band.kind, band.text, band.links, int(band.is_open)]
             for band in list_noticed_bands(diagram)
         ],
     }
-
-
-def _moment_row(moment: Moment) -> list[Any]:
-    arrows = _flatten_arrows(moment.arrows, moment.t)
-    return [moment.t, moment.end - moment.t, moment.kind, moment.lanes, moment.term, moment.text, arrows]
-
-
-def _list_event_moments(diagram: Timeline, history: StateHistory) -> Iterator[Moment]:
-    """Yield the elections and the notes, with their captions. An election without a winner gets the kind `tie`."""
-    for moment in find_moments(diagram):
-        if moment.kind == "election" and moment.term in history.election_captions:
-            yield moment._replace(text=history.election_captions[moment.term])
-        elif moment.kind == "election":
-            yield moment._replace(kind="tie", text=f"{capitalize(moment.text)}.")
-        else:
-            yield moment._replace(text=f"{capitalize(moment.text)}.")
-
-
-def _list_state_moments(diagram: Timeline, history: StateHistory) -> Iterator[Moment]:
-    for moment in history.moment_finder.moments:
-        if moment.end < 0:
-            continue  # before the part of the run that is shown
-        lanes = diagram.lanes_of(node for node in moment.nodes if f"node {node}" in diagram.lanes)
-        arrows = []
-        for voter, t in moment.votes:
-            (lane,) = diagram.lanes_of([voter])
-            arrows.append(Arrow("ballot", lanes[0], moment.start, lane, t, None))
-            arrows.append(Arrow("vote", lane, t, lanes[0], t, None))
-        yield Moment(max(0, moment.start), moment.end, moment.kind, lanes, moment.term, moment.text, tuple(arrows))
 
 
 def _flatten_arrows(arrows: Iterable[Arrow], start: int) -> list[int]:

@@ -1,145 +1,254 @@
-"""Finds the page's moments in the changes of a cluster's state: one per action, such as a partition or a heal. Does no I/O."""
+"""Divides the history of a cluster into the moments that the page plays between the rounds. Does no I/O.
+
+The rules:
+
+1. Each change that a viewer should see has a topic. `TOPICS` lists them, with what causes a change and how it is described.
+2. A change continues the newest moment if that has the same topic and subject, and ended at most `SAME_MOMENT_US` ago. So the
+   cuts of a partition are one moment, and so are the votes of an election. Any other change begins a moment.
+3. Only the newest moment is ever continued, so moments never overlap.
+4. If a node changes several things in one step, the first topic in `TOPICS` counts, and the others are added to its caption.
+5. Each state gets a caption of its own, which describes the newest moment in that state. So it cannot contradict the state.
+
+Times are on the axis of the events.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from votesync_cli.analysis.timeline import captions
+from votesync_cli.votelog import events
 from votesync_cli.votelog.cluster_state import ClusterState, NodeState, term_at
-from votesync_cli.votelog.events import Ballot, Vote
+from votesync_cli.votelog.events import ClusterEvent, Event
+from votesync_cli.votelog.wording import describe_group, group_similar_events
 
-SAME_MOMENT_US = 700_000  # changes of one kind that follow each other within this time are one moment
+SAME_MOMENT_US = 700_000
 _COMPARED_ROUNDS = 256  # more than a leader can have undecided
+
+# Events that get no note: other topics cover them, or they are too frequent.
+_ELECTION_EVENTS = events.Election | events.Voted | events.Leader | events.Follow
+_FAULT_EVENTS = events.Start | events.Stop | events.Fault | events.Heal | events.PeerDown
+_NO_NOTE = _ELECTION_EVENTS | _FAULT_EVENTS | events.Refused | events.Dropped | events.Thinned | events.Timeout
+
+
+class Message(NamedTuple):
+    """A message from one node to another. `kind` is that of an arrow."""
+
+    kind: str
+    sender: int
+    receiver: int
+    sent: int
+    arrives: int
+
+
+class Change(NamedTuple):
+    """Something that a viewer should see.
+
+    `subject` tells moments of one topic apart, such as the term of an election; None fits any. `dropped` are the rounds that
+    `node` removed from its log. A change that is `minor` is left out if it cannot continue a moment.
+    """
+
+    topic: str
+    subject: int | str | None = None
+    event: Event | None = None
+    messages: Sequence[Message] = ()
+    node: int = -1
+    dropped: range = range(0)
+    is_minor: bool = False
+
+
+class Description(NamedTuple):
+    """How the page shows a moment. `kind` is election, tie, down, paused, fault, up, heal, log, stuck or note."""
+
+    kind: str
+    nodes: Sequence[int]
+    text: str
+    term: int = 0
 
 
 @dataclass(slots=True)
-class StateMoment:
-    """Something that a viewer should see. `kind` is down, paused, fault, up, heal, log or stuck.
-
-    `votes` has (node, time) for the votes on a round that is stuck.
-    """
+class Moment:
+    """Changes that belong together, and the state before the first of them."""
 
     start: int
     end: int
-    kind: str
-    nodes: list[int]
-    text: str = ""
-    term: int = 0
-    votes: list[tuple[int, int]] = field(default_factory=list)
-
-
-@dataclass(slots=True)
-class _ChangeGroup:
-    """Changes that belong to one action, such as cutting several links, with the state before the first of them."""
-
-    moment: StateMoment
     before: ClusterState
-    is_failure: bool
+    changes: list[Change]
+    remarks: list[str] = field(default_factory=list)  # on simultaneous changes of other topics
+
+    def describe(self, state: ClusterState) -> Description:
+        """Describe the moment as it appears in a state."""
+        description = TOPICS[self.changes[0].topic](self, state)
+        return description._replace(text=" ".join(filter(None, [description.text, *self.remarks])))
+
+    def is_continued_by(self, t: int, change: Change) -> bool:
+        """Return whether a change at this time belongs to the moment."""
+        first = self.changes[0]
+        has_same_subject = first.subject == change.subject or None in (first.subject, change.subject)
+        return first.topic == change.topic and has_same_subject and t - self.end <= SAME_MOMENT_US
 
 
-@dataclass(slots=True)
-class _LogChanges:
-    moment: StateMoment
-    dropped: dict[int, range] = field(default_factory=dict)
-    caught_up: set[int] = field(default_factory=set)
+# --- what each topic says ---
+
+
+def _describe_election(moment: Moment, state: ClusterState) -> Description:
+    """Describe an election. Its kind is `tie` until somebody has won it."""
+    logged = [change.event for change in moment.changes if change.event is not None]
+    for win in reversed(logged):
+        if isinstance(win, events.Leader):
+            return Description("election", [win.node], captions.describe_win(win, state), win.term)
+    term = max(event.term for event in logged)
+    candidates = [number for number, node in state.nodes.items() if (node.role, node.term) == ("candidate", term)]
+    return Description("tie", candidates, captions.describe_candidates(candidates, term, moment.before), term)
+
+
+def _describe_failure(moment: Moment, state: ClusterState) -> Description:
+    nodes = captions.changed_processes(moment.before, state)
+    kind = "down" if nodes else "fault"
+    if {state.nodes[node].process for node in nodes} == {"paused"}:
+        kind = "paused"
+    return Description(kind, nodes, captions.describe_change(moment.before, state))
+
+
+def _describe_recovery(moment: Moment, state: ClusterState) -> Description:
+    nodes = captions.changed_processes(moment.before, state)
+    return Description("up" if nodes else "heal", nodes, captions.describe_change(moment.before, state))
+
+
+def _describe_logs(moment: Moment, _: ClusterState) -> Description:
+    dropped = {change.node: change.dropped for change in moment.changes if change.dropped}
+    caught_up = {change.node for change in moment.changes if not change.dropped}
+    return Description("log", sorted({*dropped, *caught_up}), captions.describe_log_changes(dropped, caught_up))
+
+
+def _describe_stuck(moment: Moment, state: ClusterState) -> Description:
+    ballots = [change.event for change in moment.changes if isinstance(change.event, events.Ballot)]
+    first = ballots[0]
+    return Description("stuck", [first.node], captions.describe_stuck(first, ballots[-1].round, state), first.term)
+
+
+def _describe_note(moment: Moment, _: ClusterState) -> Description:
+    logged = [change.event for change in moment.changes if isinstance(change.event, ClusterEvent)]
+    sentences = [f"{captions.capitalize(describe_group(group))}." for group in group_similar_events(logged)]
+    return Description("note", sorted({event.node for event in logged}), " ".join(sentences), logged[0].term)
+
+
+TOPICS: dict[str, Callable[[Moment, ClusterState], Description]] = {
+    "election": _describe_election,  # a node stands for election, votes, wins, or follows the winner
+    "failure": _describe_failure,  # a process stops running, or a fault begins
+    "recovery": _describe_recovery,  # a process runs again, or a fault ends
+    "log": _describe_logs,  # a node's undecided rounds are overwritten, or it has caught up after a recovery
+    "stuck": _describe_stuck,  # a leader that cannot reach a majority proposes a round, or gets a vote on it
+    "note": _describe_note,  # any other rare event
+}
+
+
+# --- finding the changes ---
 
 
 class MomentFinder:
-    """Collects moments from the changes of the state, in the order of time. The newest moments may still be extended."""
+    """Finds the changes in each step of a history, and applies the rules to them. A step is all that has the same time."""
 
-    def __init__(self, limit: int | None = None) -> None:
-        self.moments: list[StateMoment] = []
-        self._limit = limit
-        self._group: _ChangeGroup | None = None
-        self._log_changes: _LogChanges | None = None
-        self._stuck: tuple[StateMoment, int] | None = None  # with its first round
+    def __init__(self) -> None:
+        self.newest: Moment | None = None
+        self.changes: list[Change] = []  # of the current step
+        self._election_events: dict[tuple[str, int], Event] = {}  # the last one by kind and node
+        self._last_stuck: events.Ballot | None = None
         self._behind: set[int] = set()  # nodes that missed rounds and are reachable again
 
-    def on_state(self, t: int, before: ClusterState, after: ClusterState) -> None:
-        """Compare the states before and after a time."""
-        if before.faults != after.faults or captions.changed_processes(before, after):
-            self._on_fault_or_recovery(t, before, after)
-        for number, node in after.nodes.items():
-            if dropped := _find_dropped(before.nodes.get(number), node):
-                self._log_changes_at(t, number).dropped[number] = dropped
-                self._describe_log_changes()
+    def add_event(self, event: Event, state: ClusterState) -> None:
+        """Add an event of the current step. `state` is that before the step."""
+        if isinstance(event, events.Ballot):
+            self._add_ballot(event, state)
+        elif isinstance(event, events.Vote):
+            self._add_vote(event)
+        elif isinstance(event, _ELECTION_EVENTS):
+            self._add_election_event(event)
+        elif isinstance(event, ClusterEvent) and not isinstance(event, _NO_NOTE) and not event.is_routine:
+            self.changes.append(Change("note", event.kind, event))
 
-    def on_progress(self, t: int, node: int, last: int, decided: int) -> None:
-        """Handle a change of the last round in a node's log."""
+    def add_progress(self, node: int, last: int, decided: int) -> None:
+        """Add the last round of a node's log in the current step."""
         if node in self._behind and last >= decided:
             self._behind.remove(node)
-            self._log_changes_at(t, node).caught_up.add(node)
-            self._describe_log_changes()
+            self.changes.append(Change("log", node=node))
 
-    def on_ballot(self, t: int, ballot: Ballot, state: ClusterState) -> None:
-        """Handle a proposal. If it cannot get a majority, add a `stuck` moment."""
-        reachable = len(state.reachable_voters(ballot.node))
-        if reachable >= state.majority or not state.voters:
-            return
-        if self._stuck is None or self._stuck[0].term != ballot.term or t - self._stuck[0].end > SAME_MOMENT_US:
-            self._stuck = (self._add(StateMoment(t, t, "stuck", [ballot.node], term=ballot.term)), ballot.round)
-        moment, first = self._stuck
-        moment.end = t
-        moment.text = (
-            f"Node {ballot.node} proposes {captions.describe_rounds(first, ballot.round)}, but reaches only"
-            f" {captions.describe_share(reachable, state)} nodes. That is not a majority, so the messages wait."
-        )
-
-    def on_vote(self, t: int, vote: Vote) -> None:
-        """Handle a vote. If it is on a stuck round, add it to that moment."""
-        if self._stuck is None or not vote.ok:
-            return
-        moment, first = self._stuck
-        if vote.term == moment.term and vote.first <= first <= vote.round and t - moment.end <= SAME_MOMENT_US:
-            moment.votes.append((vote.node, t))
-            moment.end = t
-
-    def _on_fault_or_recovery(self, t: int, before: ClusterState, after: ClusterState) -> None:
-        changed = captions.changed_processes(before, after)
-        if changed:
-            is_failure = any(after.nodes[node].process != "running" for node in changed)
-        else:
-            is_failure = len(after.faults) > len(before.faults)
-        group = self._group
-        if group is None or group.is_failure != is_failure or t - group.moment.end > SAME_MOMENT_US:
-            if not captions.describe_change(before, after):
-                return  # the other end of the link has reported it already
-            group = _ChangeGroup(self._add(StateMoment(t, t, "", [])), before, is_failure)
-            self._group = group
-        moment = group.moment
-        moment.end = t
-        moment.text = captions.describe_change(group.before, after) or moment.text
-        moment.nodes = captions.changed_processes(group.before, after)
-        moment.kind = _classify_group([after.nodes[node].process for node in moment.nodes], is_failure=is_failure)
-        if not is_failure:
+    def finish_step(self, t: int, before: ClusterState, after: ClusterState) -> Moment | None:
+        """Return the moment that the step began or continued, if any."""
+        changes = [*self.changes, *_compare_states(before, after)]
+        self.changes = []
+        if any(change.topic == "recovery" for change in changes):
             self._behind.update(_find_behind(before))
-
-    def _log_changes_at(self, t: int, node: int) -> _LogChanges:
-        if self._log_changes is None or t - self._log_changes.moment.end > SAME_MOMENT_US:
-            self._log_changes = _LogChanges(self._add(StateMoment(t, t, "log", [])))
-        moment = self._log_changes.moment
-        moment.end = t
-        moment.nodes = sorted({*moment.nodes, node})
-        return self._log_changes
-
-    def _describe_log_changes(self) -> None:
-        changes = self._log_changes
-        assert changes is not None
-        changes.moment.text = captions.describe_log_changes(changes.dropped, changes.caught_up)
-
-    def _add(self, moment: StateMoment) -> StateMoment:
-        self.moments.append(moment)
-        if self._limit is not None:
-            del self.moments[: -self._limit]
+        moment = None
+        for topic in TOPICS:
+            of_topic = [change for change in changes if change.topic == topic]
+            major = [change for change in of_topic if not change.is_minor]
+            if moment is not None:
+                if major:
+                    moment.remarks.append(Moment(t, t, before, major).describe(after).text)
+            elif of_topic and self.newest is not None and all(self.newest.is_continued_by(t, c) for c in of_topic):
+                moment = self.newest
+                moment.end = t
+                moment.changes += of_topic
+            elif major:
+                moment = self.newest = Moment(t, t, before, major)
         return moment
 
+    def _add_election_event(self, event: Event) -> None:
+        def message_from(kind: str, cause_kind: str, node: int) -> list[Message]:
+            cause = self._election_events.get((cause_kind, node))
+            if cause is None or cause.term != event.term or node == event.node:
+                return []
+            return [Message(kind, node, event.node, min(cause.t, event.t), event.t)]
 
-def _classify_group(processes: list[str], *, is_failure: bool) -> str:
-    if not processes:
-        return "fault" if is_failure else "heal"
-    if not is_failure:
-        return "up"
-    return "paused" if set(processes) == {"paused"} else "down"
+        match event:
+            case events.Election(pre=True):
+                return
+            case events.Election():
+                change = Change("election", event.term, event)
+            case events.Voted():
+                wins = [win for win in self._election_events.values() if isinstance(win, events.Leader)]
+                is_late = any(win.term >= event.term for win in wins)
+                change = Change("election", None, event, message_from("asks", "election", event.candidate), is_minor=is_late)
+            case events.Leader():
+                votes = [vote for voter in event.votes for vote in message_from("elects", "voted", voter)]
+                change = Change("election", event.term, event, votes)
+            case events.Follow():
+                change = Change("election", event.term, event, message_from("leads", "leader", event.leader), is_minor=True)
+        self._election_events[event.kind, event.node] = event
+        self.changes.append(change)
+
+    def _add_ballot(self, ballot: events.Ballot, state: ClusterState) -> None:
+        if not state.voters or len(state.reachable_voters(ballot.node)) >= state.majority:
+            return
+        previous = self._last_stuck
+        is_repeated = previous is not None and previous.term == ballot.term and ballot.t - previous.t <= SAME_MOMENT_US
+        self._last_stuck = ballot
+        self.changes.append(Change("stuck", ballot.term, ballot, is_minor=is_repeated))
+
+    def _add_vote(self, vote: events.Vote) -> None:
+        """Add a vote if it is on the first round of a moment of the topic `stuck`."""
+        ballot = self.newest.changes[0].event if self.newest is not None else None
+        if isinstance(ballot, events.Ballot) and vote.ok and vote.first <= ballot.round <= vote.round:
+            there = Message("ballot", ballot.node, vote.node, ballot.t, vote.t)
+            back = Message("vote", vote.node, ballot.node, vote.t, vote.t)
+            self.changes.append(Change("stuck", vote.term, vote, [there, back], is_minor=True))
+
+
+def _compare_states(before: ClusterState, after: ClusterState) -> Iterator[Change]:
+    """Yield the changes of processes, faults and logs that no single event tells."""
+    changed = captions.changed_processes(before, after)
+    if changed or before.faults != after.faults:
+        is_failure = len(after.faults) > len(before.faults)
+        if changed:
+            is_failure = any(after.nodes[node].process != "running" for node in changed)
+        is_known = not captions.describe_change(before, after)  # the other end of the link has reported it already
+        yield Change("failure" if is_failure else "recovery", is_minor=is_known)
+    for number, node in after.nodes.items():
+        if dropped := _find_dropped(before.nodes.get(number), node):
+            yield Change("log", node=number, dropped=dropped)
 
 
 def _find_behind(state: ClusterState) -> list[int]:

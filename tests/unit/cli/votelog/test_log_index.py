@@ -4,15 +4,16 @@ import json
 
 import pytest
 
+from tests.support.pages import page_data
 from tests.support.run_builders import FakeCluster
 from votesync_cli.analysis.explain import build_explanation
 from votesync_cli.analysis.fault_intervals import find_noticed_intervals
 from votesync_cli.analysis.lookup import explain_line, explain_message
 from votesync_cli.analysis.report.scan import scan_rounds
 from votesync_cli.analysis.timeline.diagram import DiagramScope, draw_timeline
-from votesync_cli.analysis.timeline.long_page import LongPageBuilder
-from votesync_cli.analysis.timeline.page import build_page_data, describe_run, list_shown_messages
+from votesync_cli.analysis.timeline.recorded_page import RecordedPage
 from votesync_cli.votelog.blocks import parse_file_rounds
+from votesync_cli.votelog.events import RoundEvent
 from votesync_cli.votelog.log_index import VoteLogIndex
 
 
@@ -101,14 +102,8 @@ def test_a_damaged_round_number_is_not_counted_up_to():
 
 def test_the_page_of_a_long_run_is_the_same_window_by_window(maker, whole):
     index = maker.index_votes()
-    long_page = LongPageBuilder(index.read_outline(), index.rounds, parse_file_rounds(maker.file_lines()))
+    outline = index.read_outline()
+    events = [event for event in outline.events if not isinstance(event, RoundEvent)]
+    long_page = RecordedPage(draw_timeline(outline), events, index.rounds, parse_file_rounds(maker.file_lines()))
     rows = [row for window in windows_of(index, 92) for row in long_page.add_window(window)]
-    numbers = whole.rounds_by_offset
-    lines = {
-        numbers[found.start]: list_shown_messages(found)
-        for found in parse_file_rounds(maker.file_lines())
-        if found.start in numbers
-    }
-    expected = build_page_data(draw_timeline(whole), "title", (), lines, whole.events)
-    assert rows == expected.pop("rounds")
-    assert describe_run(long_page.diagram, "title", (), long_page.finish()) == expected
+    assert {"rounds": rows, **long_page.finish("title", ())} == page_data(maker, whole)

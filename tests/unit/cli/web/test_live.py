@@ -8,17 +8,18 @@ from itertools import pairwise
 import pytest
 
 from node_runtime.protocol.votelog import encode
+from tests.support.pages import page_data
 from tests.support.run_builders import EPOCH, FakeCluster, sample_run, verdict_rows
 from votesync_cli.analysis.timeline.diagram import ARROW_KINDS, draw_timeline
-from votesync_cli.analysis.timeline.event_moments import find_moments
-from votesync_cli.analysis.timeline.page import MAX_PAGE_ROUNDS, ShownMessage, assemble_page, build_page_data, describe_verdict
+from votesync_cli.analysis.timeline.page import ShownMessage, assemble_page, describe_verdict
+from votesync_cli.analysis.timeline.recorded_page import MAX_PAGE_ROUNDS, RecordedPage
 from votesync_cli.app import app
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.votelog.events import LogReader
 from votesync_cli.votelog.recording import parse_manual_actions
 from votesync_cli.votelog.sampling import mentions_round
 from votesync_cli.web.command import render_recorded_page
-from votesync_cli.web.feed import MAX_ROUNDS, SETTLE_SECONDS, WRITE_TIMEOUT, RoundFeed
+from votesync_cli.web.feed import MAX_ROUNDS, MAX_WAIT, SETTLE_SECONDS, WRITE_TIMEOUT, RoundFeed
 from votesync_cli.web.file_reader import SharedFileReader
 from votesync_cli.web.guard import GUEST_PAUSE, MAX_GUEST_RATE, MAX_TEXT, Guard
 from votesync_cli.web.log_filter import read_state_lines
@@ -39,19 +40,16 @@ def test_elections_faults_and_lost_nodes_are_moments_in_words():
     maker.now += 5_000_000
     maker.start(3)
     maker.log_event(3, "follow", leader=2)
-    diagram = draw_timeline(maker.recording())
-    kinds = [kind for _, _, kind, *_ in build_page_data(diagram, "t")["between"]["moments"]]
+    moments = page_data(maker)["states"]["moments"]
+    kinds = [moment.kind for moment in moments]
     assert kinds.count("election") == 2
     assert {"fault", "heal", "down", "up"} <= set(kinds)
-    happened = find_moments(diagram)
-    (second,) = [moment for moment in happened if moment.kind == "election" and moment.term == 2]
-    assert second.lanes == (2,)
-    assert second.text.startswith("node 2 leads term 2 with the votes of 0, 1 and 2")
-    assert [arrow.kind for arrow in second.arrows].count("elects") == 2
-    assert second.end - second.t < 1_000_000, (
-        "who is started later follows this leader, too, but that is no part of the election"
-    )
-    assert all(one.t <= next_one.t for one, next_one in pairwise(happened))
+    (second,) = [moment for moment in moments if moment.kind == "election" and moment.term == 2]
+    assert second.nodes == [2]
+    assert second.text == "Node 2 has three of five votes, and leads term 2. Node 0 steps down: node 2 is in term 2."
+    assert [ARROW_KINDS[kind] for kind in second.arrows[::5]].count("elects") == 2
+    assert second.end - second.start < 1_000_000, "a node that is started later follows too, but not in the election"
+    assert all(one.end < next_one.start for one, next_one in pairwise(moments))
 
 
 def test_a_fault_that_several_nodes_heal_is_over_at_the_end_of_that_moment():
@@ -64,17 +62,17 @@ def test_a_fault_that_several_nodes_heal_is_over_at_the_end_of_that_moment():
         maker.log_event(0, event, **more)
         maker.log_event(1, event, at=maker.now + 3000, **more)
     picture = draw_timeline(maker.recording())
-    moments = build_page_data(picture, "t")["between"]["moments"]
-    (healed_at,) = [start + duration for start, duration, kind, *_ in moments if kind == "heal"]
+    moments = page_data(maker)["states"]["moments"]
+    (healed_at,) = [moment.end for moment in moments if moment.kind == "heal"]
     assert [band.links for band in picture.bands] == [((0, 1),), ((0, 1),)]
     assert healed_at == max(band.end for band in picture.bands)
 
 
 def test_a_row_has_every_message_and_permission_of_its_round():
     picture = draw_timeline(sample_run().recording())
-    data = build_page_data(picture, "t", lines={2: [ShownMessage(1, 1, "1", "hello")]})
+    data = page_data(sample_run())
     row = next(row for row in data["rounds"] if row[0] == 2)
-    number, start, took, state, leader, term, count, arrows, holds, marks, lines, votes = row
+    number, start, took, state, leader, term, count, arrows, holds, marks, lines, votes, (first_byte, _) = row
     assert (number, state, leader, term, count) == (2, "written", 0, 1, 3)
     kinds = [ARROW_KINDS[kind] for kind in arrows[::5]]
     assert kinds.count("ballot") == 4
@@ -82,15 +80,15 @@ def test_a_row_has_every_message_and_permission_of_its_round():
     assert len(votes) == 3
     assert holds[::7] == [1, 0, 3]
     assert len(marks) == len([mark for mark in picture.points if mark.round == 2])
-    assert lines == [ShownMessage(1, 1, "1", "hello")]
+    assert [(message.line, message.node) for message in lines] == [(1, 1), (3, 0), (5, 3)]
+    assert first_byte == 0
     assert 0 <= start < start + took <= picture.end
 
 
 def test_a_long_run_becomes_a_page_with_some_of_its_rounds():
     picture = draw_timeline(sample_run().recording())
-    picture.rounds = picture.rounds * (MAX_PAGE_ROUNDS // 2)
-    data = build_page_data(picture, "t")
-    assert MAX_PAGE_ROUNDS // 5 <= len(data["rounds"]) <= MAX_PAGE_ROUNDS
+    page = RecordedPage(picture, [], range(2 * MAX_PAGE_ROUNDS), iter(()))
+    assert [row[0] for row in page.build_rows(picture, {})] == [span.round for span in picture.rounds if span.round % 2 == 0]
 
 
 def test_a_recorded_run_is_the_page_that_timeline_writes_with_the_broken_rules_marked(tmp_path):
@@ -149,11 +147,44 @@ def test_each_round_is_told_once_and_only_when_late_votes_have_had_their_time():
         assert feed.take_update(step + SETTLE_SECONDS / 2).rows == []
         numbers += [row[0] for row in feed.take_update(step + SETTLE_SECONDS * 1.5).rows]
     assert numbers == list(range(2, 8))
-    assert [row[0] for row in feed.rows] == numbers
+    assert list(feed.rows) == numbers
     assert asked[0][0] == 0
     assert asked[-1][1] == len(maker.file)
-    whole = build_page_data(draw_timeline(maker.recording()), "t")
-    assert [row[:9] for row in feed.rows] == [row[:9] for row in whole["rounds"]], "live and recorded pages show the same"
+    whole = page_data(maker)
+    assert [row[:9] for row in feed.rows.values()] == [row[:9] for row in whole["rounds"]], (
+        "live and recorded pages show the same"
+    )
+
+
+def test_a_round_is_told_again_when_a_vote_on_it_is_read_late():
+    feed = Listener(maker := FakeCluster(), nodes=range(5))
+    maker.round(0)
+    late_log = maker.logs[4]
+    maker.logs[4] = []
+    feed.listen(0.0)
+    (early,) = feed.take_update(1.0).rows
+    maker.logs[4] = late_log
+    feed.listen(9.0)
+    (revised,) = feed.take_update(10.0).rows
+    assert early[:10] != revised[:10] == page_data(maker)["rounds"][0][:10]
+
+
+def test_a_leader_is_down_before_its_successor_is_elected_although_the_engine_reports_it_afterwards():
+    feed = Listener(maker := FakeCluster(), nodes=range(5))
+    maker.now += 5_000_000
+    maker.kill(0)
+    feed.record_processes({0: "running"}, maker.now + 1, maker.ts, 0.0)
+    maker.now += 1000
+    maker.elect(1)
+    feed.listen(0.0)
+    feed.take_update(MAX_WAIT)
+    feed.record_processes({0: "down"}, maker.now + 2_000_000, maker.ts + 2, 2.0)
+    feed.take_update(2.0)
+    assert [moment.text for moment in feed.builder.states.moments[-2:]] == [
+        "The leader, node 0, is down.",
+        "Node 1 has three of five votes, and leads term 2.",
+    ]
+    assert max(len(frame.content["leaders"]) for frame in feed.builder.states.frames) == 1
 
 
 def test_a_round_that_is_never_written_does_not_hold_up_the_others():
@@ -174,7 +205,7 @@ def test_a_death_is_told_with_its_time_although_the_node_is_back():
     maker.now += 3_000_000
     maker.start(4)
     feed.listen(4.0)
-    update = feed.take_update(5.0)
+    update = feed.take_update(4.0 + MAX_WAIT)
     (down,) = [band for band in update.between["bands"] if band[3] == "down"]
     assert down[0] == 4
     assert abs(down[1] + (feed.origin or 0) - died) < 10_000
@@ -184,10 +215,10 @@ def test_a_death_is_told_with_its_time_although_the_node_is_back():
 def test_a_node_that_was_frozen_by_hand_is_told():
     feed = Listener(maker := FakeCluster())
     feed.listen(0.0)
-    row = {"ts": maker.ts, "mono": maker.now, "verb": "pause", "what": "cluster_sync_3"}
+    row = {"ts": maker.ts, "mono": maker.now + 1, "verb": "pause", "what": "cluster_sync_3"}
     feed.set_manual_actions(parse_manual_actions([json.dumps(row).encode()]), 0.0)
-    update = feed.take_update(1.0)
-    assert [moment[2] for moment in update.between["moments"] if moment[3] == (2,)] == ["paused"], "and not resumed yet"
+    update = feed.take_update(MAX_WAIT)
+    assert [moment.kind for moment in update.states.moments if moment.nodes == [2]] == ["paused"], "and not resumed yet"
     assert [(band[3], band[6]) for band in update.between["bands"]] == [("paused", True)]
 
 
@@ -196,14 +227,14 @@ def test_a_node_without_a_vote_log_is_down_from_its_kill_to_its_start():
     feed.origin = 0
     for second, command, is_down in ((1, "kill", True), (2, "start", False)):
         rows.append(json.dumps({"ts": second, "mono": second * 10**6, "verb": command, "what": "cluster_sync_2"}).encode())
-        feed.set_manual_actions(parse_manual_actions(rows), second - 1)
+        feed.set_manual_actions(parse_manual_actions(rows), second - MAX_WAIT)
         assert [(band[0], band[3], band[6]) for band in feed.take_update(second).between["bands"]] == [(1, "down", is_down)]
 
 
 def test_an_idle_node_dies_when_the_others_lose_it():
     maker = FakeCluster(3)
     maker.log_event(0, "peer_down", after=60_000_000, peer=1, reason="closed")
-    bands = build_page_data(draw_timeline(maker.recording()), "t")["between"]["bands"]
+    bands = page_data(maker)["between"]["bands"]
     (down_since,) = [start for _, start, _, kind, *_ in bands if kind == "down"]
     assert down_since >= 60_000_000
 
@@ -215,13 +246,13 @@ def test_of_the_past_only_what_happened_between_the_rounds_is_shown():
             feed.add_event(reader.read(line), is_shown=False)
     update = feed.take_update(WRITE_TIMEOUT * 2)
     assert update.rows == []
-    assert update.between["moments"] == build_page_data(draw_timeline(maker.recording()), "t")["between"]["moments"]
+    assert update.states.moments == page_data(maker)["states"]["moments"]
 
 
 def test_a_followed_message_gets_its_round_although_it_was_not_sampled_and_a_node_is_silent(tmp_path):
     feed = Listener(maker := FakeCluster(), nodes=range(5))
     feed.listen(0.0)
-    feed.take_update(1.0)
+    feed.take_update(MAX_WAIT)
     for _ in range(2):
         maker.round(*[3] * 20)
     (tmp_path / "output.txt").write_bytes(maker.file)
@@ -245,6 +276,7 @@ def test_of_nodes_that_log_no_votes_the_file_tells(tmp_path):
     assert rows[1][10][0].line == 6
 
 
+@pytest.mark.long
 def test_what_a_new_viewer_gets_is_bounded_and_reaches_back_to_the_begin():
     feed = Listener(maker := FakeCluster(3))
     for step in range(2 * MAX_ROUNDS // 100):
@@ -252,7 +284,7 @@ def test_what_a_new_viewer_gets_is_bounded_and_reaches_back_to_the_begin():
             maker.round(0)
         feed.listen(float(step))
         feed.take_update(step + 0.9)
-    numbers = [row[0] for row in feed.rows]
+    numbers = list(feed.rows)
     assert len(numbers) <= MAX_ROUNDS
     assert numbers[0] < 50
     assert numbers[-100:] == list(range(numbers[-1] - 99, numbers[-1] + 1)), "the latest are complete"

@@ -3,10 +3,9 @@
 import pytest
 
 from node_runtime.protocol.votelog import encode
+from tests.support.pages import page_data
 from tests.support.run_builders import FakeCluster
-from votesync_cli.analysis.timeline.diagram import draw_timeline
 from votesync_cli.analysis.timeline.history import Frame, ProcessChange, Progress, StateHistory, StateRows, describe_frame
-from votesync_cli.analysis.timeline.page import build_page_data
 from votesync_cli.errors import CommandFailed
 from votesync_cli.votelog.events import LogReader
 from votesync_cli.web.lesson_plans import LESSON_SUMMARIES, plan_lesson
@@ -59,8 +58,8 @@ class Script:
     @property
     def captions(self):
         """After the one of the start."""
-        self.history.take_new_rows()
-        return [moment.text for moment in self.history.moment_finder.moments[1:]]
+        self.rows = self.history.take_new_rows()
+        return [moment.text for moment in self.rows.moments[1:]]
 
 
 @pytest.mark.parametrize(
@@ -104,7 +103,7 @@ def test_a_split_brain_is_told_from_the_cut_to_the_overwritten_round():
     split, stuck, healed, overwritten = script.captions
     assert split == "The network is split: nodes 0 and 1 | nodes 2, 3 and 4."
     assert stuck.startswith("Node 0 proposes round 4, but reaches only two of five nodes.")
-    assert [voter for voter, _ in script.history.moment_finder.moments[2].votes] == [1]
+    assert script.rows.moments[2].arrows[1::5] == [0, 1], "the ballot, and the only vote"
     assert healed == "The network is healed."
     assert overwritten.startswith("The leader overwrites the undecided round 4 of nodes 0 and 1.")
 
@@ -124,9 +123,9 @@ def test_an_election_timer_runs_from_the_last_heartbeat():
 
 
 def test_old_rows_are_forgotten_but_not_the_log_of_an_idle_node():
-    rows = StateRows([Frame(0, {})], [Progress(0, 1, 7)])
+    rows = StateRows(0, [Frame(0, {})], [Progress(0, 1, 7)])
     for t in range(1, 1000):
-        rows.extend(StateRows(progress=[Progress(t, 0, t)]), limit=100)
+        rows = rows.extended(StateRows(t, progress=[Progress(t, 0, t)]), limit=100)
     assert len(rows.progress) <= 102
     assert [point.round for point in rows.progress if point.node == 1] == [7]
 
@@ -135,9 +134,9 @@ def test_a_run_of_a_release_has_unknown_logs_and_elections_of_the_size_that_it_h
     maker = FakeCluster(5)
     maker.round(0)
     maker.log_event(0, "members", after=SECOND, round=3, voters=list(range(9)), learners=[])
-    data = build_page_data(draw_timeline(maker.recording()), "t")
-    (election,) = [moment[5] for moment in data["between"]["moments"] if moment[2] == "election"]
-    assert election == "Node 0 has three of five votes, and leads term 1."
+    data = page_data(maker)
+    (election,) = [moment.text for moment in data["states"]["moments"] if moment.kind == "election"]
+    assert election.startswith("Node 0 has three of five votes, and leads term 1.")
     assert set(data["states"]["progress"][1::3]) == {-1}, "only the decided round is known"
     assert [len(frame["voters"]) for _, frame in data["states"]["frames"][-2:]] == [5, 9]
 

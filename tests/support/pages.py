@@ -1,0 +1,14 @@
+"""The data of the page for a made-up run."""
+
+from votesync_cli.analysis.timeline.diagram import draw_timeline
+from votesync_cli.analysis.timeline.recorded_page import RecordedPage
+from votesync_cli.votelog.blocks import parse_file_rounds
+
+
+def page_data(maker, recording=None):
+    """Return what `timeline --html` puts into the page of a `FakeCluster`."""
+    recording = recording or maker.recording()
+    diagram = draw_timeline(recording)
+    rounds = range(min(recording.traces, default=0), max(recording.traces, default=-1) + 1)
+    page = RecordedPage(diagram, recording.events, rounds, parse_file_rounds(maker.file_lines()))
+    return {"rounds": page.build_rows(diagram, recording.rounds_by_offset), **page.finish("title", ())}
