@@ -12,6 +12,7 @@ from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from urllib.parse import unquote
 
+from votesync_cli.engines.docker.create import Isolation
 from votesync_cli.engines.docker.engine import DockerEngine
 
 
@@ -111,7 +112,7 @@ class FakeDocker:
         """Return an engine that uses this socket."""
         import docker
 
-        return DockerEngine(docker.APIClient(base_url=self.host, version="1.41"), rootless=False, shares_kernel=True)
+        return DockerEngine(docker.APIClient(base_url=self.host, version="1.41"), Isolation(), shares_kernel=True)
 
     def __enter__(self):
         self._server = _Server(str(self.directory / "docker.sock"), Exchange)

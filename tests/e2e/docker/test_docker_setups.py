@@ -9,9 +9,11 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.e2e.docker.docker_cluster import containers, docker
+from tests.support.cli import python
 from tests.support.sshd import ssh_server
 from tests.support.waiting import LIMIT, until
-from votesync_cli.engines.docker.connection import engine_address
+from tests.windows.desktop import desktop
+from votesync_cli.engines.docker.contexts import find_endpoint
 
 pytestmark = pytest.mark.long
 
@@ -29,7 +31,7 @@ def override_logging(cluster, options_by_service):
 
 @pytest.fixture
 def ssh(tmp_path):
-    with ssh_server(tmp_path / "ssh", engine_address() or "unix:///var/run/docker.sock") as server:
+    with ssh_server(tmp_path / "ssh", find_endpoint().address or "unix:///var/run/docker.sock") as server:
         yield server
 
 
@@ -50,6 +52,31 @@ def test_a_cluster_is_started_watched_and_verified_over_ssh(make_cluster, ssh):
     cluster.cli("down")
     assert ssh.logins > 0
     assert containers(cluster.name) == []
+
+
+@pytest.fixture
+def engine_on_a_port():
+    with desktop(has_drives=False) as address:
+        yield address
+
+
+def test_a_program_writes_through_loopback_where_containers_cannot_be_reached(make_cluster, engine_on_a_port):
+    """An engine on a TCP port may be in a virtual machine, so it is treated like Docker Desktop."""
+    cluster = make_cluster("hidden")
+    cluster.variables |= {"DOCKER_HOST": engine_on_a_port}
+    cluster.cli(*UP, "--nodes", "1", "--clients", "0")
+    (published,) = cluster.inspect("cluster_sync_1")["NetworkSettings"]["Ports"]["5000/tcp"]
+    assert published["HostIp"] == "127.0.0.1"
+    program = """
+import subprocess, sys, votesync
+with votesync.open() as log:
+    log.append("before")
+    subprocess.run([sys.executable, "-m", "votesync_cli", "restart", "0"], check=True)  # it gets another port
+    log.append("after")
+"""
+    python("-c", program, cwd=cluster.directory, env=cluster.environment)
+    assert cluster.cli("file").stdout.count("Mensagem: ") == 2
+    cluster.cli("down")
 
 
 def test_ctrl_c_during_up_does_not_cut_the_ssh_connection_that_undoes_it(make_cluster, ssh):

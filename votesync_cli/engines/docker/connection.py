@@ -8,14 +8,14 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import urlsplit
 
-import docker
 from docker.api.client import APIClient
 from docker.auth import load_config
-from docker.context import ContextAPI
 from docker.errors import DockerException
+from docker.utils import kwargs_from_env
 from docker.utils.config import find_config_file
 
 from node_runtime import platform
+from votesync_cli.engines.docker.contexts import Endpoint, find_endpoint
 from votesync_cli.engines.docker.registry_auth import tolerate_failing_helpers
 from votesync_cli.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT, translate_sdk_errors
 from votesync_cli.engines.docker.ssh import connect_over_ssh
@@ -39,10 +39,10 @@ def open_api(timeout: float) -> tuple[APIClient, Mapping[str, Any]]:
     Raises: EnvironmentFault that says why the connection failed.
     """
     _check_config_file()
-    address = engine_address()
+    endpoint = find_endpoint()
     try:
-        with translate_sdk_errors("answer", address=address or _DEFAULT_ADDRESS):
-            api = _connect(address, timeout)
+        with translate_sdk_errors("answer", address=endpoint.address or _DEFAULT_ADDRESS):
+            api = _connect(endpoint, timeout)
             info = api.info()
     except EnvironmentFault as error:
         if os.environ.get("DOCKER_HOST") and "DOCKER_HOST" not in error.message:
@@ -53,12 +53,14 @@ def open_api(timeout: float) -> tuple[APIClient, Mapping[str, Any]]:
     return api, info
 
 
-def _connect(address: str, timeout: float) -> APIClient:
-    if address.startswith("ssh://"):
-        return connect_over_ssh(address, version=_PING_API_VERSION, timeout=_SSH_LOGIN_TIMEOUT)
-    with docker.from_env(version=_PING_API_VERSION, timeout=math.ceil(timeout)).api as probe:
+def _connect(endpoint: Endpoint, timeout: float) -> APIClient:
+    if endpoint.address.startswith("ssh://"):
+        return connect_over_ssh(endpoint.address, version=_PING_API_VERSION, timeout=_SSH_LOGIN_TIMEOUT)
+    address = endpoint.address or None
+    tls = endpoint.tls or kwargs_from_env().get("tls", False)
+    with APIClient(address, version=_PING_API_VERSION, timeout=math.ceil(timeout), tls=tls) as probe:
         probe.get(f"{probe.base_url}/_ping", timeout=probe.timeout).close()
-    return docker.from_env(timeout=math.ceil(max(timeout, _INFO_TIMEOUT))).api
+    return APIClient(address, timeout=math.ceil(max(timeout, _INFO_TIMEOUT)), tls=tls)
 
 
 def has_feature(info: Mapping[str, Any], feature: str) -> bool:
@@ -70,29 +72,11 @@ def has_feature(info: Mapping[str, Any], feature: str) -> bool:
 
 def remote_engine_address() -> str:
     """Return the address of the engine if it is on another machine, or ""."""
-    address = engine_address()
+    address = find_endpoint().address
     parts = urlsplit(address)
     if parts.scheme in {"ssh", "tcp", "http", "https"} and parts.hostname not in _LOCAL_HOSTS:
         return address
     return ""
-
-
-def engine_address() -> str:
-    """Return DOCKER_HOST or the address of the docker command's context; "" for the default engine.
-
-    Raises: EnvironmentFault if the context does not exist, where the SDK would silently use the default engine.
-    """
-    if address := os.environ.get("DOCKER_HOST", "").strip():
-        return address
-    name = os.environ.get("DOCKER_CONTEXT", "")
-    with translate_sdk_errors("read its context"):
-        context = ContextAPI.get_context(name)
-        if context is not None:
-            return "" if context.name == "default" else str(context.Host or "")
-    hint = "Run `docker context use default`"
-    if name:
-        hint = "Set DOCKER_CONTEXT to one of `docker context ls`, or unset it"
-    raise EnvironmentFault(f"The Docker context {name or 'in use'} does not exist.", f"{hint}, {WITHOUT_DOCKER_HINT}.")
 
 
 def _check_config_file() -> None:

@@ -13,6 +13,7 @@ from typing import Any
 
 from votesync_cli.engines.base import EXITED_STATES, ServiceState
 from votesync_cli.engines.docker import labels
+from votesync_cli.engines.docker.security import security_config
 from votesync_cli.project.services import (
     LOG_DRIVER,
     LOG_OPTIONS,
@@ -23,8 +24,8 @@ from votesync_cli.project.services import (
     Service,
     role_of_command,
 )
+from votesync_cli.project.spec import CLIENT_PORT, LOOPBACK
 
-SELINUX_DISABLED = "label=disable"
 HOST_USER_NAMESPACE = "host"  # the `userns_mode` in which a container has the user ids of this machine
 SECOND = 1_000_000_000  # nanoseconds
 _SIGKILL_EXIT_CODE = 137  # the exit code of SIGKILL
@@ -32,29 +33,36 @@ _SIGKILL_EXIT_CODE = 137  # the exit code of SIGKILL
 
 @dataclass(frozen=True, slots=True)
 class Isolation:
-    """How an engine isolates containers from the user's files, which the services have to write to.
+    """How an engine isolates containers from the user's files, which the services have to write to, and from its programs.
 
     `rootless`: root in the container is the invoking user outside, and no other container user can write to that user's
     directories, so the services run as root. `selinux`: containers may only access files that are labelled for them. The
     project's files also belong to the user and must not be relabelled, so labelling is disabled. `remaps_users` (userns-remap):
-    no container user is the invoking user, so the services use the host's user namespace.
+    no container user is the invoking user, so the services use the host's user namespace. `is_snap`: the AppArmor profile of
+    Ubuntu's snap lets no container with `no-new-privileges` start, so that option is left out. `hides_addresses`: programs on
+    this machine cannot reach a container's own address, so each node is published on a free port of the loopback interface.
     """
 
     rootless: bool = False
     selinux: bool = False
     remaps_users: bool = False
+    is_snap: bool = False
+    hides_addresses: bool = False
 
 
 def create_request(
     project: ComposeProject, service: Service, isolation: Isolation, *, image_id: str, compose_hash: str
 ) -> dict[str, Any]:
-    """Return the body of `POST /containers/create`."""
+    """Return the body of `POST /containers/create`.
+
+    Raises: UsageError.
+    """
     request: dict[str, Any] = {
         "Image": service.image,
         "Env": [f"{name}={value}" for name, value in service.environment.items()],
         "User": "0:0" if isolation.rootless else service.user,
         "Labels": labels.container_labels(project, service, compose_hash=compose_hash, image_id=image_id),
-        "ExposedPorts": {f"{port.target}/tcp": {} for port in service.ports},
+        "ExposedPorts": {f"{port.target}/tcp": {} for port in _published_ports(service, isolation)},
         "StopTimeout": math.ceil(service.stop_grace_period),
         "HostConfig": _host_config(project, service, isolation),
         "NetworkingConfig": {"EndpointsConfig": {labels.network_name(project): {"Aliases": [service.name]}}},
@@ -84,7 +92,7 @@ def engine_path(project: ComposeProject, path: PurePath) -> str:
 def _host_config(project: ComposeProject, service: Service, isolation: Isolation) -> dict[str, Any]:
     restart_policy, _, retries = service.restart.partition(":")
     bindings: dict[str, list[dict[str, str]]] = {}
-    for port in service.ports:
+    for port in _published_ports(service, isolation):
         binding = {"HostIp": port.host.strip("[]"), "HostPort": _host_ports(port)}
         bindings.setdefault(f"{port.target}/tcp", []).append(binding)
     config: dict[str, Any] = {
@@ -100,7 +108,7 @@ def _host_config(project: ComposeProject, service: Service, isolation: Isolation
         "ReadonlyRootfs": service.read_only,
         "Init": service.init,
         "CapDrop": list(service.cap_drop),
-        "SecurityOpt": _security_options(service, selinux=isolation.selinux),
+        **security_config(service, project.directory, selinux=isolation.selinux, is_snap=isolation.is_snap),
         "UsernsMode": service.userns_mode or (HOST_USER_NAMESPACE if isolation.remaps_users else ""),
         "LogConfig": _log_config(service.logging),
     }
@@ -109,6 +117,16 @@ def _host_config(project: ComposeProject, service: Service, isolation: Isolation
     if service.mem_limit is not None:
         config["Memory"] = service.mem_limit
     return config
+
+
+def _published_ports(service: Service, isolation: Isolation) -> Sequence[Port]:
+    """Return the ports of the compose file, and a node's client port if programs could not reach it otherwise."""
+    if service.role != "node" or not isolation.hides_addresses:
+        return service.ports
+    client_port = service.client_address.rpartition(":")[2]
+    if not client_port.isdecimal() or any(port.target == int(client_port) for port in service.ports):
+        return service.ports
+    return (*service.ports, Port(int(client_port), published=0, host=LOOPBACK))
 
 
 def _host_ports(port: Port) -> str:
@@ -123,18 +141,6 @@ def _log_config(logging: Logging | None) -> dict[str, Any]:
     if logging.driver in {"", LOG_DRIVER}:
         return {"Type": LOG_DRIVER, "Config": {**LOG_OPTIONS, **logging.options}}
     return {"Type": logging.driver, "Config": dict(logging.options)}
-
-
-def has_selinux_option(service: Service) -> bool:
-    """Return whether the service has an SELinux `label` option."""
-    return any(option.startswith("label") for option in service.security_opt)
-
-
-def _security_options(service: Service, *, selinux: bool) -> list[str]:
-    options = list(service.security_opt)
-    if selinux and not has_selinux_option(service):
-        options.append(SELINUX_DISABLED)
-    return options
 
 
 def _healthcheck_config(check: Healthcheck) -> dict[str, Any]:
@@ -173,7 +179,8 @@ def parse_container_state(
     status = str(state.get("Status", ""))
     client_address = None
     if role == "node":
-        client_address = _client_address(project, inspected, environment, reachable)
+        port = environment.get("PORT") or str(CLIENT_PORT + int(service_id))
+        client_address = _client_address(project, inspected, port, reachable)
     return ServiceState(
         service=str(container_labels.get(labels.SERVICE, "")),
         role=role,
@@ -205,10 +212,7 @@ def _health_status(state: Mapping[str, Any]) -> str:
     return health
 
 
-def _client_address(
-    project: ComposeProject, inspected: Mapping[str, Any], environment: Mapping[str, str], reachable: bool
-) -> str | None:
-    port = environment.get("PORT", "")
+def _client_address(project: ComposeProject, inspected: Mapping[str, Any], port: str, reachable: bool) -> str | None:
     network = inspected.get("NetworkSettings") or {}
     for binding in (network.get("Ports") or {}).get(f"{port}/tcp") or ():
         host = binding.get("HostIp") or "127.0.0.1"
@@ -218,4 +222,4 @@ def _client_address(
             host = f"[{host}]"
         return f"{host}:{binding['HostPort']}"
     address = ((network.get("Networks") or {}).get(labels.network_name(project)) or {}).get("IPAddress")
-    return f"{address}:{port}" if reachable and address and port else None
+    return f"{address}:{port}" if reachable and address else None

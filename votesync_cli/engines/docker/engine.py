@@ -22,7 +22,7 @@ from votesync_cli.engines.base import (
 )
 from votesync_cli.engines.docker import labels
 from votesync_cli.engines.docker.config_hash import compose_hashes
-from votesync_cli.engines.docker.connection import has_feature, open_api
+from votesync_cli.engines.docker.connection import has_feature, open_api, remote_engine_address
 from votesync_cli.engines.docker.create import Isolation, container_environment, create_request, parse_container_state
 from votesync_cli.engines.docker.execute import ask_directly, ask_through_exec, exec_in_container
 from votesync_cli.engines.docker.image import ensure_images, find_image
@@ -48,13 +48,11 @@ class DockerEngine(Engine):
 
     name = "docker"
 
-    def __init__(
-        self, api: APIClient, *, rootless: bool, shares_kernel: bool, selinux: bool = False, remaps_users: bool = False
-    ) -> None:
+    def __init__(self, api: APIClient, isolation: Isolation, *, shares_kernel: bool) -> None:
         """`shares_kernel`: containers run directly on this machine, not in a virtual machine or elsewhere."""
-        self._isolation = Isolation(rootless, selinux, remaps_users)
+        self._isolation = isolation
         self._api: Any = api  # the stubs have no types for much of it
-        self.rootless = rootless
+        self.rootless = isolation.rootless
         self._shares_kernel = shares_kernel
         self._has_direct_access = False  # whether a node's admin socket was reached without `docker exec`
         self._compose_hashes: dict[object, Sequence[Mapping[str, str]]] = {}
@@ -68,13 +66,15 @@ class DockerEngine(Engine):
         api, info = open_api(timeout)
         desktop = "Docker Desktop" in str(info.get("OperatingSystem"))
         shares_kernel = sys.platform == "linux" and str(api.base_url).startswith("http+docker://localhost") and not desktop
-        return cls(
-            api,
-            rootless=has_feature(info, "rootless"),
-            shares_kernel=shares_kernel,
+        rootless = has_feature(info, "rootless")
+        isolation = Isolation(
+            rootless=rootless,
             selinux=has_feature(info, "selinux"),
             remaps_users=has_feature(info, "name=userns"),
+            is_snap=str(info.get("DockerRootDir")).startswith("/var/snap/"),
+            hides_addresses=(rootless or not shares_kernel) and not remote_engine_address(),
         )
+        return cls(api, isolation, shares_kernel=shares_kernel)
 
     def close(self) -> None:
         self._api.close()
@@ -89,7 +89,7 @@ class DockerEngine(Engine):
         Raises: EnvironmentFault.
         """
         self._check_name_conflict(project)
-        check_mounts(self._api, project)
+        check_mounts(self._api, project, is_snap=self._isolation.is_snap)
         if not self._list_containers(project):
             for line in plain_compose_warnings(project, self._isolation):
                 print_progress(line)

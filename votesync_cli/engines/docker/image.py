@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from textwrap import shorten
 from typing import Any, cast
 
 from docker.api.client import APIClient
-from docker.errors import DockerException
+from docker.errors import APIError, DockerException
 from docker.utils import parse_repository_tag
 
 from votesync_cli.engines.docker.build_context import (
@@ -39,6 +39,9 @@ _BASE_HINT = "Name an image on this machine with Python 3.11 or newer: --base-im
 _STEP = re.compile(r"Step (\d+)/(\d+) : (\S.*)")
 _CREATED_LAYER = re.compile(r"^ ---> ([0-9a-f]{12})$", re.MULTILINE)
 _CONTROL_CODES = re.compile(r"\x1b\[[\d;]*m|[\x00-\x08\x0b-\x1f\x7f-\x9f]")
+# How the engine's classic builder, the only one that the SDK can use, fails on the newer syntax of Dockerfiles.
+_BUILDKIT_ERROR = re.compile(r"requires BuildKit|unknown flag: |failed to parse platform", re.IGNORECASE)
+_HERE_DOCUMENT = re.compile(r"""^\s*(?:RUN|COPY|ADD)\b.*\s<<-?["']?[A-Za-z_]""", re.IGNORECASE | re.MULTILINE)
 _FAILED_BUILD_LINES = 20  # how much of the output of a failed build is shown
 
 
@@ -163,7 +166,7 @@ def _build(api: APIClient, name: str, build: Build, labels: Mapping[str, str]) -
     logins = without_logins(api) if needs_no_login else contextlib.nullcontext()
     output = ""
     with translate_sdk_errors("build the image"), logins:
-        for event in api.build(**options, rm=True, forcerm=True, decode=True):
+        for event in _build_events(api, options):
             text = str(event.get("stream", ""))
             output += text
             if step := _STEP.match(text):
@@ -172,7 +175,15 @@ def _build(api: APIClient, name: str, build: Build, labels: Mapping[str, str]) -
             if reason := _error_of(event):
                 _remove_partial_layers(api, output)
                 _print_build_output(output)
-                raise _build_error(reason, output, build)
+                raise _build_error(reason, output, name, build)
+
+
+def _build_events(api: APIClient, options: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
+    """Yield the events of a build. If the engine refuses the Dockerfile at once, that is the only event."""
+    try:
+        yield from api.build(**options, rm=True, forcerm=True, decode=True)
+    except APIError as error:
+        yield {"errorDetail": {"message": error.explanation or str(error)}}
 
 
 def _print_build_output(output: str) -> None:
@@ -197,12 +208,24 @@ def _remove_partial_layers(api: APIClient, output: str) -> None:
             return  # the error of the build matters more
 
 
-def _build_error(error: str, output: str, build: Build) -> VotesyncError:
+def _needs_buildkit(error: str, build: Build) -> bool:
+    if _BUILDKIT_ERROR.search(error):
+        return True
+    dockerfile = (build.context / (build.dockerfile or "Dockerfile")).read_text("utf-8", "replace")
+    return _HERE_DOCUMENT.search(dockerfile) is not None
+
+
+def _build_error(error: str, output: str, name: str, build: Build) -> VotesyncError:
     base = build.args.get("BASE_IMAGE") or "its base"
     if f"non-zero code: {NO_PYTHON_EXIT_CODE}" in error:
         return EnvironmentFault(f"The image {base} has no Python 3.11 or newer.", f"{_BASE_HINT}.")
     if re.search(r'exec: "/bin/sh"|/bin/sh: (?:stat|no such)|unable to find user root', error):
         return EnvironmentFault(f"The image {base} has no shell, which the build needs.", f"{_BASE_HINT} and a shell.")
+    if _needs_buildkit(error, build):
+        return EnvironmentFault(
+            f"The Dockerfile of {name} needs BuildKit, which votesync cannot use: {' '.join(error.split()).rstrip('.')}.",
+            "Run `docker compose build`, then remove `build` from the compose file and keep `image`.",
+        )
     last = (output.strip().splitlines() or ["nothing"])[-1]
     return known_error(error, "build the image") or error_from_text(
         f"{error} (last line of its output: {last[:200]})", "build the image"

@@ -248,7 +248,7 @@ def test_an_unknown_context_is_rejected_instead_of_using_the_default(tmp_path):
     assert error.startswith("4 The Docker context nosuch does not exist. | Set DOCKER_CONTEXT to one of `docker context ls`")
     (tmp_path / "config.json").write_text('{"currentContext": "gone"}')
     error = connect("", DOCKER_CONTEXT="", DOCKER_CONFIG=str(tmp_path))
-    assert error.startswith("4 The Docker context in use does not exist. | Run `docker context use default`")
+    assert error.startswith("4 The Docker context gone does not exist. | Run `docker context use default`")
 
 
 def mounting(directory, **more):

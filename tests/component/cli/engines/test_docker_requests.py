@@ -5,6 +5,7 @@ import contextlib
 import hashlib
 import json
 import os
+import sys
 from dataclasses import replace
 from pathlib import PureWindowsPath
 
@@ -14,13 +15,14 @@ from tests.support.docker_api import FakeDocker
 from tests.support.projects import generated, parse
 from votesync_cli.engines.docker.build_context import write_context
 from votesync_cli.engines.docker.connection import open_api
+from votesync_cli.engines.docker.contexts import find_endpoint
 from votesync_cli.engines.docker.create import Isolation, create_request
 from votesync_cli.engines.docker.engine import DockerEngine
 from votesync_cli.engines.docker.image import ensure_images
 from votesync_cli.engines.docker.preflight import check_mounts
 from votesync_cli.engines.docker.sdk_errors import error_from_text, translate_sdk_errors
 from votesync_cli.engines.swarm.manager import SwarmManager
-from votesync_cli.errors import EnvironmentFault
+from votesync_cli.errors import EnvironmentFault, UsageError
 from votesync_cli.project.services import Mount
 
 NODE = """
@@ -138,8 +140,76 @@ def test_a_damaged_context_is_reported(fake, tmp_path, monkeypatch):
     meta.parent.mkdir(parents=True)
     meta.write_text("{", "utf-8")
     monkeypatch.delenv("DOCKER_HOST")
-    with pytest.raises(EnvironmentFault, match="could not read its context"), connected(tmp_path, {"currentContext": "lab"}):
+    with (
+        pytest.raises(EnvironmentFault, match=r"context lab in .* cannot be read"),
+        connected(tmp_path, {"currentContext": "lab"}),
+    ):
         pass
+
+
+def add_context(directory, name, host):
+    context_id = hashlib.sha256(name.encode()).hexdigest()
+    meta = directory / "contexts" / "meta" / context_id / "meta.json"
+    meta.parent.mkdir(parents=True)
+    meta.write_text(json.dumps({"Name": name, "Endpoints": {"docker": {"Host": host, "SkipTLSVerify": False}}}), "utf-8")
+    return directory / "contexts" / "tls" / context_id / "docker"
+
+
+def test_a_context_is_found_without_a_config_file(fake, tmp_path, monkeypatch):
+    add_context(tmp_path, "lab", fake.host)
+    monkeypatch.delenv("DOCKER_HOST")
+    monkeypatch.setenv("DOCKER_CONTEXT", "lab")
+    DockerEngine.connect().close()
+    assert "GET /info" in fake.asked
+
+
+def test_the_certificates_of_a_context_are_used(fake, tmp_path, monkeypatch):
+    tls_dir = add_context(tmp_path, "lab", "tcp://lab.invalid:2376")
+    tls_dir.mkdir(parents=True)
+    for name in ("ca.pem", "cert.pem", "key.pem"):
+        (tls_dir / name).touch()
+    monkeypatch.delenv("DOCKER_HOST")
+    monkeypatch.setenv("DOCKER_CONTEXT", "lab")
+    tls = find_endpoint().tls
+    assert (tls.verify, tls.ca_cert) == (True, str(tls_dir / "ca.pem"))
+    assert tls.cert == (str(tls_dir / "cert.pem"), str(tls_dir / "key.pem"))
+
+
+def stream_events(*events):
+    return lambda exchange: exchange.stream([json.dumps(event).encode() + b"\r\n" for event in events])
+
+
+@pytest.mark.parametrize("path", ["/build", "/images/create"])
+def test_an_error_is_noticed_without_its_deprecated_field(fake, tmp_path, path):
+    (tmp_path / "Dockerfile").write_text("FROM base\n", "utf-8")
+    fake.on("POST", path, stream_events({"errorDetail": {"message": "it broke"}}))
+    with pytest.raises(EnvironmentFault, match="it broke"), connected(tmp_path, {}) as api:
+        ensure_images(api, project_with(tmp_path, "build: ." if path == "/build" else ""))
+
+
+def test_a_failed_build_shows_the_output_of_its_last_step_as_text(fake, tmp_path, progress):
+    (tmp_path / "Dockerfile").write_text("FROM base\nRUN make\n", "utf-8")
+    output = "Step 1/2 : FROM base\n", "Step 2/2 : RUN make\n", "\x1b[91mno rule\x07\n\x1b[0m"
+    fake.on("POST", "/build", stream_events(*({"stream": text} for text in output), {"error": "code 2"}))
+    with pytest.raises(EnvironmentFault, match="code 2"), connected(tmp_path, {}) as api:
+        ensure_images(api, project_with(tmp_path, "build: ."))
+    assert progress[-3:] == ["Step 2/2: RUN make", "  build | Step 2/2 : RUN make", "  build | no rule"]
+
+
+@pytest.mark.parametrize(
+    ("line", "answer"),
+    [
+        ("RUN --mount=type=cache,target=/x make", stream_events({"error": "the --mount option requires BuildKit."})),
+        ("COPY --link a b", lambda exchange: exchange.fail(400, "dockerfile parse error line 2: Unknown flag: link")),
+        ("RUN <<EOF\nmake\nEOF", lambda exchange: exchange.fail(400, "parse error line 3: unknown instruction: MAKE")),
+    ],
+)
+def test_a_dockerfile_that_needs_buildkit_gets_a_hint(fake, tmp_path, line, answer):
+    (tmp_path / "Dockerfile").write_text(f"FROM base\n{line}\n", "utf-8")
+    fake.on("POST", "/build", answer)
+    with pytest.raises(EnvironmentFault, match="needs BuildKit") as raised, connected(tmp_path, {}) as api:
+        ensure_images(api, project_with(tmp_path, "build: ."))
+    assert "docker compose build" in raised.value.hint
 
 
 @pytest.mark.parametrize("path", ["/build", "/images/create"])
@@ -191,24 +261,71 @@ def test_keys_of_the_file_reach_the_engine(tmp_path):
     assert request["Healthcheck"] == {"Test": ["NONE"]}
 
 
-@pytest.mark.parametrize(("options", "mode"), [(["name=seccomp,profile=default"], ""), (["name=userns"], "host")])
-def test_services_opt_out_of_userns_remap_and_the_user_is_told(fake, tmp_path, options, mode, progress, monkeypatch):
+def test_security_options_are_translated_as_compose_does(tmp_path):
+    (tmp_path / "profile.json").write_text('{\n  "defaultAction": "SCMP_ACT_LOG"\n}\n', "utf-8-sig")
+    config = host_config(project_with(tmp_path, "security_opt: ['seccomp:./profile.json', systempaths=unconfined]"))
+    assert config["SecurityOpt"] == ['seccomp={"defaultAction":"SCMP_ACT_LOG"}']
+    assert config["MaskedPaths"] == config["ReadonlyPaths"] == []
+    assert host_config(project_with(tmp_path, "security_opt: [seccomp=unconfined]"))["SecurityOpt"] == ["seccomp=unconfined"]
+    with pytest.raises(UsageError, match=r"absent\.json cannot be read"):
+        host_config(project_with(tmp_path, "security_opt: [seccomp=absent.json]"))
+
+
+@pytest.fixture
+def create_on(fake, tmp_path, monkeypatch):
+    """Creates a node on an engine with this `docker info`, and returns its `HostConfig`."""
     requests = []
 
-    def create(exchange):
+    def answer(exchange):
         requests.append(json.loads(exchange.body))
         exchange.say({"Id": "c1"})
 
+    def create(info, lines=""):
+        fake.on("GET", "/info", info)
+        project = project_with(tmp_path, lines)
+        with contextlib.closing(DockerEngine.connect()) as engine:
+            engine.prepare(project)
+            engine.create(project, project.nodes[0])
+        return requests[-1]["HostConfig"]
+
     monkeypatch.setattr("votesync_cli.engines.docker.config_hash.COMPOSE_COMMANDS", ())
-    fake.on("GET", "/info", {"SecurityOptions": options})
-    fake.on("POST", "/containers/create", create)
+    fake.on("POST", "/containers/create", answer)
     fake.on("POST", "/(networks/create|containers/c1/start)", {})
-    project = project_with(tmp_path)
-    with contextlib.closing(DockerEngine.connect()) as engine:
-        engine.prepare(project)
-        engine.create(project, project.nodes[0])
-    assert requests[-1]["HostConfig"]["UsernsMode"] == mode
+    return create
+
+
+@pytest.mark.parametrize(("options", "mode"), [(["name=seccomp,profile=default"], ""), (["name=userns"], "host")])
+def test_services_opt_out_of_userns_remap_and_the_user_is_told(create_on, options, mode, progress):
+    assert create_on({"SecurityOptions": options})["UsernsMode"] == mode
     assert any("userns_mode: host" in line for line in progress) is bool(mode)
+
+
+@pytest.mark.parametrize("info", [{"OperatingSystem": "Docker Desktop"}, {"SecurityOptions": ["name=rootless"]}], ids=str)
+def test_a_node_that_programs_could_not_reach_is_published_on_loopback(create_on, info):
+    assert create_on(info)["PortBindings"] == {"5000/tcp": [{"HostIp": "127.0.0.1", "HostPort": ""}]}
+    assert create_on(info, "ports: ['7000:5000']")["PortBindings"] == {"5000/tcp": [{"HostIp": "", "HostPort": "7000"}]}
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="elsewhere, containers run in a virtual machine")
+def test_a_node_that_programs_can_reach_is_not_published(create_on):
+    assert create_on({"OperatingSystem": "Debian"})["PortBindings"] == {}
+
+
+SNAP = {"DockerRootDir": "/var/snap/docker/common/var-lib-docker"}
+
+
+def test_a_snap_does_not_get_the_option_that_it_refuses_and_the_user_is_told(create_on, progress):
+    lines = "security_opt: ['no-new-privileges:true', label=disable]"
+    assert create_on({"DockerRootDir": "/var/lib/docker"}, lines)["SecurityOpt"] == ["no-new-privileges:true", "label=disable"]
+    assert not any("snap" in line for line in progress)
+    assert create_on(SNAP, lines)["SecurityOpt"] == ["label=disable"]
+    assert any("snap" in line for line in progress)
+
+
+def test_a_directory_that_a_snap_does_not_see_is_explained(create_on, fake):
+    fake.on("POST", "/containers/create", lambda exchange: exchange.fail(400, "bind source path does not exist: /tmp/lab"))
+    with pytest.raises(EnvironmentFault, match="is a snap, which does not see"):
+        create_on(SNAP)
 
 
 @pytest.mark.parametrize(("converts", "source"), [(True, "/c/My Lab/data"), (False, "C:\\My Lab\\data")])
