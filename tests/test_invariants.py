@@ -56,7 +56,7 @@ def test_every_cited_invariant_exists():
 
 def test_invariant_56_no_handler_of_the_node_hides_a_bug():
     """A handler that catches everything re-raises it, except in `daemon.main`, and where the client library passes it on."""
-    client = [f"client/{name}.py" for name in ("log_handler", "background", "blocking", "async_driver", "log")]
+    client = [f"client/{name}.py" for name in ("log_handler", "background", "blocking", "async_driver", "posts")]
     passes_errors_on = [ROOT / "node_runtime" / name for name in ("daemon.py", *client)]
     for path in (ROOT / "node_runtime").rglob("*.py"):
         for handler in (node for node in ast.walk(ast.parse(path.read_text("utf-8"))) if isinstance(node, ast.ExceptHandler)):

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import math
 import ssl
 import time
-from collections.abc import Sequence
+from collections.abc import AsyncGenerator, Sequence
 from typing import Any, cast
 
 from node_runtime.client.credentials import NO_CREDENTIALS, Credentials
@@ -29,6 +30,11 @@ class _Connection(asyncio.Protocol):
         self._driver = driver
         self._link = link
         self.opening = asyncio.create_task(driver._connect(link, self))
+        self.opening.add_done_callback(self._opening_ended)
+
+    def _opening_ended(self, opening: asyncio.Task[None]) -> None:
+        if opening.cancelled():  # the end of `asyncio.run` cancels all tasks, but messages may still need a connection
+            self.connection_lost(None)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast("asyncio.Transport", transport)  # uvloop's does not inherit from it
@@ -63,7 +69,7 @@ class AsyncDriver:
         self._session = session
         self._credentials = credentials
         self._connections: dict[Link, _Connection] = {}
-        self._task: asyncio.Task[None] | None = None  # while the driver runs
+        self._lifetime: AsyncGenerator[None, None] | None = None  # while the driver runs
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = math.inf
         self._is_pump_scheduled = False
@@ -75,7 +81,7 @@ class AsyncDriver:
     def pump(self) -> None:
         """Do what is due: open and close connections, send messages, and set the timer."""
         self._is_pump_scheduled = False
-        if self._task is None:
+        if self._lifetime is None:
             return
         try:
             now = time.monotonic()
@@ -100,20 +106,26 @@ class AsyncDriver:
         raise NotImplementedError
 
     def _start(self) -> None:
-        self._task = asyncio.create_task(_wait_until_cancelled())
-        # The end of `asyncio.run` cancels all tasks, which is the last chance to close the connections.
-        self._task.add_done_callback(self._task_ended)
+        self._loop = asyncio.get_running_loop()
+        self._lifetime = self._run_until_loop_ends()
+        _step_generator(self._lifetime)
         self._pump_soon()
 
-    def _task_ended(self, task: asyncio.Task[None]) -> None:
-        if task is self._task:
-            self._stop()
+    async def _run_until_loop_ends(self) -> AsyncGenerator[None, None]:
+        """`asyncio.run` closes asynchronous generators after all tasks have ended, so their `finally` blocks can still send."""
+        try:
+            yield
+        except GeneratorExit:
+            await self._close_with_loop()
+
+    async def _close_with_loop(self) -> None:
+        await self._stop_and_wait()
 
     def _stop(self) -> None:
         """Close all connections and cancel the timer."""
-        if self._task is not None:
-            self._task.cancel()
-            self._task = None
+        if self._lifetime is not None and not self._lifetime.ag_running:  # type: ignore[attr-defined]  # it is a native one
+            _step_generator(self._lifetime)
+        self._lifetime = None
         if self._timer is not None:
             self._timer.cancel()
         self._timer_at = math.inf
@@ -123,16 +135,15 @@ class AsyncDriver:
 
     async def _stop_and_wait(self) -> None:
         tasks = [connection.opening for connection in self._connections.values()]
-        if self._task is not None:
-            tasks.append(self._task)
         self._stop()
         await asyncio.gather(*tasks, return_exceptions=True)
+        await asyncio.sleep(0)  # transports close their sockets in the next iteration of the loop
 
     def _pump_soon(self) -> None:
         """Pump once after the tasks that are ready now, so that their messages share a request."""
-        if self._task is not None and not self._is_pump_scheduled:
+        if self._lifetime is not None and not self._is_pump_scheduled:
             self._is_pump_scheduled = True
-            self._task.get_loop().call_soon(self.pump)
+            self._loop.call_soon(self.pump)
 
     def _sync_connections(self) -> None:
         links = self._session.failover.links
@@ -180,8 +191,10 @@ class AsyncDriver:
         self.pump()
 
 
-async def _wait_until_cancelled() -> None:
-    await asyncio.Event().wait()
+def _step_generator(generator: AsyncGenerator[None, None]) -> None:
+    """Run a generator to its next `yield` or its end. It must not wait on the way."""
+    with contextlib.suppress(StopIteration, StopAsyncIteration):
+        generator.asend(None).send(None)
 
 
 class _LastSeqQuery(AsyncDriver):

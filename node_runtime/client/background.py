@@ -1,4 +1,4 @@
-"""Threads for the client library, which exist only while they have work, and the hooks that run when a process ends.
+"""Threads for the client library, which exist only while they have work.
 
 These threads must import nothing: a process that is forked meanwhile would keep a half-imported module.
 """
@@ -6,22 +6,19 @@ These threads must import nothing: a process that is forked meanwhile would keep
 from __future__ import annotations
 
 import _thread
-import atexit
 import contextlib
 import encodings.ascii
 import encodings.idna  # noqa: F401 - a name lookup would import it in a thread
 import logging
-import os
 import queue
 import sys
 import threading
-import weakref
 from collections.abc import Callable
-from typing import Generic, Protocol, TypeVar
+from typing import Generic, TypeVar
 
 T = TypeVar("T")
 
-EXIT_TIMEOUT_S = 10.0  # seconds that an exiting program waits for its posts and its last log records
+EXIT_TIMEOUT_S = 10.0  # seconds that a closing log or an exiting program waits for its posts and its last log records
 IDLE_S = 1.0  # a thread without work ends after this long
 JOB_POLL_S = 0.01  # how often a driver checks whether a `Job` is done
 
@@ -153,42 +150,3 @@ def _call_and_log_errors(callback: Callable[[], object]) -> None:
         callback()
     except BaseException:  # even `sys.exit` in one callback must not cancel all later ones
         logging.getLogger("votesync").exception("a callback failed")
-
-
-class Finishable(Protocol):
-    """Something that may hold messages when its process ends."""
-
-    def finish(self) -> None:
-        """Wait for the messages, and report on stderr those that are left."""
-
-
-class ExitHooks:
-    """Calls `finish` on the objects that this process has added, in each way that a Python process can exit normally."""
-
-    def __init__(self) -> None:
-        self.have_run = False  # nothing waits for later messages
-        self._added: weakref.WeakKeyDictionary[Finishable, tuple[int, int]] = weakref.WeakKeyDictionary()
-        atexit.register(self._run_last)
-        # Workers of `multiprocessing` end without `atexit`, but they do run this hook.
-        with contextlib.suppress(RuntimeError):  # the program is ending already
-            threading._register_atexit(self._run)  # type: ignore[attr-defined]  # as `concurrent.futures` does
-
-    def add(self, unfinished: Finishable, order: int) -> None:
-        """Register an object to be finished when the current process exits. Lower `order` comes first."""
-        self._added[unfinished] = (os.getpid(), order)
-        # The pool processes of Celery end with `os._exit`, and announce that only with this signal.
-        signal = getattr(sys.modules.get("celery.signals"), "worker_process_shutdown", None)
-        if signal is not None:
-            signal.connect(self._run, weak=False, dispatch_uid="votesync")
-
-    def _run(self, **_: object) -> None:
-        for unfinished, (pid, _order) in sorted(self._added.copy().items(), key=lambda item: item[1]):
-            if pid == os.getpid():
-                unfinished.finish()
-
-    def _run_last(self) -> None:
-        self._run()
-        self.have_run = True
-
-
-exit_hooks = ExitHooks()

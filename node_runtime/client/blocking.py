@@ -18,8 +18,9 @@ from functools import partial
 from typing import Generic, TypeVar
 
 from node_runtime.client import background
-from node_runtime.client.background import IDLE_S, Callbacks, Worker, exit_hooks
-from node_runtime.client.calls import Call, Close, CloseLater, Flush
+from node_runtime.client.background import IDLE_S, Callbacks, Worker
+from node_runtime.client.calls import Call, Cancel, Close, CloseLater
+from node_runtime.client.ending import Drain, exit_hooks
 from node_runtime.client.sockets import Sockets, wait
 from node_runtime.client.writer import LOGGER, LogSettings, Writer
 from node_runtime.errors import NodeError
@@ -29,8 +30,6 @@ T = TypeVar("T")
 _HANDOVER_S = 0.05  # how long a driving caller may take to notice the worker
 _FRESH_S = 0.001  # after an acknowledgement, the connection counts as open for this long without a check
 _GRACE_S = 0.5  # how long after its deadline a caller concludes that the driving thread is stuck
-_NO_NODE_S = 1.0  # how long `drain` waits for a cluster that has never accepted a connection
-_GIVEN_UP_S = 5.0  # after a failed `drain`, others return at once for this long: an exiting program flushes several times
 
 
 class PerProcess(Generic[T]):
@@ -87,7 +86,7 @@ class BlockingDriver:
     def __init__(self, settings: LogSettings) -> None:
         self.writer = Writer(settings)
         self.callbacks = Callbacks()
-        self._locator = settings.locator
+        self._drain = Drain(self.writer, settings.locator)
         self._pid = os.getpid()
         self._sockets = Sockets()
         self._step_lock = threading.Lock()  # for the writer and the sockets; never held while waiting
@@ -97,8 +96,6 @@ class BlockingDriver:
         self._wakeup: _Wakeup | None = None
         self._worker_needed_until = 0.0
         self._fresh_until = 0.0
-        self._given_up_until = 0.0
-        self._failure = ""  # why `drain` gave up
 
     def __del__(self, getpid: Callable[[], int] = os.getpid) -> None:
         if getpid() != self._pid:
@@ -118,19 +115,27 @@ class BlockingDriver:
                 self._wait_for_worker(call)
         finally:
             call.is_abandoned = True
-            if self.writer.is_busy and not self._worker.is_running():
+            if not call.is_done:  # a signal handler has raised an exception
+                self.writer.inbox.append(Cancel(call))
+                self._wake_worker()
+            elif self.writer.is_busy and not self._worker.is_running():
                 self._wake_worker()  # it keeps resending a message with an unknown outcome
 
     def submit(self, call: Call) -> bool:
-        """Hand a call to the worker. Return False if the caller has to `drain`, because no worker will finish it."""
+        """Hand a call to the worker. Return False if the caller has to `drain` and report, because nobody else will."""
         self.writer.inbox.append(call)
         self._worker_needed_until = time.monotonic() + IDLE_S
-        return self._wake_worker() and not exit_hooks.have_run
+        if self._wake_worker():
+            return not exit_hooks.have_run
+        if not exit_hooks.will_run_soon:
+            return False
+        self.drain()  # the exit hooks report all that is left in one line
+        return True
 
     def close(self) -> None:
-        """End the unfinished calls and the session."""
+        """End the unfinished calls and the session. A caller that cannot wait lets the calls finish first."""
         if self.is_interrupted:
-            self.writer.inbox.append(Close())
+            self.writer.inbox.append(CloseLater())
         else:
             self.run(Close(time.monotonic() + background.EXIT_TIMEOUT_S))
 
@@ -150,32 +155,9 @@ class BlockingDriver:
         """Wait until all messages are acknowledged, for at most `EXIT_TIMEOUT_S`. If they are not, return the reason."""
         if self.is_interrupted or sys.is_finalizing():
             return "the program cannot wait for the cluster at this point."
-        if time.monotonic() < self._given_up_until and not self.writer.session.is_ready:
-            return self._failure
-        deadline = time.monotonic() + background.EXIT_TIMEOUT_S
-        while True:
-            was_located = self._locator.cached_location is not None
-            call = Flush(deadline)
-            if not self.writer.session.has_connected:
-                call.deadline = min(deadline, time.monotonic() + _NO_NODE_S)
+        for call in self._drain.plan_calls():
             self.run(call)
-            if call.error is None:
-                return None
-            if not isinstance(call.error, TimeoutError):
-                return self._give_up(str(call.error))
-            if not was_located:  # the search has a time limit of its own
-                deadline = time.monotonic() + background.EXIT_TIMEOUT_S
-            elif time.monotonic() >= deadline or self._is_refused_by_all():
-                return self._give_up(f"{call.error}.")
-
-    def _is_refused_by_all(self) -> bool:
-        session = self.writer.session
-        return not session.has_connected and session.failover.failures >= len(session.failover.nodes) > 0
-
-    def _give_up(self, reason: str) -> str:
-        self._failure = reason
-        self._given_up_until = time.monotonic() + _GIVEN_UP_S
-        return reason
+        return self._drain.failure
 
     # --- a step ---
 

@@ -45,6 +45,7 @@ class Append(Call):
     """Appends the texts before the first invalid one; `text_error` says what is wrong with that one."""
 
     text_error: str | None = None
+    has_wrong_type = False  # the invalid one is not a str
 
     def __init__(self, texts: Sequence[str], stamp: int, deadline: float) -> None:
         self.deadline = deadline
@@ -72,6 +73,14 @@ class CloseLater(AwaitCalls):
 
 class Close(Call):
     """Ends all earlier calls with `Closed`, and the session. A later call begins a new session."""
+
+
+class Cancel(Call):
+    """Ends a call whose caller no longer waits. Its messages are withdrawn unless a node may have them."""
+
+    def __init__(self, call: Call) -> None:
+        super().__init__()
+        self.call = call
 
 
 class Closed(Exception):

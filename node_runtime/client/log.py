@@ -9,22 +9,23 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import sys
+import threading
 import time
 import weakref
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from functools import lru_cache, partial
 from typing import Any
 
 from node_runtime.client import background
 from node_runtime.client.async_driver import AsyncDriver, ask_last_seq
-from node_runtime.client.background import Callbacks, exit_hooks
 from node_runtime.client.blocking import BlockingDriver, PerProcess
-from node_runtime.client.calls import Append, AwaitCalls, Call, Closed, Flush
+from node_runtime.client.calls import Append, AwaitCalls, Call, Cancel, Closed, Flush
 from node_runtime.client.credentials import AccessError
+from node_runtime.client.ending import Drain, Posts, exit_hooks
 from node_runtime.client.entries import Entry, to_datetime
 from node_runtime.client.places import Locator, NoClusterError, Where
+from node_runtime.client.posts import PostFuture, PostTask
 from node_runtime.client.read_async import read_entries_async
 from node_runtime.client.read_blocking import read_entries
 from node_runtime.client.sockets import query_last_seq
@@ -33,6 +34,7 @@ from node_runtime.errors import NodeError
 
 DEFAULT_TIMEOUT_S = 30.0  # seconds
 _NO_LIMIT = 365 * 86400.0  # for `timeout=None`
+_LOOP_STOPPED = "the event loop has stopped; call `await log.close()` before that."
 
 
 class NotWritten(NodeError):
@@ -87,26 +89,72 @@ class _AsyncWriter(AsyncDriver):
         super().__init__(self.writer.session, self.writer.credentials)
         self.loop = asyncio.get_running_loop()
         self.pid = os.getpid()
-        self.posts: set[asyncio.Task[Entry]] = set()
+        self.posts = Posts()
+        self.tasks: set[PostTask] = set()  # of the posts
         self.session_name = ""  # outlives the event loop
+        self._drain = Drain(self.writer, settings.locator)
+        self._callers = 0
+        self._thread = threading.current_thread()
+        exit_hooks.add(self, order=0)
+
+    def submit(self, call: Call) -> None:
+        """Queue a call."""
+        self.writer.inbox.append(call)
+        if self._lifetime is None:
+            self._start()
+        self._pump_soon()
 
     async def run(self, call: Call) -> None:
         """Make a call, and return when it is done."""
         done = self.loop.create_future()
         call.on_done = lambda _: None if done.done() else done.set_result(None)
-        self.writer.inbox.append(call)
-        if self._task is None:
-            self._start()
-        self._pump_soon()
+        self.submit(call)
+        self._callers += 1
         try:
             await done
         finally:
-            call.is_abandoned = True
+            self._callers -= 1
+            if not call.is_done and not self.loop.is_closed():
+                self.submit(Cancel(call))
 
     async def close(self) -> None:
-        """End the unfinished calls and the session."""
-        self.session_name = ""
-        await self._stop_and_wait()
+        """Wait for the posts, report those that are not acknowledged, and end the other calls and the session."""
+        try:
+            await self._finish_posts()
+        finally:
+            self.session_name = ""
+            await self._stop_and_wait()
+        if self.tasks:
+            await asyncio.wait(self.tasks)
+
+    def finish(self) -> None:
+        """At the end of the process, wait for the posts if a daemon thread runs the event loop, and report the rest."""
+        if self._thread is threading.current_thread() or not self._thread.is_alive():
+            self.posts.finish(_LOOP_STOPPED if self.posts.pending else None)
+            return
+        deadline = time.monotonic() + background.EXIT_TIMEOUT_S
+        while self.posts.needs_drain and time.monotonic() < deadline:
+            time.sleep(background.JOB_POLL_S)
+        self.posts.finish()
+
+    async def _finish_posts(self) -> None:
+        reason = None
+        try:
+            if self.posts.needs_drain:
+                for call in self._drain.plan_calls():
+                    await self.run(call)
+                reason = self._drain.failure
+        finally:
+            self.posts.finish(reason)
+
+    async def _close_with_loop(self) -> None:
+        await asyncio.sleep(0)  # other generators are being closed too, and may append
+        while self._callers:
+            await asyncio.sleep(background.JOB_POLL_S)
+        try:
+            await self._finish_posts()
+        finally:
+            await self._stop_and_wait()
 
     def close_soon(self) -> None:
         """End a session that was not closed. Safe in any thread, in a forked process, and after the event loop has ended."""
@@ -161,6 +209,7 @@ class AsyncLog:
                 raise RuntimeError(
                     "this log is in use by another event loop; open one log per event loop, or use `votesync.open`"
                 )
+            driver.posts.finish(_LOOP_STOPPED)
         if self._finalizer is not None:
             self._finalizer()
         self._current = _AsyncWriter(self._settings)
@@ -180,10 +229,10 @@ class AsyncLog:
         return self
 
     async def __aexit__(self, failure: type[BaseException] | None, *_: object) -> None:
-        posts = self._driver().posts
+        driver = self._driver()
         try:
-            if failure is None and posts:
-                await asyncio.wait(posts)
+            if failure is None and driver.posts.pending:
+                await driver.run(AwaitCalls())  # each post has its own timeout
         finally:
             await self.close()
 
@@ -205,10 +254,13 @@ class AsyncLog:
 
     def post(self, text: str, *, timeout: float | None = None) -> asyncio.Task[Entry]:
         """Append a message without waiting. Return a task that yields its entry, or raises as `append` does."""
-        posts = self._driver().posts
-        task = asyncio.create_task(self.append(text, timeout=timeout))
-        posts.add(task)
-        task.add_done_callback(posts.discard)
+        driver = self._driver()
+        call = _post_call(text, self.timeout if timeout is None else timeout)
+        task = PostTask(call, driver.posts, _entries_or_raise)
+        driver.tasks.add(task)
+        task.add_done_callback(driver.tasks.discard)
+        driver.posts.add(call, self)
+        driver.submit(call)
         return task
 
     async def is_written(self, error: Unknown) -> bool:
@@ -236,73 +288,41 @@ class AsyncLog:
         Raises: TimeoutError.
         """
         driver = self._driver()
-        seconds = self.timeout if timeout is None else timeout
-        call = Flush(time.monotonic() + seconds)
-        if driver.posts:
-            async with asyncio.timeout(seconds):
-                await asyncio.wait(driver.posts)
+        call = Flush(time.monotonic() + (self.timeout if timeout is None else timeout))
+        tasks = [*driver.tasks]
         if driver.writer.is_busy:
             await driver.run(call)
         if call.error is not None:
             raise call.error
+        if tasks:
+            await asyncio.wait(tasks)
+        driver.posts.report_failed()
 
     async def close(self) -> None:
-        """Close the log and cancel unfinished posts. Messages in flight may or may not be written."""
-        driver = self._driver()
-        for post in driver.posts:
-            post.cancel()
-        await driver.close()
-
-
-class _Post(Future[Entry]):
-    """The future of `Log.post`. Its callbacks do not run in the worker, so they may use the log and block."""
-
-    def __init__(self, callbacks: Callbacks) -> None:
-        super().__init__()
-        self._callback_thread = callbacks
-
-    def cancel(self) -> bool:
-        """Do not cancel: returning True would claim that the message is not written, which is not known."""
-        return self.cancelled()
-
-    def add_done_callback(self, fn: Callable[[Future[Entry]], object]) -> None:
-        if self.done():
-            super().add_done_callback(fn)
-        else:
-            super().add_done_callback(lambda future: self._callback_thread.put(partial(fn, future)))
-
-    def settle(self, call: Append) -> None:
-        """Set the future's result from a finished call."""
-        if isinstance(call.error, Closed):
-            super().cancel()
-            self.set_running_or_notify_cancel()
-            return
-        try:
-            self.set_result(_entries_or_raise(call)[0])
-        except Exception as error:  # noqa: BLE001 - the future passes it on
-            self.set_exception(error)
+        """Wait up to ten seconds for the posts, say on stderr how many are not acknowledged, and end the session."""
+        await self._driver().close()
 
 
 class _BlockingWriter(BlockingDriver):
-    """The driver of a `Log` in one process, with its unfinished posts."""
+    """The driver of a `Log` in one process, with its posts."""
 
     def __init__(self, settings: LogSettings) -> None:
         super().__init__(settings)
-        self.posts: dict[_Post, Log] = {}  # a post keeps its log open
-        self._reported: weakref.WeakSet[_Post] = weakref.WeakSet()
+        self.posts = Posts()
 
     def finish(self) -> None:
-        """Wait for the posts at the end of the program, and report those that are not acknowledged."""
-        posts = [post for post in self.posts.copy() if post not in self._reported]
-        if posts:
-            self.drain()
-            self._reported.update(posts)
-        unacknowledged = [post for post in posts if not post.cancelled() and (not post.done() or post.exception() is not None)]
-        if unacknowledged:
-            count = len(unacknowledged)
-            noun = "message" if count == 1 else "messages"
-            sys.stderr.write(f"votesync: {count} posted {noun} may be lost: no acknowledgement came.\n")
+        """Finish the posts and their callbacks at the end of the process."""
+        self.finish_posts()
         self.callbacks.wait(background.EXIT_TIMEOUT_S)
+
+    def finish_posts(self) -> None:
+        """Wait for the posts, and report those that are not acknowledged."""
+        reason = None
+        try:
+            if self.posts.needs_drain:
+                reason = self.drain()
+        finally:
+            self.posts.finish(reason)
 
 
 class Log:
@@ -340,14 +360,13 @@ class Log:
 
     def __exit__(self, failure: type[BaseException] | None, *_: object) -> None:
         driver = self._drivers.get()
-        if driver is None:
-            return
         try:
-            if failure is None and driver.posts and not driver.is_interrupted:
+            if failure is None and driver is not None and driver.posts.pending and not driver.is_interrupted:
                 driver.run(AwaitCalls())  # each post has its own timeout
         finally:
-            driver.close()
-        driver.callbacks.wait(self._timeout)
+            self.close()
+        if driver is not None:
+            driver.callbacks.wait(self._timeout)
 
     def append(self, text: str, *, timeout: float | None = None) -> Entry:
         """Append a message, and wait until it is in the file.
@@ -375,15 +394,15 @@ class Log:
     def post(self, text: str, *, timeout: float | None = None) -> Future[Entry]:
         """Append a message without waiting. Return a future that yields its entry, or raises as `append` does."""
         driver = self._drivers.get() or self._new_driver()
-        post = _Post(driver.callbacks)
+        call = _post_call(text, self._timeout if timeout is None else timeout)
+        post = PostFuture(call, driver.posts, driver.callbacks, _entries_or_raise)
         try:
-            call = _append_call([text], self._timeout if timeout is None else timeout)
-        except TypeError as error:
-            post.set_exception(error)
-            return post
-        call.on_done = partial(_settle_post, driver.posts, post)
-        driver.posts[post] = self
-        if not driver.submit(call):
+            driver.posts.add(call, self)
+            has_worker = driver.submit(call)
+        except BaseException:  # from a signal handler: the call may not be queued, and the program gets no future
+            driver.posts.note_told(call)
+            raise
+        if not has_worker:
             driver.finish()
         return post
 
@@ -412,20 +431,26 @@ class Log:
         if driver is None:
             return
         if driver.is_interrupted:
-            if driver.posts:
+            if driver.posts.pending:
                 raise TimeoutError("cannot wait for posts in a signal handler that has interrupted this log")
             return
         call = Flush(time.monotonic() + (self._timeout if timeout is None else timeout))
-        if driver.writer.is_busy or driver.posts:
+        if driver.writer.is_busy or driver.posts.pending:
             driver.run(call)
         if call.error is not None:
             raise call.error
         driver.callbacks.wait(call.deadline - time.monotonic())
+        driver.posts.report_failed()
 
     def close(self) -> None:
-        """Close the log and cancel unfinished posts. Messages in flight may or may not be written; call `flush` first."""
+        """Wait up to ten seconds for the posts, say on stderr how many are not acknowledged, and end the session."""
         driver = self._drivers.get()
-        if driver is not None:
+        if driver is None:
+            return
+        try:
+            if not driver.is_interrupted:  # otherwise the posts stay queued
+                driver.finish_posts()
+        finally:
             driver.close()
 
 
@@ -452,10 +477,15 @@ def _append_call(texts: Iterable[str], timeout: float) -> Append:
     return Append(batch, time.time_ns() // 1000, time.monotonic() + timeout)
 
 
-def _settle_post(posts: dict[_Post, Log], post: _Post, call: Call) -> None:
-    assert isinstance(call, Append)
-    post.settle(call)
-    del posts[post]
+def _post_call(text: str, timeout: float) -> Append:
+    """Make the call for a post, which gets even a TypeError as its result."""
+    try:
+        return _append_call([text], timeout)
+    except TypeError as error:
+        call = _append_call([], timeout)
+        call.text_error = str(error)
+        call.has_wrong_type = True
+        return call
 
 
 def _entries_or_raise(call: Append) -> list[Entry]:
@@ -471,6 +501,8 @@ def _entries_or_raise(call: Append) -> list[Entry]:
         entries.append(Entry(message.text, call.session, sent_at, message.node, message.offset, message.round, message.seq))
     if len(entries) == len(call.messages) and call.text_error is None:
         return entries
+    if call.has_wrong_type:
+        raise TypeError(call.text_error)
     if isinstance(call.error, NoClusterError | AccessError):
         raise call.error
     failure: NotWritten | Unknown

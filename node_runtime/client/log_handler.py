@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import logging
 import math
-import sys
 import time
 import weakref
 from collections.abc import Callable
 from functools import partial
 
-from node_runtime.client.background import exit_hooks
 from node_runtime.client.blocking import BlockingDriver, PerProcess
 from node_runtime.client.calls import Append, Call, Closed
+from node_runtime.client.ending import exit_hooks, report_loss
 from node_runtime.client.places import Locator, Where
 from node_runtime.client.records import to_single_line
 from node_runtime.client.writer import LOGGER, LogSettings
@@ -60,20 +59,27 @@ class _RecordQueue(BlockingDriver):
 
     def finish(self) -> None:
         """Wait for the records, and report on stderr those that the file neither has nor mentions."""
+        reason: str | None = "the wait was interrupted."
+        try:
+            reason = self._drain_records()
+        finally:
+            self._report(reason)
+
+    def _drain_records(self) -> str | None:
         reason = None
         if self.writer.is_busy:
             reason = self.drain()
         if reason is None and self.writer.is_busy and self.dropped:
             reason = self.drain()  # the line about dropped records was queued during the first one
+        return reason
+
+    def _report(self, reason: str | None) -> None:
         lost = self.dropped - self._announced
         if reason is not None:
             lost += self._queued - self._written - self._failed
         if lost and self._reported != (self._queued, self._overflowed):
             self._reported = (self._queued, self._overflowed)
-            explanation = reason or self._last_error or "the handler's capacity was exceeded."
-            # Not through `logging`, whose only handler may be this one.
-            noun = "record" if lost == 1 else "records"
-            sys.stderr.write(f"votesync: {lost} log {noun} may be lost: {explanation}\n")
+            report_loss(lost, "log record", reason or self._last_error or "the handler's capacity was exceeded.")
 
     def _submit_text(self, text: str, on_done: Callable[[Call], None]) -> bool:
         call = Append([text], time.time_ns() // 1000, math.inf)

@@ -18,7 +18,7 @@ from collections import deque
 from pathlib import Path
 
 from node_runtime.client.background import JOB_POLL_S, Job
-from node_runtime.client.calls import AwaitCalls, Call, Close, Closed, CloseLater, Flush
+from node_runtime.client.calls import AwaitCalls, Call, Cancel, Close, Closed, CloseLater, Flush
 from node_runtime.client.credentials import NO_CREDENTIALS
 from node_runtime.client.history import History
 from node_runtime.client.places import Locator
@@ -156,6 +156,10 @@ class Writer:
             self.close(Closed("the log was closed"))
             call.finish()
             return
+        if type(call) is Cancel:
+            self._end_early(call.call, Closed("the call was cancelled"))
+            self._finish_answered()
+            return
         self._waiting.append(call)
         if call.deadline != math.inf:
             heapq.heappush(self._deadlines, (call.deadline, id(call), call))
@@ -228,12 +232,15 @@ class Writer:
             if not call.is_done:
                 if now < deadline:
                     break
-                if call.session:
-                    self.session.withdraw(call.messages)
-                call.finish(TimeoutError(self.explain_delay()))
+                self._end_early(call, TimeoutError(self.explain_delay()))
             heapq.heappop(self._deadlines)
         while self._running and self._running[0].is_done:
             self._running.popleft()
+
+    def _end_early(self, call: Call, error: Exception) -> None:
+        if call.session:
+            self.session.withdraw(call.messages)
+        call.finish(error)
 
     # --- sessions ---
 

@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import votesync
+from node_runtime.client import background
 from node_runtime.errors import ConfigError
 from tests.support.gateway_node import FakeNode
 from tests.support.ports import free_port
@@ -69,7 +70,8 @@ multiprocessing.get_context("fork").Process(target=lambda: {first}).start()
     assert [text in first for text in texts(written_by(program))] == [True]
 
 
-def test_a_post_does_not_claim_to_be_cancelled():
+def test_a_post_does_not_claim_to_be_cancelled(monkeypatch):
+    monkeypatch.setattr(background, "EXIT_TIMEOUT_S", 0.05)
     log = votesync.open(f"127.0.0.1:{free_port()}")
     post = log.post("on its way")
     assert not post.cancel()
@@ -101,29 +103,6 @@ def test_a_callback_that_fails_is_logged_and_the_next_one_is_called(caplog):
         post.add_done_callback(called.append)
     assert until(lambda: called, "the second callback") == [post]
     assert "ZeroDivisionError" in caplog.text
-
-
-@pytest.mark.parametrize("start", ["work()", "multiprocessing.get_context('fork').Process(target=work).start()"])
-def test_the_end_of_a_program_waits_for_its_posts(written_by, start):
-    program = f"""
-import multiprocessing
-def work():
-    log = votesync.open()
-    for number in range(100):
-        log.post(str(number))
-{start}
-"""
-    assert texts(written_by(program)) == [str(number) for number in range(100)]
-
-
-def test_a_program_says_at_its_end_which_posts_may_be_lost():
-    program = f"""
-import votesync, node_runtime.client.background
-node_runtime.client.background.EXIT_TIMEOUT_S = 0.05
-votesync.open("127.0.0.1:{free_port()}").post("lost")
-"""
-    done = subprocess.run([sys.executable, "-c", program], timeout=LIMIT, capture_output=True, text=True, check=True)
-    assert done.stderr == "votesync: 1 posted message may be lost: no acknowledgement came.\n"
 
 
 def test_the_history_has_the_acknowledgement_of_a_program_that_ends_at_once(written_by, cluster):

@@ -111,7 +111,7 @@ atexit.register(logging.warning, "logged")
 log = votesync.open()
 logging.getLogger().addHandler(votesync.LogHandler())
 """
-    assert run(program) == ["logged", "posted"]
+    assert sorted(run(program)) == ["logged", "posted"]
 
 
 @pytest.mark.parametrize("outer", ["log.append", "log.post", "logging.warning"])

@@ -1,0 +1,212 @@
+"""The end of a log or a process: each accepted message is written, or the program is told.
+
+`Drain` is the wait for the last messages, `Posts` counts those that nobody knows to be missing, and `ExitHooks` runs both when
+the process ends. Each driver makes the calls of a `Drain` in its own way.
+"""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import math
+import os
+import sys
+import threading
+import time
+import weakref
+from collections.abc import Callable, Iterator
+from typing import NoReturn, Protocol
+
+from node_runtime.client import background
+from node_runtime.client.calls import Append, Flush
+from node_runtime.client.places import Locator
+from node_runtime.client.writer import Writer
+
+REPORT_AFTER_S = 10.0  # how long a program that keeps posting has to look at a failed post before that is reported
+_NO_NODE_S = 1.0  # how long a drain waits for a cluster that has never accepted a connection
+_GIVEN_UP_S = 5.0  # after a failed drain, others end at once for this long: an exiting program flushes several times
+# These packages end the processes that they fork with `os._exit`, which runs no `atexit` function.
+_FORKING_PACKAGES = frozenset({"multiprocessing", "socketserver", "billiard", "rq"})
+
+
+def report_loss(count: int, noun: str, reason: str) -> None:
+    """Say on stderr how many messages are not acknowledged. Not through `logging`, whose only handler may have failed."""
+    if sys.stderr is not None:
+        ending = "" if count == 1 else "s"
+        sys.stderr.write(f"votesync: {count} {noun}{ending} may be lost: {reason}\n")
+        sys.stderr.flush()
+
+
+class Drain:
+    """Decides how long to wait for the last messages of a writer: at most `EXIT_TIMEOUT_S`."""
+
+    def __init__(self, writer: Writer, locator: Locator) -> None:
+        self.failure: str | None = None  # why the latest wait gave up
+        self._writer = writer
+        self._locator = locator
+        self._given_up_until = 0.0
+
+    def plan_calls(self) -> Iterator[Flush]:
+        """Yield the calls to make, each after the previous one has ended. Afterwards, `failure` has the result."""
+        writer = self._writer
+        if time.monotonic() < self._given_up_until and not writer.session.is_ready:
+            return
+        deadline = time.monotonic() + background.EXIT_TIMEOUT_S
+        while True:
+            was_located = self._locator.cached_location is not None
+            call = Flush(deadline)
+            if not writer.session.has_connected:
+                call.deadline = min(deadline, time.monotonic() + _NO_NODE_S)
+            yield call
+            if call.error is None:
+                self.failure = None
+                self._given_up_until = 0.0
+                return
+            if not isinstance(call.error, TimeoutError):
+                self.failure = str(call.error)
+                break
+            if not was_located:  # the search has a time limit of its own
+                deadline = time.monotonic() + background.EXIT_TIMEOUT_S
+            elif time.monotonic() >= deadline or self._is_refused_by_all():
+                self.failure = f"{call.error}."
+                break
+        self._given_up_until = time.monotonic() + _GIVEN_UP_S
+
+    def _is_refused_by_all(self) -> bool:
+        session = self._writer.session
+        return not session.has_connected and session.failover.failures >= len(session.failover.nodes) > 0
+
+
+class Posts:
+    """The posts of one log in one process. It takes no lock, because a signal handler may post in the middle of any method."""
+
+    def __init__(self) -> None:
+        self.pending: dict[Append, object] = {}  # each with its log, which a post keeps open
+        self._unreported: dict[Append, bool] = {}  # pending or failed, and the program has not been told
+        self._report_at = math.inf
+        self._pid = os.getpid()
+        exit_hooks.add(self, order=2)
+
+    def __del__(self, getpid: Callable[[], int] = os.getpid) -> None:
+        # The futures refer to this object, so nobody can look at their errors any more.
+        if getpid() == self._pid and self._unreported:
+            self.finish()
+
+    @property
+    def needs_drain(self) -> bool:
+        """Whether a post is pending that has not been reported."""
+        return any(call in self._unreported for call in self.pending.copy())
+
+    def add(self, call: Append, log: object) -> None:
+        """Note a new post."""
+        if time.monotonic() >= self._report_at:
+            self.report_failed()
+        self.pending[call] = log
+        self._unreported[call] = True
+
+    def note_done(self, call: Append) -> None:
+        """Note that a post has its result."""
+        call.on_done = None  # it refers to this object, which has to be freed with the last future
+        if _is_acknowledged(call):
+            self._unreported.pop(call, None)
+        else:
+            self._report_at = min(self._report_at, time.monotonic() + REPORT_AFTER_S)
+        self.pending.pop(call, None)
+
+    def note_told(self, call: Append) -> None:
+        """Note that the program has the post's result."""
+        self._unreported.pop(call, None)
+
+    def report_failed(self) -> None:
+        """Report the posts that have failed, unless the program has seen their errors."""
+        self._report([call for call in self._unreported.copy() if call.is_done], None)
+
+    def finish(self, reason: str | None = None) -> None:
+        """Also report the pending posts, because nothing waits for them any longer."""
+        self._report([*self._unreported], reason)
+
+    def _report(self, calls: list[Append], reason: str | None) -> None:
+        self._report_at = math.inf
+        missing = [call for call in calls if self._unreported.pop(call, False) and not _is_acknowledged(call)]
+        if missing:
+            cause = missing[0].error or missing[0].text_error or "no acknowledgement came"
+            report_loss(len(missing), "posted message", reason or f"{str(cause).removesuffix('.')}.")
+
+
+def _is_acknowledged(call: Append) -> bool:
+    return call.text_error is None and call.first_unacknowledged() is None
+
+
+class Finishable(Protocol):
+    """Something that may hold messages when its process ends."""
+
+    def finish(self) -> None:
+        """Wait for the messages, and report on stderr those that are left."""
+
+
+class ExitHooks:
+    """Calls `finish` on the objects that this process has added, after its threads have ended."""
+
+    def __init__(self) -> None:
+        self.have_run = False  # nothing waits for later messages
+        self._added: weakref.WeakKeyDictionary[Finishable, tuple[int, int]] = weakref.WeakKeyDictionary()
+        atexit.register(_AtExit(self))
+
+    @property
+    def will_run_soon(self) -> bool:
+        """Whether the process is ending, and the hooks will run once more."""
+        return not self.have_run and not threading.main_thread().is_alive()
+
+    def add(self, unfinished: Finishable, order: int) -> None:
+        """Register an object to be finished when the current process exits. Lower `order` comes first."""
+        self._added[unfinished] = (os.getpid(), order)
+        if not _FORKING_PACKAGES.isdisjoint(sys.modules):
+            os._exit = _exit_after_hooks
+        # Celery terminates a pool process as soon as that has sent this signal.
+        signal = getattr(sys.modules.get("celery.signals"), "worker_process_shutdown", None)
+        if signal is not None:
+            signal.connect(self._run, weak=False, dispatch_uid="votesync")
+
+    def _run(self, **_: object) -> None:
+        added = sorted(self._added.copy().items(), key=lambda item: item[1])
+        with contextlib.ExitStack() as stack:  # Ctrl-C ends one wait, and the later objects still get their turn
+            for unfinished, (pid, _order) in reversed(added):
+                if pid == os.getpid():
+                    stack.callback(unfinished.finish)
+
+    def _run_last(self) -> None:
+        self.have_run = True  # first, because daemon threads may go on posting
+        self._run()
+
+
+class _AtExit:
+    """Runs the hooks as an `atexit` function, and again when `atexit` releases it, which is after all its functions.
+
+    The second run is for what later functions send, and it is the only one if such a function imports this module.
+    """
+
+    def __init__(self, hooks: ExitHooks) -> None:
+        self._hooks = hooks
+        self._pid = os.getpid()
+
+    def __call__(self) -> None:
+        self._hooks._run()
+
+    def __del__(self) -> None:
+        if self._pid == os.getpid():  # `multiprocessing` clears `atexit` at the start of a forked child
+            self._hooks._run_last()
+
+
+exit_hooks = ExitHooks()
+_exit_now = os._exit
+
+
+def _exit_after_hooks(status: int) -> NoReturn:
+    """Stand in for `os._exit`. Only a call by one of `_FORKING_PACKAGES` runs the hooks; the program's own exits at once."""
+    try:
+        caller = str(sys._getframe(1).f_globals.get("__name__"))
+        # `multiprocessing.process` calls only the program's target, which may be `os._exit` itself.
+        if caller.partition(".")[0] in _FORKING_PACKAGES and caller != "multiprocessing.process":
+            exit_hooks._run_last()
+    finally:
+        _exit_now(status)
