@@ -28,8 +28,9 @@ const server = {
       player.stopAwaiting(awaited);
       return;
     }
+    // The reply describes the cluster as it is now, so it must not stand beside a picture of the past.
     setTimeout(() => {
-      if (player.stopAwaiting(awaited)) player.showNotice(reply.text);
+      if (player.stopAwaiting(awaited) && player.shownTime >= run.end) player.showNotice(reply.text);
     }, NO_EFFECT_MS);
   },
 };

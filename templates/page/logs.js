@@ -1,7 +1,8 @@
 // Each node's log as a row of rounds, colored by term.
 const TERM_COLORS = 8;
-const LOG_LEFT = 24; // pixels for the number of the node
-const LOG_TOP = 18; // and for the numbers of the rounds
+// Sizes in pixels, before the style sheet's `--scale` enlarges them on a large screen:
+const LOG_LEFT = 24; // for the number of the node
+const LOG_TOP = 18; // for the numbers of the rounds
 const CELL_WIDTH = 26;
 
 // Return the rounds in ascending order, with a null for each gap between them.
@@ -30,10 +31,13 @@ function chooseColumns(lastRounds, maxColumns) {
 const logs = {
   svg: $("logs"),
   drawnKey: "",
+  width: 0,
   draw(snapshot) {
     const nodes = snapshot.members.map((id) => snapshot.nodes[id]);
-    const width = this.svg.clientWidth;
-    const maxRowHeight = Number(getComputedStyle(this.svg).getPropertyValue("--row"));
+    const style = getComputedStyle(this.svg);
+    const scale = Number(style.getPropertyValue("--scale"));
+    const maxRowHeight = Number(style.getPropertyValue("--row"));
+    const width = this.svg.clientWidth / scale;
     const rowHeight = maxRowHeight / Math.max(1, (nodes.length / 6) ** 0.6); // rows shrink from seven nodes on
     const facts = nodes.map(({ process, last, terms }) => [process, last, terms]);
     const key = JSON.stringify([
@@ -48,7 +52,9 @@ const logs = {
     if (key === this.drawnKey) return;
     this.drawnKey = key;
     this.svg.replaceChildren();
-    this.svg.setAttribute("height", Math.ceil(LOG_TOP + rowHeight * nodes.length));
+    this.width = width;
+    const height = Math.ceil(LOG_TOP + rowHeight * nodes.length);
+    setAttributes(this.svg, { height: height * scale, viewBox: `0 0 ${width} ${height}` });
     const lastRounds = nodes.map(({ last }) => last ?? 0);
     const columns = chooseColumns(lastRounds, Math.max(1, Math.floor((width - LOG_LEFT) / CELL_WIDTH)));
     if (nodes.some(({ last }) => last !== null)) this.drawNumbers(columns, Math.max(...lastRounds));
@@ -65,12 +71,12 @@ const logs = {
   },
   // Draw as many round numbers as fit, starting from the right.
   drawNumbers(columns, highest) {
-    let freeUntil = this.svg.clientWidth + 5;
+    let freeUntil = this.width + 5;
     for (let column = columns.length - 1; column >= 0; column--) {
       const round = columns[column];
       if (round === null || round > highest) continue;
       const halfWidth = String(round).length * 3.6;
-      const x = Math.min(LOG_LEFT + (column + 0.5) * CELL_WIDTH - 1, this.svg.clientWidth - halfWidth);
+      const x = Math.min(LOG_LEFT + (column + 0.5) * CELL_WIDTH - 1, this.width - halfWidth);
       if (x + halfWidth + 5 > freeUntil || x < halfWidth) continue;
       createShape("text", { class: "number", x, y: 8 }, this.svg, round);
       freeUntil = x - halfWidth;

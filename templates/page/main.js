@@ -92,4 +92,4 @@ if (roundInUrl) {
   if (round) player.goTo(round);
 }
 if (data.live) connect(data.live);
-window.votesync = { run, states, player, lanes, ring, animationOf }; // for scripts, and for tests
+window.votesync = { run, states, player, lanes, ring, animationOf, showVerdict }; // for scripts, and for tests

@@ -112,7 +112,6 @@ const player = {
     const effect = this.awaited && run.moments.find(({ start }) => start > this.awaited.after);
     if (!effect) return;
     this.awaited = null;
-    this.noticeUntil = 0;
     if (effect.start > this.scene.start && this.isAhead(effect)) this.show(effect, 0, this.shownTime);
     if (this.view === "lanes") lanes.showScene(this.scene);
     this.setPlaying(true);
@@ -144,9 +143,10 @@ const player = {
       if (this.playing && lanes.followsPlayer && this.drawnScene !== scene) lanes.showScene(scene);
       lanes.draw(scene, snapshot.t);
     }
-    this.drawnScene = scene;
     seekBar.draw(snapshot.t);
     filePanel.draw(scene, animation, ms);
+    if (scene !== this.drawnScene && scene.kind !== "round" && data.live) this.noticeUntil = 0;
+    this.drawnScene = scene;
     if (now > this.noticeUntil) {
       const describe = isPresent ? describePresent : describeScene;
       setText("say", this.problem || describe(scene, snapshot));

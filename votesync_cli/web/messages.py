@@ -9,6 +9,7 @@ import threading
 import time
 from collections.abc import AsyncIterator
 from dataclasses import asdict, dataclass, replace
+from typing import Any
 
 from node_runtime.client.credentials import parse_access
 from node_runtime.load.send import SendJob, send_lines
@@ -38,6 +39,7 @@ class PageMessage:
     cuts_off: bool  # the node is cut off just before it gets the message
     state: str = "waiting"
     round: int | None = None
+    offset: int | None = None
     reason: str = ""
 
 
@@ -51,10 +53,10 @@ class MessageSender:
         self._messages: list[PageMessage] = []
         self._lock = threading.Lock()
 
-    def send(self, session: str, text: str, node: int | None, cuts_off: bool) -> str:
-        """Start sending a message, in a new session if `session` is empty. Return its id without waiting.
+    def send(self, session: str, text: str, node: int | None, cuts_off: bool, waits: bool) -> dict[str, Any]:
+        """Send a message, in a new session if `session` is empty. Return its `id`, `round`, `offset` and the round's `rows`.
 
-        Raises: CommandFailed if too many messages wait.
+        Unless it `waits`, only the id is known. Raises: CommandFailed if too many messages wait, or if it waits in vain.
         """
         message = PageMessage(secrets.token_hex(6), text, node, cuts_off)
         with self._lock:
@@ -65,10 +67,17 @@ class MessageSender:
             still_waiting = [other for other in self._messages[:-MAX_LISTED] if other.state == "waiting"]
             self._messages = [*still_waiting, *recent, message]
         self._publish()
-        threading.Thread(target=self._deliver, args=(message, session), name="message", daemon=True).start()
-        return message.id
+        rows = []
+        if waits:
+            rows = self._deliver(message, session)
+            if message.state != "written":
+                raise CommandFailed(message.reason, "")
+        else:
+            threading.Thread(target=self._deliver, args=(message, session), name="message", daemon=True).start()
+        return {"id": message.id, "round": message.round, "offset": message.offset, "rows": rows}
 
-    def _deliver(self, message: PageMessage, session: str) -> None:
+    def _deliver(self, message: PageMessage, session: str) -> list[list[Any]]:
+        """Send a message, and publish its outcome. Return the row of its round, if it is written."""
         since = time.time()
         try:
             self._append(message, session)
@@ -78,10 +87,12 @@ class MessageSender:
             if message.state == "waiting":
                 message.state = "failed"
             self._publish()
-        if message.round is not None:
-            time.sleep(LOG_DELAY)  # otherwise the round would reach the page before the events that led to it
-            rows = self._watcher.find_rows_of_message(message.round, message.text, since)
-            self._hub.append("update", {"rows": rows, **self._watcher.describe_axis()})
+        if message.round is None:
+            return []
+        time.sleep(LOG_DELAY)  # otherwise the round would reach the page before the events that led to it
+        rows = self._watcher.find_rows_of_message(message.round, message.text, since)
+        self._hub.append("update", {"rows": rows, **self._watcher.describe_axis()})
+        return rows
 
     def _send_next_to_node(self, message: PageMessage, session: str) -> Replies:
         first_number = None if session else 1
@@ -124,6 +135,7 @@ class MessageSender:
         reply = replies[0] if replies else {}
         if reply.get("ok"):
             message.round = reply.get("round")
+            message.offset = reply.get("offset")
             message.state = "written"
         elif reply.get("retry", True):
             message.reason = "Not confirmed: no majority answered in time. It may still be written."

@@ -38,12 +38,12 @@ class PageActions:
     """The functions behind the page's requests. Each may raise VotesyncError.
 
     `run_action` takes a command and its arguments, and `control_lesson` an operation and the name of a lesson; both may block.
-    `send_message` takes a session ("" for the presenter), a text, a node and whether to cut that node off first.
-    It returns the id of the message.
+    `send_message` takes a session ("" for the presenter), a text, a node whether to cut that node off first, and
+    whether to wait until the message is written. It returns the answer to the request.
     """
 
     run_action: Callable[[str, list[str]], str]
-    send_message: Callable[[str, str, int | None, bool], str]
+    send_message: Callable[[str, str, int | None, bool, bool], Mapping[str, Any]]
     control_lesson: Callable[[str, str], None]
 
 
@@ -118,8 +118,8 @@ class LiveHandlers:
 
     async def _post_hello(self, request: Request) -> Response:
         if self._guard.is_presenter(request.headers):
-            return JSONResponse({"can": True, **self._invitation})
-        return JSONResponse({"can": False})
+            return JSONResponse({"can": True, "writes": True, **self._invitation})
+        return JSONResponse({"can": False, "writes": self._guard.is_shared and self._guard.guests_may_write})
 
     async def _post_action(self, request: Request) -> Response:
         body = await self._read_presenter_request(request)
@@ -165,7 +165,8 @@ class LiveHandlers:
             session = f"guest-{digest[:5]}"
             node = None  # otherwise guests could fill the list of waiting messages from the smaller side of a partition
         cuts_off = node is not None and body.get("cutsOff") is True
-        return JSONResponse({"id": self._actions.send_message(session, text, node, cuts_off)})
+        waits = "node" not in body  # the page always names a node or null, and learns the outcome from the stream
+        return JSONResponse(await run_in_threadpool(self._actions.send_message, session, text, node, cuts_off, waits))
 
     async def _read_presenter_request(self, request: Request) -> dict[str, Any]:
         """Return the body of a request that only the presenter may send."""

@@ -107,6 +107,37 @@ def test_a_broken_rule_is_red_and_leads_to_its_round(open_page, made):
     assert page.evaluate("votesync.player.scene.round") == 4
 
 
+def test_the_open_panel_of_a_verdict_follows_the_next_verdict(open_page, made):
+    page = open_page(made.as_uri())
+    expect(page.locator("#detail pre")).to_have_count(1)
+    page.evaluate("votesync.showVerdict({ verdict: 'PASS', text: 'The file passes.', rules: [] })")
+    expect(page.locator("#detail h3")).to_have_text("What was checked")
+    expect(page.locator("#detail pre")).to_have_count(0)
+
+
+def test_a_run_whose_nodes_start_slowly_and_whose_rounds_are_adjacent(open_page, tmp_path):
+    maker = FakeCluster(3)
+    for node in (0, 1):
+        maker.logs[node][0] |= {"mono": node * 800_000 - 900_000, "ts": maker.logs[node][0]["ts"] + node * 0.8 - 1.9}
+    maker.round(0)
+    for winner in (1, 2, 0):
+        maker.elect(winner)
+    maker.round(0)
+    maker.now += 500_000_000
+    maker.fault(1, "cut", 5_000_000)
+    page = open_page(make_page(tmp_path, maker).as_uri(), 1920, 1080)
+    page.evaluate("votesync.player.setPlaying(false); votesync.player.start()")
+    expect(page.locator("#ring .node")).to_have_count(3)
+    expect(page.locator("#ring .node.silent")).to_have_count(0)
+    go_to(page, 6, 1)
+    expect(page.locator("#entries button")).to_have_count(2)
+    expect(page.locator("#entries p"), "rounds without messages are no gap in the file").to_have_count(0)
+    assert page.locator("#logs").bounding_box()["height"] > 3 * 70
+    page.evaluate("votesync.player.goTo(votesync.run.moments.at(-2))")
+    page.keyboard.press("l")
+    assert page.evaluate("votesync.lanes.to - votesync.lanes.from") >= 1_000_000, "the lanes show the time around a fault"
+
+
 def test_without_a_verdict_it_does_not_claim_success(open_page, tmp_path):
     page = open_page(make_page(tmp_path, sample_run()).as_uri())
     expect(page.locator("#proof")).to_have_text("… Not checked yet: votesync verify")

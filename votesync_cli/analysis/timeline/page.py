@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 
 from votesync_cli.analysis.timeline.diagram import ARROW_KINDS, Arrow, Bar, DiagramPoint, Timeline, list_noticed_bands
 from votesync_cli.analysis.timing import RoundSpan
+from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.verify.summary import summarize
 from votesync_cli.votelog.blocks import FileRound
 from votesync_cli.votelog.events import Ballot, Decided
@@ -146,8 +147,15 @@ def describe_verdict(rows: Sequence[Mapping[str, Any]]) -> dict[str, Any] | None
         return None
     first_failed = next((row for row in rows if row.get("status") == "FAIL"), {})
     locations = (first_failed.get("counterexample") or {}).get("places", ())
-    quotes = [(f"{location.get('source', 'line')} {location.get('line') or ''}", location["text"]) for location in locations]
+    quotes = [(f"{place.get('source', 'line')} {place.get('line') or ''}", _describe_quote(place)) for place in locations]
     return {"verdict": summary.verdict, "text": summary.text, "rules": rules, "quotes": quotes}
+
+
+def _describe_quote(place: Mapping[str, Any]) -> str:
+    """Return a line that a counterexample quotes. An event of a history or a vote log is listed without its times."""
+    event = parse_json_object(place["text"]) if place.get("source") else {}
+    fields = [f"{name} {value}" for name, value in event.items() if name not in ("event", "ts", "mono", "time")]
+    return f"{event['event']}: {', '.join(fields)}" if "event" in event else str(place["text"])
 
 
 def encode_data(data: object) -> str:

@@ -120,6 +120,12 @@ def test_a_verdict_is_quoted_as_verify_words_it():
     assert describe_verdict([]) is None
 
 
+def test_a_quoted_event_is_not_shown_as_json():
+    line = {"line": 7, "source": "2.jsonl", "text": '{"event":"ok","session":"2","seq":3,"mono":1}'}
+    broken = {"rule": "no-loss", "status": "FAIL", "detail": "", "counterexample": {"what": "lost", "places": [line]}}
+    assert describe_verdict([broken, {"verdict": "FAIL"}])["quotes"] == [("2.jsonl 7", "ok: session 2, seq 3")]
+
+
 # --- a running cluster ---
 
 
