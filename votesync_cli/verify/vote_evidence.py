@@ -323,8 +323,8 @@ def load_votes(lines: Iterable[bytes]) -> VoteIndex:
     evidence = VoteIndex()
     newest = _NewestCluster()
     for line in lines:
-        json_start = max(0, line.find(b"{"))
-        event = _decode(line[json_start:])
+        json_start = line.find(b"{")
+        event = _decode(line[json_start:]) if json_start >= 0 else None  # a custom node may print millions of other lines
         if event is None:
             continue
         if event["event"] == "start":
