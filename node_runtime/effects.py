@@ -14,6 +14,7 @@ from node_runtime.checkpoints.task import TaskContext
 from node_runtime.core.answers import Accepted, Answer, Refused
 from node_runtime.core.consensus import Core
 from node_runtime.core.health import NO_QUORUM, explain_timeout
+from node_runtime.core.reads import LOG_END
 from node_runtime.core.state import CoreState, Leader
 from node_runtime.core.steps import (
     FILE,
@@ -28,12 +29,13 @@ from node_runtime.core.steps import (
     Input,
     Output,
     Persisted,
+    ReadRequested,
     TurnDone,
     WriteTurn,
 )
 from node_runtime.disk.journal import Journal
 from node_runtime.disk.shared_file import SharedFile
-from node_runtime.errors import FileDiskError, SharedFileError
+from node_runtime.errors import FileDiskError, JournalError, SharedFileError
 from node_runtime.protocol.messages import HardState, Member, NodeId, PeerMessage, Round
 from node_runtime.protocol.round_codec import file_bytes_of
 from node_runtime.state_log import StateLog, watched_fields
@@ -88,6 +90,7 @@ class Executor:
         self._task_context = TaskContext(core.state, journal, file, driver.enqueue_input, broadcast_bulk, driver.trace)
         self.tasks = TaskScheduler(self._task_context)
         self._state_log = StateLog(driver.trace)
+        file.on_kept = self._log_kept
 
     def execute(self, output: Output) -> list[Input]:
         """Execute an output in the order of its fields. Return the results that the core must be fed immediately.
@@ -134,6 +137,8 @@ class Executor:
             self.tasks.run_once(output.tasks)
         if output.foreign_writes:
             raise _foreign_data_error(self._file.path, output.foreign_writes[0])
+        if output.lost_rounds:
+            raise _lost_round_error(output.lost_rounds[0])
         return results
 
     def sync_file(self, index: int) -> Input:
@@ -161,18 +166,29 @@ class Executor:
     def _check_size(self, min_size: int) -> None:
         """Report a file that is too short or was replaced.
 
-        Also truncate this node's copy if it extends beyond the log: another program wrote those bytes (invariant 73).
+        If this node's copy extends beyond the log, either the log has lost messages (invariant 116), or another program wrote
+        those bytes, which are then moved to another file (invariant 73).
         """
         state = self._core.state
         try:
             size = self._file.size()
             if size < min_size or self._file.was_replaced():
                 self._driver.enqueue_input(FileShort())
+            elif state.is_behind_file:
+                self._driver.enqueue_input(ReadRequested(LOG_END, self._stop_if_behind_file))
             elif state.has_copy and size > state.log.last.end and _log_covers_copy(state):
                 self._file.truncate(state.log.last.end)
                 self._task_context.report_repair(Damage(FILE, state.log.last.end, size))
         except FileDiskError as error:
             self._driver.enqueue_input(FileFailed(error.reason))
+
+    def _stop_if_behind_file(self, log_end: int | None) -> None:
+        """Handle the answer to a read, which proves that the log has every decided round, unless it is None."""
+        if log_end is not None and self._core.state.is_behind_file:
+            raise _foreign_data_error(self._file.path, log_end)
+
+    def _log_kept(self, name: str, start: int, end: int) -> None:
+        self._driver.trace({"event": "kept", "file": name, "start": start, "end": end})
 
     def _save_state(self, state: HardState) -> int:
         """Save the term and the vote. Return how many microseconds that took."""
@@ -293,6 +309,13 @@ def _log_covers_copy(state: CoreState) -> bool:
 def _foreign_data_error(path: str, start: int) -> SharedFileError:
     return SharedFileError(
         f"{path} contains data after byte {start} that the nodes' journals do not have: the journals are an older copy (a"
-        " backup, `git stash pop`), or another program wrote to the file. Restore the newer journals, or run `votesync up"
-        " --fresh`, which moves the file to output-<UTC time>.txt."
+        " backup, `git stash pop`), or another program wrote to the file. Restore the newer journals, or continue the file"
+        " with `votesync recover`."
+    )
+
+
+def _lost_round_error(index: int) -> JournalError:
+    return JournalError(
+        f"round {index} is decided in this node's journal, but the leader has another: the journals of a majority are an older"
+        " copy (a backup, a disk snapshot). Restore the newer journals, or continue with all of them: `votesync recover`."
     )

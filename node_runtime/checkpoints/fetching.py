@@ -11,9 +11,12 @@ from node_runtime.checkpoints.task import CHUNK_BYTES, SECOND, Task, TaskContext
 from node_runtime.checkpoints.transfer import Transfers
 from node_runtime.core.steps import FILE, Damage, DamageFound, DamageRepaired, Fetched
 from node_runtime.disk.checkpoint_files import FETCHED_DRAFT, CheckpointFile
+from node_runtime.disk.mending import guess_originals
 from node_runtime.protocol.checkpoint import Checkpoint, HashedRange
 from node_runtime.protocol.messages import FETCH_FILE, NodeId
 from node_runtime.protocol.round_codec import file_bytes_of
+
+_MAX_PEER_VERSIONS = 2  # damaged versions of a range that are held in memory, besides this node's own
 
 
 class Fetcher:
@@ -112,14 +115,19 @@ class Fetcher:
         file = self._context.file
         if file.size() < file_range.start:
             return False
-        data = yield from self._read_own_copy(file_range)
+        is_intact = yield from self._is_intact(file_range)
         damage = Damage(FILE, file_range.start, file_range.end)
-        if data is not None and file_range not in self._unsynced:
+        if is_intact and file_range not in self._unsynced:
             if damage.key in self._context.core.damage:  # the correct bytes were restored from outside
                 self._context.report(DamageRepaired(damage))
             return True
         if is_repair:
             self._context.report(DamageFound(damage))
+        data = None
+        if is_intact:
+            own = yield from self._read_own_copy(file_range)
+            if (yield from _matches_hash(file_range, own)):
+                data = own
         if not data:
             data = yield from self._render_from_journal(file_range)
         if not data:
@@ -138,16 +146,23 @@ class Fetcher:
             self._context.report(DamageRepaired(damage))
         return True
 
-    def _read_own_copy(self, file_range: HashedRange) -> Task[bytearray | None]:
-        """Return a range from this node's own copy, or None if it is incomplete or does not match its hash."""
+    def _is_intact(self, file_range: HashedRange) -> Task[bool]:
+        """Return whether a range of this node's copy matches its hash. Only one chunk is in memory at a time."""
         if self._context.file.size() < file_range.end:
-            return None
+            return False
+        hasher = hashlib.sha256()
+        for offset, size in split_range(file_range.start, file_range.end):
+            hasher.update(self._context.file.read(offset, size))
+            yield TaskState.BUSY
+        return hasher.digest() == file_range.sha256
+
+    def _read_own_copy(self, file_range: HashedRange) -> Task[bytearray]:
+        """Return what this node's copy has of a range, whether it is intact or not."""
         data = bytearray()
         for offset, size in split_range(file_range.start, file_range.end):
             data += self._context.file.read(offset, size)
             yield TaskState.BUSY
-        is_correct = yield from _matches_hash(file_range, data)
-        return data if is_correct else None
+        return data
 
     def _render_from_journal(self, file_range: HashedRange) -> Task[bytearray | None]:
         """Return a range rendered from this node's journal, or None if the journal lacks some of it."""
@@ -167,6 +182,8 @@ class Fetcher:
         return data if is_correct else None
 
     def _download_range(self, file_range: HashedRange) -> Task[bytearray | None]:
+        """Return a range from a peer. If it is damaged in every copy, try to combine their intact parts."""
+        versions: list[bytearray] = []
         for source in self._sources():
             data = yield from self._transfers.download(source, FETCH_FILE, file_range.start, file_range.end)
             if data is None:
@@ -175,6 +192,15 @@ class Fetcher:
             if is_correct:
                 self._last_source = source
                 return data
+            if len(versions) < _MAX_PEER_VERSIONS and data not in versions:
+                versions.append(data)
+        if not versions:
+            return None
+        versions.append((yield from self._read_own_copy(file_range)))
+        for guess in guess_originals(versions):
+            is_correct = yield from _matches_hash(file_range, guess)
+            if is_correct:
+                return guess
         return None
 
     def _sources(self) -> list[NodeId]:

@@ -12,7 +12,7 @@ _COPY_DIRECTORY = re.compile(r"node_\d+")
 def read_chunk(path: Path, offset: int, *, whole_lines: bool = True) -> bytes:
     """Return the next bytes from `offset` on; none if the file ends before it, or does not exist.
 
-    With `lines_from_frames`, a last line that is still being written is left out.
+    With `whole_lines`, a last line that is still being written is left out.
 
     Raises: OSError.
     """

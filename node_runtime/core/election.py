@@ -196,6 +196,10 @@ def _check_tally(core: CoreState, role: Candidate, tally: VoteTally) -> None:
         # Wait for the end of the step: a leader's ballot may be among the remaining inputs (invariant 49).
         core.election.pending_campaign = False
         return
+    if core.is_behind_file:
+        # The winner of an election has every decided round, unless the journals are older than the file (invariant 116).
+        core.out.foreign_writes.append(core.log.last.end)
+        return
     core.trace("leader", votes=sorted(tally.granted), took_us=core.now - role.started_at)
     become_leader(core)
 

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from node_runtime.core.members import is_uninvited
 from node_runtime.core.quorum import majority
-from node_runtime.core.state import CoreState, FileState, Follower, Leader
+from node_runtime.core.state import CoreState, Follower, Leader
 
 # Error codes for clients.
 NO_QUORUM = "no_quorum"
@@ -79,7 +79,7 @@ def _check_leader(core: CoreState, leader: Leader) -> Problem | None:
     heard = len(heard_peers) + 1  # including this node
     if heard < majority(len(core.voters)):
         return Problem(NO_QUORUM, f"leader without a majority: in contact with {heard} of {len(core.voters)} nodes")
-    if core.file_error and core.file.state is not FileState.GOOD:
+    if core.has_failing_file:
         return _file_problem(core)
     if not core.is_ready_leader:
         return Problem(NO_QUORUM, "newly elected leader, waiting for its first round to be decided")
@@ -103,7 +103,7 @@ def _check_membership(core: CoreState) -> Problem | None:
 
 def _check_follower(core: CoreState) -> Problem | None:
     """Return a problem if this node cannot write its copy, knows no leader, or is not heard by the leader."""
-    if core.has_copy and core.file_error and core.file.state is not FileState.GOOD:
+    if core.has_failing_file:
         return _file_problem(core)
     progress = core.progress
     if core.role.leader is None:
@@ -112,6 +112,8 @@ def _check_follower(core: CoreState) -> Problem | None:
         silent_for = core.now - core.role.heard_at
         if silent_for > core.timing.election_max + core.election.slack:
             return Problem(NO_QUORUM, f"the leader, node {core.role.leader}, is silent")
+    if core.maintains_file and core.is_behind_file:
+        return Problem(UNAVAILABLE, "its copy of the file has messages that its journal does not have yet")
     is_unheard = core.now - progress.unheard_at <= core.timing.election_min
     unheard_for = progress.unheard_at - progress.unheard_since
     if is_unheard and unheard_for > core.timing.election_max + core.election.slack:

@@ -484,12 +484,14 @@ def on_ballot(core: CoreState, ballot: Ballot) -> Vote:
     if ballot.prev_index < log.decided and not _can_compare(core, ballot):
         # Confirm nothing, but let the leader know that this node is alive.
         return Vote(core.term, ballot.request, 0, VoteResult.YES, journal)
+    if ballot.prev_index <= log.decided and (lost_round := _find_lost_round(core, ballot)):
+        core.out.lost_rounds.append(lost_round)
+        return Vote(core.term, ballot.request, 0, VoteResult.YES, journal)
 
     # 2. Reject the ballot unless the log has the round that precedes it.
     if ballot.prev_index > log.last.index:
         return Vote(core.term, ballot.request, log.last.index, VoteResult.GAP, journal)
     if log.round(ballot.prev_index).digest != ballot.prev_digest:
-        assert ballot.prev_index > log.decided, f"decided round {ballot.prev_index} conflicts with the leader's (invariant 12)"
         retry_index = _last_round_before_term(core, ballot.prev_index)
         return Vote(core.term, ballot.request, retry_index, VoteResult.CONFLICT, journal)
 
@@ -531,6 +533,20 @@ def _can_compare(core: CoreState, ballot: Ballot) -> bool:
         return True
     last = min(ballot.prev_index + len(ballot.rounds), core.log.last.index)
     return all(core.log.round_if_intact(index) is not None for index in range(ballot.prev_index, last + 1))
+
+
+def _find_lost_round(core: CoreState, ballot: Ballot) -> int:
+    """Return the first decided round that a ballot contradicts, or 0.
+
+    That cannot happen (invariant 12) unless the journals of a majority were restored from an older copy.
+    """
+    log = core.log
+    if log.round(ballot.prev_index).digest != ballot.prev_digest:
+        return ballot.prev_index
+    for round_ in ballot.rounds[: log.decided - ballot.prev_index]:
+        if log.round(round_.index).digest != round_.digest:
+            return round_.index
+    return 0
 
 
 def _without_compacted_rounds(ballot: Ballot, base: Round) -> Ballot:

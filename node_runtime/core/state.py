@@ -189,6 +189,7 @@ class FileHealth:
     failures: int = 0  # disk errors since the last successful fsync
     failing_since: int = 0
     scrubbed: int = 0  # the last round that the periodic scrub of a copy has checked
+    last_message: int = -1  # an offset in the last message that it had at the start, if that followed the decided rounds
 
 
 @dataclass(slots=True)
@@ -515,6 +516,16 @@ class CoreState:
     def maintains_file(self) -> bool:
         """True if this node is responsible for a file: its own copy, or the shared file if it is the leader."""
         return self.has_copy or isinstance(self.role, Leader)
+
+    @property
+    def is_behind_file(self) -> bool:
+        """True if the file had messages at the start that lie beyond the end of the log (invariant 116)."""
+        return self.log.last.end <= self.file.last_message
+
+    @property
+    def has_failing_file(self) -> bool:
+        """True from a disk error on the file that this node maintains until the next successful fsync."""
+        return bool(self.file_error) and self.maintains_file
 
     def turns(self, round_: Round) -> tuple[Turn, ...]:
         """Return the turns of a round. The results for the last few rounds are cached."""

@@ -272,7 +272,7 @@ Input = (
 
 @value_class
 class WriteTurn:
-    """Write `data` at file offset `start`. It covers the turns `turn` to `upto` of a round, all of which this node writes."""
+    """Write `data` at file offset `start`. It covers the turns `turn` to `last_turn` of a round, which this node writes."""
 
     term: int
     round: int
@@ -367,5 +367,7 @@ class Output:
     check_followers: bool = False
     # Background tasks, each to be run for a short while. Their events are logged after those of the step.
     tasks: list[BackgroundTask] = field(default_factory=list)
-    # End the process, because another program has written to the file from this offset on.
+    # End the process, because the file has data from this offset on that is in no decided round.
     foreign_writes: list[int] = field(default_factory=list)
+    # End the process, because the leader has another round in place of this decided one.
+    lost_rounds: list[int] = field(default_factory=list)

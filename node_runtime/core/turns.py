@@ -256,7 +256,7 @@ def on_turn_done(core: CoreState, done: TurnDone) -> None:
     if is_last and core.file.state is FileState.GOOD:
         core.upto.copied = max(core.upto.copied, round_.index)
     core.writer.unlogged.append([write.turn, write.start, end])
-    if core.intake.count and not is_last:
+    if core.intake.count and not is_last and not core.has_failing_file:
         settlement.settle_round(core.intake, round_, turns[write.last_turn].stop, core.now)
     _report_written(core, leader, round_, write, is_last=is_last)
 
@@ -290,6 +290,8 @@ def settle_written_rounds(core: CoreState) -> None:
     """Answer the clients of all rounds that are now decided and in the file, and drop old rounds from memory."""
     written = min(core.upto.written, core.log.decided)
     answerable = min(core.last_in_file, written)
+    if core.has_failing_file:
+        answerable = min(answerable, core.upto.synced)  # a node that reports itself unhealthy acknowledges nothing new
     while core.upto.answered < answerable:
         core.upto.answered += 1
         if core.intake.count:

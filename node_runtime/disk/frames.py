@@ -179,6 +179,16 @@ class FrameReader:
 
     def has_frame(self, offset: int, min_number: int) -> bool:
         """Return whether an intact frame with at least the given number starts anywhere at or after `offset`."""
+        return self._find_frame(offset, min_number) is not None
+
+    def all_frames(self) -> Iterator[Frame]:
+        """Yield every intact frame, also those that follow damage."""
+        offset = 0
+        while (frame := self.frame_at(offset) or self._find_frame(offset, 0)) is not None:
+            yield frame
+            offset = frame.end
+
+    def _find_frame(self, offset: int, min_number: int) -> Frame | None:
         chunk_offset = offset
         while chunk_offset < self._size:
             chunk = self._storage.pread(self._handle, _SCAN_BYTES + len(FRAME_MAGIC), chunk_offset)
@@ -187,10 +197,10 @@ class FrameReader:
                 if (chunk_offset + position) % 8 == 0:
                     frame = self.frame_at(chunk_offset + position)
                     if frame is not None and frame.number >= min_number:
-                        return True
+                        return frame
                 position = chunk.find(FRAME_MAGIC, position + 1)
             chunk_offset += _SCAN_BYTES
-        return False
+        return None
 
     def end_of_data(self, offset: int) -> int:
         """Return the end of the last non-zero byte at or after `offset`, or `offset` if all are zero."""

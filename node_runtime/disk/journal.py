@@ -343,7 +343,8 @@ class Journal:
                 raise self.damage_error(f"the index of round {index}")
             self._state.mark_compacted()
             self.checkpoints.rename(self.checkpoints.files[index], BASE)
-            self._delete_old_broken_files()
+            if not self.recovering:  # until a leader has sent them again, their rounds may exist nowhere else
+                self._delete_old_broken_files()
         self._first_needed_segment = resume.segment
 
     def install_checkpoint(self, draft: CheckpointFile) -> None:

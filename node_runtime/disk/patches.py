@@ -119,6 +119,13 @@ class PatchFiles:
             self._storage.fsync_dir(self._directory)
             self.patches.remove(patch)
 
+    def mark_broken(self, patches: Iterable[Patch]) -> None:
+        """Rename patches that a replay cannot reach to `.broken`: their rounds may be the last intact ones."""
+        for patch in patches:
+            self._storage.rename(self._path(patch), f"{self._path(patch)}.{patch.last}.broken")
+            self._storage.fsync_dir(self._directory)
+            self.patches.remove(patch)
+
     def _path(self, patch: Patch) -> str:
         return f"{self._directory}/{_file_name(patch)}"
 

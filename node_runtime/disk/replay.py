@@ -315,7 +315,7 @@ class JournalScan:
 
         Raises: OSError.
         """
-        self.patches.delete([patch for patch in self.patches.patches if patch.resume.frame > end.frame_number + 1])
+        self.patches.mark_broken([patch for patch in self.patches.patches if patch.resume.frame > end.frame_number + 1])
         for number in reversed([number for number in self.segments if number > end.segment]):
             broken_name = self._unused_broken_name(segment_name(number))
             self._storage.rename(self.path(number), f"{self._directory}/{broken_name}")

@@ -2,20 +2,25 @@
 
 The file contains only decided bytes, and each is written with `pwrite` at its agreed offset, so repeating a write is harmless
 (invariant 39). The file is never truncated, renamed or removed (invariant 40), and no write may leave a hole (invariant 41).
-The one exception: a node truncates its own copy to remove what another program appended (invariant 73).
+The one exception: a node truncates its own copy to remove what another program appended (invariant 73). Whatever a write or a
+truncation would destroy is kept in another file first (invariant 115).
 """
 
 from __future__ import annotations
 
 import hashlib
+import re
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
 from typing import NamedTuple
 
+from node_runtime.disk.kept import is_lost_by_writing, keep_bytes
 from node_runtime.disk.storage import Storage, create_durably, disk_error, disk_errors, make_dir, open_file, write_all
 from node_runtime.errors import DiskError, FileDiskError, NewerFormatError, SharedFileError
+from node_runtime.protocol.block_parser import BLOCK_START, BODY_START, ROUND_END
 from node_runtime.protocol.checkpoint import Checkpoint, HashedRange
+from node_runtime.protocol.messages import MAX_MESSAGE
 
 OUTPUT_NAME = "output.txt"
 MARKER_DIR = ".votesync"
@@ -25,6 +30,8 @@ _DIFF_STEP = 64  # bytes that are compared at a time; differences closer than th
 _MAX_MARKER_BYTES = 64
 _READ_BYTES = 1024 * 1024
 _UNKNOWN_IDENTITY = (-1, -1)
+_MAX_BLOCK_BYTES = MAX_MESSAGE + 1024
+_BLOCK_OR_ROUND_END = re.compile(BLOCK_START + b"|" + ROUND_END)
 
 
 class RepairResult(NamedTuple):
@@ -41,7 +48,7 @@ class RepairResult(NamedTuple):
 
 
 class SharedFile:
-    """The open `output.txt`."""
+    """The open `output.txt`. `on_kept` is called with the name of each file that keeps bytes [start, end) of it."""
 
     def __init__(self, storage: Storage, shared_dir: str) -> None:
         self._storage = storage
@@ -52,6 +59,8 @@ class SharedFile:
         self._handle_lock = threading.Lock()  # guards the two handles above; never held during I/O
         self._identity = _UNKNOWN_IDENTITY
         self._accepted_identity = _UNKNOWN_IDENTITY  # the file that was last compared with the log from its start
+        self._written_end = 0  # where the last write of a turn or a copy ended
+        self.on_kept: Callable[[str, int, int], None] = lambda _name, _start, _end: None
 
     @classmethod
     def open(cls, storage: Storage, shared_dir: str) -> SharedFile:
@@ -137,11 +146,15 @@ class SharedFile:
             size = self._current_size()
             if size < start:
                 return size
+            # A file that ends where this node's last write ended has nothing new, which saves a read on the hot path.
+            if size > start and size != self._written_end:
+                self._keep_differing_chunks(start, [data])
             # Calling `pwrite` first saves a function call on the hot path. `write_all` handles the rare short write.
             if self._storage.pwrite(self._handle, data, start) != len(data):
                 write_all(self._storage, self._handle, data, start)
         except OSError as error:
             raise self._fail(error) from error
+        self._written_end = start + len(data) if size <= start + len(data) else 0
         return None
 
     def write_durably(self, start: int, data: bytes) -> bool:
@@ -152,12 +165,13 @@ class SharedFile:
         Raises: FileDiskError.
         """
         with closing(SharedFile(self._storage, self._directory)) as file:
+            file.on_kept = self.on_kept
             if file.write(start, data) is not None:
                 return False
             file.sync()
         return True
 
-    def repair(self, start: int, chunks: Iterable[bytes], *, rewrite: bool = False) -> RepairResult:
+    def repair(self, start: int, chunks: Sequence[bytes], *, rewrite: bool = False) -> RepairResult:
         """Compare the file from `start` on with the expected `chunks`, and write the bytes that differ (invariants 40, 44).
 
         With `rewrite`, write the equal bytes too: after a failed fsync on any node, the page cache may hold bytes that never
@@ -167,6 +181,7 @@ class SharedFile:
         position = start
         changed = 0
         try:
+            self._keep_differing_chunks(start, chunks)
             for chunk in chunks:
                 size = self._current_size()
                 if size < position:
@@ -189,14 +204,41 @@ class SharedFile:
         return sum(end - start for start, end in differences)
 
     def truncate(self, size: int) -> None:
-        """Truncate the file to `size` bytes. Only allowed for a node's own copy.
+        """Move the bytes after the first `size` to another file. Only allowed for a node's own copy.
 
         Raises: FileDiskError.
         """
         try:
+            end = self._current_size()
+            if any(chunk.strip(b"\0") for chunk in self._read_chunks(size, end)):
+                self._keep(size, end)
             self._storage.truncate(self._handle, size)
         except OSError as error:
             raise self._fail(error) from error
+
+    def _keep_differing_chunks(self, start: int, chunks: Sequence[bytes]) -> None:
+        """Keep what writing `chunks` at `start` would destroy: from the first chunk that differs to the last, in one file."""
+        size = self._current_size()
+        lost = []
+        for chunk in chunks:
+            if start < size and is_lost_by_writing(self._storage.pread(self._handle, len(chunk), start), chunk):
+                lost.append(range(start, min(start + len(chunk), size)))
+            start += len(chunk)
+        if lost:
+            self._keep(lost[0].start, self._find_end_of_block(lost[-1][-1]))
+
+    def _find_end_of_block(self, offset: int) -> int:
+        """Return the end of the block that contains the byte at `offset`, so that no kept message is cut in two."""
+        following = self._storage.pread(self._handle, _MAX_BLOCK_BYTES, offset)
+        boundary = _BLOCK_OR_ROUND_END.search(following)
+        return offset + (len(following) if boundary is None else boundary.start() + 1)
+
+    def _keep(self, start: int, end: int) -> None:
+        self.on_kept(keep_bytes(self._storage, self._directory, start, self._read_chunks(start, end)), start, end)
+
+    def _read_chunks(self, start: int, end: int) -> Iterator[bytes]:
+        for offset in range(start, end, _READ_BYTES):
+            yield self._storage.pread(self._handle, min(_READ_BYTES, end - offset), offset)
 
     def read(self, start: int, size: int) -> bytes:
         """Return up to `size` bytes from `start` on.
@@ -261,6 +303,19 @@ def _find_differences(actual: bytes, expected: bytes) -> list[tuple[int, int]]:
     if len(actual) < len(expected):
         add_range(len(actual), len(expected))
     return ranges
+
+
+def find_last_message(read: Callable[[int, int], bytes], start: int, size: int) -> int:
+    """Return an offset inside the last message of a file of `size` bytes, or -1 if it has none from `start` on.
+
+    `read(offset, length)` returns bytes of the file.
+    """
+    for end in range(size, start, -_READ_BYTES):
+        offset = max(start, end - _READ_BYTES)
+        position = read(offset, end - offset + len(BODY_START)).rfind(BODY_START)
+        if position >= 0:
+            return offset + position
+    return -1
 
 
 class PrefixCheck:

@@ -54,6 +54,7 @@ EVENTS: dict[str, tuple[str, ...]] = {
     "restored": ("last",),  # a node with a damaged journal has fetched it again
     "damage": ("part", "start", "end"),  # rounds of its journal, a checkpoint or bytes of the file are damaged
     "repaired": ("part", "start", "end"),  # they have been repaired
+    "kept": ("file", "start", "end"),  # a repair has moved these bytes of the file to another file beside it
     "rolled_back": ("peer", "confirmed"),  # leader; a peer has lost rounds that it had confirmed
     "checkpoint": ("last", "position", "digest"),  # this node has made the checkpoint of round `last`
     "checkpoint_delayed": ("error",),  # there is no disk space for a checkpoint

@@ -1,25 +1,20 @@
-"""Reads the surviving copies of the file, and turns blocks that no surviving journal has back into messages."""
+"""Reads a surviving copy of the file, and turns blocks that no surviving journal has back into messages."""
 
 from __future__ import annotations
 
-import hashlib
 import re
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from node_runtime.disk.storage import Storage, open_file
-from node_runtime.protocol.blocks import CONTROL, SEPARATOR, SESSION
-from node_runtime.protocol.checkpoint import HashedRange
-from node_runtime.protocol.codec import MAX_FRAME
-from node_runtime.protocol.messages import MAX_NODES, MAX_TIME, Message, Round
-from node_runtime.protocol.round_codec import file_bytes_of
+from node_runtime.protocol.blocks import CONTROL, SESSION
+from node_runtime.protocol.messages import MAX_NODES, MAX_TIME, Message
 
 TEXT_SESSION = "recovered-text"  # for lines of the text protocol, whose sessions are not in the file
 
 _BLOCK = re.compile(rb"Container (\d{1,2}) \nMensagem: ([^\n]*)\n")
 _DETAILS = re.compile(rf"client ({SESSION}) time: ([0-9]{{1,16}}) - message: ")
-_FIRST_READ_BYTES = 4096
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,53 +32,6 @@ class OldFile:
         """
         with open_file(self.storage, self.path) as handle:
             return self.storage.pread(handle, size, offset)
-
-    def read_round(self, offset: int) -> bytes:
-        """Return the blocks from `offset` up to the next separator, or up to the end of the file.
-
-        Raises: OSError.
-        """
-        size = _FIRST_READ_BYTES
-        while True:
-            data = self.read(offset, size)
-            end = data.find(b"\n" + SEPARATOR)
-            if end >= 0:
-                return data[: end + 1]
-            if len(data) < size or size >= MAX_FRAME // 2:
-                return data
-            size *= 4
-
-    def contradicts(self, round_: Round) -> bool:
-        """Return whether the file has other text at this round's offset. Zeros, as left by a power failure, are ignored.
-
-        Raises: OSError.
-        """
-        written = self.read(round_.offset, round_.size).partition(b"\0")[0]
-        return not file_bytes_of(round_).startswith(written)
-
-
-def longest_continuation(files: Iterable[OldFile], last_decided: Round) -> OldFile | None:
-    """Return the longest file that contains this round, and so belongs to the same log.
-
-    Raises: OSError.
-    """
-    expected = file_bytes_of(last_decided)
-    matching = [file for file in files if file.read(last_decided.offset, last_decided.size) == expected]
-    return max(matching, key=lambda file: file.size, default=None)
-
-
-def read_verified_range(files: Iterable[OldFile], file_range: HashedRange) -> tuple[bytes, bool]:
-    """Return a range of the file and whether it matches its hash. If no copy matches, return the longest version.
-
-    Raises: OSError.
-    """
-    longest = b""
-    for file in files:
-        data = file.read(file_range.start, file_range.end - file_range.start)
-        if hashlib.sha256(data).digest() == file_range.sha256:
-            return data, True
-        longest = max(longest, data, key=len)
-    return longest, False
 
 
 def parse_messages(data: bytes, last_seq: Callable[[str], int]) -> list[Message]:

@@ -92,7 +92,7 @@ class _JournalWriter(LogSink):
 
 
 def rebuild(
-    survivor: Survivor | None, files: Sequence[OldFile], nodes: Sequence[NewNode], storage: Storage, output: str
+    survivors: Sequence[Survivor], files: Sequence[OldFile], nodes: Sequence[NewNode], storage: Storage, output: str
 ) -> RebuildResult:
     """Write the journals of `nodes`, and the matching file to `output`. Everything is durable on return.
 
@@ -102,8 +102,8 @@ def rebuild(
         journals = {node.config.node: stack.enter_context(closing(_create_journal(node))) for node in nodes}
         handle = stack.enter_context(open_file(storage, output, create=True))
         writer = _JournalWriter(list(journals.values()), storage, handle)
-        salvage = Salvage(files, writer)
-        salvage.run(survivor, nodes[0].config.policy)
+        salvage = Salvage(survivors, files, writer)
+        salvage.run(nodes[0].config.policy)
         identities = {node: journal.identity for node, journal in journals.items()}
         _replace_members(salvage, nodes, identities)
         writer.flush()

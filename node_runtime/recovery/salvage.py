@@ -1,7 +1,8 @@
 """Assembles the longest log that the surviving journals and copies of the file support (invariant 110).
 
 The log consists of the decided rounds of the most up-to-date journal, then its undecided rounds as far as the file does not
-contradict them, then the blocks that only the file has. Those were decided, since nothing is written before it is decided.
+contradict them, then the blocks that only the file or other journals have. The file's blocks were decided, since nothing is
+written before it is decided. `evidence` chooses between sources that disagree.
 """
 
 from __future__ import annotations
@@ -9,15 +10,18 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Protocol
 
-from node_runtime.core.log import ORIGIN, Log
+from node_runtime.core.log import Log
 from node_runtime.core.rounds import build_round
 from node_runtime.disk.checkpoint_files import CheckpointFile, CheckpointFiles
 from node_runtime.errors import SharedFileError
+from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.messages import Policy, Round
 from node_runtime.protocol.round_codec import file_bytes_of
-from node_runtime.recovery.old_file import OldFile, longest_continuation, parse_messages, read_verified_range
-from node_runtime.recovery.survivors import Survivor
+from node_runtime.recovery.evidence import Basis, Evidence, Version
+from node_runtime.recovery.old_file import OldFile, parse_messages
+from node_runtime.recovery.sources import read_verified_range
+from node_runtime.recovery.survivors import Survivor, most_up_to_date
 
 
 class LogSink(Protocol):
@@ -43,37 +47,38 @@ class DiscardingSink(LogSink):
 class Salvage:
     """The salvaged log, and where its messages come from. Only its newest rounds are in memory."""
 
-    def __init__(self, files: Sequence[OldFile], sink: LogSink) -> None:
+    def __init__(self, survivors: Sequence[Survivor], files: Sequence[OldFile], sink: LogSink) -> None:
+        self._survivor = most_up_to_date(survivors)
         self._files = files
         self._sink = sink
+        newest_first = sorted(survivors, key=lambda survivor: survivor.rank, reverse=True)
+        self.evidence = Evidence(files, [survivor.journal for survivor in newest_first])
         self.log = Log(lambda _first, _size: ())
         self.undecided = 0  # messages that are kept although it is unknown whether they were decided
         self.overruled = 0  # undecided messages that are dropped because the file has others at their offset
-        self.from_file = 0  # messages that no surviving journal has
-        self.damaged: list[range] = []  # compacted bytes that match their hash in no copy
+        self.from_file = 0  # messages that the most up-to-date journal lacks
+        self.damaged: list[range] = []  # bytes that no journal has, and that match their hash in no copy
 
-    def run(self, survivor: Survivor | None, policy: Policy) -> None:
+    def run(self, policy: Policy) -> None:
         """Read the most up-to-date journal, if there is one, and then the rest of the file.
 
         Raises: SharedFileError if no copy has the bytes that a compacted journal has deleted; JournalError, OSError.
         """
-        undecided: list[Round] = []
-        last_decided = ORIGIN
-        if survivor is not None:
-            checkpoints = survivor.journal.load_checkpoints()
+        if self._survivor is not None:
+            journal = self._survivor.journal
+            checkpoints = journal.load_checkpoints()
             if checkpoints.base is not None:
                 self._start_at(checkpoints, checkpoints.base)
-            undecided = survivor.journal.read_rounds(checkpoints, self.add)
-            last_decided = survivor.last_decided
-        file = longest_continuation(self._files, last_decided)
-        self._add_undecided(undecided, file)
-        if file is not None:
-            self._add_from_file(file, policy)
+            self._add_undecided(journal.read_rounds(checkpoints, self.add))
+        self._add_from_file(policy)
 
-    def add(self, round_: Round) -> None:
-        """Append a round, which counts as decided from now on."""
+    def add(self, round_: Round, chosen: Version | None = None) -> None:
+        """Append a round, which counts as decided from now on. `chosen` is what it was made from, unless it is a journal's."""
+        data = file_bytes_of(round_)
+        if data:
+            self.evidence.compare(round_.offset, chosen or Version(data, Basis.CHECKSUM))
         self.log.replay_frame(round_.index - 1, [round_], round_.index)
-        self._sink.write_file(round_.offset, file_bytes_of(round_))
+        self._sink.write_file(round_.offset, data)
         self._sink.add_round(round_)
 
     def _start_at(self, checkpoints: CheckpointFiles, base: CheckpointFile) -> None:
@@ -86,26 +91,34 @@ class Salvage:
                 )
             if not is_intact:
                 self.damaged.append(range(file_range.start, file_range.end))
+            self.evidence.compare(file_range.start, Version(data, Basis.CHECKSUM if is_intact else Basis.GUESS))
             self._sink.write_file(file_range.start, data)
         self.log.reset_to_checkpoint(base.checkpoint, checkpoints.read_sessions(base), base.round)
         self._sink.start_at(base.checkpoint, checkpoints.read_sessions(base))
 
-    def _add_undecided(self, rounds: Sequence[Round], file: OldFile | None) -> None:
+    def _add_undecided(self, rounds: Sequence[Round]) -> None:
         """Keep undecided rounds unless the file contradicts them: the lost nodes may have acknowledged them."""
         for position, round_ in enumerate(rounds):
-            if file is not None and file.contradicts(round_):
+            if round_.size and self.evidence.contradicts(round_.offset, file_bytes_of(round_)):
                 self.overruled = sum(later.count for later in rounds[position:])
                 return
-            if file is None or round_.offset >= file.size:
+            if not self.evidence.read_round(round_.offset).data:
                 self.undecided += round_.count
             self.add(round_)
 
-    def _add_from_file(self, file: OldFile, policy: Policy) -> None:
+    def _add_from_file(self, policy: Policy) -> None:
         log = self.log
-        while messages := parse_messages(file.read_round(log.last.end), log.sessions.last_seq):
-            round_ = build_round(log.last, max(log.last.term, 1), policy, messages)
-            is_complete = file.read(round_.offset, round_.size) == file_bytes_of(round_)
-            self.from_file += round_.count
-            self.add(round_)
-            if not is_complete:
+        while True:
+            chosen = self.evidence.read_round(log.last.end)
+            messages = parse_messages(chosen.data, log.sessions.last_seq)
+            if not messages:
                 return
+            failed = self.evidence.failed_hash
+            if failed and chosen.basis is not Basis.CHECKSUM and failed not in self.damaged:
+                self.damaged.append(failed)
+            round_ = build_round(log.last, max(log.last.term, 1), policy, messages)
+            self.from_file += round_.count
+            if chosen.data != file_bytes_of(round_):  # the file ends in this round, or is damaged
+                self.add(round_, Version(file_bytes_of(round_).removesuffix(SEPARATOR), chosen.basis))
+                return
+            self.add(round_, chosen)

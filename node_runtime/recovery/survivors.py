@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from node_runtime.core.log import ORIGIN
 from node_runtime.core.quorum import majority
-from node_runtime.disk.checkpoint_files import BASE, CheckpointFiles
+from node_runtime.disk.checkpoint_files import BASE, CHECKPOINT, RESTART, CheckpointFile, CheckpointFiles
 from node_runtime.disk.data_dir import JOURNAL_DIR, WATERMARK_NAME
-from node_runtime.disk.frames import WATERMARK_BYTES, JournalOwner, decode_watermark
+from node_runtime.disk.frames import WATERMARK_BYTES, Frame, FrameReader, JournalOwner, decode_watermark
 from node_runtime.disk.replay import JOURNAL_START, JournalScan, TailState
+from node_runtime.disk.shared_file import find_last_message
 from node_runtime.disk.state_file import STATE_NAME, read_slot
 from node_runtime.disk.storage import OsStorage, Storage, open_file
 from node_runtime.errors import JournalError, NewerFormatError
 from node_runtime.protocol.messages import ANY_JOURNAL, Member, Round
+from node_runtime.protocol.round_codec import unpack_rounds
+from node_runtime.recovery.old_file import OldFile
 
 LOCAL_DISK: Storage = OsStorage()
 
@@ -53,17 +56,56 @@ class OldJournal:
         undecided: deque[Round] = deque()
 
         def on_frame(after: int, rounds: Sequence[Round], decided: int) -> None:
-            while undecided and undecided[-1].index > after:
-                undecided.pop()
-            undecided.extend(rounds)
-            while undecided and undecided[0].index <= decided:
-                on_decided(undecided.popleft())
+            for round_ in _apply_frame(undecided, after, rounds, decided):
+                on_decided(round_)
 
         base = 0 if files.base is None else files.base.round.index
         JournalScan(self.storage, self.directory, self.owner, None, on_frame).replay(
             base, files.resume_position(base) or JOURNAL_START
         )
         return list(undecided)
+
+    def scan_decided_rounds(self) -> Iterator[Round]:
+        """Yield the rounds that intact frames show to be decided, also after damage and in `.broken` files.
+
+        Raises: OSError.
+        """
+        undecided: deque[Round] = deque()
+        previous = 0
+        for frame in self._scan_frames():
+            if frame.number != previous + 1:
+                undecided.clear()  # a missing frame may have replaced them
+            previous = frame.number
+            yield from _apply_frame(undecided, frame.after, unpack_rounds(frame.payload, frame.round_count), frame.decided)
+
+    def scan_checkpoints(self) -> list[CheckpointFile]:
+        """Return every intact checkpoint and restart point, whether a replay could use it or not.
+
+        Raises: NewerFormatError, OSError.
+        """
+        files = CheckpointFiles(self.storage, self.directory, self.owner.tag)
+        return [file for path in self._list_files(BASE, CHECKPOINT, RESTART) if (file := files.read_and_verify(path))]
+
+    def _scan_frames(self) -> Iterator[Frame]:
+        for path in self._list_files("log"):
+            with open_file(self.storage, path) as handle:
+                reader = FrameReader(self.storage, handle, self.storage.fstat(handle).size, self.owner.checksum_seed)
+                yield from reader.all_frames()
+
+    def _list_files(self, *kinds: str) -> list[str]:
+        """Return the sorted paths of the files that have one of `kinds` as a part of their name."""
+        if self.storage.stat(self.directory) is None:
+            return []
+        return [f"{self.directory}/{name}" for name in self.storage.listdir(self.directory) if {*kinds} & {*name.split(".")}]
+
+
+def _apply_frame(undecided: deque[Round], after: int, rounds: Sequence[Round], decided: int) -> Iterator[Round]:
+    """Let `rounds` replace everything after round `after`. Remove and yield the rounds that are now decided."""
+    while undecided and undecided[-1].index > after:
+        undecided.pop()
+    undecided.extend(rounds)
+    while undecided and undecided[0].index <= decided:
+        yield undecided.popleft()
 
 
 def local_journal(tag: bytes, node: int, data_dir: str, state_dir: str) -> OldJournal:
@@ -78,7 +120,7 @@ class Survivor:
     journal: OldJournal
     is_readable: bool = False
     last: Round = ORIGIN
-    last_decided: Round = ORIGIN  # the last decided round that has messages
+    last_decided: Round = ORIGIN  # as far as the journal knows
     members: tuple[Member, ...] = ()  # the newest list; empty if the log has none
     identity: bytes = b""
     is_initial_member: bool = False
@@ -89,6 +131,11 @@ class Survivor:
         """The id of the journal's node."""
         return self.journal.owner.node
 
+    @property
+    def rank(self) -> tuple[int, int]:
+        """What an election compares: the term and the index of the last round."""
+        return self.last.term, self.last.index
+
     def add_round(self, round_: Round) -> None:
         """Record the next round of the log."""
         self.last = round_
@@ -98,8 +145,7 @@ class Survivor:
     def add_decided(self, round_: Round) -> None:
         """Record the next round of the log, which is decided."""
         self.add_round(round_)
-        if round_.size:
-            self.last_decided = round_
+        self.last_decided = round_
 
 
 def inspect_journal(journal: OldJournal) -> Survivor:
@@ -167,9 +213,14 @@ def _ignore_frame(after: int, rounds: Sequence[Round], decided: int) -> None:
 
 
 def most_up_to_date(survivors: Iterable[Survivor]) -> Survivor | None:
-    """Return the journal that would win an election among these: the latest term, then the most rounds (invariant 110)."""
+    """Return the journal that would win an election among these: the latest term, then the most rounds (invariant 110).
+
+    A journal that ends before the decided messages of another is an older copy, whatever its term.
+    """
     readable = [survivor for survivor in survivors if survivor.is_readable]
-    return max(readable, key=lambda survivor: (survivor.last.term, survivor.last.index), default=None)
+    decided_end = max((survivor.last_decided.end for survivor in readable), default=0)
+    complete = [survivor for survivor in readable if survivor.last.end >= decided_end]
+    return max(complete, key=lambda survivor: survivor.rank, default=None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -199,6 +250,39 @@ def count_voters(survivors: Sequence[Survivor], initial_members: Collection[int]
         if survivor is not None and _is_member(survivor, voter):
             able.append(voter.node_id)
     return Quorum(tuple([voter.node_id for voter in voters]), tuple(able))
+
+
+def find_newer_data(survivors: Sequence[Survivor], quorum: Quorum, files: Sequence[OldFile]) -> str:
+    """Return the path of a file or journal with decided data that a possible leader lacks, or "" (invariant 116).
+
+    Raft rules that out, so it proves that journals were restored from an older copy.
+
+    Raises: JournalError, OSError.
+    """
+    able = [survivor for survivor in survivors if survivor.node in quorum.able_to_vote]
+    for candidate in able:
+        if sum(voter.rank <= candidate.rank for voter in able) < majority(len(quorum.voters)):
+            continue
+        for file in files:
+            if find_last_message(file.read, candidate.last.end, file.size) >= 0:
+                return file.path
+        if other := _find_journal_with_other_rounds(candidate, survivors):
+            return other.journal.directory
+    return ""
+
+
+def _find_journal_with_other_rounds(candidate: Survivor, survivors: Sequence[Survivor]) -> Survivor | None:
+    """Return a journal whose last decided round is not in the log of `candidate`."""
+    checkpoints = candidate.journal.load_checkpoints()
+    base = 0 if checkpoints.base is None else checkpoints.base.round.index
+    missing = {other.last_decided.digest: other for other in survivors if other.last_decided.index > base}
+
+    def on_round(round_: Round) -> None:
+        missing.pop(round_.digest, None)
+
+    for round_ in candidate.journal.read_rounds(checkpoints, on_round):
+        on_round(round_)
+    return next(iter(missing.values()), None)
 
 
 def _is_member(survivor: Survivor, member: Member) -> bool:

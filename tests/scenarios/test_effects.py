@@ -228,6 +228,22 @@ def test_invariant_45_after_a_failed_fsync_the_file_is_rewritten_and_the_node_co
     assert disk.content(FILE) == whole
 
 
+@pytest.mark.parametrize("has_copy", [False, True])
+def test_invariant_99_a_node_whose_fsyncs_of_the_file_fail_is_not_healthy_and_acknowledges_nothing(disk, has_copy):
+    process = Process(disk, nodes=1, has_copy=has_copy)
+    process.run(after=1000)
+    disk.fail("fdatasync", errno.EIO, times=1 << 30, path="output")
+    process.run(after=2000)
+    process.run(Submitted([make_message()], process))
+    for _ in range(6):
+        process.run(after=300)
+        assert (process.acks, check_health(process.core.state)[0]) == ([], False)
+    assert disk.content(FILE)
+    disk.faults.clear()
+    process.run(after=2000)
+    assert (process.acks, check_health(process.core.state)[0]) == ([("a", 1)], True)
+
+
 @pytest.mark.parametrize("call", ["pwrite", "pread", "info_at", "open"])
 def test_invariant_60_a_failing_disk_of_the_shared_file_delays_acks_until_it_recovers(disk, call):
     process = alone(disk)
@@ -343,6 +359,9 @@ def test_invariant_73_a_node_repairs_its_copy_when_it_starts(disk, harm):
     again.run(after=2000)
     again.run(after=2000)
     assert disk.content(FILE) == right
+    kept = [disk.content(path) for path in disk.names if "output-kept-" in path]
+    first_round = file_bytes_of(again.core.state.log.round(3))
+    assert kept == {"changed": [changes["changed"][: len(first_round)]], "continued": [b"my diary\n"]}.get(harm, [])
 
 
 def test_invariant_73_a_new_node_does_not_cut_the_copy_of_its_predecessor(disk):

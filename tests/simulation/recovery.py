@@ -104,7 +104,7 @@ def recover(old, kept, *, keeps_shared_file=True):
     members = [NewNode(node.disk.mount(), node.config(), f"node:{node.id}") for node in new.nodes[: old.plan.nodes]]
     staging = SimDisk(random.Random(0))
     staging.add_directory("/staged")
-    rebuilt = rebuild(most_up_to_date(survivors), files, members, staging.mount(), STAGED)
+    rebuilt = rebuild(survivors, files, members, staging.mount(), STAGED)
     staging.crash()
     for node in new.nodes:
         node.disk.crash()  # all of it has to be durable

@@ -241,6 +241,17 @@ def test_invariants_104_and_106_damage_in_all_copies_is_reported_and_a_client_th
     world.end()
 
 
+@pytest.mark.parametrize("nodes", [2, 3])
+def test_invariant_97_copies_that_are_damaged_in_different_places_of_one_range_repair_each_other(nodes):
+    world = running(nodes=nodes)
+    for node in world.nodes:
+        harm(node, 30 + 200 * node.id)
+    for node in world.nodes:
+        until_repaired(node, "file")
+        assert world.content(node.id) == world.truth.file
+    world.end()
+
+
 def test_invariant_104_damage_that_is_repaired_at_once_or_found_at_a_start_counts_too():
     world = running(10, **NO_CHECKPOINTS)
     node = world.followers[0]

@@ -92,7 +92,7 @@ def prepare_recovery(engine: Engine, project: ComposeProject, survey: Survey) ->
             config = replace(survey.configs[node.id], generation=generation, data_dir=str(data_dir))
             address = f"{node.name}:{config.peer_address.port}"
             nodes.append(NewNode(LOCAL_DISK, config, address, bytes.fromhex(old_keys.get(node.name, ""))))
-        rebuilt = rebuild(survey.most_advanced, survey.files, nodes, LOCAL_DISK, str(staging.output))
+        rebuilt = rebuild(survey.survivors, survey.files, nodes, LOCAL_DISK, str(staging.output))
         for node in project.nodes:
             if is_remote:  # this machine has copies of the journals, as after any `verify`
                 journal = staging.uploads / node.name / JOURNAL_DIR

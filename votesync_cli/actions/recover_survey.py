@@ -16,6 +16,7 @@ from node_runtime.recovery.survivors import (
     Quorum,
     Survivor,
     count_voters,
+    find_newer_data,
     inspect_journal,
     local_journal,
     most_up_to_date,
@@ -33,12 +34,16 @@ from votesync_cli.project.spec import node_service_name, parse_node_service_name
 
 @dataclass(frozen=True, slots=True)
 class Survey:
-    """The journals and the copies of the file that are left. `configs` are those of the old nodes, by id."""
+    """The journals and the copies of the file that are left. `configs` are those of the old nodes, by id.
+
+    `newer` is the path of a file or journal that shows a majority of intact journals to be an older copy, or empty.
+    """
 
     configs: Mapping[int, NodeConfig]
     survivors: Sequence[Survivor]
     files: Sequence[OldFile]
     quorum: Quorum
+    newer: str
 
     @property
     def most_advanced(self) -> Survivor | None:
@@ -72,6 +77,8 @@ def survey_cluster(engine: Engine, project: ComposeProject) -> Survey:
         states = engine.fetch_states(project, Path(directory))
         for problem in engine.fetch_files(project):
             print_progress(problem)
+        # The files are measured first, so that nodes which still write cannot make them look newer than the journals.
+        files = [OldFile(LOCAL_DISK, str(path), path.stat().st_size) for path in find_old_outputs(project)]
         survivors = []
         for node, data_dir in _data_dirs(project).items():
             name = node_service_name(node)
@@ -80,8 +87,9 @@ def survey_cluster(engine: Engine, project: ComposeProject) -> Survey:
             if survivor.problem and name in observed and observed[name].problem:
                 survivor.problem = observed[name].problem.removesuffix(".")
             survivors.append(survivor)
-        files = [OldFile(LOCAL_DISK, str(path), path.stat().st_size) for path in find_old_outputs(project)]
-    survey = Survey(configs, survivors, files, count_voters(survivors, first_config.peers))
+        quorum = count_voters(survivors, first_config.peers)
+        current_files = [file for file in files if Path(file.path) in project.outputs.values()]
+        survey = Survey(configs, survivors, files, quorum, find_newer_data(survivors, quorum, current_files))
     _refuse_needless_recovery(survey)
     return survey
 
@@ -137,7 +145,8 @@ def _refuse_working_cluster(engine: Engine, project: ComposeProject, observed: M
         if node.is_healthy and _reaches_majority(node):
             raise CheckFailed(
                 f"The cluster still has a majority: {node.name} is healthy.",
-                "To replace a lost node, run `votesync replace NODE`.",
+                "To replace a lost node, run `votesync replace NODE`. If a node has stopped because journals are an older"
+                " copy, run `votesync stop all` first.",
             )
 
 
@@ -150,7 +159,7 @@ def _reaches_majority(node: NodeStatus) -> bool:
 
 def _refuse_needless_recovery(survey: Survey) -> None:
     quorum = survey.quorum
-    if quorum.is_reached:
+    if quorum.is_reached and not survey.newer:
         lost = [survivor.node for survivor in survey.survivors if survivor.node in quorum.voters and not survivor.identity]
         hint = "Start the nodes with `votesync up`."
         if lost:

@@ -10,6 +10,7 @@ from typing import Annotated, Any
 import typer
 
 from node_runtime import platform
+from node_runtime.recovery.evidence import Basis, Disagreement
 from node_runtime.recovery.salvage import DiscardingSink, Salvage
 from node_runtime.recovery.survivors import Survivor
 from votesync_cli.actions.recover import RecoveryPlan, install_recovery, old_generation_dir, prepare_recovery, read_plan
@@ -22,18 +23,26 @@ from votesync_cli.engines.base import Engine
 from votesync_cli.engines.context import open_engine, project_flags, read_project
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.progress import print_progress
 from votesync_cli.project import journals
 from votesync_cli.project.project_files import HISTORY_DIR, relative_to_cwd
 from votesync_cli.project.recovery import generation_hint
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import CommandResult, PagePart, Table, plural
+from votesync_cli.verify.findings import printable_text
+
+_REASONS = {
+    Basis.CHECKSUM: "A checksum confirms the other version.",
+    Basis.MAJORITY: "Most copies have the other version.",
+    Basis.GUESS: "No checksum and no majority says which version is right: correct the wrong copy first, if you can.",
+}
 
 YesOption = Annotated[bool, typer.Option("--yes", help="Prepare the new cluster; without it, only show what would happen.")]
 
 
 def recover(global_options: GlobalOptions, yes: YesOption = False) -> CommandResult:
-    """Continue the file with a new cluster when a majority of the nodes is permanently lost.
+    """Continue the file with a new cluster when a majority of the journals is lost, or older than the file.
 
     Shows what survived and what may be lost. With --yes, it removes the old services and prepares the same number of new
     nodes, which `votesync up` starts. No journal or file is deleted. See docs/guides/recovery.md.
@@ -58,14 +67,14 @@ def recover(global_options: GlobalOptions, yes: YesOption = False) -> CommandRes
 
 
 def _preview(project: ComposeProject, survey: Survey) -> CommandResult:
-    salvage = Salvage(survey.files, DiscardingSink())
     with convert_recovery_errors(project):
-        salvage.run(survey.most_advanced, survey.configs[project.nodes[0].id].policy)
+        salvage = Salvage(survey.survivors, survey.files, DiscardingSink())
+        salvage.run(survey.configs[project.nodes[0].id].policy)
         lost_acks = sum(count_lost_acks(project.shared_dir / HISTORY_DIR, salvage.log.sessions.last_seq).values())
-    advice = (
-        "Nothing was changed. If the other nodes can come back, wait for them: then nothing is lost."
-        f" Otherwise run `votesync recover --yes{project_flags(project)}`."
-    )
+    alternative = "If the other nodes can come back, wait for them: then nothing is lost."
+    if survey.newer:
+        alternative = "If you still have the newer journals, put them back."
+    advice = f"Nothing was changed. {alternative} Otherwise run `votesync recover --yes{project_flags(project)}`."
     page: tuple[PagePart, ...] = (_survivor_table(survey), *_describe_losses(survey, salvage, lost_acks), advice)
     return CommandResult(page, [_survey_facts(project, survey, salvage, lost_acks) | {"recovered": False}])
 
@@ -117,10 +126,11 @@ def _condition(survey: Survey, survivor: Survivor) -> str:
 def _describe_losses(survey: Survey, salvage: Salvage, lost_acks: int) -> Iterator[str]:
     """Yield a sentence for each thing that is kept or lost."""
     size = salvage.log.last.end
-    yield (
-        f"{len(survey.quorum.able_to_vote)} of {plural(len(survey.quorum.voters), 'node')} can still vote, "
-        "which is not a majority."
-    )
+    voters = f"{len(survey.quorum.able_to_vote)} of {plural(len(survey.quorum.voters), 'node')} can still vote"
+    if survey.newer:
+        yield f"{voters}, but with journals that are older than {relative_to_cwd(Path(survey.newer))}."
+    else:
+        yield f"{voters}, which is not a majority."
     source = "the file alone" if survey.most_advanced is None else f"the journal of node {survey.most_advanced.node}"
     yield f"Kept: {plural(size, 'byte')} of the file and {plural(len(salvage.log.sessions), 'session')}, from {source}."
     if salvage.from_file and survey.most_advanced is not None:
@@ -135,11 +145,23 @@ def _describe_losses(survey: Survey, salvage: Salvage, lost_acks: int) -> Iterat
                 f"Left out: the last {plural(file.size - size, 'byte')} of {relative_to_cwd(Path(file.path))}, "
                 "which do not fit."
             )
+    yield from map(_describe_disagreement, salvage.evidence.disagreements)
     for damaged in salvage.damaged:
         yield f"Damaged in every copy, and kept as they are: bytes {damaged.start:,} to {damaged.stop:,}."
     if lost_acks:
         yield f"Lost: {plural(lost_acks, 'acknowledged message')}, according to the clients' histories."
     yield f"May be lost: whatever the lost nodes decided after byte {size:,}, even if it was acknowledged."
+
+
+def _describe_disagreement(disagreement: Disagreement) -> str:
+    place = f"at byte {disagreement.start:,}"
+    if disagreement.end > disagreement.start + 1:
+        place = f"in bytes {disagreement.start:,} to {disagreement.end:,}"
+    return (
+        f"{relative_to_cwd(Path(disagreement.path))} differs {place}. {_REASONS[disagreement.basis]}\n"
+        f"  it has: {printable_text(disagreement.found)}\n"
+        f"  chosen: {printable_text(disagreement.chosen)}"
+    )
 
 
 def _describe_outcome(project: ComposeProject, plan: RecoveryPlan) -> str:
@@ -165,6 +187,8 @@ def _survey_facts(project: ComposeProject, survey: Survey, salvage: Salvage, los
         "overruled": salvage.overruled,
         "damaged": [[damaged.start, damaged.stop] for damaged in salvage.damaged],
         "lost_acks": lost_acks,
+        "newer": survey.newer or None,
+        "disagreements": [pick_attributes(item, "path", "start", "end", "basis") for item in salvage.evidence.disagreements],
     }
 
 

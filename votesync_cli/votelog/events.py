@@ -366,6 +366,14 @@ class Repaired(ClusterEvent):
     part: str = ""
 
 
+class Kept(ClusterEvent):
+    """Before a repair, a node has saved bytes `start` to `end` of the file in `file`, in the same directory."""
+
+    start: int
+    end: int
+    file: str = ""
+
+
 class RolledBack(ClusterEvent):
     """A leader has found that node `peer` no longer has round `confirmed`, which it had confirmed."""
 

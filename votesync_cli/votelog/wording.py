@@ -78,6 +78,7 @@ _PHRASES: dict[type[Event], str] = {
     events.Repair: "checked the file up to byte {e.end:,}, rewrote {e.changed:,} bytes",
     events.FileError: "cannot use the shared file: {e.error}",
     events.FileRecovered: "can use the shared file again",
+    events.Kept: "kept bytes {e.start:,} to {e.end:,} of the file, which are not in the log, in {e.file}",
     events.RolledBack: "finds that node {e.peer} has lost rounds up to {e.confirmed}, and sends them again",
     events.Checkpoint: "made a checkpoint of round {e.last}",
     events.CheckpointDelayed: "cannot write a checkpoint: {e.error}",

@@ -90,11 +90,11 @@ def test_invariant_44_a_repair_writes_only_the_differences(bench, size):
     wrong[12000:12100] = bytes(100)
     bench.put(output(bench), bytes(wrong))
     file = SharedFile.open(bench.mount(), bench.root)
-    repair = file.repair(100, chunks(truth[100:], size))
+    repair = file.repair(100, list(chunks(truth[100:], size)))
     assert (repair.start, repair.end, repair.truncated_size) == (100, len(truth), None)
     assert 5000 + 102 <= repair.changed <= 5000 + 104 + 64
     assert bench.get(output(bench)) == truth
-    assert file.repair(0, chunks(truth, size)) == RepairResult(0, len(truth), 0)
+    assert file.repair(0, list(chunks(truth, size))) == RepairResult(0, len(truth), 0)
 
 
 def test_invariant_40_a_repair_leaves_later_bytes_alone(bench):
@@ -333,3 +333,43 @@ def test_a_claim_survives_a_crash():
         assert output(bench) in bench.disk.names
         with pytest.raises(SharedFileError):
             take(bench, 2, b"b" * 16, fresh=True)
+
+
+def watch_kept(bench, data):
+    """Open a file with this content. Return it, and a list that receives the offset and content of each kept file."""
+    bench.put(output(bench), data)
+    file = SharedFile.open(bench.mount(), bench.root)
+    kept = []
+    file.on_kept = lambda name, start, end: kept.append((start, bench.get(f"{bench.root}/{name}")))
+    return file, kept
+
+
+OLD_BLOCKS = [b"Container 0 \nMensagem: precious %d\n" % number for number in range(3)]
+OVERWRITES = {
+    "write": lambda file, start, data: file.write(start, data),
+    "write_durably": lambda file, start, data: file.write_durably(start, data),
+    "repair": lambda file, start, data: file.repair(start, [data[:20], data[20:]]),
+}
+
+
+@pytest.mark.parametrize("how", OVERWRITES)
+def test_invariant_115_overwritten_messages_are_kept_whole(bench, how):
+    first, second, third = OLD_BLOCKS
+    file, kept = watch_kept(bench, first + second + third)
+    OVERWRITES[how](file, len(first), b"Container 1 \nMensagem: new\n")
+    assert kept == [(len(first), second)]
+
+
+@pytest.mark.parametrize("how", OVERWRITES)
+def test_invariant_115_the_zeros_of_a_torn_write_are_not_kept(bench, how):
+    whole = b"".join(OLD_BLOCKS)
+    file, kept = watch_kept(bench, whole[:10] + bytes(30) + whole[40:60])
+    OVERWRITES[how](file, 0, whole)
+    assert (kept, bench.get(output(bench))) == ([], whole)
+
+
+def test_invariant_115_what_is_cut_from_a_copy_is_kept(bench):
+    file, kept = watch_kept(bench, b"".join(OLD_BLOCKS))
+    file.truncate(len(OLD_BLOCKS[0]))
+    assert kept == [(len(OLD_BLOCKS[0]), b"".join(OLD_BLOCKS[1:]))]
+    assert bench.get(output(bench)) == OLD_BLOCKS[0]
