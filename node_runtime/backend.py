@@ -157,6 +157,10 @@ class Backend:
         """Return whether a leader is known and this node has seen a round of its term decided."""
         return has_current_leader(self._state)
 
+    def leader_id(self) -> NodeId | None:
+        """Return the node that this one considers the leader."""
+        return self._state.role.leader
+
     # --- status ---
 
     def status(self) -> dict[str, Any]:
@@ -205,6 +209,11 @@ class Backend:
     def cluster(self) -> str:
         """The name of the cluster."""
         return self._config.cluster
+
+    @property
+    def cluster_id(self) -> str | None:
+        """The identity of the cluster, if the node was given one."""
+        return self._config.cluster_id
 
     def health(self) -> tuple[bool, str]:
         """Return whether a message sent to this node would be written, and the reason if not (invariant 55)."""

@@ -21,11 +21,15 @@ class AccessError(NodeError):
 
 
 class Credentials(NamedTuple):
-    """The TLS context that verifies the nodes, and the client's tokens. Without them, connections are unencrypted."""
+    """The TLS context that verifies the nodes, and the client's tokens. Without them, connections are unencrypted.
+
+    `cluster_id` is the identity of the cluster that they are for. Nodes with another one refuse the client.
+    """
 
     tls: ssl.SSLContext | None = None
     token: str | None = None
     read_token: str | None = None
+    cluster_id: str | None = None
 
     @classmethod
     def from_env(cls, env: Mapping[str, str]) -> Credentials:
@@ -64,7 +68,7 @@ NO_CREDENTIALS = Credentials()
 
 
 class Access(NamedTuple):
-    """The content of a file from `votesync access`: the cluster's id, the nodes' addresses, and the credentials."""
+    """The content of a file from `votesync access`: the cluster's name, the nodes' addresses, and the credentials."""
 
     cluster: str | None
     nodes: tuple[tuple[NodeId, Address], ...]
@@ -92,5 +96,5 @@ def parse_access(fields: Mapping[str, Any]) -> Access:
     """
     nodes = {int(node): parse_peers("nodes", f"0={address}")[0] for node, address in fields["nodes"].items()}
     tls = client_context(fields["authority"]) if fields["authority"] else None
-    credentials = Credentials(tls, fields.get("token"), fields.get("read_token"))
+    credentials = Credentials(tls, fields.get("token"), fields.get("read_token"), fields.get("cluster_id"))
     return Access(str(fields["cluster"]), tuple(sorted(nodes.items())), credentials)

@@ -40,6 +40,7 @@ class Locator:
     def __init__(self, where: Where) -> None:
         self.where = resolve_target(where)
         self.cached_location: ClusterLocation | None = None
+        self._cluster_id: str | None = None  # as the nodes have told it
 
     def location(self) -> ClusterLocation:
         """Return the location. The first call looks it up.
@@ -52,7 +53,17 @@ class Locator:
     def refresh(self) -> None:
         """Look the location up again, and keep the old one if that fails."""
         with contextlib.suppress(NodeError):  # a cluster that is down may come back at the same addresses
-            self.cached_location = locate(self.where)
+            self.cached_location = self._add_cluster_id(locate(self.where))
+
+    def remember_cluster_id(self, cluster_id: str | None) -> None:
+        """Accept only this cluster from now on, unless the directory or the access file names one. Addresses never do."""
+        self._cluster_id = cluster_id
+        self.cached_location = self._add_cluster_id(self.location())
+
+    def _add_cluster_id(self, location: ClusterLocation) -> ClusterLocation:
+        credentials = location.access.credentials
+        credentials = credentials._replace(cluster_id=credentials.cluster_id or self._cluster_id)
+        return location._replace(access=location.access._replace(credentials=credentials))
 
 
 def resolve_target(where: Where) -> str:
@@ -60,11 +71,13 @@ def resolve_target(where: Where) -> str:
     if where is None:
         where = os.environ.get(CLUSTER_ENV_VAR) or "."
     target = os.fspath(where)
-    return target if _is_address_list(target) else os.path.abspath(target)
+    return ",".join(_split_addresses(target)) or os.path.abspath(os.path.expanduser(target))
 
 
-def _is_address_list(text: str) -> bool:
-    return all(_ADDRESS.match(part) for part in text.split(","))
+def _split_addresses(text: str) -> list[str]:
+    """Return the addresses in a list with commas, or nothing if the text is anything else."""
+    parts = [part.strip() for part in text.split(",") if part.strip()]
+    return parts if all(map(_ADDRESS.match, parts)) else []
 
 
 def locate(where: Where = None) -> ClusterLocation:
@@ -73,8 +86,8 @@ def locate(where: Where = None) -> ClusterLocation:
     Raises: NoClusterError, AccessError.
     """
     target = resolve_target(where)
-    if _is_address_list(target):
-        peers = ",".join(f"{node}={address}" for node, address in enumerate(target.split(",")))
+    if addresses := _split_addresses(target):
+        peers = ",".join(f"{node}={address}" for node, address in enumerate(addresses))
         try:
             nodes = parse_peers("addresses", peers)
         except ConfigError:
@@ -105,7 +118,10 @@ def _read_local_engine_state(path: Path) -> ClusterLocation | None:
         shared_dirs = {node["SHARED_DIR"] for node in nodes}
         if len(shared_dirs) != 1 or any("TLS_CA" in node for node in nodes):
             return None
-        access = parse_access({"cluster": nodes[0]["CLUSTER"], "nodes": addresses, "authority": None, "token": None})
+        if not Path(nodes[0]["DATA_DIR"]).parent.samefile(path / ".votesync" / "data"):
+            return None  # the directory may be a copy, which has the state file of the original
+        identity = {"cluster": nodes[0]["CLUSTER"], "cluster_id": nodes[0].get("CLUSTER_ID")}
+        access = parse_access({**identity, "nodes": addresses, "authority": None})
     except (OSError, ValueError, KeyError, TypeError, AttributeError, NodeError):
         return None  # it is being written, or of another version
     shared_dir = Path(shared_dirs.pop())

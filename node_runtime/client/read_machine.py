@@ -335,6 +335,8 @@ class Read:
 
 def _encode_request(access: Access, offset: int, *, follow: bool) -> bytes:
     request = {"op": "read", "offset": offset, "follow": follow, "cluster": access.cluster}
+    if access.credentials.cluster_id is not None:
+        request["cluster_id"] = access.credentials.cluster_id
     if access.credentials.read_token is not None:
         request["read_token"] = access.credentials.read_token
     return json.dumps(request).encode() + b"\n"

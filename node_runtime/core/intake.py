@@ -19,7 +19,7 @@ from typing import Any
 from node_runtime.core.answers import Answer, AnswerQueue, Pending, Refused, new_pending
 from node_runtime.core.log import Log
 from node_runtime.core.rounds import are_consecutive
-from node_runtime.protocol.blocks import is_same_message
+from node_runtime.protocol.blocks import TimedBlock, is_same_message
 from node_runtime.protocol.budget import MESSAGE_OVERHEAD, PENDING_MESSAGES
 from node_runtime.protocol.messages import Message, Round
 
@@ -189,10 +189,15 @@ class Intake:
             self._give_up(queue)
             return run
         queued_count = queue.last_seq + 1 - run[0].seq
-        for message in run[:queued_count]:
+        for position, message in enumerate(run[:queued_count]):
             pending = queue[message.seq - queue.first_seq]
             if is_same_message(message.block, pending.message.block):
                 self.answers.add_waiter(pending, client)
+            elif type(message.block) is TimedBlock:
+                # After a conflict, this client sends the message in another session. That needs a decided number: a copy
+                # that it sent to another node may still get this one.
+                self.answers.ready += [Refused(client, later.session, later.seq, "busy") for later in run[position:]]
+                return ()
             else:
                 self.answers.ready.append(Refused(client, message.session, message.seq, "conflict"))
         return run[queued_count:]

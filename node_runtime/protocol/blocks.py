@@ -33,6 +33,12 @@ class Body(NamedTuple):
     text: str
 
 
+class TimedBlock(bytes):
+    """A block from a client that keeps a message's time when it retries. With another time, it is another message."""
+
+    __slots__ = ()
+
+
 def is_session(name: str) -> bool:
     """Return True if `name` is a valid session name: 1 to 64 letters, digits or `_ . : -`."""
     return _SESSION.match(name) is not None
@@ -87,10 +93,12 @@ def native_blocks(node: int, session: str, pairs: Iterable[Sequence[Any]]) -> li
 def is_same_message(block: bytes, other: bytes) -> bool:
     """Return True if two blocks with the same session and number hold the same message.
 
-    Only the texts are compared, because a client may retry through another node and with a new time.
+    A client may retry through another node. It may also use a new time, unless `block` is a `TimedBlock`.
     """
     if block == other:
         return True
+    if type(block) is TimedBlock:
+        return block.partition(b"\n")[2] == other.partition(b"\n")[2]
     return block[_text_start(block) :] == other[_text_start(other) :]
 
 

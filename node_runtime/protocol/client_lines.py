@@ -16,7 +16,15 @@ from json.scanner import make_scanner
 from typing import Any, NamedTuple
 
 from node_runtime.errors import ClientProtocolError
-from node_runtime.protocol.blocks import SESSION, are_plain_ascii, find_text_problem, is_session, native_block, native_blocks
+from node_runtime.protocol.blocks import (
+    SESSION,
+    TimedBlock,
+    are_plain_ascii,
+    find_text_problem,
+    is_session,
+    native_block,
+    native_blocks,
+)
 from node_runtime.protocol.messages import MAX_SEQ, MAX_SESSION, MAX_TIME, Message, MessagePosition, NodeId, new_message
 
 MAX_LINE = 64 * 1024  # bytes of one request, not counting its newline
@@ -69,7 +77,7 @@ def read_request(line: str) -> dict[str, Any]:
     return value
 
 
-def read_single_append(data: bytes, node: NodeId) -> Message | None:
+def read_single_append(data: bytes, node: NodeId, *, match_time: bool = False) -> Message | None:
     """Return the message if `data` is exactly one short line that appends one printable text. Otherwise return None.
 
     This is the fast path for what most clients send, with the fields in the documented order. It gives the same result as
@@ -90,7 +98,8 @@ def read_single_append(data: bytes, node: NodeId) -> Message | None:
     time = int(time_text)
     if line[end:] != "}\n" or seq > MAX_SEQ or time > MAX_TIME or not text.isprintable():
         return None
-    return new_message((time, node, session, seq, native_block(node, session, time, text)))
+    block = native_block(node, session, time, text)
+    return new_message((time, node, session, seq, TimedBlock(block) if match_time else block))
 
 
 def garbage_error(why: str, code: str = "garbage") -> ClientProtocolError:
@@ -110,7 +119,7 @@ def read_session(request: dict[str, Any]) -> str:
     return session
 
 
-def read_append(request: dict[str, Any], node: NodeId, into: list[Message]) -> Append:
+def read_append(request: dict[str, Any], node: NodeId, into: list[Message], *, match_time: bool = False) -> Append:
     """Validate an append request and add its messages to `into`: all of them, or none if any is invalid.
 
     Raises: ClientProtocolError, with the sequence number of the invalid message.
@@ -128,7 +137,9 @@ def read_append(request: dict[str, Any], node: NodeId, into: list[Message]) -> A
     if len(pairs) == 1 or not _are_plain_pairs(pairs):  # the bulk check pays off only for several messages
         _validate_pairs(seq, pairs)
     times = [pair[0] for pair in pairs]
-    blocks = native_blocks(node, session, pairs)
+    blocks: Iterable[bytes] = native_blocks(node, session, pairs)
+    if match_time:
+        blocks = map(TimedBlock, blocks)
     into += map(new_message, zip(times, repeat(node), repeat(session), count(seq), blocks))
     return _new_append((session, seq, seq + len(pairs) - 1, is_batch))
 
@@ -214,7 +225,7 @@ def error_line(
     reply |= {"code": code, "error": text, "retry": retry}
     if expected is not None:
         reply["expected"] = expected
-    return _encode_reply(reply)
+    return _encode_line(reply)
 
 
 def data_line(offset: int, text: str) -> str:
@@ -224,24 +235,24 @@ def data_line(offset: int, text: str) -> str:
 
 def ok_line(fields: Mapping[str, object]) -> str:
     """Return a successful reply with the given fields."""
-    return _encode_reply({"ok": True, **fields})
+    return _encode_line({"ok": True, **fields})
 
 
-def _encode_reply(reply: dict[str, object]) -> str:
-    return json.dumps(reply, separators=(",", ":")) + "\n"
+def _encode_line(fields: dict[str, object]) -> str:
+    return json.dumps(fields, separators=(",", ":")) + "\n"
 
 
 # --- requests, as the client writes them ---
 
 
-def hello_request(session: str, cluster: str | None = None, token: str | None = None) -> bytes:
+def hello_request(session: str, cluster: str | None = None, token: str | None = None, **options: object) -> bytes:
     """Return the request for the highest decided sequence number of a session.
 
-    If `cluster` is given, a node of another cluster refuses it. `token` is needed by nodes that require one.
+    If `cluster` is given, a node of another cluster refuses it. `token` is needed by nodes that require one. `options` are
+    further fields of the request. Fields that are None are left out.
     """
-    token_field = "" if token is None else f',"token":{encode_basestring(token)}'
-    cluster_field = "" if cluster is None else f',"cluster":{encode_basestring(cluster)}'
-    return f'{{"op":"hello","session":"{session}"{cluster_field}{token_field}}}\n'.encode()
+    fields = {"op": "hello", "session": session, "cluster": cluster, "token": token, **options}
+    return _encode_line({name: value for name, value in fields.items() if value is not None}).encode()
 
 
 def append_requests(session: str, first: int, messages: Sequence[tuple[int, str]]) -> list[bytes]:

@@ -106,6 +106,7 @@ class NodeConfig:
     marks_dir: str | None = None  # for the files that record which nodes have had a journal; None means `shared_dir`
     keep: str = "all"  # which journal segments to keep: "all", or "recent" to delete those before a checkpoint
     generation: int = 0  # how often the cluster was recovered after the loss of its majority
+    cluster_id: str | None = None  # tells clients this cluster from others of the same name
     open_reads: bool = False  # without `token_file`: allow reads from any address, not only on loopback
     # Where the nodes listen today, if that can differ from the addresses in the log: the local engine moves occupied ports.
     addresses: Mapping[NodeId, Address] | None = None
@@ -152,6 +153,7 @@ class NodeConfig:
             has_copy=has_copy,
             keep=keep,
             generation=_read_integer(env, "GENERATION", 0, 0, 2**31),
+            cluster_id=env.get("CLUSTER_ID") or None,
             open_reads=_read_boolean(env, "OPEN_READS"),
             marks_dir=_read_path(env, "MARKS_DIR", "") if env.get("MARKS_DIR") else None,
             addresses=parse_peers("ADDRESSES", env["ADDRESSES"]) if env.get("ADDRESSES") else None,
@@ -176,6 +178,8 @@ class NodeConfig:
             env["KEEP"] = self.keep
         if self.generation:
             env["GENERATION"] = str(self.generation)
+        if self.cluster_id is not None:
+            env["CLUSTER_ID"] = self.cluster_id
         if self.marks_dir is not None:
             env["MARKS_DIR"] = self.marks_dir
         if self.addresses is not None:

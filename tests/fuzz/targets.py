@@ -58,6 +58,11 @@ class FakeNode:
         answer(0)
 
     cluster = "fuzz"
+    cluster_id = "1234"
+
+    def leader_id(self) -> int:
+        """Report node 0 as the leader."""
+        return 0
 
     def can_take(self, *, has_pending: bool = False) -> bool:
         """Accept everything."""

@@ -21,6 +21,8 @@ class FakeNode:
         self, node: int = 0, room: int = 8192, port: int = 0, cluster: str = "test", half_line_s: float = 0.3, **settings: Any
     ) -> None:
         self.cluster = cluster
+        self.cluster_id = settings.get("cluster_id")
+        self.known_leader: int | None = None
         self.room = room
         self.is_deciding = True
         self.leader = True
@@ -112,6 +114,9 @@ class FakeNode:
 
     def has_leader(self) -> bool:
         return self.leader
+
+    def leader_id(self) -> int | None:
+        return self.known_leader
 
     def status_line(self) -> str:
         self.questions += 1

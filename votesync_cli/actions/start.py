@@ -14,6 +14,7 @@ from votesync_cli.deploy.rolling_update import disruptive_steps, roll_update
 from votesync_cli.deploy.rollout import Rollout
 from votesync_cli.engines import selection
 from votesync_cli.engines.base import Engine, NodeStatus, ServiceState
+from votesync_cli.engines.cluster_id import record_cluster_id
 from votesync_cli.engines.context import open_engine, read_project
 from votesync_cli.errors import CommandFailed, Interrupted, VotesyncError
 from votesync_cli.global_options import GlobalOptions
@@ -181,8 +182,9 @@ class _Phases(NamedTuple):
 
 
 def _prepare_engine(rollout: Rollout) -> None:
-    """Record the engine and the number of members, and create what the services need."""
+    """Record the engine, the cluster's identity and the number of members, and create what the services need."""
     selection.record_engine(rollout.project, rollout.engine.name)
+    record_cluster_id(rollout.project)
     started = time.monotonic()
     rollout.engine.prepare(rollout.project)
     rollout.deadline += time.monotonic() - started  # the time to build an image does not count toward --timeout

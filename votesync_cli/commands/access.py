@@ -17,6 +17,7 @@ import typer
 from node_runtime import platform
 from votesync_cli.engines import selection
 from votesync_cli.engines.base import ServiceState
+from votesync_cli.engines.cluster_id import read_cluster_id
 from votesync_cli.engines.context import open_project, read_project
 from votesync_cli.errors import CommandFailed
 from votesync_cli.global_options import GlobalOptions
@@ -58,6 +59,7 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
         )
     facts: dict[str, object] = {
         "cluster": project.cluster,
+        "cluster_id": read_cluster_id(project),
         "nodes": nodes,
         "authority": None,
         "token": None,

@@ -14,7 +14,7 @@ from typing import Any, Protocol, cast
 from node_runtime.net.clients.buffers import Inboxes
 from node_runtime.net.clients.http import HttpHandler, format_response, is_http
 from node_runtime.net.clients.interfaces import GatewayBackend, ProtocolHandler, WaitReason
-from node_runtime.net.clients.json_protocol import JsonHandler
+from node_runtime.net.clients.json_protocol import JsonHandler, SessionOwners
 from node_runtime.net.clients.pacing import FIRST_SLICE, FREE_BURST, FREE_REQUESTS, SLICE, Pacer
 from node_runtime.net.clients.readers import Readers
 from node_runtime.net.clients.text_protocol import PREFIX, TextHandler
@@ -95,6 +95,7 @@ class ConnectionOwner(Protocol):
     inboxes: Inboxes
     pacer: Pacer
     readers: Readers
+    session_owners: SessionOwners
     period: int
     interactive_period: int
     dirty: list[ClientConnection]
@@ -400,7 +401,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         elif is_http(self._inbox):
             self._handler = HttpHandler(gateway.backend, self, gateway.token)
         elif not PREFIX.startswith(start):
-            self._handler = JsonHandler(gateway.node, gateway.backend, self, gateway.token)
+            self._handler = JsonHandler(gateway.node, gateway.backend, self, gateway.token, gateway.session_owners)
         return self._handler
 
     def _finish_slice(self, reason: WaitReason, size_before: int) -> None:

@@ -10,11 +10,13 @@ import asyncio
 import ipaddress
 import itertools
 import secrets
-from operator import itemgetter
+from collections import deque
+from operator import attrgetter
 
 from node_runtime.net.clients.buffers import Inboxes
 from node_runtime.net.clients.connection import ClientConnection
 from node_runtime.net.clients.interfaces import GatewayBackend, Replies
+from node_runtime.net.clients.json_protocol import SessionOwners
 from node_runtime.net.clients.pacing import Pacer
 from node_runtime.net.clients.readers import Readers
 from node_runtime.net.listener import AcceptPacing, Listener
@@ -51,9 +53,9 @@ class Gateway:
         self._accept_pacing = AcceptPacing(self._free_descriptor)
         self._listener: Listener | None = None
         self._connections: dict[ClientConnection, None] = {}  # oldest first
-        self._eviction_candidates: list[
-            tuple[int, ClientConnection]
-        ] = []  # with their last active period; the longest idle is last
+        self._idle_connections: deque[ClientConnection] = deque()  # as of `_idle_listed_period`; the longest idle is first
+        self._idle_listed_period = 0
+        self.session_owners = SessionOwners()
         self.dirty: list[ClientConnection] = []  # connections with replies for the next flush
         self.pacer = Pacer(self._backlog_room, lambda: self.period - self.interactive_period <= 1)
         self.period = 0  # half seconds since the start
@@ -171,27 +173,32 @@ class Gateway:
         return False
 
     def _evict_idle_connection(self) -> bool:
-        """Close the connection that has been idle the longest. Return False if all are waiting for replies."""
-        if self._evict_candidate():
-            return True
-        # Sorting all connections is expensive, so the list is rebuilt only when it is used up.
-        self._eviction_candidates = [
-            (connection.active_period, connection) for connection in self._connections if connection.is_idle()
-        ]
-        self._eviction_candidates.sort(key=itemgetter(0))
-        self._eviction_candidates.reverse()
-        return self._evict_candidate()
+        """Close the connection that has been idle the longest. Return False if none is idle."""
+        connection = self._pop_idle_connection()
+        if connection is None:
+            self._list_idle_connections()
+            connection = self._pop_idle_connection()
+        if connection is None:
+            return False
+        del self._connections[connection]
+        self.backend.on_refused("client", "idle")
+        connection.evict()
+        return True
 
-    def _evict_candidate(self) -> bool:
-        """Close the next candidate that is still idle. Return False if there is none."""
-        while self._eviction_candidates:
-            last_active, connection = self._eviction_candidates.pop()
-            if connection.active_period == last_active and connection in self._connections and connection.is_idle():
-                del self._connections[connection]
-                self.backend.on_refused("client", "idle")
-                connection.evict()
-                return True
-        return False
+    def _list_idle_connections(self) -> None:
+        """Sort the idle connections by their last activity. That is slow, so one list serves for many evictions."""
+        idle = [connection for connection in self._connections if connection.is_idle()]
+        self._idle_connections = deque(sorted(idle, key=attrgetter("active_period")))
+        self._idle_listed_period = self.period
+
+    def _pop_idle_connection(self) -> ClientConnection | None:
+        """Take the next connection from the list. Skip those that have closed, or have been used since it was made."""
+        while self._idle_connections:
+            connection = self._idle_connections.popleft()
+            is_unused = connection.active_period <= self._idle_listed_period and connection.is_idle()
+            if is_unused and connection in self._connections:
+                return connection
+        return None
 
     def _on_period(self) -> None:
         """Start a new period, and enforce the deadlines and the budget for unread replies."""

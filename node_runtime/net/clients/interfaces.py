@@ -8,7 +8,7 @@ from typing import Any, Protocol
 
 from node_runtime.errors import ClientProtocolError
 from node_runtime.net.clients.pacing import SLICE
-from node_runtime.protocol.messages import Message, MessagePosition
+from node_runtime.protocol.messages import Message, MessagePosition, NodeId
 
 
 class WaitReason(Enum):
@@ -41,6 +41,10 @@ class GatewayBackend(Protocol):
     @property
     def cluster(self) -> str:
         """The name of the cluster."""
+
+    @property
+    def cluster_id(self) -> str | None:
+        """The identity of the cluster, if the node was given one."""
 
     def submit(self, messages: list[Message], client: Replies) -> None:
         """Queue valid messages in order. The node checks them for gaps and duplicates."""
@@ -75,6 +79,9 @@ class GatewayBackend(Protocol):
     def has_leader(self) -> bool:
         """Return whether this node is in contact with a leader."""
 
+    def leader_id(self) -> NodeId | None:
+        """Return the node that this one considers the leader."""
+
     def status_line(self) -> str:
         """Return the reply to a `status` request."""
 
@@ -91,13 +98,16 @@ class GatewayBackend(Protocol):
         """Record that a connection or request was refused."""
 
 
-def check_cluster(backend: GatewayBackend, cluster: object) -> None:
+def check_cluster(backend: GatewayBackend, request: dict[str, Any]) -> None:
     """Refuse a client that expects another cluster, whose node used to have this address.
 
     Raises: ClientProtocolError.
     """
-    if cluster is not None and cluster != backend.cluster:
+    if request.get("cluster") not in (None, backend.cluster):
         why = f"this node belongs to cluster {backend.cluster}; use another node"
+        raise ClientProtocolError("wrong_cluster", why, retry=True, close=True)
+    if backend.cluster_id is not None and request.get("cluster_id") not in (None, backend.cluster_id):
+        why = f"this address now belongs to another project's cluster, named {backend.cluster}; see `votesync access`"
         raise ClientProtocolError("wrong_cluster", why, retry=True, close=True)
 
 

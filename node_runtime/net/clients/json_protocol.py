@@ -12,6 +12,7 @@ from functools import partial
 from heapq import heappop, heappush
 from operator import itemgetter
 from typing import Any
+from weakref import WeakValueDictionary
 
 from node_runtime.errors import RECOVER_HINT, ClientProtocolError
 from node_runtime.net.clients.interfaces import GatewayBackend, ReplySink, WaitReason, check_cluster
@@ -28,7 +29,7 @@ from node_runtime.protocol.client_lines import (
     read_session,
     read_single_append,
 )
-from node_runtime.protocol.messages import Message, MessagePosition, NodeId
+from node_runtime.protocol.messages import MAX_SESSION, Message, MessagePosition, NodeId
 
 _SUBMIT_AT = 1024  # messages after which the node is asked whether it can take more
 _DUPLICATES_PER_REQUEST = 64  # this many duplicates in a batch count as one request of overhead
@@ -153,9 +154,16 @@ class SessionReplies:
 
 
 class JsonHandler:
-    """The `ProtocolHandler` for JSON Lines."""
+    """The `ProtocolHandler` for JSON Lines. All handlers of a node share `owners`: who has claimed each session last."""
 
-    def __init__(self, node: NodeId, backend: GatewayBackend, sink: ReplySink, token: str | None = None) -> None:
+    def __init__(
+        self,
+        node: NodeId,
+        backend: GatewayBackend,
+        sink: ReplySink,
+        token: str | None = None,
+        owners: SessionOwners | None = None,
+    ) -> None:
         self._token = token
         self.is_authenticated = token is None
         self._may_write = token is None  # the read token authenticates a client, but only for reading
@@ -170,6 +178,12 @@ class JsonHandler:
         self._pending_hellos = 0  # unanswered `hello` requests
         self._has_room = True  # in the node's queue
         self.wait_reason = WaitReason.MORE_INPUT
+        self._match_time = False
+        self._owners = SessionOwners() if owners is None else owners
+        self._writer: str | None = None  # the identity that the client gave in `hello`
+        self._claimed_session = ""
+        self._lost_session: str | None = None  # the claimed session, once another connection has taken it over
+        self._announced_leader: NodeId | None = None
 
     def try_fast_path(self, data: bytes) -> bool:
         """Submit `data` if it is exactly one message and nothing is outstanding. Return False if it needs `feed` instead.
@@ -178,8 +192,8 @@ class JsonHandler:
         """
         if self._single is not None or self._sessions or not self._may_write or not self._backend.can_take():
             return False
-        message = read_single_append(data, self._node)
-        if message is None:
+        message = read_single_append(data, self._node, match_time=self._match_time)
+        if message is None or message.session == self._lost_session:
             return False
         self._single = message
         self._backend.submit([message], self)
@@ -216,6 +230,9 @@ class JsonHandler:
             self.overhead += 1 + len(rows) // _DUPLICATES_PER_REQUEST
         else:
             self.messages_added += len(rows)
+        if self._writer is not None and (leader := self._backend.leader_id()) != self._announced_leader:
+            self._announced_leader = leader
+            self._sink.reply(ok_line({"leader": leader}))
         single = self._single
         if single is not None and len(rows) == 1 and rows[0][0] == single.seq and session == single.session:
             self._single = None
@@ -298,7 +315,7 @@ class JsonHandler:
             self._handle_append(request)
         elif operation == "hello":
             self.overhead += 1
-            self._handle_hello(read_session(request), request.get("cluster"))
+            self._handle_hello(request)
         elif operation == "status":
             self.overhead += 1
             self._sink.reply(self._backend.status_line())
@@ -324,7 +341,9 @@ class JsonHandler:
 
     def _handle_append(self, request: dict[str, Any]) -> None:
         try:
-            append = read_append(request, self._node, self._unsubmitted)
+            if self._lost_session is not None:
+                self._refuse_if_taken(request)
+            append = read_append(request, self._node, self._unsubmitted, match_time=self._match_time)
         except ClientProtocolError as error:
             self._reply_error(error, request.get("session"))
             return
@@ -334,19 +353,57 @@ class JsonHandler:
             self._sessions[append.session] = replies
         replies.submitted(append)
 
-    def _handle_hello(self, session: str, cluster: object) -> None:
+    def _refuse_if_taken(self, request: dict[str, Any]) -> None:
+        """Raise ClientProtocolError if a valid request appends to the session that this connection has lost."""
+        append = read_append(request, self._node, [])
+        if append.session == self._lost_session:
+            why = f"another writer has taken over session {append.session}; continue in a new session"
+            raise ClientProtocolError("session_taken", why, seq=append.first)
+
+    def _handle_hello(self, request: dict[str, Any]) -> None:
         """Ask the node for a session's last number. The reply is sent once a majority has confirmed it.
 
-        Raises: ClientProtocolError if the client expects another cluster.
+        Raises: ClientProtocolError if a field is invalid, or the client expects another cluster.
         """
-        check_cluster(self._backend, cluster)
+        session = read_session(request)
+        check_cluster(self._backend, request)
+        writer = request.get("writer")
+        if writer is not None and (type(writer) is not str or len(writer) > MAX_SESSION):
+            raise ClientProtocolError("bad_request", f"writer: must be a string of at most {MAX_SESSION} characters")
+        if request.get("match_time") is True:
+            self._match_time = True
+        is_in_use = writer is not None and not self._claim(session, writer)
         self._pending_hellos += 1
-        self._backend.ask_last_seq(session, partial(self._answer_hello, session))
+        self._backend.ask_last_seq(session, partial(self._answer_hello, session, is_in_use))
 
-    def _answer_hello(self, session: str, last: int | None) -> None:
+    def _claim(self, session: str, writer: str) -> bool:
+        """Make this connection the owner of a session. Return False if another writer owns it and waits for an answer.
+
+        An owner that waits for nothing loses the session, because a node cannot tell whether its program is still running.
+        """
+        self._writer = writer
+        owner = self._owners.get(session)
+        if owner is not None:
+            if owner._writer != writer and owner.is_waiting():
+                return False
+            owner._lost_session = session
+        if self._owners.get(self._claimed_session) is self:  # a connection owns one session at a time
+            del self._owners[self._claimed_session]
+        self._owners[session] = self
+        self._claimed_session = session
+        self._lost_session = None
+        return True
+
+    def _answer_hello(self, session: str, is_in_use: bool, last: int | None) -> None:
         self._pending_hellos -= 1
         if last is not None:
-            self._sink.reply(ok_line({"session": session, "last_seq": last}))
+            self._announced_leader = self._backend.leader_id()
+            fields = {"session": session, "last_seq": last, "node": self._node, "leader": self._announced_leader}
+            if self._backend.cluster_id is not None:
+                fields["cluster_id"] = self._backend.cluster_id
+            if is_in_use:
+                fields["in_use"] = True
+            self._sink.reply(ok_line(fields))
         elif outage := self._backend.outage_reason():
             self._sink.reply(
                 error_line("unavailable", f"{outage}; try again, or use another node", session=session, retry=True)
@@ -379,3 +436,6 @@ class JsonHandler:
         self.overhead += 2  # the request, and the connection that ends with it
         self._backend.on_refused("client", error.code)
         self._sink.refuse(error_line(error.code, str(error), retry=error.retry))
+
+
+SessionOwners = WeakValueDictionary[str, JsonHandler]  # an entry ends with its connection and its pending messages

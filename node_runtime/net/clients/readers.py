@@ -84,7 +84,7 @@ class Readers:
         Raises: ClientProtocolError.
         """
         self._check_permission(request.get("read_token"))
-        check_cluster(self._backend, request.get("cluster"))
+        check_cluster(self._backend, request)
         offset, follow = parse_read(request)
         if connection in self.streams:
             raise ClientProtocolError("bad_request", "this connection is reading already; open another one")

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import node_runtime
 from node_runtime.protocol.config import TLS_VARIABLES, Address, format_peers, parse_links
+from votesync_cli.engines.cluster_id import cluster_id_variables
 from votesync_cli.engines.local.ports import LAST_PORT, address_rewriter
 from votesync_cli.engines.local.state import PortMap
 from votesync_cli.errors import EnvironmentFault
@@ -104,6 +105,7 @@ def local_environment(project: ComposeProject, service: Service, ports: Mapping[
     variables |= {variable: str(ports[service.name][port]) for variable, port in node_ports(service).items()}
     if service.role == "node":
         variables["BIND"] = LOOPBACK
+        variables |= cluster_id_variables(project)
     if service.role == "node" and project.members_changed:
         variables["ADDRESSES"] = _format_peer_addresses(project, ports)
     mounted = {"SHARED_DIR": service.shared_dir, "DATA_DIR": service.data_dir}

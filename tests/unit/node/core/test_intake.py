@@ -12,6 +12,7 @@ from node_runtime.core.log import Log
 from node_runtime.core.rounds import turns_of
 from node_runtime.core.search import SEARCH_PAUSE
 from node_runtime.core.settlement import settle_round
+from node_runtime.protocol.blocks import TimedBlock
 from node_runtime.protocol.messages import Message, MessagePosition, Round
 from tests.support.node_builders import chain_rounds, make_log, make_message
 
@@ -106,6 +107,17 @@ def test_invariant_58_a_different_message_with_a_waiting_number_is_rejected():
     assert intake.take_answers(0) == [Refused("second", "a", 1, "conflict")]
     round_ = chain_rounds((1, [make_message("a", 1, 1), make_message("a", 2, 2)]))[0]
     assert [answer[0] for answer in settle(intake, round_)] == ["first", "second"]
+
+
+def test_invariant_58_with_another_time_a_timed_message_is_a_conflict_but_only_once_its_number_is_decided():
+    intake = intake_of(("a", 1), client="first")
+    other = make_message("a", 1, 2)
+    other = other._replace(block=TimedBlock(other.block))
+    intake.submit([other], "second", 0, 0)
+    assert intake.take_answers(0) == [Refused("second", "a", 1, "busy")]
+    intake = Intake(100, make_log(chain_rounds((1, [make_message("a", 1, 1)])), 1), RETRY, TIMEOUT)
+    intake.submit([other], "second", 1, 0)
+    assert answers(intake) == [Refused("second", "a", 1, "conflict")]
 
 
 def test_invariant_58_a_message_is_not_acknowledged_if_a_different_one_was_decided_with_its_number():

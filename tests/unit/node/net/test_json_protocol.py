@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from node_runtime.net.clients.interfaces import Replies, WaitReason
-from node_runtime.net.clients.json_protocol import JsonHandler
+from node_runtime.net.clients.json_protocol import JsonHandler, SessionOwners
 from node_runtime.net.clients.pacing import SLICE
 from node_runtime.protocol.client_lines import MAX_LINE
 from node_runtime.protocol.messages import Message
@@ -19,14 +19,14 @@ from tests.support.work import steps
 class FakeGateway:
     """The node and the connection of one conversation; answers when the test says so."""
 
-    def __init__(self) -> None:
+    def __init__(self, owners: SessionOwners | None = None) -> None:
         self.submitted: list[Message] = []
         self.replies: list[dict[str, Any]] = []
         self.is_closed = False
         self.room = True
         self.leader = True
         self.asked: list[Callable[[int | None], None]] = []
-        self.handler = JsonHandler(1, self, self)
+        self.handler = JsonHandler(1, self, self, owners=owners)
 
     def submit(self, messages: list[Message], client: Replies) -> None:
         assert client is self.handler
@@ -39,6 +39,10 @@ class FakeGateway:
         self.asked.append(answer)
 
     cluster = "test"
+    cluster_id = None
+
+    def leader_id(self) -> int:
+        return 2
 
     def can_take(self, *, has_pending: bool = False) -> bool:
         return self.room
@@ -224,7 +228,7 @@ def test_invariant_57_hello_is_answered_once_a_majority_has_confirmed_it():
     assert gateway.handler.is_waiting(), "a client that has sent its last request still gets the answer"
     gateway.asked[0](7)
     gateway.asked[1](None)
-    assert gateway.replies[0] == {"ok": True, "session": "c2", "last_seq": 7}
+    assert gateway.replies[0] == {"ok": True, "session": "c2", "last_seq": 7, "node": 1, "leader": 2}
     assert (gateway.replies[1]["session"], gateway.replies[1]["code"], gateway.replies[1]["retry"]) == ("c3", "no_quorum", True)
     assert "`votesync recover`" in gateway.replies[1]["error"]
     assert not gateway.handler.is_waiting()
@@ -383,3 +387,39 @@ def test_invariant_87_the_short_way_needs_the_token_too():
     gateway, line = FakeGateway(), json.dumps(append(1)).encode() + b"\n"
     assert not JsonHandler(1, gateway, gateway, "secret").try_fast_path(line)
     assert gateway.handler.try_fast_path(line)
+
+
+def say_hello(gateway: FakeGateway, **fields: object) -> dict[str, Any]:
+    gateway.say({"op": "hello", "session": "c2", **fields})
+    if gateway.asked:
+        gateway.asked.pop()(0)
+    return gateway.replies.pop()
+
+
+def test_a_writer_takes_a_session_from_an_idle_one_but_not_from_one_that_waits():
+    owners = SessionOwners()
+    first, second, third = (FakeGateway(owners) for _ in range(3))
+    assert "in_use" not in say_hello(first, writer="1")
+    assert "in_use" not in say_hello(second, writer="2")
+    assert not first.handler.try_fast_path(json.dumps(append(1)).encode() + b"\n")
+    first.say(append(1), append(1, session="other"))
+    assert [(reply["seq"], reply["code"]) for reply in first.replies] == [(1, "session_taken")]
+    assert [message.session for message in first.submitted] == ["other"]
+    second.say(append(1))
+    assert say_hello(third, writer="3")["in_use"]
+    assert "in_use" not in say_hello(third, writer="2"), "the same writer on a new connection"
+
+
+@pytest.mark.parametrize("writer", [7, ["a"], "x" * 65])
+def test_an_invalid_writer_is_refused(writer):
+    assert say_hello(FakeGateway(), writer=writer)["code"] == "bad_request"
+
+
+@pytest.mark.parametrize(
+    ("own", "expected", "is_accepted"), [("a", "a", True), ("a", None, True), (None, "b", True), ("a", "b", False)]
+)
+def test_a_node_refuses_a_client_of_another_cluster_of_the_same_name(own, expected, is_accepted):
+    gateway = FakeGateway()
+    gateway.cluster_id = own
+    assert say_hello(gateway, cluster="test", cluster_id=expected)["ok"] is is_accepted
+    assert gateway.is_closed is not is_accepted
