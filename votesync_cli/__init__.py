@@ -6,9 +6,10 @@ result, which `views/` prints. Programs and tests use the same commands through 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
-
+TYPE_CHECKING = False  # not from `typing`: Ctrl-C during that import would come before `__main__` can handle it
 if TYPE_CHECKING:
+    from typing import Any
+
     from votesync_cli.lab.cluster import Cluster
 
 __all__ = ["Cluster"]

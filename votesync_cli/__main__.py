@@ -2,17 +2,50 @@
 
 from __future__ import annotations
 
+import os
 import sys
+
+_INTERRUPTED = 130
 
 
 def main() -> None:
-    """Run the command line. Ctrl-C exits without a traceback, even during the imports."""
+    """Run the command line. Ctrl-C exits without a traceback, even during the imports and while Python shuts down."""
     try:
-        from votesync_cli.app import main as run
-
-        run()
+        _run()
     except KeyboardInterrupt:
-        sys.exit(130)
+        sys.exit(_INTERRUPTED)
+
+
+def _run() -> None:
+    import signal
+
+    # An import may turn KeyboardInterrupt into another error, or ignore it. So while there is nothing to undo, just exit.
+    while_running = signal.getsignal(signal.SIGINT)
+    while_idle = _exit_at_once if while_running is signal.default_int_handler else while_running
+    signal.signal(signal.SIGINT, while_idle)
+    from votesync_cli.app import main as run
+
+    sys.unraisablehook = _repeat_ignored_interrupt
+    try:
+        signal.signal(signal.SIGINT, while_running)
+        run()
+    finally:
+        signal.signal(signal.SIGINT, while_idle)
+
+
+def _exit_at_once(*_: object) -> None:
+    os._exit(_INTERRUPTED)
+
+
+def _repeat_ignored_interrupt(ignored: sys.UnraisableHookArgs) -> None:
+    """Send Ctrl-C again if it arrived in a finalizer or a callback, where Python would print it and carry on."""
+    import signal
+    import threading
+
+    if ignored.exc_type is KeyboardInterrupt:
+        threading.Timer(0.01, signal.raise_signal, [signal.SIGINT]).start()
+    else:
+        sys.__unraisablehook__(ignored)
 
 
 if __name__ == "__main__":

@@ -21,6 +21,14 @@ from votesync_cli.project.spec import OPTIONS, ClusterSpec, flag_of
 SECONDS_PER_YEAR = 31_536_000
 _NODE_HELP = "A node's id or service name, a role (leader, follower, writer, minority, majority, all), or clients."
 
+# The section of `--help` for each setting of a cluster. All others are under "Tuning".
+_HELP_SECTIONS = {
+    **dict.fromkeys(("nodes", "clients", "messages", "rate", "base_image"), "Options"),
+    **dict.fromkeys(("writer", "copies", "keep"), "The file and the journals"),
+    **dict.fromkeys(("publish", "listen", "tls", "insecure", "faults"), "Access and security"),
+    **dict.fromkeys(("node", "node_image", "node_protocol"), "Nodes of your own"),
+}
+
 
 def parse_duration_option(text: object) -> float:
     """Parse `500ms`, `30s`, `5m` or a bare number into seconds."""
@@ -99,8 +107,14 @@ HistoryOption = Annotated[
     ),
 ]
 
+
+def starting_option(*names: str, **settings: Any) -> Any:
+    """Return an option for the section of `--help` about how a cluster is started. Its help has to name its default."""
+    return typer.Option(*names, rich_help_panel="Starting", show_default=False, **settings)
+
+
 ForceOption = Annotated[
-    bool, typer.Option("--force", help="Overwrite a compose file that was edited, or not written by votesync.")
+    bool, starting_option("--force", help="Overwrite a compose file that was edited, or not written by votesync.")
 ]
 
 
@@ -127,6 +141,7 @@ class ClusterOptions(dict[str, Any]):
                 metavar=metavar,
                 help=f"{setting.metadata['help']}{default}.",
                 case_sensitive=False,
+                rich_help_panel=_HELP_SECTIONS.get(name, "Tuning"),
                 callback=_check_node_command if metavar == "COMMAND" else None,
             )
             yield Parameter(name, Parameter.KEYWORD_ONLY, default=None, annotation=Annotated[types[name] | None, option])

@@ -10,6 +10,7 @@ from __future__ import annotations
 import errno
 import inspect
 import os
+import re
 import sys
 import tempfile
 import traceback
@@ -31,6 +32,18 @@ from votesync_cli.streams import configure_streams
 # A command's function returns a `Result`, an iterator of results, or an exit code.
 CommandFunction = Callable[..., Any]
 
+# The sections of a command's help, from the most common options to the least common.
+_SECTION_ORDER = (
+    "Arguments",
+    "Options",
+    "Starting",
+    "The file and the journals",
+    "Access and security",
+    "Nodes of your own",
+    "Tuning",
+    "Global options",
+)
+
 
 class VotesyncCommand(TyperCommand):
     """A Click command that also accepts the global options."""
@@ -40,36 +53,34 @@ class VotesyncCommand(TyperCommand):
         return _with_global_options(super().get_params(ctx), ctx)
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        """Parse the arguments, with a helpful error for a command line that lacks quotes: `--node python my_node.py`."""
+        """Parse the arguments, with helpful errors for `-n 3` and for missing quotes: `--node python my_node.py`."""
+        if ctx.resilient_parsing:  # TAB completion
+            return super().parse_args(ctx, args)
+        params = self.get_params(ctx)
+        options, arguments = _split_words(args, params)
+        names = {name for param in params for name in param.opts}
+        if "--nodes" in names and "-n" not in names and any(re.fullmatch(r"-n=?\d*", word) for word in options):
+            ctx.fail("No such option: -n. Did you mean '--nodes'?")
         if not self._arguments():  # otherwise the extra words may be positional arguments
             for param in self.params:
                 if param.metavar == "COMMAND":
                     _check_quoted(ctx, param.opts, args)
-        return super().parse_args(ctx, args)
-
-    def make_parser(self, ctx: Any) -> Any:
-        """Return a parser that treats words such as `- milk` and `-> done` as text: an option starts with a letter."""
-        parser: Any = super().make_parser(ctx)
-        process_option = parser._process_opts  # in every Click, though not documented
-
-        def process_word(word: str, state: Any) -> None:
-            if word.lstrip("-")[:1].isalpha():
-                process_option(word, state)
-            else:
-                state.largs.append(word)
-
-        parser._process_opts = process_word
-        return parser
+        return super().parse_args(ctx, [*options, "--", *arguments] if arguments else options)
 
     def collect_usage_pieces(self, ctx: Any) -> list[str]:
         """Return the parts of the usage line, such as `[OPTIONS] NODE...`, without the brackets that Typer would add."""
         return ["[OPTIONS]", *(name for name, _ in self._arguments())]
 
     def format_options(self, ctx: Any, formatter: Any) -> None:
-        """List the arguments, without their Python types, and the options."""
-        options = [param.get_help_record(ctx) for param in self.get_params(ctx) if param.param_type_name == "option"]
-        arguments = [(name, text) for name, text in self._arguments() if text]
-        for title, records in ("Arguments", arguments), ("Options", options):
+        """List the arguments, without their Python types, and the options under the titles of their `rich_help_panel`."""
+        sections: dict[str, list[Any]] = {"Arguments": [(name, text) for name, text in self._arguments() if text]}
+        for param in self.get_params(ctx):
+            if param.param_type_name == "option":
+                title = param.rich_help_panel or "Options"
+                is_own = param in self.params
+                sections.setdefault(title if is_own else "Global options", []).append(param.get_help_record(ctx))
+        for title in sorted(sections, key=_SECTION_ORDER.index):
+            records = sections[title]
             if records:
                 with formatter.section(title):
                     formatter.write_dl(records)
@@ -101,9 +112,7 @@ class VotesyncGroup(TyperGroup):
         """Return the index of the first word that is neither an option nor an option's value, if it is a subcommand."""
         options_with_values = set()
         for command in (self, *self.commands.values()):
-            for param in command.get_params(ctx):
-                if not getattr(param, "is_flag", True):
-                    options_with_values.update(param.opts)
+            options_with_values |= _names_with_values(command.get_params(ctx))
         words = iter(enumerate(args))
         for index, word in words:
             if not word.startswith("-"):
@@ -138,6 +147,43 @@ class CommandApp(typer.Typer):
             return function
 
         return add
+
+
+def _names_with_values(params: Iterable[Any]) -> set[str]:
+    """Return the names of the options that take a value."""
+    return {name for param in params if not getattr(param, "is_flag", True) for name in param.opts}
+
+
+def _split_words(args: list[str], params: list[Any]) -> tuple[list[str], list[str]]:
+    """Split a command line into options, with their values, and positional arguments.
+
+    An option starts with a letter after its dashes. Click would also take texts such as `- milk` and `-> done` for options.
+    """
+    with_values = _names_with_values(params)
+    options: list[str] = []
+    arguments: list[str] = []
+    words = iter(args)
+    for word in words:
+        if word == "--":
+            arguments += words
+        elif not re.match(r"-+[^\W\d_]", word):
+            arguments.append(word)
+        else:
+            options.append(word)
+            if _is_followed_by_value(word, with_values):
+                value = next(words, None)
+                if value is None:
+                    return options, []  # Click reports the missing value
+                options.append(value)
+    return options, arguments
+
+
+def _is_followed_by_value(option: str, with_values: set[str]) -> bool:
+    """Return whether the next word is the value of this option, or of the last one of several letters, as in `-fn 5`."""
+    if option.startswith("--"):
+        return option in with_values
+    takes_value = [f"-{letter}" in with_values for letter in option[1:]]
+    return takes_value[-1] and not any(takes_value[:-1])
 
 
 def _check_quoted(ctx: Any, option_names: list[str], args: list[str]) -> None:

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from votesync_cli.chaos.fault_parser import ROLES
 from votesync_cli.chaos.inject import resolve_role
+from votesync_cli.deploy.exits import explain_exit, find_failed_starts
 from votesync_cli.deploy.membership import transfer_leadership
 from votesync_cli.engines.base import Engine, ServiceState
 from votesync_cli.engines.context import observe_service, open_project
@@ -26,12 +27,16 @@ _CLIENTS = "clients"
 
 
 class Action(NamedTuple):
-    """What a command does to a service. In the `refused` states that is an error; in the `done` states it is unnecessary."""
+    """What a command does to a service. In the `refused` states that is an error; in the `done` states it is unnecessary.
+
+    With `starts`, the action has failed if the service exits at once.
+    """
 
     past_tense: str
     run: Callable[[Engine, ComposeProject, str], None]
     refused: Sequence[str] = ()
     done: Sequence[str] = ()
+    starts: bool = False
 
 
 class _Outcome(NamedTuple):
@@ -57,8 +62,8 @@ def _restart(engine: Engine, project: ComposeProject, name: str) -> None:
 ACTIONS = {
     "kill": Action("Killed", lambda engine, *service: engine.kill(*service), refused=_DOWN),
     "stop": Action("Stopped", _stop),
-    "start": Action("Started", lambda engine, *service: engine.start(*service), refused=_PAUSED, done=_RUNNING),
-    "restart": Action("Restarted", _restart, refused=_PAUSED),
+    "start": Action("Started", lambda engine, *service: engine.start(*service), refused=_PAUSED, done=_RUNNING, starts=True),
+    "restart": Action("Restarted", _restart, refused=_PAUSED, starts=True),
     "pause": Action("Paused", lambda engine, *service: engine.pause(*service), refused=_DOWN, done=_PAUSED),
     "unpause": Action("Resumed", lambda engine, *service: engine.unpause(*service), refused=_DOWN, done=_RUNNING),
 }
@@ -88,6 +93,11 @@ def apply_action(global_options: GlobalOptions, command: str, nodes: Sequence[st
             return _Outcome(observe_service(engine, project, name), has_changed=True)
 
         outcomes, errors = query_in_parallel(targets, apply)
+        if action.starts:
+            started = [name for name, outcome in outcomes.items() if outcome is not None and outcome.has_changed]
+            for service in find_failed_starts(engine, project, started):
+                del outcomes[service.service]
+                errors[service.service] = explain_exit(engine, project, service, command)
     if not errors and not any(outcomes.values()):
         raise CommandFailed(f"There is nothing to {command}.", "See `votesync ps`.")
     return _report_outcomes(project, command, filter(None, outcomes.values()), list(errors.values()), nodes)

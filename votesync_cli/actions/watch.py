@@ -11,7 +11,7 @@ from node_runtime import platform
 from votesync_cli.actions.faults import heal_faults, start_fault
 from votesync_cli.actions.services import apply_action
 from votesync_cli.analysis.lookup import explain_round
-from votesync_cli.analysis.snapshot import ClusterSnapshot, RoundMeter, build_snapshot
+from votesync_cli.analysis.snapshot import DEFAULT_ROUNDS, ClusterSnapshot, RoundMeter, build_snapshot
 from votesync_cli.analysis.timeline.diagram import DiagramScope, Timeline, draw_timeline
 from votesync_cli.engines.base import Engine
 from votesync_cli.engines.idle_clients import idle_clients_reason
@@ -38,18 +38,27 @@ LOG_LINES = 500  # how much of a node's log is shown
 
 
 def take_cluster_snapshot(engine: Engine, project: ComposeProject, history_seconds: float, timeout: float) -> ClusterSnapshot:
-    """Return a snapshot of the cluster, using the last `history_seconds` of its vote logs."""
+    """Return a snapshot of the cluster, using the last `history_seconds` of its vote logs, or more to find some rounds."""
     nodes = query_node_statuses(engine, project, timeout)
     stream = VoteStream(node.id for node in project.nodes)
     meter = RoundMeter()
+    since = _start_of_history(engine, project, history_seconds)
     try:
-        for line in engine.logs(project, project.vote_loggers, follow=False, since=time.time() - history_seconds):
+        for line in engine.logs(project, project.vote_loggers, follow=False, since=since or None):
             stream.add_line(line.line, time.monotonic())
             meter.add_items(stream.take_ready())
         meter.add_items(stream.close())
     except VotesyncError:  # the nodes' status is still useful without logs
         meter = RoundMeter()
     return build_snapshot(project.name, nodes, meter, time.time(), idle_clients_reason(engine, project))
+
+
+def _start_of_history(engine: Engine, project: ComposeProject, seconds: float) -> float:
+    """Return the time `seconds` ago, or an earlier one if the last rounds are older than that. 0 stands for the whole logs."""
+    recently = time.time() - seconds
+    if project.has_custom_nodes:  # they may log no rounds at all, and all of their output would be searched for some
+        return recently
+    return min(recently, start_of_last_rounds(engine, project, DEFAULT_ROUNDS))
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +84,7 @@ class ClusterControls:
         engine = self.engine
         project = self.project
         stream = VoteStream(node.id for node in project.nodes)
-        since = max(time.time() - HISTORY_SECONDS, start_of_last_rounds(engine, project, HISTORY_ROUNDS))
+        since = max(_start_of_history(engine, project, HISTORY_SECONDS), start_of_last_rounds(engine, project, HISTORY_ROUNDS))
         logs = VoteLogFollower(engine, project, sampler, since)
         while not is_over():
             deadline = time.monotonic() + self.interval

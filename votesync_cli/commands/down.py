@@ -9,7 +9,8 @@ import typer
 
 from votesync_cli.actions.remove import remove_cluster
 from votesync_cli.engines import selection
-from votesync_cli.engines.context import open_engine, read_project_or_empty
+from votesync_cli.engines.context import compose_sources, open_engine, read_project_or_empty
+from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.project import journals
 from votesync_cli.result import Said, plural
@@ -27,6 +28,12 @@ def down(
       votesync down
       votesync down -v    also remove the journals
     """
+    sources = compose_sources(global_options)
+    if volumes and sources.is_in_parent:
+        raise UsageError(
+            f"--volumes would remove the journals of the project in {sources.directory}, above this directory.",
+            "Run the command there, or name its compose file with --file.",
+        )
     project = read_project_or_empty(global_options)
     lock = selection.project_lock(project, 10.0) if project.state_dir.is_dir() else contextlib.nullcontext()
     with lock, show_steps(global_options), open_engine(global_options, project) as engine:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from votesync_cli.actions.draft import draft_compose_file, save_draft
+from votesync_cli.engines.context import in_current_directory
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import ClusterOptions, ForceOption
 from votesync_cli.result import Said, plural
@@ -15,7 +16,7 @@ def generate(global_options: GlobalOptions, cluster: ClusterOptions, force: Forc
       votesync generate --nodes 3
       votesync generate --publish 7000    node 0 on port 7000, node 1 on 7001, …
     """
-    draft = draft_compose_file(global_options, cluster, force=force, from_defaults=True)
+    draft = draft_compose_file(in_current_directory(global_options), cluster, force=force, from_defaults=True)
     save_draft(draft)
     path = draft.project.file
     count = len(draft.project.nodes)

@@ -15,6 +15,7 @@ from votesync_cli.result import CommandResult, Table
 from votesync_cli.votelog.text import describe_damaged_part, format_nodes
 
 _NUMBERS = ("term", "leader", "decided", "written", "lag", "queue")
+_UNITS = "DECIDED and LAG count rounds, WRITTEN counts bytes, and QUEUE counts messages."
 
 
 def status(global_options: GlobalOptions, timeout: TimeoutOption = 2.0) -> CommandResult:
@@ -33,7 +34,7 @@ def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "") -
     """Return a row for each node, a line for each one with problems or faults, and the cluster's `warning`, if any."""
     columns = ("node", "role", *_NUMBERS)
     table = Table(columns, tuple(map(_cells, nodes)), right=frozenset({"node", *_NUMBERS}))
-    notes = []
+    notes = [_UNITS] if any(node.get("decided") is not None for node in nodes) else []
     for node in nodes:
         problems = list(_node_problems(node))
         if problems:

@@ -12,9 +12,9 @@ from votesync_cli.actions.start import StartResult, refuse_second_engine, start_
 from votesync_cli.deploy.plan import Operation, effective_operations, plan
 from votesync_cli.deploy.readiness import agreed_leader
 from votesync_cli.engines.base import NodeStatus
-from votesync_cli.engines.context import open_engine, project_flags
+from votesync_cli.engines.context import in_current_directory, open_engine, project_flags
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.options import ClusterOptions, ForceOption, TimeoutOption
+from votesync_cli.options import ClusterOptions, ForceOption, parse_timeout, starting_option
 from votesync_cli.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.result import CommandResult, Said, Table, plural
 from votesync_cli.views.steps import show_steps
@@ -33,13 +33,20 @@ def up(
     global_options: GlobalOptions,
     cluster: ClusterOptions,
     force: ForceOption = False,
-    timeout: TimeoutOption = 60.0,
-    wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until the cluster is ready.")] = True,
-    rollback: Annotated[bool, typer.Option("--rollback/--no-rollback", help="Undo all changes if something fails.")] = True,
+    timeout: Annotated[
+        float, starting_option("--timeout", metavar="SECONDS", help="How long to wait; default: 60.", parser=parse_timeout)
+    ] = 60.0,
+    wait: Annotated[bool, starting_option("--wait/--no-wait", help="Wait until the cluster is ready; default: --wait.")] = True,
+    rollback: Annotated[
+        bool, starting_option("--rollback/--no-rollback", help="Undo all changes after a failure; default: --rollback.")
+    ] = True,
     fresh: Annotated[
         bool, typer.Option("--fresh", help="Move output.txt, histories and journals aside and start over.")
     ] = False,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would change.")] = False,
+    detach: Annotated[
+        bool, starting_option("-d", "--detach", help="No effect: a cluster always runs in the background.")
+    ] = True,
 ) -> Said | CommandResult:
     """Create and start a cluster, and wait until it is ready.
 
@@ -51,6 +58,8 @@ def up(
       votesync up                   upgrades running nodes, one at a time
       votesync up --dry-run         only show what would change, and why
     """
+    if cluster or force or fresh:
+        global_options = in_current_directory(global_options)
     if dry_run:
         project = draft_compose_file(global_options, cluster, force=force, fresh=fresh).project
         with open_engine(global_options, project) as engine:

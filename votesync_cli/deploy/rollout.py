@@ -8,20 +8,18 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from node_runtime.errors import RECOVER_HINT
+from votesync_cli.deploy.exits import explain_exit
 from votesync_cli.deploy.membership import transfer_leadership
 from votesync_cli.deploy.plan import Operation, plan_rollback
 from votesync_cli.deploy.readiness import UnmetCondition, unmet_conditions, unrepairable_nodes
-from votesync_cli.engines.base import EXITED_STATES, Engine, NodeStatus, ServiceState
-from votesync_cli.engines.context import last_lines
+from votesync_cli.engines.base import EXITED_STATES, Engine, NodeStatus
 from votesync_cli.engines.node_status import query_node_statuses
 from votesync_cli.engines.polling import poll_for
-from votesync_cli.errors import CheckFailed, CommandFailed, EnvironmentFault, TimedOut, VotesyncError
+from votesync_cli.errors import CheckFailed, CommandFailed, TimedOut, VotesyncError
 from votesync_cli.progress import Phase, Step, print_progress, report_activity, report_step
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.project.spec import parse_node_service_name
 from votesync_cli.result import plural
-
-_ENVIRONMENT_EXIT_CODE = EnvironmentFault.exit_code  # a node exits with this code too: a full disk, a port in use
 
 
 @dataclass(slots=True)
@@ -145,25 +143,7 @@ class Rollout:
                 continue
             if checks_clients and not service.exit_code:
                 continue  # it has finished its work
-            raise self._exit_error(service)
-
-    def _exit_error(self, service: ServiceState) -> VotesyncError:
-        if service.oom_killed:
-            return EnvironmentFault(
-                f"{service.service} was killed: out of memory.",
-                "Raise its `mem_limit` in the compose file, or free some memory, and run `votesync up` again.",
-            )
-        if service.problem:
-            return EnvironmentFault(f"{service.service} cannot start: {service.problem}", "Then run `votesync up` again.")
-        lines = last_lines(self.engine, self.project, service.service)
-        excerpt = "".join(f"\n  {service.service} | {line}" for line in lines) or " (none)"
-        code = "" if service.exit_code is None else f" with exit code {service.exit_code}"
-        is_environment = service.exit_code == _ENVIRONMENT_EXIT_CODE
-        error_class = EnvironmentFault if is_environment else CommandFailed
-        return error_class(
-            f"{service.service} exited{code}. Its last lines:{excerpt}",
-            "Fix the cause and run `votesync up` again; `votesync doctor` checks this machine.",
-        )
+            raise explain_exit(self.engine, self.project, service, "up")
 
     def roll_back(self, *, is_new_project: bool) -> None:
         """Undo this run in reverse order. With `is_new_project`, nothing existed before, so the network is removed too."""

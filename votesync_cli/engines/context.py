@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from pathlib import Path
 
 from node_runtime import platform
@@ -14,7 +15,7 @@ from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
 from votesync_cli.project.compose import file as files
-from votesync_cli.project.compose.sources import ComposeSources, find_sources
+from votesync_cli.project.compose.sources import DEFAULT_FILE, ComposeSources, find_sources
 from votesync_cli.project.services import ComposeProject, Service
 
 
@@ -32,6 +33,18 @@ def compose_file_path(global_options: GlobalOptions) -> Path:
     Raises: UsageError, EnvironmentFault.
     """
     return compose_sources(global_options).main
+
+
+def in_current_directory(global_options: GlobalOptions) -> GlobalOptions:
+    """Return options that do not select a project in a directory above, for commands that describe a cluster of their own.
+
+    Raises: UsageError, EnvironmentFault.
+    """
+    sources = compose_sources(global_options)
+    if not sources.is_in_parent:
+        return global_options
+    print_progress(f"note: This is about a project in the current directory, not the one in {sources.directory}.")
+    return replace(global_options, file=Path(DEFAULT_FILE))
 
 
 def resolve_project_name(global_options: GlobalOptions) -> str:

@@ -48,8 +48,20 @@ def test_a_mistyped_role_gets_a_suggestion(tmp_path):
     assert "Did you mean leader?" in votesync(tmp_path, "--engine", "local", "kill", "laeder", code=2).stderr
 
 
-def test_ctrl_c_during_startup_is_quiet(tmp_path):
-    (tmp_path / "typer.py").write_text("raise KeyboardInterrupt\n")
+CTRL_C = "import signal; signal.raise_signal(signal.SIGINT)"
+
+
+@pytest.mark.parametrize(
+    ("module", "program"),
+    [
+        ("typer", CTRL_C),
+        ("typer", f"class A:\n def __set_name__(*_): {CTRL_C}\nclass B: a = A()"),
+        ("yaml", f"class A:\n def __del__(_): {CTRL_C}\nA()\nimport time; time.sleep(60)"),
+    ],
+    ids=["in an import", "turned into another error", "in a finalizer"],
+)
+def test_ctrl_c_during_startup_is_quiet(tmp_path, module, program):
+    (tmp_path / f"{module}.py").write_text(program)
     assert python(*MAIN, "ps", code=130, cwd=tmp_path).stderr == ""
 
 
@@ -195,6 +207,43 @@ def test_text_may_begin_with_a_dash(tmp_path):
     done = votesync(tmp_path, "send", "- milk", "-> done", "--node", "-1", "---", code=2)
     assert "No such option" not in done.stderr
     assert "compose.yml" in done.stderr, "there is none"
+
+
+def test_habits_of_compose_users_work_or_get_a_hint(tmp_path):
+    assert "cluster_sync_3" in votesync(tmp_path, "up", "-d", "-N", "3", "--engine", "local", "--dry-run").stdout
+    assert "Did you mean '--nodes'?" in votesync(tmp_path, "up", "-n", "3", code=2).stderr
+
+
+@pytest.fixture
+def subdirectory(tmp_path):
+    """An empty directory, two levels below a project of two nodes."""
+    votesync(tmp_path, "generate", "--nodes", "2", "--engine", "local")
+    (tmp_path / "a" / "b").mkdir(parents=True)
+    return tmp_path / "a" / "b"
+
+
+def count_planned_nodes(directory, *words):
+    return votesync(directory, "up", "--engine", "local", "--dry-run", *words).stdout.count("cluster_sync_")
+
+
+def test_a_subdirectory_belongs_to_the_project_above(subdirectory):
+    assert count_planned_nodes(subdirectory) == 2
+    assert "above this directory" in votesync(subdirectory, "down", "-v", "--engine", "local", code=2).stderr
+    assert list(subdirectory.iterdir()) == []
+
+
+def test_settings_in_a_subdirectory_describe_a_project_of_its_own(subdirectory, tmp_path):
+    above = (tmp_path / "compose.yml").read_text()
+    assert count_planned_nodes(subdirectory, "--messages", "3") == 5
+    assert str(tmp_path) in votesync(subdirectory, "generate", "--nodes", "3", "--engine", "local").stderr
+    assert count_planned_nodes(subdirectory) == 3
+    assert (tmp_path / "compose.yml").read_text() == above
+
+
+@pytest.mark.parametrize("name", ["compose.yaml", "shared_data"])
+def test_the_search_ends_at_the_files_of_anything_else(subdirectory, name):
+    (subdirectory.parent / name).touch()
+    assert count_planned_nodes(subdirectory) == 5
 
 
 def test_an_invalid_file_is_reported_with_its_line(tmp_path):

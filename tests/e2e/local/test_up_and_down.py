@@ -62,8 +62,6 @@ def test_the_commands_for_single_nodes(cluster):
         ("start", "running", None),
         ("restart", "running", None),
     ):
-        if command == "stop":
-            until(lambda: cluster.status(1), "the node is up: one that is still starting does not end with 0")
         cluster.cli(command, "1")
         seen = cluster.seen("cluster_sync_2")
         assert (seen.state, seen.exit_code) == (state, code), command
@@ -76,6 +74,23 @@ def test_the_commands_for_single_nodes(cluster):
     assert "Started client 0 (client_1)" in cluster.cli("start", "client_1").stdout, "it is no typo of `clients`"
     refused = cluster.cli("unpause", "0", "cluster_sync_2", "9", code=2)
     assert "There is no node 9" in refused.stderr
+
+
+@pytest.mark.parametrize("command", ["start", "restart"])
+def test_a_node_that_exits_at_once_is_not_reported_as_started(cluster, command):
+    cluster.cli("stop", "1", "2")
+    journal = cluster.project.nodes[1].data_dir / "journal"
+    aside = journal.rename(journal.with_name("aside"))
+    journal.touch()
+    try:
+        done = cluster.cli(command, "1", "2", code=None)
+    finally:
+        journal.unlink()
+        aside.rename(journal)
+    assert done.returncode != 0
+    assert done.stdout.lower().endswith("started node 2\n")
+    assert "node 1" not in done.stdout
+    assert "cluster_sync_2 exited with exit code" in done.stderr
 
 
 @pytest.mark.parametrize("moment", mostly_long(["Creating cluster_sync_2", "Waiting for", "Creating client_1"], keep=1))

@@ -3,8 +3,10 @@
 import errno
 import re
 import shlex
+from typing import Annotated
 
 import pytest
+import typer
 from typer.testing import CliRunner
 
 from tests.support.cli import ROOT
@@ -64,6 +66,43 @@ def test_the_page_of_commands_has_each_one_with_an_example():
     for command, example in rows:
         assert example.startswith(command)
         check_exists(shlex.split(example))
+
+
+def test_the_help_of_up_begins_with_the_common_options():
+    help_text = CliRunner().invoke(app, ["up", "--help"]).output
+    sections = dict(re.findall(r"(?m)^(\w.*):\n((?:  .*\n)+)", help_text))
+    assert next(iter(sections.values())).startswith("  -N, --nodes")
+    assert max(len(re.findall(r"(?m)^  -", text)) for text in sections.values()) <= 8
+    assert "--json" in sections["Global options"]
+
+
+@pytest.mark.parametrize(
+    ("words", "parsed"),
+    [
+        (["- milk", "-n", "-1", "-> done", "---", "-"], (["- milk", "-> done", "---", "-"], "-1", False)),
+        (["-vn", "-5", "-5"], (["-5"], "-5", True)),
+        (["-nv", "-5"], (["-5"], "v", False)),
+        (["--name=-", "a", "--", "-v", "--"], (["a", "-v", "--"], "-", False)),
+        (["--name", "--", "a", "-v"], (["a"], "--", True)),
+        (["a", "--name"], None),
+        (["a", "--nome"], None),
+    ],
+)
+def test_only_a_word_with_a_letter_after_its_dashes_is_an_option(words, parsed):
+    app = CommandApp(context_settings={"obj": GlobalOptions()})
+    calls = []
+
+    @app.register()
+    def say(
+        common,
+        texts: Annotated[list[str], typer.Argument(metavar="TEXT...")],
+        name: Annotated[str, typer.Option("-n", "--name")] = "",
+        verbose: Annotated[bool, typer.Option("-v")] = False,
+    ):
+        calls.append((texts, name, verbose))
+
+    exit_code = CliRunner().invoke(app, words).exit_code
+    assert (exit_code, calls) == ((0, [parsed]) if parsed else (2, []))
 
 
 def code_of(error, context=None):

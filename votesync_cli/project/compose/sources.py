@@ -1,6 +1,6 @@
 """Finds a project's compose files and the variables for them, as docker compose does.
 
-Unlike docker compose, it does not search parent directories, because `up` would change the files there.
+Of the parent directories, it considers only those where votesync was used, since a foreign compose file is no cluster.
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from __future__ import annotations
 import codecs
 import contextlib
 import os
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -24,6 +24,7 @@ OVERRIDES = (
     "docker-compose.override.yml",
     "docker-compose.override.yaml",
 )
+_STATE_DIR = ".votesync"
 UTF16_BOMS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
 
@@ -32,11 +33,13 @@ class ComposeSources:
     """The compose files of a project. Later files override earlier ones. votesync writes the first, which may not exist yet.
 
     `environment` has the variables of `.env`, overridden by those of this process. `note` says which file was ignored.
+    `is_in_parent` is True if the files were found by searching the directories above the current one.
     """
 
     files: tuple[Path, ...]
     environment: Mapping[str, str]
     note: str = ""
+    is_in_parent: bool = False
 
     @property
     def main(self) -> Path:
@@ -50,7 +53,7 @@ class ComposeSources:
 
 
 def find_sources(file: Path | None, environment: Mapping[str, str]) -> ComposeSources:
-    """Return the files of the project in the current directory, or `file` alone if one is named.
+    """Return the files of the project in the current directory or above it, or `file` alone if one is named.
 
     Raises: ComposeFileError if `.env` is damaged, EnvironmentFault if it cannot be read.
     """
@@ -61,15 +64,33 @@ def find_sources(file: Path | None, environment: Mapping[str, str]) -> ComposeSo
         parts = named.split(variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep)
         files = [_absolute(cwd, part) for part in parts if part] or [cwd / DEFAULT_FILE]
     notes = []
+    directory = cwd
     if not files:
-        main_files = [cwd / name for name in FILE_NAMES if (cwd / name).exists()]
-        overrides = [cwd / name for name in OVERRIDES if (cwd / name).exists()]
-        main_file = main_files[0] if main_files else cwd / DEFAULT_FILE
+        directory = _find_project_directory(cwd)
+        main_files = _existing(directory, FILE_NAMES)
+        overrides = _existing(directory, OVERRIDES)
+        main_file = main_files[0] if main_files else directory / DEFAULT_FILE
         files = [main_file, *overrides[:1]]
         for found in (main_files, overrides):
             if len(found) > 1:
                 notes.append(f"{found[1].name} is ignored, because docker compose prefers {found[0].name}.")
-    return ComposeSources(tuple(files), _add_env_files(variables, files[0].parent), " ".join(notes))
+    return ComposeSources(tuple(files), _add_env_files(variables, files[0].parent), " ".join(notes), directory != cwd)
+
+
+def _find_project_directory(cwd: Path) -> Path:
+    """Return the nearest directory with a project's files if that is a project of votesync, or else `cwd`.
+
+    A project of another user, as in /tmp, does not count: the local engine would run its commands.
+    """
+    for directory in (cwd, *cwd.parents):
+        if _existing(directory, (*FILE_NAMES, *OVERRIDES, _STATE_DIR, "shared_data")):
+            is_project = _existing(directory, FILE_NAMES) and _existing(directory, [_STATE_DIR])
+            return directory if is_project and directory.stat().st_uid == cwd.stat().st_uid else cwd
+    return cwd
+
+
+def _existing(directory: Path, names: Iterable[str]) -> list[Path]:
+    return [directory / name for name in names if os.path.exists(directory / name)]
 
 
 def _current_directory(environment: Mapping[str, str]) -> Path:
