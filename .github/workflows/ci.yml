@@ -1,0 +1,67 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  linux:
+    # .ci/run expects a bare Debian and starts its own Docker Engine, so it runs as root in a privileged container.
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        python: ["3.11", "3.15"]
+    container:
+      image: python:${{ matrix.python }}-bookworm
+      options: --privileged --init --volume /var/lib/docker
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the tests run the code of released versions
+      - run: git config --global --add safe.directory '*'
+      - run: bash .ci/run
+
+  macos:
+    runs-on: macos-latest
+    timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        python: ["3.11", "3.15"]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - uses: actions/setup-python@v5
+        with:
+          python-version: ${{ matrix.python }}
+      - run: make test PYTHON=python
+
+  windows:
+    # Nodes do not run on Windows, only the command line does.
+    runs-on: windows-latest
+    timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        python: ["3.11", "3.15"]
+    steps:
+      - run: git config --global core.autocrlf false # the snapshots have Linux line endings
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: ${{ matrix.python }}
+      - run: python -m pip install --editable . --requirement requirements-dev.txt
+      - run: python -m pytest tests/unit/cli tests/released/test_command_lines.py -m "not long" --numprocesses 2
+        env:
+          PYTHONUTF8: "1"
