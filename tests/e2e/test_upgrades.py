@@ -10,6 +10,7 @@ import pytest
 
 from tests.e2e.workspace import Workspace
 from tests.released.versions import PRODUCT, ROOT, code_of
+from tests.support.files import find_files
 from tests.support.waiting import LIMIT, until
 from votesync_cli.progress import redirect_progress
 
@@ -152,7 +153,7 @@ def test_a_version_that_cannot_talk_to_the_others_says_so_and_costs_one_node(pro
     future = tmp_path / "future"
     for folder in PRODUCT:
         shutil.copytree(ROOT / folder, future / folder)
-    for path in (future / "node_runtime" / "protocol").glob("*.py"):
+    for path in find_files(future, "node_runtime/protocol/*.py"):
         path.write_text(re.sub(r"(?m)^(PROTOCOL|OLDEST)_VERSION = \d+", r"\1_VERSION = 99", path.read_text()))
     project.start_with(ROOT)
     before = project.pids()

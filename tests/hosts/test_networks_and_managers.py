@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.hosts.lab import Lab
+from tests.support.files import find_files
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.xdist_group("hosts"), pytest.mark.long]
@@ -118,7 +119,7 @@ def test_a_node_whose_volume_is_lost_does_not_vote_again(three, lab):
     lab.grows("on three hosts")
     three.run("crash", 2)
     volumes = Path(f"/var/lib/hosts-{three.name}/2/data/volumes")
-    for lost in volumes.glob(f"{lab.directory.name}_cluster_sync_2_*"):
+    for lost in find_files(volumes, f"{lab.directory.name}_cluster_sync_2_*"):
         shutil.rmtree(lost / "_data")
         (lost / "_data").mkdir()
     three.run("boot", 2)

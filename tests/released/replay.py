@@ -12,10 +12,11 @@ from typing import NamedTuple
 
 import typer
 
+from tests.support.files import find_files
 from votesync_cli.app import app, load_command
 
 HERE = Path(__file__).parent
-RELEASES = sorted(path.parent.name for path in HERE.glob("*/cli-cases.json"))
+RELEASES = [path.parent.name for path in find_files(HERE, "*/cli-cases.json")]
 
 
 class Case(NamedTuple):

@@ -15,6 +15,7 @@ from node_runtime.disk.frames import (
 )
 from node_runtime.protocol.round_codec import encode_round, file_bytes_of, pack_rounds, unpack_rounds
 from tests.released.replay import unpack
+from tests.support.files import find_files
 from tests.support.formats import messages_of
 
 
@@ -32,7 +33,7 @@ class Stored:
 def test_a_journal_and_its_file_are_written_as_the_release_did(name, tmp_path):
     project = unpack(name, tmp_path)
     written = max((path.read_bytes() for path in project.glob("shared_data/**/output.txt")), key=len)
-    for path in project.glob(".votesync/data/*/journal/*.log"):
+    for path in find_files(project, ".votesync/data/*/journal/*.log"):
         data = path.read_bytes()
         version, number, first = struct.unpack_from("<4xH10xQQ", data)
         owner = read_segment_owner(data[:SEGMENT_HEADER_BYTES], str(path))

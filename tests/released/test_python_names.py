@@ -9,9 +9,10 @@ import pytest
 
 from tests.released.offered import members, offered
 from tests.released.replay import HERE
+from tests.support.files import find_files
 from votesync_cli import Cluster
 
-LISTS = sorted(HERE.glob("*/*python-names.json"))  # 1274c96 has none: it offered nothing to programs in Python
+LISTS = find_files(HERE, "*/*python-names.json")  # 1274c96 has none: it offered nothing to programs in Python
 
 
 @pytest.fixture(params=LISTS, ids=lambda path: f"{path.parent.name}/{path.stem}")

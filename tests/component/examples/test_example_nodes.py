@@ -19,6 +19,7 @@ from node_runtime.client.client import Client
 from node_runtime.client.history import History
 from node_runtime.protocol.config import Address
 from tests.support.cli import ROOT
+from tests.support.files import find_files
 from tests.support.ports import free_ports
 from tests.support.waiting import eventually, run
 from votesync_cli.verify.check import Evidence, check
@@ -213,7 +214,7 @@ def test_the_examples_differ_in_the_algorithm_alone():
 
 
 def test_an_example_is_one_short_file():
-    for path in EXAMPLES.glob("*.py"):
+    for path in find_files(EXAMPLES, "*.py"):
         tree = ast.parse(path.read_text("utf-8"))
         imports = {
             name.partition(".")[0]

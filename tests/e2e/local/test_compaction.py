@@ -7,6 +7,7 @@ import socket
 import pytest
 import yaml
 
+from tests.support.files import find_files
 from tests.support.waiting import until
 
 
@@ -75,6 +76,5 @@ def test_a_cluster_grows_and_outlasts_chaos_while_it_compacts(cluster):
     cluster.cli("up", "--nodes", "5")
     assert cluster.events(4, "installed")
     cluster.cli("chaos", "--seed", "3", "--for", "30s")
-    until(
-        lambda: not list(cluster.directory.glob(".votesync/data/*_[123]/journal/00000001.log")), "the first segments are gone"
-    )
+    journals = find_files(cluster.directory, ".votesync/data/*_[123]/journal")
+    until(lambda: not any((journal / "00000001.log").exists() for journal in journals), "the first segments are gone")

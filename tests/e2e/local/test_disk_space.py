@@ -6,6 +6,7 @@ import secrets
 import pytest
 
 from tests.e2e.workspace import Workspace
+from tests.support.files import find_files
 from tests.support.waiting import LIMIT, until
 
 pytestmark = pytest.mark.long
@@ -34,7 +35,7 @@ def test_vote_logs_stay_within_their_limit_and_fail_no_rule(project):
     project.cli("verify")
     project.cli("down")
     project.cli("verify", "--run", "latest")
-    assert all(b"\0" not in log.read_bytes() for log in project.directory.glob(".votesync/runs/latest/votes/*.log"))
+    assert all(b"\0" not in log.read_bytes() for log in find_files(project.directory, ".votesync/runs/latest/votes/*.log"))
 
 
 def test_a_second_down_records_no_second_copy_of_the_file(project):

@@ -2,6 +2,8 @@
 
 import pytest
 
+from tests.support.files import find_files
+
 
 def write_client_environment(cluster, variable):
     override = f"services:\n  client_1:\n    environment:\n      {variable}\n"
@@ -14,7 +16,8 @@ def test_wait_lets_clients_with_the_default_rate_finish(make_cluster):
     cluster.up()
     assert "1 of 1 clients finished" in cluster.cli("wait", "--timeout", "180").stdout
     assert cluster.data().count(b"Mensagem") == 400
-    assert not list(cluster.directory.glob("shared_data/history/*.full-speed")), "the next batch can be watched again"
+    histories = find_files(cluster.directory, "shared_data/history/*")
+    assert not any(path.suffix == ".full-speed" for path in histories), "the next batch can be watched again"
     (run,) = cluster.rows("runs", "show")
     assert run["settings"]["cluster"]["rate"] == 1
 

@@ -15,6 +15,7 @@ import psutil
 import pytest
 
 from node_runtime.net import admin_client
+from tests.support.files import find_files
 from tests.support.local_projects import (
     WAITER,
     file_of,
@@ -359,7 +360,7 @@ def test_sudo_leaves_no_file_to_root(local, monkeypatch):
         local.start(made, "client_1")
         pid = pid_of(local, made, "client_1")
         assert psutil.Process(pid).uids().real == 1234
-        assert [path for path in directory.rglob("*") if path.lstat().st_uid != 1234] == []
+        assert [path for path in find_files(directory, "**/*") if path.lstat().st_uid != 1234] == []
         remove_all(local, made)
 
 

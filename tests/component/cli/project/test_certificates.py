@@ -12,6 +12,7 @@ import pytest
 
 from node_runtime.protocol.config import TlsFiles
 from node_runtime.tls import TlsError, client_context, peer_identity, server_context
+from tests.support.files import find_files
 from votesync_cli.project.certificates import open_authority
 from votesync_cli.project.services import ComposeProject
 
@@ -124,7 +125,7 @@ def test_without_a_compose_file_the_operator_keeps_the_key(tmp_path):
 
 def test_keys_that_a_copy_made_readable_for_others_are_guarded_again(tmp_path):
     open_authority(tmp_path, "lab").node_certificate(0)
-    for path in (tmp_path / "tls").rglob("*"):
+    for path in find_files(tmp_path / "tls", "**/*"):
         path.chmod(0o755 if path.is_dir() else 0o644)  # as git, archives and some copies leave them
     open_authority(tmp_path, "lab")
     assert [path.name for path in (tmp_path / "tls").rglob("*") if path.stat().st_mode & 0o077] == []
@@ -155,7 +156,7 @@ def test_invariant_114_nodes_of_an_earlier_version_get_a_read_token_that_clients
     assert (node / "read_token").read_bytes() == read_token != write_token == authority.token_file.read_bytes()
     assert (node / "read_token").stat().st_mode & 0o777 == 0o600
     for directory in (authority.clients_dir, authority.monitoring_dir, Path(authority.client_certificate(0).key).parent):
-        assert all(read_token.strip() not in path.read_bytes() for path in directory.iterdir())
+        assert all(read_token.strip() not in path.read_bytes() for path in find_files(directory, "*"))
 
     shutil.rmtree(authority.clients_dir)
     open_authority(tmp_path, "lab").node_certificate(0)

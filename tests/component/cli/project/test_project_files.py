@@ -12,6 +12,7 @@ from node_runtime.disk.shared_file import MARKER_DIR, OUTPUT_NAME, REPLACED_MARK
 from node_runtime.disk.state_file import STATE_NAME
 from node_runtime.protocol.config import parse_peers
 from tests.support.cli import python
+from tests.support.files import find_files
 from tests.support.projects import generated
 from votesync_cli.actions.draft import draft_compose_file
 from votesync_cli.engines import selection
@@ -169,7 +170,7 @@ def test_a_fresh_start_moves_everything_and_deletes_nothing(project):
     has_run(project, b"ours")
     (project.shared_dir / "history").mkdir()
     (project.shared_dir / "history" / "client_1.jsonl").write_bytes(b"{}")
-    before = sorted(path.read_bytes() for path in project.directory.rglob("*") if path.is_file())
+    before = sorted(path.read_bytes() for path in find_files(project.directory, "**/*") if path.is_file())
     notes = journals.move_aside(project, "20260101T000000Z")
     assert "Moved shared_data/output.txt to shared_data/output-20260101T000000Z.txt." in notes
     after = sorted(path.read_bytes() for path in project.directory.rglob("*") if path.is_file())

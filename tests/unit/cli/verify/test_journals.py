@@ -11,6 +11,7 @@ from node_runtime.disk.journal import Journal
 from node_runtime.disk.storage import OsStorage
 from node_runtime.protocol.messages import GENESIS, Member, Message, Policy, Round
 from node_runtime.protocol.round_codec import encode_member_round, encode_round
+from tests.support.files import find_files
 from tests.support.verify_builders import blocks, closed_round, file_of, good_rounds, report, verdicts, write_output
 from tests.support.vote_builders import load_logs, logs_of
 from votesync_cli.result import CommandResult
@@ -234,7 +235,7 @@ def test_the_journal_of_a_node_that_is_behind_does_not_accuse_the_file(tmp_path)
 
 def test_journals_are_not_modified(tmp_path):
     five(tmp_path)
-    files = sorted(path for path in tmp_path.rglob("*") if path.is_file())
+    files = [path for path in find_files(tmp_path, "**/*") if path.is_file()]
     for path in files:
         path.chmod(stat.S_IRUSR)
     before = [(path, path.read_bytes(), os.stat(path).st_mtime_ns) for path in files]

@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 import pytest
 
 from tests.support.cli import votesync
+from tests.support.files import find_files
 from tests.support.verify_builders import closed_round, file_of, good_rounds, write_histories, write_output
 from votesync_cli.runs import store
 from votesync_cli.verify.summary import summarize
@@ -43,7 +44,7 @@ def test_a_round_after_the_recorded_bytes_is_reported_as_not_checked(run):
 
 
 def test_a_recorded_file_that_has_become_shorter_fails_without_other_evidence(run):
-    for history in run.glob("history/*"):
+    for history in find_files(run, "history/*"):
         history.unlink()
     write_output(run, file_of(ROUNDS[:-1]))
     assert f"but had {len(FILE):,} when the run was recorded" in verify(run, code=1)
