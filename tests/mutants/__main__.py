@@ -71,8 +71,8 @@ def print_verdicts(verdicts: Iterable[Verdict]) -> Iterable[Verdict]:
 
 def summary(verdicts: list[Verdict]) -> str:
     """Return a line that counts the mutants by what caught them."""
-    by_test = sum(bool(verdict.test) for verdict in verdicts)
-    by_seed = sum(bool(verdict.checker) for verdict in verdicts)
+    by_test = sum(verdict.is_caught_by_test for verdict in verdicts)
+    by_seed = sum(verdict.is_caught_by_simulator for verdict in verdicts)
     survived = sum(not verdict.caught for verdict in verdicts)
     return f"{len(verdicts)} mutants: {by_seed} noticed by the simulator, {by_test} by tests, {survived} survived.\n"
 

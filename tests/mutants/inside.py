@@ -10,6 +10,8 @@ import time
 from pathlib import Path
 from types import FrameType
 
+from tests.mutants.runner import HANG
+
 MEMORY = 2 << 30
 SEED_SECONDS = 30
 
@@ -39,6 +41,8 @@ def seeds(first: int, count: int, seconds: float) -> int:
             World(Plan.draw(seed)).run()
         except Violation as violation:
             return _print_result(done, seed, violation.checker, str(violation))
+        except Hang as hang:
+            return _print_result(done, seed, HANG, str(hang))
         except Exception as error:  # noqa: BLE001 - any exception means that the defect was caught
             return _print_result(done, seed, type(error).__name__, str(error))
         finally:

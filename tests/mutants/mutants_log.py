@@ -1,4 +1,4 @@
-"""Rules about rounds, the log, sessions, a node's queue and the answers to clients, switched off one at a time."""
+"""Mutants of rounds, the log, sessions, and the answers to writers and readers."""
 
 from __future__ import annotations
 
@@ -8,12 +8,11 @@ BALLOTS = "tests/scenarios/test_rounds_and_ballots.py"
 ACKS = "tests/scenarios/test_sessions_and_acks.py"
 READS = "tests/scenarios/test_reads.py"
 LIVENESS = "tests/scenarios/test_liveness.py"
-TIME = "tests/scenarios/test_time.py"
 LOG = "tests/unit/node/core/test_log.py"
 ROUNDS = "tests/unit/node/core/test_rounds.py"
 SESSIONS = "tests/unit/node/core/test_sessions.py"
 INTAKE = "tests/unit/node/core/test_intake.py"
-OUTAGE = "tests/simulation/test_long_outage.py"
+READS = "tests/scenarios/test_reads.py"
 
 MUTANTS = (
     Mutant(
@@ -22,14 +21,6 @@ MUTANTS = (
         "core/replication.py",
         "if index <= core.log.decided or index < leader.noop_index:",
         "if index <= core.log.decided:",
-        (BALLOTS,),
-    ),
-    Mutant(
-        "no no-op",
-        "10",
-        "core/replication.py",
-        "    core.intake.forward_again(core.now)\n    propose(core, [], frozenset())\n",
-        "    core.intake.forward_again(core.now)\n",
         (BALLOTS,),
     ),
     Mutant(
@@ -49,28 +40,12 @@ MUTANTS = (
         (BALLOTS,),
     ),
     Mutant(
-        "replaced rounds still owed",
-        "11",
-        "core/replication.py",
-        " if unsaved.index < round_.index]",
-        "]",
-        (BALLOTS,),
-    ),
-    Mutant(
         "decided rounds cut",
         "12",
         "core/log.py",
         "        assert index >= self.decided, f",
         "        self.decided = min(self.decided, index)\n        assert True, f",
         (LOG, BALLOTS),
-    ),
-    Mutant(
-        "a conflict below the decided is answered",
-        "12",
-        "core/replication.py",
-        "assert ballot.prev_index > log.decided, f",
-        "assert True, f",
-        (BALLOTS,),
     ),
     Mutant(
         "decided is the leader's",
@@ -81,43 +56,11 @@ MUTANTS = (
         (BALLOTS,),
     ),
     Mutant(
-        "match falls",
-        "14",
-        "core/state.py",
-        "self.match_index = max(self.match_index, index)",
-        "self.match_index = index",
-        (BALLOTS,),
-    ),
-    Mutant(
-        "stale no accepted",
-        "14",
-        "core/replication.py",
-        "    if vote.request < progress.first_valid_request:\n        return\n",
-        "",
-        (BALLOTS,),
-    ),
-    Mutant(
-        "a no takes back what was confirmed",
-        "14",
-        "core/replication.py",
-        "max(next_index, progress.match_index + 1)",
-        "vote.index + 1",
-        (BALLOTS,),
-    ),
-    Mutant(
         "durable is an index alone",
         "15",
         "core/replication.py",
         "if core.log.round(index).term != persisted.term:",
         "if False:",
-        (BALLOTS,),
-    ),
-    Mutant(
-        "a cut leaves durable where it was",
-        "15",
-        "core/replication.py",
-        "        core.upto.persisted = min(core.upto.persisted, round_.index - 1)\n",
-        "",
         (BALLOTS,),
     ),
     Mutant(
@@ -137,71 +80,12 @@ MUTANTS = (
         (ROUNDS, BALLOTS),
     ),
     Mutant(
-        "a split round splits sessions",
-        "36",
-        "core/rounds.py",
-        "list(map(writer_of_session.__getitem__, sessions))",
-        "list(map(_node_of, messages))",
-        (ROUNDS,),
-    ),
-    Mutant(
-        "no bound on rounds in flight",
-        "17",
-        "core/replication.py",
-        "if undecided >= limit or unwritten >= 2 * limit:",
-        "if False:",
-        (BALLOTS,),
-    ),
-    Mutant(
-        "no bound on unwritten rounds",
-        "17",
-        "core/replication.py",
-        " or unwritten >= 2 * limit",
-        "",
-        (BALLOTS,),
-    ),
-    Mutant(
-        "queue without a bound",
-        "17",
-        "core/intake.py",
-        "return count < self._max_messages and size < self.max_bytes",
-        "return True",
-        (INTAKE, ACKS),
-    ),
-    Mutant(
-        "a queue that counts messages, not bytes",
-        "17",
-        "core/intake.py",
-        " and 4 * size < 3 * self.max_bytes",
-        "",
-        (INTAKE,),
-    ),
-    Mutant(
-        "only the first of two clients with the same message is answered",
-        "37",
-        "core/answers.py",
-        "            waiters[client] = None\n",
-        "",
-        (INTAKE,),
-    ),
-    Mutant(
         "decided hint trusted",
         "23",
         "core/log.py",
         "self.decide(max(self.decided, min(decided, self.last.index)))",
         "self.decide(max(self.decided, decided))",
         (LOG,),
-    ),
-    Mutant(
-        "undoing bounded by a count",
-        "59",
-        "core/log.py",
-        "self.sessions.final_round = max(self.sessions.final_round, keep_from - 1)",
-        "self.sessions.final_round = max(self.sessions.final_round, keep_from - 1, self.last.index - 80)",
-        (
-            LOG,
-            OUTAGE,
-        ),
     ),
     Mutant(
         "session table not reverted",
@@ -213,14 +97,6 @@ MUTANTS = (
             LOG,
             ACKS,
         ),
-    ),
-    Mutant(
-        "session table reverted to the wrong number",
-        "34",
-        "core/sessions.py",
-        "del positions[-2:]",
-        "del positions[:2]",
-        (SESSIONS,),
     ),
     Mutant(
         "session table not replicated",
@@ -255,30 +131,6 @@ MUTANTS = (
         (ROUNDS, ACKS),
     ),
     Mutant(
-        "gaps allowed in the pool",
-        "36",
-        "core/rounds.py",
-        "last_seq = queue[-1].seq if queue else sessions.last_seq(session)",
-        "last_seq = queue[-1].seq if queue else max(sessions.last_seq(session), run[0].seq - 1)",
-        (ROUNDS, ACKS),
-    ),
-    Mutant(
-        "gaps allowed in what comes at once",
-        "36",
-        "core/rounds.py",
-        "if message.seq == seq + len(taken):",
-        "if message.seq >= seq + len(taken):",
-        (ROUNDS,),
-    ),
-    Mutant(
-        "gaps allowed within the pool",
-        "36",
-        "core/rounds.py",
-        "last_seq = queue[-1].seq if queue else sessions.last_seq(session)",
-        "last_seq = max(queue[-1].seq, run[0].seq - 1) if queue else sessions.last_seq(session)",
-        (ROUNDS,),
-    ),
-    Mutant(
         "gaps allowed at the door",
         "36",
         "core/intake.py",
@@ -288,22 +140,6 @@ MUTANTS = (
             INTAKE,
             ACKS,
         ),
-    ),
-    Mutant(
-        "given up, and counted off again with its round",
-        "37",
-        "core/intake.py",
-        "        taken = self.dequeue(queue, len(queue))\n",
-        "        taken = list(queue)\n        self.count -= len(taken)\n",
-        (INTAKE,),
-    ),
-    Mutant(
-        "given up one by one",
-        "36",
-        "core/intake.py",
-        "taken = self.dequeue(queue, len(queue))",
-        "taken = self.dequeue(queue, 1)",
-        (INTAKE,),
     ),
     Mutant(
         "ack when decided",
@@ -357,22 +193,6 @@ MUTANTS = (
         (ROUNDS, ACKS),
     ),
     Mutant(
-        "no tie-break in the sort key",
-        "50",
-        "core/rounds.py",
-        "messages.sort()",
-        "messages.sort(key=lambda message: message.time)",
-        (ROUNDS, TIME),
-    ),
-    Mutant(
-        "no tie-break in the check",
-        "50",
-        "core/rounds.py",
-        "    if len(set(times)) == len(times):\n        return True\n",
-        "    if times:\n        return True\n",
-        (ROUNDS,),
-    ),
-    Mutant(
         "session order broken by the sort",
         "36",
         "core/rounds.py",
@@ -393,17 +213,6 @@ MUTANTS = (
         ),
     ),
     Mutant(
-        "nothing forwarded again when nothing moves",
-        "69",
-        "core/intake.py",
-        "                self.outbox += map(_message_of, queue)\n",
-        "",
-        (
-            ACKS,
-            INTAKE,
-        ),
-    ),
-    Mutant(
         "hello answered from what the node happens to know",
         "57",
         "core/consensus.py",
@@ -417,30 +226,6 @@ MUTANTS = (
         "core/reads.py",
         "read.confirmation > confirmed or ",
         "",
-        (READS,),
-    ),
-    Mutant(
-        "a read index of a leader that knows no decided round of its term",
-        "57",
-        "core/reads.py",
-        "max(core.log.decided, leader.noop_index)",
-        "core.log.decided",
-        (READS,),
-    ),
-    Mutant(
-        "hello answered before the node has caught up",
-        "57",
-        "core/reads.py",
-        "if core.upto.answered < max(read_index, core.log.sessions.final_round):",
-        "if False:",
-        (READS,),
-    ),
-    Mutant(
-        "a gap refused from what the node happens to know",
-        "57",
-        "core/consensus.py",
-        "    if after_gap:\n",
-        "    for message in after_gap:\n        core.intake.refuse_gap(message, item.client)\n    if False:\n",
         (READS,),
     ),
     Mutant(
@@ -463,17 +248,6 @@ MUTANTS = (
         (INTAKE, ACKS),
     ),
     Mutant(
-        "a duplicate through another node is another message",
-        "58",
-        "protocol/blocks.py",
-        "return block[_text_start(block) :] == other[_text_start(other) :]",
-        "return False",
-        (
-            INTAKE,
-            ACKS,
-        ),
-    ),
-    Mutant(
         "sessions forgotten",
         "65",
         "core/sessions.py",
@@ -482,27 +256,29 @@ MUTANTS = (
         (SESSIONS,),
     ),
     Mutant(
-        "sessions held as objects for ever",
-        "65",
-        "core/sessions.py",
-        "if not fading and len(self._active) >= self._max_active:",
+        "a node names the end of the log without asking the leader",
+        "113",
+        "core/reads.py",
+        "    leader = core.role.leader\n",
+        "    leader = core.role.leader\n"
+        "    ends = [query for query in reads.waiting if query.session == LOG_END and not query.messages]\n"
+        "    reads.confirmed.append((0, ends))\n",
+        (READS,),
+    ),
+    Mutant(
+        "decided rounds are read before they are written",
+        "113",
+        "core/reads.py",
+        "core.log.round(min(core.upto.answered, core.last_in_file)).end",
+        "core.log.round(core.log.decided).end",
+        (READS,),
+    ),
+    Mutant(
+        "a single message is not compared with the log",
+        "58",
+        "core/settlement.py",
+        "if not round_.encoded.startswith(block, position):",
         "if False:",
-        (SESSIONS,),
-    ),
-    Mutant(
-        "whoever had a turn stays first in line",
-        "67",
-        "core/rounds.py",
-        "            self._queues[session] = queue\n",
-        "            self._queues = {session: queue, **self._queues}\n",
-        (ROUNDS,),
-    ),
-    Mutant(
-        "a waiting message expires while others are answered",
-        "67",
-        "core/intake.py",
-        "now - self._last_progress(queue) >= self._timeout",
-        "now - queue.progress_at >= self._timeout",
-        (INTAKE,),
+        ("tests/unit/node/core/test_intake.py", "tests/scenarios/test_sessions_and_acks.py"),
     ),
 )

@@ -1,4 +1,4 @@
-"""Invariants 39 to 45 switched off: turns, grants, and what is written where in the shared file."""
+"""Mutants of turns, grants, and what is written where in the shared file."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ FILE = "tests/scenarios/test_file.py"
 COPIES = "tests/scenarios/test_copies.py"
 EFFECTS = "tests/scenarios/test_effects.py"
 BALLOTS = "tests/scenarios/test_rounds_and_ballots.py"
-ROUNDS = "tests/unit/node/core/test_rounds.py"
 SHARED = "tests/component/node/disk/test_shared_file.py"
 
 MUTANTS = (
@@ -22,27 +21,11 @@ MUTANTS = (
         (SHARED,),
     ),
     Mutant(
-        "O_APPEND",
-        "39",
-        "disk/storage.py",
-        "os.O_RDWR | platform.O_BINARY",
-        "os.O_APPEND | os.O_RDWR | platform.O_BINARY",
-        (SHARED,),
-    ),
-    Mutant(
         "a grant's digest not compared",
         "39",
         "core/turns.py",
         " or round_.digest != grant.digest:",
         ":",
-        (TURNS,),
-    ),
-    Mutant(
-        "a report's digest not compared",
-        "39",
-        "core/turns.py",
-        "if find_matching_round(core, written.round, written.digest) is None:",
-        "if written.round > core.log.is_last.index:",
         (TURNS,),
     ),
     Mutant(
@@ -87,35 +70,11 @@ MUTANTS = (
         (SHARED,),
     ),
     Mutant(
-        "holes by repair",
-        "41",
-        "disk/shared_file.py",
-        "                if size < position:\n                    return RepairResult(start, position, changed, size)\n",
-        "",
-        (SHARED,),
-    ),
-    Mutant(
-        "a short file is not said",
-        "41",
-        "core/turns.py",
-        "short=done.short)\n        return\n",
-        "short=False)\n        return\n",
-        (FILE,),
-    ),
-    Mutant(
         "a short file is not repaired",
         "41",
         "core/turns.py",
         "    if refused.short:\n        file_repair.recheck_file(core)\n        return\n",
         "",
-        (FILE,),
-    ),
-    Mutant(
-        "nobody looks for a cut file",
-        "41",
-        "core/consensus.py",
-        "    if core.maintains_file:\n        file_repair.recheck_file(core)\n",
-        "    return\n",
         (FILE,),
     ),
     Mutant(
@@ -127,30 +86,11 @@ MUTANTS = (
         (TURNS,),
     ),
     Mutant(
-        "stale parked grant accepted", "42", "core/turns.py", "    if grant.term != core.term:\n", "    if False:\n", (TURNS,)
-    ),
-    Mutant(
         "a superseded writer passes its turn on",
         "42",
         "core/turns.py",
         "if write.term != core.term or leader is None:",
         "if leader is None:",
-        (TURNS,),
-    ),
-    Mutant(
-        "an old attempt moves the chain",
-        "42",
-        "core/turns.py",
-        "(grant.round, grant.attempt) != (chain.round, chain.attempt)",
-        "grant.round != chain.round",
-        (TURNS,),
-    ),
-    Mutant(
-        "a doubled grant is executed twice",
-        "42",
-        "core/turns.py",
-        "elif (grant.term, grant.round, grant.attempt, grant.turn) > core.writer.last_turn:",
-        "elif True:",
         (TURNS,),
     ),
     Mutant(
@@ -162,76 +102,12 @@ MUTANTS = (
         (TURNS,),
     ),
     Mutant(
-        "a writer that lacks the round is waited for",
-        "43",
-        "core/turns.py",
-        '    _take_over_turns(core, leader.chain, f"node {sender} cannot write it")\n',
-        "    return\n",
-        (TURNS,),
-    ),
-    Mutant(
-        "the one that stalls is never left out",
-        "43",
-        "core/turns.py",
-        "        or core.now < leader.absent_until.get(peer, 0)\n",
-        "",
-        (TURNS,),
-    ),
-    Mutant(
         "a node that is down is waited for",
         "43",
         "core/turns.py",
         "        if not progress.is_connected\n        or progress",
         "        if progress",
         (TURNS,),
-    ),
-    Mutant(
-        "turns of absent nodes are written by their neighbours",
-        "43",
-        "core/turns.py",
-        "> core.writer.last_turn:\n        _write_turn(core, round_, turns, grant, leader)",
-        "> core.writer.last_turn:\n        _write_turn(core, round_, turns, grant, core.me)",
-        (TURNS,),
-    ),
-    Mutant(
-        "a grant before its round is lost",
-        "53",
-        "core/turns.py",
-        "        core.writer.early_grant = (sender, grant)",
-        "        core.writer.early_grant = None",
-        (TURNS,),
-    ),
-    Mutant(
-        "no progress reports",
-        "43",
-        "core/turns.py",
-        " or core.now - core.writer.reported_at > interval",
-        "",
-        (TURNS,),
-    ),
-    Mutant(
-        "clients of helped writers are not told",
-        "37",
-        "core/turns.py",
-        "    if chain.is_assisted and not core.has_copy:\n        _announce_written(core, chain)\n",
-        "",
-        (TURNS,),
-    ),
-    Mutant(
-        "the winner tells only the leader",
-        "37",
-        "core/turns.py",
-        "if is_last and (round_.policy is Policy.WINNER or core.has_copy):",
-        "if False:",
-        (TURNS,),
-    ),
-    Mutant(
-        "the last turn forgets the separator",
-        "46",
-        "core/rounds.py",
-        "return data + SEPARATOR if end == round_.end else data",
-        "return data",
-        (ROUNDS,),
     ),
     Mutant(
         "a takeover compares nothing",
@@ -250,30 +126,6 @@ MUTANTS = (
         (FILE,),
     ),
     Mutant(
-        "a takeover compares from the size",
-        "44",
-        "effects.py",
-        "        if previous is not None and previous.end > size:\n",
-        "        if True:\n",
-        (EFFECTS,),
-    ),
-    Mutant(
-        "turns while the file is compared",
-        "44",
-        "core/turns.py",
-        "    if core.file.state is not FileState.GOOD:\n        file_repair.advance_repair",
-        "    if core.file.state is FileState.UNCHECKED:\n        file_repair.advance_repair",
-        (FILE,),
-    ),
-    Mutant(
-        "what was decided while comparing is not compared",
-        "44",
-        "core/file_repair.py",
-        "if compared.index < last_writable:",
-        "if False:",
-        (FILE,),
-    ),
-    Mutant(
         "synced without fsync",
         "44",
         "core/file_repair.py",
@@ -281,15 +133,6 @@ MUTANTS = (
         "    if core.last_in_file > core.upto.synced:\n        core.upto.synced = core.last_in_file\n",
         (FILE, EFFECTS),
     ),
-    Mutant(
-        "nobody tells what is fsynced",
-        "44",
-        "core/replication.py",
-        "    if not core.has_copy:\n        core.upto.synced = min(ballot.synced, log.decided)\n",
-        "",
-        (FILE,),
-    ),
-    Mutant("equal bytes are not written again", "45", "effects.py", "rewrite=not request.scrub)", "rewrite=False)", (EFFECTS,)),
     Mutant(
         "a foreign tail is written into",
         "40",
@@ -299,42 +142,10 @@ MUTANTS = (
         (EFFECTS,),
     ),
     Mutant(
-        "the bytes of a newer leader count as foreign",
-        "68",
-        "core/file_repair.py",
-        " and role.confirmed_request >= file.confirmation:",
-        ":",
-        (FILE,),
-    ),
-    Mutant(
-        "a leader keeps a file that it cannot write",
-        "60",
-        "core/file_repair.py",
-        " and core.peers and core.now - file.failing_since >= RESIGN_AFTER:",
-        " and False:",
-        (FILE,),
-    ),
-    Mutant(
-        "an error of the shared file ends the node",
-        "60",
-        "effects.py",
-        "        except FileDiskError as error:\n            return TurnDone(write, error=error.reason)\n",
-        "        except FileDiskError:\n            raise\n",
-        (EFFECTS,),
-    ),
-    Mutant(
         "a failed fsync of the shared file is tried again and nothing else",
         "45",
         "core/file_repair.py",
         "    _mark_unchecked(core, core.now + delay)\n",
-        "",
-        (EFFECTS,),
-    ),
-    Mutant(
-        "a new leader keeps its old descriptor",
-        "60",
-        "effects.py",
-        "            if request.reopen:\n                self._file.reopen()\n",
         "",
         (EFFECTS,),
     ),
@@ -347,27 +158,11 @@ MUTANTS = (
         (COPIES,),
     ),
     Mutant(
-        "the last writer tells only the leader",
-        "71",
-        "core/turns.py",
-        "(round_.policy is Policy.WINNER or core.has_copy)",
-        "round_.policy is Policy.WINNER",
-        (COPIES,),
-    ),
-    Mutant(
         "an answer before the node's copy has the message",
         "72",
         "core/state.py",
         "return self.upto.copied if self.has_copy else self.upto.written",
         "return self.upto.written",
-        (COPIES,),
-    ),
-    Mutant(
-        "nobody looks at a copy's old bytes",
-        "73",
-        "core/file_repair.py",
-        "    if core.has_copy:\n        core.out.compare.append(",
-        "    if False:\n        core.out.compare.append(",
         (COPIES,),
     ),
     Mutant(

@@ -19,6 +19,7 @@ ROOT = Path(__file__).resolve().parent.parent.parent
 COPIED = ("node_runtime", "votesync_cli", "templates", "tests", "pyproject.toml")
 TEST_SECONDS = 120
 BASELINE_SECONDS = 1200  # all tests in one go, maybe on a busy machine
+HANG = "(hang)"  # in place of the name of a test or a checker
 _FAILED = re.compile(r"^(?:FAILED|ERROR) (\S+)", re.MULTILINE)
 
 
@@ -46,8 +47,16 @@ class Verdict:
 
     @property
     def caught(self) -> bool:
-        """Whether anything noticed."""
-        return bool(self.test or self.checker)
+        """Whether a test or a checker failed. A run that hangs has not shown what is wrong, so it does not count."""
+        return self.is_caught_by_test or self.is_caught_by_simulator
+
+    @property
+    def is_caught_by_test(self) -> bool:
+        return self.test not in ("", HANG)
+
+    @property
+    def is_caught_by_simulator(self) -> bool:
+        return self.checker not in ("", HANG)
 
 
 class BaselineError(Exception):
@@ -85,7 +94,7 @@ def run_mutant(mutant: Mutant, limits: Limits) -> Verdict:
         if limits.tests and mutant.tests:
             test = _run_tests(root, list(mutant.tests))
         found = Verdict()
-        if limits.both or not test:
+        if limits.both or test in ("", HANG):
             found = _run_seeds(root, limits.seeds, limits.seconds)
     return replace(found, mutant=mutant, test=test, took_s=time.monotonic() - started)
 
@@ -101,11 +110,11 @@ def _copy(root: Path) -> None:
 
 
 def _run_tests(root: Path, tests: list[str], seconds: float = TEST_SECONDS) -> str:
-    """Run tests. Return the name of the first that fails, or ""."""
+    """Run tests. Return the name of the first that fails, HANG, or ""."""
     try:
         result = _run_in_copy(root, seconds, "tests", *tests)
     except subprocess.TimeoutExpired:
-        return "(the tests hang)"
+        return HANG
     if result.returncode == 0:
         return ""
     match = _FAILED.search(result.stdout)
@@ -119,7 +128,7 @@ def _run_seeds(root: Path, count: int, seconds: float) -> Verdict:
     try:
         result = _run_in_copy(root, seconds + 60, "seeds", "0", str(count), str(seconds))
     except subprocess.TimeoutExpired:
-        return Verdict(checker="(hang)", text="the simulator did not end")
+        return Verdict(checker=HANG, text="the simulator did not end")
     lines = result.stdout.splitlines()
     if result.returncode not in (0, 1) or not lines:
         return Verdict(checker="(crash)", text=result.stderr[-300:])

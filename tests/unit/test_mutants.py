@@ -8,7 +8,7 @@ import pytest
 from tests.mutants.__main__ import row, summary
 from tests.mutants.catalogue import MUTANTS
 from tests.mutants.mutant import Mutant, PatchError
-from tests.mutants.runner import Verdict
+from tests.mutants.runner import HANG, Verdict
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 
@@ -56,3 +56,8 @@ def test_the_table_shows_what_detected_each_mutant_and_which_survived():
     assert rows[1].endswith("unit/cli/votelog/test_stream.py::test_b[x|y]; nothing in 400 seeds")
     assert rows[2].endswith("SURVIVED: nothing in 400 seeds")
     assert summary(verdicts) == "3 mutants: 1 noticed by the simulator, 2 by tests, 1 survived.\n"
+
+
+def test_a_mutant_that_only_makes_a_run_hang_survives():
+    assert not Verdict(MUTANTS[0], HANG, HANG).caught
+    assert Verdict(MUTANTS[0], HANG, "OneVote", 7, 8).caught
