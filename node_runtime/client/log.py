@@ -26,8 +26,9 @@ from node_runtime.client.ending import Drain, Posts, exit_hooks
 from node_runtime.client.entries import Entry, to_datetime
 from node_runtime.client.places import Locator, NoClusterError, Where
 from node_runtime.client.posts import PostFuture, PostTask
-from node_runtime.client.read_async import read_entries_async
+from node_runtime.client.read_async import AsyncReader
 from node_runtime.client.read_blocking import read_entries
+from node_runtime.client.read_cursor import Cursor
 from node_runtime.client.sockets import query_last_seq
 from node_runtime.client.writer import LOGGER, LogSettings, Writer
 from node_runtime.errors import NodeError
@@ -197,6 +198,7 @@ class AsyncLog:
         self.locator = Locator(where)
         self._settings = LogSettings(self.locator, session, history)
         self._current: _AsyncWriter | None = None
+        self._followers: weakref.WeakSet[AsyncReader] = weakref.WeakSet()
         self._finalizer: weakref.finalize[[], AsyncLog] | None = None  # ends the session if the program forgets this log
 
     def _driver(self) -> _AsyncWriter:
@@ -276,11 +278,11 @@ class AsyncLog:
     def read(self, *, follow: bool = False, after: int | Entry | None = None) -> AsyncIterator[Entry]:
         """Iterate over the entries of all writers in log order: all acknowledged so far, and with `follow` also new ones.
 
-        `after` is an entry that was read before, or its offset; only later entries are returned.
+        `after` is an entry that was read before, or its offset; only later entries are returned. `close` ends the following.
 
         Raises: while iterating, LogReplaced, TimeoutError; FileNotFoundError if neither the nodes nor the file may be read.
         """
-        return read_entries_async(self.locator, after=after, follow=follow, timeout=self.timeout)
+        return AsyncReader(self.locator, self._followers, after=after, follow=follow, timeout=self.timeout)
 
     async def flush(self, *, timeout: float | None = None) -> None:
         """Wait until each `post` has its result, and all that was sent is in the file.
@@ -300,6 +302,8 @@ class AsyncLog:
 
     async def close(self) -> None:
         """Wait up to ten seconds for the posts, say on stderr how many are not acknowledged, and end the session."""
+        while self._followers:
+            self._followers.pop().stop()
         await self._driver().close()
 
 
@@ -334,6 +338,7 @@ class Log:
         self._settings = LogSettings(Locator(where), session, history)
         self._timeout = _NO_LIMIT if timeout is None else timeout
         self._drivers: PerProcess[_BlockingWriter] = PerProcess()
+        self._followers: weakref.WeakSet[Cursor] = weakref.WeakSet()
         self._key = os.urandom(8).hex()
         _logs_by_key[self._key] = self
 
@@ -416,11 +421,11 @@ class Log:
     def read(self, *, follow: bool = False, after: int | Entry | None = None) -> Iterator[Entry]:
         """Iterate over the entries of all writers in log order: all acknowledged so far, and with `follow` also new ones.
 
-        `after` is an entry that was read before, or its offset; only later entries are returned.
+        `after` is an entry that was read before, or its offset; only later entries are returned. `close` ends the following.
 
         Raises: while iterating, LogReplaced, TimeoutError; FileNotFoundError if neither the nodes nor the file may be read.
         """
-        return read_entries(self._settings.locator, after=after, follow=follow, timeout=self._timeout)
+        return read_entries(self._settings.locator, self._followers, after=after, follow=follow, timeout=self._timeout)
 
     def flush(self, *, timeout: float | None = None) -> None:
         """Wait until each `post` has its result, and all that was sent is in the file.
@@ -444,6 +449,7 @@ class Log:
 
     def close(self) -> None:
         """Wait up to ten seconds for the posts, say on stderr how many are not acknowledged, and end the session."""
+        self._followers.clear()
         driver = self._drivers.get()
         if driver is None:
             return

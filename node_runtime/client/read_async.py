@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import closing
+from collections.abc import AsyncGenerator, Iterator
+from contextlib import closing, suppress
+from typing import Any
+from weakref import WeakSet
 
 from node_runtime.client import read_machine as machine
 from node_runtime.client.entries import Entry, EntryParser
@@ -14,17 +16,64 @@ from node_runtime.client.read_cursor import Cursor
 from node_runtime.errors import ClientProtocolError
 
 
-def read_entries_async(locator: Locator, *, after: int | Entry | None, follow: bool, timeout: float) -> AsyncIterator[Entry]:
-    """Iterate over the entries after `after`, in log order. With `follow`, wait for new ones.
+class AsyncReader(AsyncGenerator[Entry, None]):
+    """Iterates over the entries after `after`, in log order. With `follow`, it joins `followers` and waits for new ones.
+
+    A generator would end when one wait for its next entry is cancelled. Here a task waits, and the next call takes it over.
 
     Raises: TypeError, ValueError for `after`; while iterating, see `Read.run`.
     """
-    return _read(locator, Cursor(after), follow=follow, timeout=timeout)
+
+    def __init__(
+        self, locator: Locator, followers: WeakSet[AsyncReader], *, after: int | Entry | None, follow: bool, timeout: float
+    ) -> None:
+        self._cursor = Cursor(after)
+        self._chunks = _read_chunks(locator, self._cursor, follow=follow, timeout=timeout)
+        self._followers = followers if follow else WeakSet()
+        self._parser = EntryParser()
+        self._entries: Iterator[Entry] = iter(())
+        self._task: asyncio.Task[bytes | None] | None = None  # stays after an error, so that each later call raises it too
+        self._is_stopped = False
+
+    async def asend(self, value: None) -> Entry:
+        while (entry := next(self._entries, None)) is None:
+            if self._is_stopped:
+                await self.aclose()
+                raise StopAsyncIteration
+            self._followers.add(self)
+            task = self._task = self._task or asyncio.create_task(self._fetch_chunk())
+            await asyncio.wait([task])
+            if task is self._task and not self._is_stopped:
+                chunk = task.result()
+                self._task = None
+                self._is_stopped = chunk is None
+                self._entries = self._parser.feed(chunk or b"", end=self._cursor.position)
+        return entry
+
+    async def athrow(self, *error: Any) -> Entry:
+        await self.aclose()
+        return await super().athrow(*error)
+
+    async def aclose(self) -> None:
+        self.stop()
+        self._entries = iter(())
+        if self._task is not None and not self._task.done():
+            await asyncio.wait([self._task])
+        await self._chunks.aclose()
+
+    def stop(self) -> None:
+        """End the iteration after the entries that have arrived. Safe in any thread."""
+        self._is_stopped = True
+        if self._task is not None:
+            with suppress(RuntimeError):  # its event loop is closed
+                self._task.get_loop().call_soon_threadsafe(self._task.cancel)
+
+    async def _fetch_chunk(self) -> bytes | None:
+        return await anext(self._chunks, None)
 
 
-async def _read(locator: Locator, cursor: Cursor, *, follow: bool, timeout: float) -> AsyncIterator[Entry]:
+async def _read_chunks(locator: Locator, cursor: Cursor, *, follow: bool, timeout: float) -> AsyncGenerator[bytes, None]:
     steps = start_read(cursor, follow=follow, timeout=timeout)
-    parser = EntryParser()
     result: object = None
     with closing(_Driver(locator)) as driver:
         while True:
@@ -33,10 +82,8 @@ async def _read(locator: Locator, cursor: Cursor, *, follow: bool, timeout: floa
             except StopIteration:
                 return
             if isinstance(action, machine.Deliver):
-                for entry in parser.feed(action.data, end=cursor.position):
-                    yield entry
                 result = None
-                await asyncio.sleep(0)  # with data in the buffer, nothing else would let other tasks run
+                yield action.data
             else:
                 result = await driver.execute(action)
 

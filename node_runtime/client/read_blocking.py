@@ -7,6 +7,7 @@ import socket
 import time
 from collections.abc import Generator, Iterator
 from contextlib import closing
+from weakref import WeakSet
 
 from node_runtime.client import read_machine as machine
 from node_runtime.client.entries import Entry, EntryParser
@@ -19,20 +20,26 @@ from node_runtime.protocol.messages import MAX_NODES
 RECEIVE_SIZE = 64 * 1024
 
 
-def read_entries(locator: Locator, *, after: int | Entry | None, follow: bool, timeout: float) -> Iterator[Entry]:
-    """Iterate over the entries after `after`, in log order. With `follow`, wait for new ones.
+def read_entries(
+    locator: Locator, followers: WeakSet[Cursor], *, after: int | Entry | None, follow: bool, timeout: float
+) -> Iterator[Entry]:
+    """Iterate over the entries after `after`, in log order. With `follow`, wait for new ones until `followers` is cleared.
 
     Raises: TypeError, ValueError for `after`; while iterating, see `Read.run`.
     """
     cursor = Cursor(after)
-    return parse_chunks(read_chunks(locator, cursor, follow=follow, timeout=timeout), cursor)
+    chunks = read_chunks(locator, cursor, follow=follow, timeout=timeout)
+    return _parse_chunks(chunks, cursor, followers if follow else WeakSet())
 
 
-def parse_chunks(chunks: Generator[bytes, None, None], cursor: Cursor) -> Iterator[Entry]:
-    """Yield the entries in chunks that `cursor` has accepted."""
+def _parse_chunks(chunks: Generator[bytes, None, None], cursor: Cursor, readers: WeakSet[Cursor]) -> Iterator[Entry]:
+    """Yield the entries in chunks that `cursor` has accepted, for as long as it stays in `readers`."""
+    readers.add(cursor)
     parser = EntryParser()
     with closing(chunks):
         for chunk in chunks:
+            if cursor not in readers:
+                return
             yield from parser.feed(chunk, end=cursor.position)
 
 

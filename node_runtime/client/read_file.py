@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+from node_runtime.protocol.block_parser import BODY_START, ROUND_END
+
 CHUNK = 256 * 1024
 _COPY_DIRECTORY = re.compile(r"node_\d+")
 
@@ -12,7 +14,8 @@ _COPY_DIRECTORY = re.compile(r"node_\d+")
 def read_chunk(path: Path, offset: int, *, whole_lines: bool = True) -> bytes:
     """Return the next bytes from `offset` on; none if the file ends before it, or does not exist.
 
-    With `whole_lines`, a last line that is still being written is left out.
+    With `whole_lines`, the end is left out if nodes will overwrite it: a line that is still being written, or lines that an
+    editor has added.
 
     Raises: OSError.
     """
@@ -25,8 +28,16 @@ def read_chunk(path: Path, offset: int, *, whole_lines: bool = True) -> bytes:
     except FileNotFoundError:
         return b""
     if whole_lines and len(data) < CHUNK:
-        return data[: data.rfind(b"\n") + 1]
+        return _cut_after_last_block(data[: data.rfind(b"\n") + 1])
     return data
+
+
+def _cut_after_last_block(lines: bytes) -> bytes:
+    """Return `lines` up to the last block or separator. Without either, as from a custom node, return all unless blank."""
+    last_line = max(lines.rfind(BODY_START), lines.rfind(ROUND_END))
+    if last_line < 0:
+        return lines if lines.strip() else b""
+    return lines[: lines.index(b"\n", last_line + 1) + 1]
 
 
 def find_longest_copy(path: Path) -> Path:

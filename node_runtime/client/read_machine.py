@@ -23,7 +23,7 @@ from node_runtime.protocol.config import Address
 
 MAX_REPLY = 256 * 1024  # bytes of a line from a node
 NODE_TIMEOUT_S = 3.0  # a node that is silent for this long is given up; nodes send to following readers every second
-LOCAL_FALLBACK_S = 1.0  # how long nodes are tried if the file is on this machine
+LOCAL_FALLBACK_S = 1.0  # how long each node may take to answer if the file is on this machine
 POLL_S = 0.05  # between two reads of a local file that is followed
 _MAX_PATIENCE_S = 30.0
 _FOLLOW_LOCAL_S = 2.0  # how long the local file is followed before the nodes are tried again
@@ -98,13 +98,16 @@ class FailureCause(Enum):
     SILENT = auto()  # it did not answer in time
     UNREACHABLE = auto()  # nothing listens there, the connection broke, or it is not a node
     UNAVAILABLE = auto()  # it answered that it cannot serve the read now
+    DAMAGED = auto()  # it has found its file short or damaged
     TOO_OLD = auto()
     DENIED = auto()
     OTHER_CLUSTER = auto()
 
 
 _REFUSALS = (FailureCause.DENIED, FailureCause.OTHER_CLUSTER, FailureCause.TOO_OLD)  # asking the same node again does not help
+_PASSING = (FailureCause.UNAVAILABLE, FailureCause.DAMAGED)  # the node runs, and may serve the read later
 _CAUSES = {
+    "unreadable": FailureCause.DAMAGED,
     "read_denied": FailureCause.DENIED,
     "wrong_cluster": FailureCause.OTHER_CLUSTER,
     # Only nodes that do not know `read` answer it with one of these.
@@ -133,6 +136,7 @@ class Read:
         self._next_node = first_node
         self._locate_at = clock()
         self._locate_pause = _MIN_LOCATE_PAUSE_S
+        self._damage: NodeFailed | None = None  # set from a node's report of damage until a node serves the read again
         self._note_progress()
 
     def run(self) -> Steps[None]:
@@ -152,7 +156,7 @@ class Read:
                 if _comparable(location.access) != _comparable(previous.access):
                     continue
             refusal = _find_refusal(failures, len(location.access.nodes))
-            if location.output is not None:
+            if location.output is not None and self._damage is None:
                 is_long_enough = yield from self._read_file(location.output, is_refused=refusal is not None)
                 if is_long_enough and not self._follow:
                     return
@@ -187,19 +191,22 @@ class Read:
                 if self._progress_at != progress_at:
                     failures.clear()  # those before this node served are out of date
                 failures.append(NodeFailed(failure.cause, f"{address}: {failure}"))
+                if failure.cause is FailureCause.DAMAGED:
+                    self._damage = failures[-1]
             else:
                 return []
             yield Disconnect()
             yield Deliver(b"")
             self._next_node += 1
-            limit = LOCAL_FALLBACK_S if self._can_use_file(location) else self._time_limit()
+            has_asked_most = 2 * len(failures) > len(nodes)  # one silent node does not show that the cluster is stopped
+            limit = LOCAL_FALLBACK_S if self._can_use_file(location) and has_asked_most else self._time_limit()
             if self._seconds_without_progress() >= limit:
                 break
         return failures or [NodeFailed(FailureCause.UNREACHABLE, "the cluster has no nodes")]
 
     def _can_use_file(self, location: ClusterLocation) -> bool:
         """Return True if there is a local file to fall back on, and it has not just been tried without success."""
-        return location.output is not None and not self._failed_passes
+        return location.output is not None and self._damage is None and not self._failed_passes
 
     def _choose_patience(self, location: ClusterLocation) -> float:
         """Return how long to wait for a node's first answer. A short timeout still has to leave time for a second node."""
@@ -227,6 +234,7 @@ class Read:
                 reply = self._decode_reply(line)
                 if "end" in reply:
                     self._check_end(offset)
+                    self._damage = None
                     if not self._follow:
                         return
                     yield from self._deliver(b"")
@@ -298,7 +306,7 @@ class Read:
 
     def _should_locate(self, failures: list[NodeFailed]) -> bool:
         """Return True if it is time to check whether the cluster has moved, because none of its nodes answered."""
-        if any(failure.cause in (FailureCause.UNAVAILABLE, FailureCause.TOO_OLD) for failure in failures):
+        if any(failure.cause in (*_PASSING, FailureCause.TOO_OLD) for failure in failures):
             return False
         if self._clock() < self._locate_at or self._seconds_without_progress() >= self._time_limit():
             return False
@@ -320,7 +328,7 @@ class Read:
 
         Raises: TimeoutError.
         """
-        reason = next((failure for failure in failures if failure.cause is FailureCause.UNAVAILABLE), failures[0])
+        reason = self._damage or next((failure for failure in failures if failure.cause in _PASSING), failures[0])
         if self._seconds_without_progress() >= self._time_limit():
             raise TimeoutError(f"No node served the read within {self._timeout:g} s ({reason}).")
         if self._follow and not self._has_warned and self._seconds_without_progress() >= min(NODE_TIMEOUT_S, self._timeout):

@@ -6,6 +6,7 @@ Only recent rounds are kept in memory. Older ones are read back from the journal
 from __future__ import annotations
 
 from array import array
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Sequence
 
 from node_runtime.core.sessions import SessionTable
@@ -177,6 +178,12 @@ class Log:
     def is_in_memory(self, index: int) -> bool:
         """Return True if a round can be looked up without reading the journal."""
         return index >= self._first
+
+    def rounds_in_memory(self, start: int, end: int) -> list[Round]:
+        """Return the rounds in memory that lie in the bytes [start, end) of the file, wholly or partly."""
+        first = bisect_right(self._rounds, start, key=lambda round_: round_.end)
+        stop = bisect_left(self._rounds, end, key=lambda round_: round_.offset)
+        return self._rounds[first:stop]
 
     def batch(self, first: int, max_bytes: int) -> tuple[Round, ...]:
         """Return the rounds from `first` on, up to about `max_bytes`. The first one is included even if it is larger."""

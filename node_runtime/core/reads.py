@@ -15,6 +15,7 @@ from node_runtime.core import turns
 from node_runtime.core.answers import ReadResult, Refused
 from node_runtime.core.intake import Intake
 from node_runtime.core.state import CoreState, Leader, PendingRead, ReadQuery
+from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.messages import NodeId, ReadReply, ReadRequest, Written
 
 LOG_END = ""  # used as the name of the session to ask for the end of the log
@@ -23,6 +24,20 @@ LOG_END = ""  # used as the name of the session to ask for the end of the log
 def readable_end(core: CoreState) -> int:
     """Return the offset up to which this node's file holds whole, decided rounds."""
     return core.log.round(min(core.upto.answered, core.last_in_file)).end
+
+
+def correct_from_log(core: CoreState, start: int, data: bytes) -> bytes:
+    """Return `data`, which the file has at `start`, with the log's own bytes wherever its rounds are still in memory.
+
+    Nobody may have noticed yet that the file was altered. The rounds in memory are the newest, so they cover the end of `data`.
+    """
+    end = start + len(data)
+    rounds = [round_ for round_ in core.log.rounds_in_memory(start, end) if round_.size]
+    if not rounds:
+        return data
+    offset = rounds[0].offset
+    logged = SEPARATOR.join([round_.blocks for round_ in rounds]) + SEPARATOR
+    return data[: max(0, offset - start)] + logged[max(0, start - offset) : end - offset]
 
 
 def request_read_index(core: CoreState) -> None:

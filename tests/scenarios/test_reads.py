@@ -2,9 +2,10 @@
 
 import pytest
 
-from node_runtime.core.reads import LOG_END, readable_end
+from node_runtime.core.reads import LOG_END, correct_from_log, readable_end
 from node_runtime.core.steps import Received
 from node_runtime.protocol.messages import Ballot, Grant, ReadReply, ReadRequest, Written
+from node_runtime.protocol.round_codec import file_bytes_of
 from tests.scenarios.harness import MILLISECOND, Group
 from tests.support.node_builders import make_message
 
@@ -214,3 +215,21 @@ def test_invariant_113_a_round_that_is_not_written_is_not_readable():
     leader = group.peers[0].state
     assert leader.log.round(leader.log.decided).end > 0
     assert [readable_end(peer.state) for peer in group.peers] == [0, 0, 0]
+
+
+@pytest.mark.parametrize("is_trimmed", [False, True])
+def test_altered_bytes_of_the_file_are_replaced_where_the_rounds_are_in_memory(is_trimmed):
+    group = group_with_leader()
+    for seq in range(1, 4):
+        group.submit(1, make_message("m", seq, seq, 1))
+        group.advance(50)
+    core = group.peers[0].state
+    true = b"".join(file_bytes_of(core.log.round(index)) for index in range(1, core.log.last.index + 1))
+    expected = true
+    if is_trimmed:
+        core.log._kept_bytes = 0
+        core.log.trim(core.log.last.index)
+        expected = b"?" * core.log.last.offset + true[core.log.last.offset :]
+    for start in range(len(true)):
+        for end in (start + 1, start + 150, len(true)):
+            assert correct_from_log(core, start, b"?" * len(true[start:end])) == expected[start:end]

@@ -160,7 +160,10 @@ class Readers:
         for stream in streams:
             if self.streams.get(stream.connection) is not stream:
                 continue
-            if end is None and (outage := self._backend.outage_reason()):
+            if end is None and self._is_file_short():  # so that the reader does not turn to the file itself
+                error = _unreadable_error(stream.offset)
+                self._finish(stream, error_line(error.code, str(error), retry=error.retry))
+            elif end is None and (outage := self._backend.outage_reason()):
                 self._finish(stream, error_line("unavailable", f"{outage}; use another node", retry=True))
             elif end is None:
                 why = "this node cannot reach a majority to confirm the end of the log; use another node"
@@ -170,6 +173,10 @@ class Readers:
             else:
                 stream.confirmed = end
                 self._enqueue(stream)
+
+    def _is_file_short(self) -> bool:
+        end = self._backend.log_end()
+        return end > 0 and not self._backend.read_log(end - 1, 1)
 
     # --- sending ---
 

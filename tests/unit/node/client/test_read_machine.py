@@ -13,6 +13,7 @@ from node_runtime.client.credentials import NO_CREDENTIALS, Access
 from node_runtime.client.entries import EntryParser, LogReplaced
 from node_runtime.client.places import ClusterLocation
 from node_runtime.client.read_cursor import Cursor
+from node_runtime.client.read_file import read_chunk
 from node_runtime.protocol.blocks import native_block
 from node_runtime.protocol.client_lines import data_line, error_line, ok_line
 from node_runtime.protocol.config import Address
@@ -176,7 +177,39 @@ def test_a_following_reader_outlasts_an_outage_and_warns_once(caplog):
 def test_the_local_file_is_read_if_no_node_serves(node):
     world = World(*[node] * 5, file=log_of("a", "b"))
     assert world.texts() == ["a", "b"]
-    assert world.now < 1.1
+    assert world.now < 3.1, "a second for each node of a majority"
+
+
+@pytest.mark.parametrize("others", [DOWN, HANGS, refuses("no_quorum"), refuses("unreadable")])
+def test_a_file_that_a_node_has_found_damaged_is_never_read(others):
+    world = World(others, refuses("unreadable"), others, file=log_of("altered"))
+    with pytest.raises(TimeoutError, match="because of unreadable"):
+        world.texts()
+
+
+def test_a_following_reader_waits_for_the_repair_even_if_the_node_that_found_the_damage_dies():
+    world = World(refuses("unreadable"), file=log_of("altered"))
+    chunks = world.chunks(Cursor(), follow=True)
+    assert world.run_for(1, chunks) == b""
+    world.nodes[0] = DOWN
+    assert world.run_for(60, chunks) == b""
+    world.nodes[0] = serves(log_of("a"), then=DOWN)
+    assert next(filter(None, chunks)) == log_of("a")
+    world.nodes[0] = DOWN
+    world.file = log_of("a", "b")
+    assert world.run_for(1, chunks) == log_of("b")
+
+
+def test_one_silent_node_is_no_reason_to_read_the_file():
+    assert World(HANGS, serves(log_of("a", "b")), DOWN, file=log_of("a")).texts() == ["a", "b"]
+
+
+@pytest.mark.parametrize("added", [b"\n", b"\r\n", b"a note\n\n", b"Container 0 \n", b"Container 0 \nMensagem: cli"])
+def test_what_follows_the_last_block_of_the_file_is_not_read(tmp_path, added):
+    path = tmp_path / "output.txt"
+    path.write_bytes(log_of("a") + added)
+    assert read_chunk(path, 0) == log_of("a")
+    assert read_chunk(path, 0, whole_lines=False) == log_of("a") + added
 
 
 def test_a_following_reader_moves_between_the_file_and_the_nodes():

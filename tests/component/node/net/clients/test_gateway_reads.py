@@ -139,6 +139,14 @@ async def test_a_file_that_is_short_or_no_text_sends_the_reader_to_another_node(
         assert (reply["code"], reply["retry"]) == ("unreadable", True)
 
 
+async def test_a_node_without_a_majority_still_says_that_its_file_is_short():
+    async with FakeNode() as node:
+        node.write("hello")
+        node.leader = False
+        del node.content[-1:]
+        assert (await ask(node))["code"] == "unreadable"
+
+
 @each_loop
 async def test_a_reader_that_stalls_holds_one_chunk_and_delays_nobody():
     async with FakeNode() as node, Client(node) as stalled, Client(node) as other:
