@@ -121,6 +121,8 @@ def _open_history(job: SendJob) -> tuple[History | None, SessionProgress]:
         if history.size > _LONG_HISTORY or job.session.endswith("00"):
             prune_histories(path.parent, f"{SEND_SESSION_PREFIX}*.jsonl")
         with path.open("rb") as lines:
+            # Only the last message that was sent is needed. After it, there is a short line for each one in the window.
+            lines.seek(max(0, history.size - _LONG_HISTORY - 256 * job.window))
             return history, read_progress(lines, job.session)
     except OSError as error:
         print(f"client: cannot write a history: {path}: {error.strerror}", file=sys.stderr)  # noqa: T201 - not for the acks' stream

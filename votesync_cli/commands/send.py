@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import contextlib
 import secrets
+import signal
+import threading
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from time import time_ns
@@ -22,10 +24,13 @@ from votesync_cli import completions
 from votesync_cli.actions.input_lines import read_input_lines
 from votesync_cli.actions.sending import LineBatch, Route, exec_route, network_route
 from votesync_cli.engines.context import open_project
-from votesync_cli.errors import UsageError
+from votesync_cli.errors import Interrupted, UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import TimeoutOption
+from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult, plural
+
+MAX_BATCH_LINES = 20_000  # take a few seconds, which is how long Ctrl-C has to wait
 
 LinesArgument = Annotated[
     list[str] | None, typer.Argument(metavar="[LINE]...", help="Lines to append; omit them or use - to read standard input.")
@@ -100,19 +105,65 @@ def send(
 def send_batches(
     route: Route, batches: Iterable[bytes], session: str | None, number: int | None, time: int | None, timeout: float
 ) -> Iterator[CommandResult]:
-    """Send the batches one after the other in the same session, and yield each batch's result at once."""
+    """Send the batches one after the other in the same session, in parts, and yield each part's result at once.
+
+    Raises: Interrupted after Ctrl-C, with how far the input is written.
+    """
     session_name = session or f"{SEND_SESSION_PREFIX}{secrets.token_hex(6)}"
     first_seq = number if session else 1
-    lines_before = 0
-    for data in batches:
-        timestamp = time_ns() // 1000 if time is None else time
-        replies = route(LineBatch(data, session_name, first_seq, timestamp, timeout))
-        count = data.count(b"\n")
-        yield summarize_replies(replies, count, lines_before)
-        if len(replies) < count or any(reply.get("retry") for reply in replies):
-            return  # a later line could overtake one whose outcome is unknown
-        lines_before += count
-        first_seq = max((reply["seq"] + 1 for reply in replies if reply.get("ok")), default=first_seq)
+    answered = 0  # lines of the input
+    in_flight = 0
+    written = 0
+    try:
+        for data in batches:
+            timestamp = time_ns() // 1000 if time is None else time
+            lines = data.split(b"\n")[:-1]
+            for start in range(0, len(lines), MAX_BATCH_LINES):
+                part = lines[start : start + MAX_BATCH_LINES]
+                with _postpone_ctrl_c():
+                    in_flight = len(part)
+                    replies = route(LineBatch(b"\n".join(part) + b"\n", session_name, first_seq, timestamp, timeout))
+                    if len(replies) < len(part) or any(reply.get("retry") for reply in replies):
+                        yield summarize_replies(replies, len(lines) - start, answered)
+                        return  # a later line could overtake one whose outcome is unknown
+                    numbers = [reply["seq"] for reply in replies if reply.get("ok")]
+                    written += len(numbers)
+                    answered += len(part)
+                    in_flight = 0
+                    yield summarize_replies(replies, len(part), answered - len(part))
+                timestamp += len(numbers)
+                first_seq = max(numbers) + 1 if numbers else first_seq
+    except KeyboardInterrupt:
+        raise _interrupted_error(session_name, written, answered, in_flight) from None
+
+
+@contextlib.contextmanager
+def _postpone_ctrl_c() -> Iterator[None]:
+    """Raise the KeyboardInterrupt of a first Ctrl-C at the end of the block: a client in a container goes on anyway."""
+    is_main_thread = threading.current_thread() is threading.main_thread()
+    if not is_main_thread or signal.getsignal(signal.SIGINT) is not signal.default_int_handler:
+        yield
+        return
+
+    def postpone(*_: object) -> None:
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        print_progress("Waiting for the lines that are on their way. Press Ctrl-C again to stop at once.")
+
+    signal.signal(signal.SIGINT, postpone)
+    try:
+        yield
+    finally:
+        was_pressed = signal.signal(signal.SIGINT, signal.default_int_handler) is not postpone
+    if was_pressed:
+        raise KeyboardInterrupt
+
+
+def _interrupted_error(session: str, written: int, answered: int, in_flight: int) -> Interrupted:
+    summary = f"Interrupted: {plural(written, 'line')} {'was' if written == 1 else 'were'} written"
+    if in_flight:
+        hint = f"`votesync file --session {session}` shows what has arrived."
+        return Interrupted(f"{summary}, and lines {answered + 1} to {answered + in_flight} may be.", hint)
+    return Interrupted(f"{summary}.", f"Nothing was sent from line {answered + 1} on.")
 
 
 def summarize_replies(replies: Sequence[Mapping[str, Any]], line_count: int, before: int = 0) -> CommandResult:
