@@ -15,7 +15,7 @@ from node_runtime.clock import Clock
 from node_runtime.core.health import UNAVAILABLE, explain_timeout
 from node_runtime.core.intake import Incoming
 from node_runtime.core.members import rejection_reason
-from node_runtime.core.reads import LOG_END, readable_end
+from node_runtime.core.reads import LOG_END, correct_from_log, readable_end
 from node_runtime.core.state import CoreState
 from node_runtime.core.steps import (
     FILE,
@@ -145,7 +145,7 @@ class Backend:
         if is_damaged or end > self.log_end():
             return b""
         try:
-            return self._file.read(start, size)
+            return correct_from_log(self._state, start, self._file.read(start, size))
         except FileDiskError:  # the caller sends the reader an error and counts it
             return b""
 
