@@ -313,6 +313,32 @@ def is_broken_pipe(error: OSError) -> bool:
     return isinstance(error, BrokenPipeError) or (not IS_POSIX and error.errno == errno.EINVAL and error.filename is None)
 
 
+def python_path(inherited: str = "") -> str:
+    """Return the PYTHONPATH with which another process of this Python imports this votesync, followed by `inherited`.
+
+    site-packages is left out: there it would precede the standard library, and a backport such as `typing` would replace it.
+    """
+    import site
+
+    root = os.path.dirname(os.path.dirname(os.path.realpath(__file__)))
+    site_dirs = site.getsitepackages()
+    if site.ENABLE_USER_SITE:
+        site_dirs.append(site.getusersitepackages())
+    if root in map(os.path.realpath, site_dirs):
+        return inherited
+    return os.pathsep.join(filter(None, (root, inherited)))
+
+
+def encode_path(path: str | os.PathLike[str]) -> str:
+    """Return a path as text that is the same in every locale, for a hash or for another program."""
+    return os.fsencode(path).decode("utf-8", "surrogateescape")
+
+
+def decode_path(text: str) -> str:
+    """Return the path for a text of `encode_path`."""
+    return os.fsdecode(text.encode("utf-8", "surrogateescape"))
+
+
 def shell_quote(text: str) -> str:
     """Quote an argument for this system's shell."""
     if IS_POSIX:

@@ -11,6 +11,7 @@ import sys
 from pathlib import Path
 from typing import NamedTuple
 
+from node_runtime import platform
 from node_runtime.client.credentials import NO_CREDENTIALS, Access, parse_access, read_access
 from node_runtime.errors import ConfigError, NodeError
 from node_runtime.protocol.config import parse_peers
@@ -112,7 +113,7 @@ def _read_local_engine_state(path: Path) -> ClusterLocation | None:
     if os.environ.get("COMPOSE_PROJECT_NAME", project_name) != project_name:
         return None
     try:
-        services = json.loads(state_files[0].read_text("utf-8"))["records"].values()
+        services = json.loads(os.fsdecode(state_files[0].read_bytes()))["records"].values()
         nodes = [service["environment"] for service in services if service["role"] == "node"]
         addresses = {str(node["ID"]): f"127.0.0.1:{node['PORT']}" for node in nodes}
         shared_dirs = {node["SHARED_DIR"] for node in nodes}
@@ -145,8 +146,7 @@ def _ask_cli(path: Path) -> ClusterLocation:
     file_option = ["--file", str(path)] if path.is_file() else []
     # With -P, a file of the project such as `secrets.py` does not shadow a standard module.
     command = [_find_python(), "-P", "-m", "votesync_cli", *file_option, "access", "--here", "--json"]
-    package_root = str(Path(__file__).resolve().parents[2])
-    python_path = os.pathsep.join(filter(None, (package_root, os.environ.get("PYTHONPATH"))))
+    python_path = platform.python_path(os.environ.get("PYTHONPATH", ""))
     try:
         process = subprocess.run(
             command,

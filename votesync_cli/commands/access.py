@@ -18,7 +18,7 @@ from node_runtime import platform
 from votesync_cli.engines import selection
 from votesync_cli.engines.base import ServiceState
 from votesync_cli.engines.cluster_id import read_cluster_id
-from votesync_cli.engines.context import open_project, read_project
+from votesync_cli.engines.context import in_current_directory, open_project, read_project
 from votesync_cli.errors import CommandFailed
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
@@ -52,7 +52,10 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
     if not services:
         raise CommandFailed(f"Project {project.name} has no cluster.", "Start one: votesync up")
     if not nodes:
-        raise CommandFailed("No node has an address that clients can use.", "Publish them: votesync up --listen 0.0.0.0")
+        raise CommandFailed(
+            "No node has an address that clients can use.",
+            "Start them with `votesync up`, or publish them on this machine: votesync up --publish 7000",
+        )
     if not is_open and not here:
         print_progress(
             "These addresses work on this machine only. To let others connect, use Docker: votesync up --listen 0.0.0.0"
@@ -81,6 +84,7 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
 
 def _infer_project(global_options: GlobalOptions) -> GlobalOptions:
     """Select the only cluster that runs from this directory, whatever its name, since a program cannot pass `-p`."""
+    global_options = in_current_directory(global_options)  # a program names a directory, and must not get another one
     project = read_project(global_options)
     is_named = (
         global_options.project is not None

@@ -282,12 +282,13 @@ class Cluster:
         else:
             guard = [sys.executable, "-c", "import subprocess, sys; sys.stdin.readline() or subprocess.run(sys.argv[1:])"]
         options = [f"--file={self._global_options.file}", f"--engine={self._global_options.engine}"]
+        python_path = platform.python_path(os.environ.get("PYTHONPATH", ""))
         return subprocess.Popen(
             [*guard, sys.executable, "-P", "-m", "votesync_cli", *options, "down"],
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
-            env={**os.environ, "PYTHONPATH": str(Path(__file__).resolve().parents[2]), "COMPOSE_PROJECT_NAME": ""},
+            env={**os.environ, "PYTHONPATH": python_path, "COMPOSE_PROJECT_NAME": ""},
             start_new_session=True,
         )
 

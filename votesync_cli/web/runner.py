@@ -8,7 +8,6 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Sequence
-from pathlib import Path
 
 from node_runtime import platform
 from votesync_cli.engines.context import compose_file_path
@@ -46,11 +45,12 @@ def run_program(
     global_options: GlobalOptions, command: Sequence[str], should_cancel: Callable[[], bool] | None = None
 ) -> subprocess.CompletedProcess[str]:
     """Run any program in the directory of the project. It raises the same errors as `run_votesync`."""
+    python_path = platform.python_path(os.environ.get("PYTHONPATH", ""))
     deadline = time.monotonic() + COMMAND_TIMEOUT
     with subprocess.Popen(
         command,
         cwd=compose_file_path(global_options).parent,
-        env={**os.environ, "PYTHONPATH": str(Path(__file__).resolve().parents[2]), "COLUMNS": "100", "NO_COLOR": "1"},
+        env={**os.environ, "PYTHONPATH": python_path, "COLUMNS": "100", "NO_COLOR": "1"},
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,

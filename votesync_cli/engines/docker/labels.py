@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from node_runtime import platform
 from votesync_cli.project.services import ComposeProject, Service
 
 PROJECT = "com.docker.compose.project"
@@ -52,8 +53,8 @@ def container_labels(project: ComposeProject, service: Service, *, compose_hash:
         NUMBER: "1",
         ONEOFF: "False",
         COMPOSE_HASH: compose_hash,
-        WORKING_DIR: str(project.directory.resolve()),
-        CONFIG_FILES: str(project.file.resolve()),
+        WORKING_DIR: platform.encode_path(project.directory.resolve()),
+        CONFIG_FILES: platform.encode_path(project.file.resolve()),
         DEPENDS_ON: ",".join(f"{name}:{condition}:false" for name, condition in service.depends_on.items()),
         IMAGE: image_id,
         VERSION: _COMPOSE,
@@ -81,7 +82,7 @@ def other_directory(project: ComposeProject, labels: Mapping[str, str]) -> Path 
 
     A directory that no longer exists was moved, so its containers belong to the project that now has the name.
     """
-    text = labels.get(WORKING_DIR, "")
+    text = platform.decode_path(labels.get(WORKING_DIR, ""))
     if not text or not Path(text).is_dir():
         return None
     directory = Path(text).resolve()

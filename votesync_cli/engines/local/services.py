@@ -6,17 +6,18 @@ the container become those of the directories that are mounted there.
 
 from __future__ import annotations
 
+import dataclasses
 import os
 import shutil
+import subprocess
 import sys
 from collections.abc import Callable, Mapping, Sequence
-from pathlib import Path
 
-import node_runtime
+from node_runtime import platform
 from node_runtime.protocol.config import TLS_VARIABLES, Address, format_peers, parse_links
 from votesync_cli.engines.cluster_id import cluster_id_variables
 from votesync_cli.engines.local.ports import LAST_PORT, address_rewriter
-from votesync_cli.engines.local.state import PortMap
+from votesync_cli.engines.local.state import PortMap, ServiceRecord
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.project.services import ComposeProject, Service
 from votesync_cli.project.spec import LOOPBACK
@@ -26,7 +27,7 @@ _SECRET_PATH_VARIABLES = (*TLS_VARIABLES, "CLIENT_TOKEN_FILE")
 # What a process needs of the caller's environment to find its programs, home, language and scratch space; some
 # interpreters do not start without the library paths.
 _INHERITED_VARIABLES = ("PATH", "HOME", "USER", "LOGNAME", "LANG", "LC_ALL", "LC_CTYPE", "TZ", "TMPDIR")
-_LIBRARY_VARIABLES = ("LD_LIBRARY_PATH", "DYLD_LIBRARY_PATH")
+_LIBRARY_VARIABLES = ("LD_LIBRARY_PATH", "DYLD_LIBRARY_PATH", "PYTHONUSERBASE")
 
 
 def _listening_ports(service: Service) -> list[int]:
@@ -117,7 +118,7 @@ def local_environment(project: ComposeProject, service: Service, ports: Mapping[
     variables |= {variable: str(path) for variable, path in mounted.items() if path is not None}
     variables["PYTHONUNBUFFERED"] = "1"
     if not service.is_custom_node:
-        variables["PYTHONPATH"] = str(Path(node_runtime.__path__[0]).resolve().parent)
+        variables["PYTHONPATH"] = platform.python_path()
     return variables
 
 
@@ -140,3 +141,21 @@ def local_command(words: Sequence[str], rewrite: Callable[[str], str], *, is_cus
     if program in {"python", "python3"} and not (is_custom_node and shutil.which(program)):
         program = sys.executable
     return (program, *map(rewrite, arguments))
+
+
+def replace_missing_votesync(record: ServiceRecord) -> ServiceRecord:
+    """Return the record with this Python and this votesync if those that started the service are gone, or else as it is."""
+    python, *arguments = record.command
+    if arguments[:2] != ["-m", "node_runtime"]:
+        return record
+    environment = {**record.environment, "PYTHONPATH": platform.python_path()}
+    if (python, record.environment) == (sys.executable, environment) or _has_votesync(python, record.environment):
+        return record
+    return dataclasses.replace(record, command=(sys.executable, *arguments), environment=environment)
+
+
+def _has_votesync(python: str, environment: Mapping[str, str]) -> bool:
+    try:
+        return subprocess.run([python, "-P", "-c", "import node_runtime"], env=environment, capture_output=True).returncode == 0
+    except OSError:
+        return False

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import json
+import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -66,7 +67,7 @@ def load_state(directory: Path) -> LocalState:
     """
     file = directory / "state.json"
     try:
-        state = _from_json(json.loads(file.read_text("utf-8")))
+        state = _from_json(json.loads(os.fsdecode(file.read_bytes())))
     except FileNotFoundError:
         return LocalState(str(directory))
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError) as error:
@@ -92,7 +93,8 @@ def save_state(directory: Path, state: LocalState) -> None:
     file = directory / "state.json"
     temporary = directory / "state.json.new"
     # This runs often, and `indent` and `asdict` are slow.
-    data = json.dumps({"format": _FORMAT, **vars(state)}, default=vars).encode()
+    text = json.dumps({"format": _FORMAT, **vars(state)}, default=vars, ensure_ascii=False)
+    data = os.fsencode(text)  # the bytes of a path are the same in every locale, its characters are not
     with translate_os_errors(directory):
         try:
             temporary.write_bytes(data)
