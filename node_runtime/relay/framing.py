@@ -13,6 +13,11 @@ _TEXT_BYTES = bytes([9, 10, 13, *range(32, 127), *range(128, 256)])
 Chunk = tuple[bytes, bool]  # the bytes, and whether they are a whole message
 
 
+def is_text(data: bytes) -> bool:
+    """Return whether data has no control characters other than tabs and line ends."""
+    return not data.translate(None, _TEXT_BYTES)
+
+
 class MessageSplitter:
     """Splits one direction of one connection. `count` is the number of messages that have started."""
 
@@ -33,7 +38,7 @@ class MessageSplitter:
             self._kind = "frames" if data.startswith(MAGIC) else "text"
         if self._kind == "frames":
             return self._split_frames(data)
-        if self._kind == "text" and not data.translate(None, _TEXT_BYTES):  # nothing but text bytes
+        if self._kind == "text" and is_text(data):
             return self._split_lines(data, wait=wait)
         self._kind = "bytes"
         self.count += 1

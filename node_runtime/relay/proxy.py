@@ -1,80 +1,86 @@
-"""A TCP proxy between custom nodes (those that are not votesync's own), which applies faults to their traffic.
+"""A proxy between custom nodes (those that are not votesync's own), which applies faults to their traffic.
 
-Each link leads from one node to another and has its own port. Replies on a connection count as traffic on the reverse link.
-While a node is down, the links to it refuse connections, as the node itself would.
+Each link leads from one node to another. Links to the same node may share an address, and are then told apart by the IP address
+of the sender. Replies on a connection count as traffic on the reverse link. As on a network, a connection to a node that is
+down is refused, and one across a cut, or to a node that has too many to accept, gets no answer.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
-import re
+import itertools
 import socket
-import struct
-from collections import deque
-from collections.abc import Coroutine, Mapping
-from dataclasses import dataclass
-from itertools import permutations
-from pathlib import Path
-from typing import cast
+from collections import defaultdict, deque
+from collections.abc import Coroutine, Iterator, Mapping
+from typing import NamedTuple, cast
 
 from node_runtime.clock import steady_ticks
 from node_runtime.net.faults.delay_queue import DelayQueue
 from node_runtime.net.faults.rate_limit import RateLimiter, ThrottledTransport
 from node_runtime.net.faults.rules import LinkFaults
-from node_runtime.net.listener import Listener
 from node_runtime.platform import RESOURCE_ERRORS
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import NodeId
-from node_runtime.relay.framing import Chunk, MessageSplitter
+from node_runtime.relay import sockets
+from node_runtime.relay.datagrams import DatagramLinks
+from node_runtime.relay.framing import MessageSplitter
+from node_runtime.relay.presence import Presence
+from node_runtime.relay.traffic import Message, Route, Traffic, TrafficLog, TrafficMeter
 
-CONNECT_S = 2.0
 POLL_S = 0.02  # between checks whether a node that is down is listening again
-MAX_DELAYED = 4 * 1024 * 1024  # delayed bytes of a connection, above which its sender is paused
-
-_SOCKET_TABLES = ("/proc/net/tcp", "/proc/net/tcp6")
-
-Route = tuple[NodeId, NodeId]  # from, to
-
-
-@dataclass(slots=True)
-class Traffic:
-    """What has been sent over one link."""
-
-    messages: int = 0
-    bytes: int = 0
+LISTENING_POLL_S = 0.2  # between checks of a node that listens, unless one of its connections ends
+NEW_NODE_S = 3.0  # how long it may take to learn the IP address of a node that has just started
+BACKLOG = 4096
+BUSY_ATTEMPTS = 10  # unanswered attempts to connect to a node (half a second), after which its callers have to wait too
+MAX_HELD = 256 * 1024  # bytes of a connection that a cut holds back, above which its sender is paused
+MAX_DELAYED = 4 * 1024 * 1024  # the same for delayed bytes
 
 
 class Relay:
     """All links of a cluster. `peers` has the address of each node, and `links` the address at which each link listens."""
 
-    def __init__(self, peers: Mapping[NodeId, Address], links: Mapping[Route, Address]) -> None:
+    def __init__(self, peers: Mapping[NodeId, Address], links: Mapping[Route, Address], log: TrafficLog | None = None) -> None:
+        self.links = links
+        self.nodes = {node: Presence(address) for node, address in peers.items()}
         self.faults = {node: LinkFaults(node, peers) for node in peers}
-        self.traffic = {route: Traffic() for route in permutations(peers, 2)}
-        self.limiters = {(source, target): RateLimiter(self.faults[source], target) for source, target in self.traffic}
+        self.meter = TrafficMeter(peers, log)
+        self.limiters = {(source, target): RateLimiter(self.faults[source], target) for source, target in self.meter.traffic}
         self.starts = dict.fromkeys(peers, 0)  # how many times each node was seen to start listening
         self.streams: set[_Stream] = set()
-        self._peers = peers
-        self._links = links
-        self._listeners: dict[Route, Listener] = {}
+        self.routes_at = defaultdict[Address, list[Route]](list)
+        for route, address in links.items():
+            self.routes_at[address].append(route)
+        self._entrances: dict[Address, _Entrance] = {}
+        self._datagrams: DatagramLinks | None = None
         self._recheck_events = {node: asyncio.Event() for node in peers}
+        self._check_locks = {node: asyncio.Lock() for node in peers}
         self._tasks: set[asyncio.Task[None]] = set()
+
+    @property
+    def traffic(self) -> Mapping[Route, Traffic]:
+        """What has passed each link so far."""
+        for entrance in self._entrances.values():
+            entrance.count_blocked()
+        return self.meter.traffic
 
     def start(self) -> None:
         """Open the links to each node as soon as it listens."""
-        for node in self._peers:
+        self._datagrams = DatagramLinks(self)
+        for node in self.nodes:
             self.spawn(self._watch(node))
 
     async def close(self) -> None:
         """Close all links."""
+        if self._datagrams is not None:
+            self._datagrams.close()
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
-        for listener in self._listeners.values():
-            listener.close()
+        for entrance in self._entrances.values():
+            await entrance.close()
 
-    def spawn(self, coroutine: Coroutine[None, None, None]) -> None:
+    def spawn(self, coroutine: Coroutine[None, None, None]) -> asyncio.Task[None]:
         """Run a coroutine until it finishes or the relay closes. An exception in it ends the process."""
         loop = asyncio.get_running_loop()
 
@@ -86,107 +92,222 @@ class Relay:
         task = loop.create_task(coroutine)
         self._tasks.add(task)
         task.add_done_callback(on_task_done)
+        return task
 
     def resume_streams(self) -> None:
-        """Forward whatever is no longer held back, after faults have changed or expired."""
+        """Apply faults that have changed or expired: block or allow connections, and forward what is no longer held back."""
+        self._update_entrances()
         for stream in list(self.streams):
             stream.resume()
 
     async def wait_for_open_links(self) -> list[NodeId]:
         """Wait until the links to all listening nodes are open, and return those nodes."""
-        listening = []
-        for node, address in self._peers.items():
-            while await is_listening(address):
-                if all(route in self._listeners for route in self._routes_to(node)):
-                    listening.append(node)
-                    break
-                await asyncio.sleep(POLL_S)
-        return listening
+        are_listening = await asyncio.gather(*map(self._check, self.nodes))
+        return list(itertools.compress(self.nodes, are_listening))
 
     def messages_sent_by(self, node: NodeId) -> int:
         """Return how many messages a node has sent to the others."""
-        return sum(traffic.messages for (source, _), traffic in self.traffic.items() if source == node)
+        return sum(traffic.messages for (source, _), traffic in self.meter.traffic.items() if source == node)
 
-    def recheck(self, node: NodeId) -> None:
+    def recheck(self, node: NodeId, *, was_refused: bool = False) -> None:
         """Check again whether a node is up, because a connection with it has failed or closed."""
+        self.nodes[node].suspect(was_refused=was_refused)
         self._recheck_events[node].set()
 
-    def is_cut(self, source: NodeId, target: NodeId) -> bool:
-        """Return whether a link is cut."""
-        return self.faults[source].is_cut_to(target, steady_ticks())
-
-    async def connect(self, route: Route) -> _Endpoint | None:
-        """Connect to the target node of a link. Return None if it is down."""
+    def blocks_handshake(self, route: Route) -> bool:
+        """Return whether a link is cut in either direction."""
         source, target = route
-        address = self._peers[target]
-        endpoint = _Endpoint(self, (target, source))
-        try:
-            async with asyncio.timeout(CONNECT_S):
-                await asyncio.get_running_loop().create_connection(lambda: endpoint, address.host, address.port)
-        except (OSError, TimeoutError):
-            self.recheck(target)
-            return None
-        return endpoint
+        now = steady_ticks()
+        return self.faults[source].is_cut_to(target, now) or self.faults[target].is_cut_to(source, now)
 
-    def _routes_to(self, node: NodeId) -> list[Route]:
-        return [(source, target) for source, target in self._links if target == node]
+    def find_route(self, address: Address, sender_ip: str) -> Route | None:
+        """Return the link that a sender uses at one of the relay's addresses, or None if the sender is unknown."""
+        routes = self.routes_at[address]
+        if len(routes) > 1:
+            routes = [(source, target) for source, target in routes if self.nodes[source].ip == sender_ip]
+        return routes[0] if len(routes) == 1 else None
+
+    async def wait_for_route(self, address: Address, sender_ip: str) -> Route | None:
+        """Like `find_route`, but give the relay time to learn the address of a node that has just started."""
+        for _ in range(int(NEW_NODE_S / POLL_S)):
+            if (route := self.find_route(address, sender_ip)) is not None:
+                return route
+            await asyncio.sleep(POLL_S)
+        return None
+
+    def _update_entrances(self) -> None:
+        for entrance in self._entrances.values():
+            entrance.update_filter()
 
     async def _watch(self, node: NodeId) -> None:
-        """Run `_follow`, and restart it after a temporary lack of file descriptors or memory."""
+        recheck = self._recheck_events[node]
+        while True:
+            recheck.clear()
+            is_listening = await self._check(node)
+            await asyncio.sleep(POLL_S)
+            if is_listening:
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(LISTENING_POLL_S):
+                        await recheck.wait()
+
+    async def _check(self, node: NodeId) -> bool:
+        """Open the links to a node if it listens, or else close them. Return whether it listens."""
+        async with self._check_locks[node]:
+            while True:
+                try:
+                    return await self._open_or_close_links(node)
+                except OSError as error:
+                    if error.errno not in RESOURCE_ERRORS:
+                        raise
+                    await asyncio.sleep(POLL_S)
+
+    async def _open_or_close_links(self, node: NodeId) -> bool:
+        presence = self.nodes[node]
+        was_listening = presence.is_listening
+        old_ip = presence.ip
+        is_listening = await presence.check()
+        if is_listening and not was_listening:
+            self.starts[node] += 1
+        if presence.ip != old_ip:
+            self._update_entrances()
+        for address in {address for (_, target), address in self.links.items() if target == node}:
+            if is_listening and address not in self._entrances:
+                self._entrances[address] = _Entrance(self, address, node)
+            elif not is_listening and address in self._entrances:
+                await self._entrances.pop(address).close()
+        return is_listening
+
+
+class _Entrance:
+    """A port at which the relay accepts connections for a node. It passes them on one at a time, which keeps their order."""
+
+    def __init__(self, relay: Relay, address: Address, target: NodeId) -> None:
+        self._relay = relay
+        self._address = address
+        self._target = target
+        self._routes = relay.routes_at[address]
+        self._cut_routes: list[Route] = []
+        self._ignored_ips: set[str] = set()
+        self._dropped_packets = 0
+        self._is_target_busy = False
+        self._socket = sockets.create_tcp_socket()
+        try:
+            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            self._socket.bind((address.host, address.port))
+            self.update_filter()
+            self._socket.listen(BACKLOG)
+        except OSError:
+            self._socket.close()
+            raise
+        self._task = relay.spawn(self._serve())
+
+    async def close(self) -> None:
+        """Stop listening, which resets the connections that have not been passed on."""
+        self.count_blocked()
+        self._task.cancel()
+        try:
+            await asyncio.wait([self._task])
+        finally:
+            self._socket.close()
+
+    def update_filter(self) -> None:
+        """Ignore the handshakes that would get no answer on a network."""
+        self.count_blocked()
+        self._cut_routes = list(filter(self._relay.blocks_handshake, self._routes))
+        sockets.ignore_all_packets(self._socket, is_ignoring=self._is_target_busy or self._cut_routes == self._routes)
+        ips = set(filter(None, (self._relay.nodes[source].ip for source, _ in self._cut_routes)))
+        for ip in ips ^ self._ignored_ips:
+            sockets.ignore_packets_from(self._socket, ip, is_ignoring=ip in ips)
+        self._ignored_ips = ips
+
+    def count_blocked(self) -> None:
+        """Count the handshakes that were ignored since the last call. The kernel does not tell which link they were for."""
+        total = sockets.count_dropped_packets(self._socket)
+        for route in self._cut_routes:
+            self._relay.meter.traffic[route].blocked += total - self._dropped_packets
+        self._dropped_packets = total
+
+    async def _serve(self) -> None:
         while True:
             try:
-                await self._follow(node)
+                caller, (ip, _) = await asyncio.get_running_loop().sock_accept(self._socket)
+            except OSError:  # no file descriptor is left, or the caller is gone
+                await asyncio.sleep(POLL_S)
+                continue
+            sockets.ignore_all_packets(caller, is_ignoring=False)  # it inherits that if its handshake had begun
+            with _reset_on_error(caller):
+                route = await self._relay.wait_for_route(self._address, ip)
+            if route is None:
+                sockets.reset_connection(caller)
+            elif self._relay.blocks_handshake(route):  # on a system that cannot ignore handshakes
+                self._relay.meter.traffic[route].blocked += 1
+                self._relay.spawn(self._pass_on(caller, route))
+            else:
+                await self._pass_on(caller, route)
+
+    async def _pass_on(self, caller: socket.socket, route: Route) -> None:
+        relay = self._relay
+        relay.meter.traffic[route].connections += 1
+        with _reset_on_error(caller):
+            while relay.blocks_handshake(route):
+                await asyncio.sleep(POLL_S)
+            callee = await self._connect()
+        if callee is None:
+            sockets.reset_connection(caller)  # it is too late to refuse it
+            relay.recheck(self._target, was_refused=True)
+        else:
+            relay.spawn(_join(relay, route, caller, callee))
+
+    async def _connect(self) -> socket.socket | None:
+        """Connect to the node, however long it takes to accept. Return None if it is down."""
+        node = self._relay.nodes[self._target]
+        callee = None
+        attempts = itertools.count()
+        while callee is None and node.ip is not None:
+            attempt = next(attempts)
+            self._set_target_busy(attempt >= BUSY_ATTEMPTS)
+            try:
+                callee = await sockets.try_connect(node.ip, node.address.port, attempt)
             except OSError as error:
                 if error.errno not in RESOURCE_ERRORS:
-                    raise
+                    break
                 await asyncio.sleep(POLL_S)
+        self._set_target_busy(False)
+        return callee
 
-    async def _follow(self, node: NodeId) -> None:
-        """Open the links to a node whenever it starts listening, and close them when it stops."""
-        routes = self._routes_to(node)
-        while True:
-            while not await is_listening(self._peers[node]):
-                for route in routes:
-                    if listener := self._listeners.pop(route, None):
-                        listener.close()
-                await asyncio.sleep(POLL_S)
-            self._recheck_events[node].clear()
-            closed = [route for route in routes if route not in self._listeners]
-            if closed == routes:
-                self.starts[node] += 1
-            for route in closed:
-                await self._open_link(route)
-            await self._recheck_events[node].wait()
-
-    async def _open_link(self, route: Route) -> None:
-        address = self._links[route]
-        self._listeners[route] = await Listener.bind(address.host, address.port, lambda: _CallerEndpoint(self, route))
+    def _set_target_busy(self, is_busy: bool) -> None:
+        if is_busy != self._is_target_busy:
+            self._is_target_busy = is_busy
+            self.update_filter()
 
 
-def is_in_socket_table(address: Address) -> bool:
-    """Return whether `is_listening` can check this address without connecting to it."""
-    return address.host == "127.0.0.1" and os.path.exists(_SOCKET_TABLES[0])
-
-
-async def is_listening(address: Address) -> bool:
-    """Return whether a program is listening at an address.
-
-    For a local address on Linux this reads the kernel's socket table. Otherwise it has to try a connection.
-
-    Raises: OSError if the system is out of file descriptors or memory.
-    """
-    if is_in_socket_table(address):
-        listening = re.compile(rb":%04X [0-9A-F]+:0000 0A " % address.port)  # 0A is the state LISTEN
-        return any(listening.search(Path(table).read_bytes()) for table in _SOCKET_TABLES if os.path.exists(table))
+@contextlib.contextmanager
+def _reset_on_error(caller: socket.socket) -> Iterator[None]:
+    """Reset a connection if the task that handles it is cancelled or fails."""
     try:
-        async with asyncio.timeout(CONNECT_S):
-            _, writer = await asyncio.open_connection(address.host, address.port)
-    except (OSError, TimeoutError) as error:
-        if error.errno in RESOURCE_ERRORS:
-            raise
-        return False
-    writer.close()
-    return True
+        yield
+    except BaseException:
+        sockets.reset_connection(caller)
+        raise
+
+
+async def _join(relay: Relay, route: Route, caller: socket.socket, callee: socket.socket) -> None:
+    """Forward data in both directions between two connected sockets."""
+    source, target = route
+    loop = asyncio.get_running_loop()
+    try:
+        _, first = await loop.connect_accepted_socket(lambda: _Endpoint(relay, route), caller)
+    except OSError:  # some systems fail every call on a socket whose other end is gone
+        caller.close()
+        callee.close()
+        return
+    try:
+        _, second = await loop.connect_accepted_socket(lambda: _Endpoint(relay, (target, source)), callee)
+    except OSError:
+        first.transport.abort()
+        callee.close()
+        return
+    first.join(second)
 
 
 class _Endpoint(asyncio.Protocol):
@@ -248,26 +369,12 @@ class _Endpoint(asyncio.Protocol):
             self.reverse_stream.set_blocked(False)
 
 
-class _CallerEndpoint(_Endpoint):
-    """The endpoint of the node that opened the connection."""
+class _Piece(NamedTuple):
+    """Bytes of a stream, whether they are a whole message, and the message that begins with them, if any."""
 
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        super().connection_made(transport)
-        self._relay.spawn(self._connect())
-
-    async def _connect(self) -> None:
-        source, target = self._route
-        while self._relay.is_cut(source, target) or self._relay.is_cut(target, source):
-            await asyncio.sleep(POLL_S)  # a cut blocks the TCP handshake too
-        other = await self._relay.connect(self._route)
-        if other is not None:
-            self.join(other)
-            return
-        # Reset the connection instead of closing it, since the other node would have refused it.
-        no_linger = struct.pack("ii", 1, 0)  # on, with a timeout of 0 seconds
-        with contextlib.suppress(OSError):  # some systems refuse this after the other side has reset the connection
-            self.transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, no_linger)
-        self.transport.abort()
+    data: bytes
+    is_whole: bool
+    message: Message | None
 
 
 class _Stream:
@@ -283,7 +390,8 @@ class _Stream:
         self._target = target
         self._gate = ThrottledTransport(relay.limiters[route], target, self)
         self._splitter = MessageSplitter()
-        self._waiting = deque[Chunk]()  # received, but not yet checked against the faults
+        self._waiting = deque[_Piece]()  # received, but not yet checked against the faults
+        self._waiting_bytes = 0
         self._delayed = DelayQueue(self.resume)  # waiting for its delay to pass
         self._is_blocked = False  # the target node reads too slowly
         self._is_throttled = False  # the link's rate limit is reached
@@ -294,11 +402,22 @@ class _Stream:
         """Count and forward data from the source node."""
         _, target = self._route
         count_before = self._splitter.count
-        self._waiting.extend(self._splitter.split(data, wait=self._faults.has_message_faults(target)))
-        traffic = self._relay.traffic[self._route]
-        traffic.messages += self._splitter.count - count_before
-        traffic.bytes += len(data)
+        chunks = self._splitter.split(data, wait=self._faults.has_message_faults(target))
+        continued = len(chunks) - (self._splitter.count - count_before)  # the first chunk may continue a message
+        for index, (chunk, is_whole) in enumerate(chunks):
+            self._add_piece(chunk, is_whole=is_whole, begins_message=index >= continued)
+        self._relay.meter.traffic[self._route].bytes += len(data)
         self.resume()
+
+    def _add_piece(self, data: bytes, *, is_whole: bool, begins_message: bool) -> None:
+        message = self._relay.meter.count_sent(self._route, data) if begins_message else None
+        self._waiting.append(_Piece(data, is_whole, message))
+        self._waiting_bytes += len(data)
+        if message is not None and self._is_cut(message.sent):
+            self._relay.meter.count_held(message)
+
+    def _is_cut(self, now: int) -> bool:
+        return self._faults.active and self._faults.is_cut_to(self._route[1], now)
 
     def end(self) -> None:
         """Forward the source node's EOF after the remaining data."""
@@ -333,24 +452,37 @@ class _Stream:
             self.drop()
             return
         now = steady_ticks()
-        _, target = self._route
-        is_cut = self._faults.active and self._faults.is_cut_to(target, now)
+        is_cut = self._is_cut(now)
         if not is_cut:
-            needs_whole_lines = not self._is_ending and self._faults.has_message_faults(target)
-            if not needs_whole_lines and (partial_line := self._splitter.flush()):
-                self._waiting.append((partial_line, False))
-            while self._waiting:
-                chunk, is_whole = self._waiting.popleft()
-                for delay in self._faults.plan_delays(target, now, is_whole=is_whole):
-                    self._delayed.put(now + delay, chunk)
-        for chunk in self._delayed.take_due(now):
-            self._gate.write(chunk)
-        if is_cut or self._is_blocked or self._is_throttled or self._delayed.size > MAX_DELAYED:
+            self._apply_faults(now)
+        # One write, since a program may rely on getting with one `recv` what the other one sent with one `send`.
+        if due := b"".join(self._delayed.take_due(now)):
+            self._gate.write(due)
+        if self._is_blocked or self._is_throttled or self._waiting_bytes > MAX_HELD or self._delayed.size > MAX_DELAYED:
             self._source.pause_reading()
-        elif self._is_ending and not self._delayed and not self._gate.buffered_bytes():
-            self._finish()
-        else:
+        elif not self._is_ending:
             self._source.resume_reading()
+        elif not is_cut and not self._delayed and not self._gate.buffered_bytes():
+            self._finish()
+
+    def _apply_faults(self, now: int) -> None:
+        """Decide for each waiting piece whether and when it is forwarded."""
+        _, target = self._route
+        meter = self._relay.meter
+        has_message_faults = self._faults.has_message_faults(target)
+        if (self._is_ending or not has_message_faults) and (partial_line := self._splitter.flush()):
+            self._add_piece(partial_line, is_whole=False, begins_message=True)
+        is_throttled = self._relay.limiters[self._route].is_limited()
+        for data, is_whole, message in self._waiting:
+            delays = self._faults.plan_delays(target, now, is_whole=is_whole)
+            for delay in delays:
+                self._delayed.put(now + delay, data)
+            if message is not None:
+                meter.count_forwarded(message, delays, is_throttled=is_throttled)
+                if has_message_faults and not is_whole:
+                    meter.traffic[self._route].spared += 1
+        self._waiting.clear()
+        self._waiting_bytes = 0
 
     def _finish(self) -> None:
         """Forward the EOF. Close the connection if the source is gone or the other direction has ended too."""

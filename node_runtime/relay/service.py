@@ -11,9 +11,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import os
 import sys
 from asyncio import StreamReader, StreamReaderProtocol
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import asdict
+from pathlib import Path
 from typing import Any
 
 from node_runtime.clock import Clock, steady_ticks
@@ -28,11 +32,16 @@ from node_runtime.protocol.config import Address, LinksConfig
 from node_runtime.protocol.messages import NodeId
 from node_runtime.protocol.text_lines import COMMITTED, SLEEP
 from node_runtime.protocol.votelog import encode
-from node_runtime.relay.proxy import Relay, is_in_socket_table, is_listening
+from node_runtime.relay import printed
+from node_runtime.relay.presence import LOOPBACK
+from node_runtime.relay.proxy import Relay
+from node_runtime.relay.sockets import list_listening_ports
+from node_runtime.relay.traffic import TrafficLog
 from node_runtime.shutdown import watch_for_shutdown
 from node_runtime.supervisor.bounded_log import bound_logs_in_background
 
 ANSWER_S = 1.0  # how long a node may take to answer
+LOOKUP_THREADS = 48
 STDOUT = 1
 TICK_S = 0.005  # between checks for expired faults
 SPEAKS_TEXT = "it speaks the text protocol: start over with `votesync up --fresh --node-protocol text`"
@@ -41,20 +50,31 @@ NO_ACCESS = "votesync cannot disturb the clock, the disks or the clients of a no
 
 def main(env: Mapping[str, str]) -> int:
     """Run the links until SIGTERM or SIGINT."""
+    node_logs = [Path(env.get("LOG_DIR", ""), name) for name in env.get("NODE_LOGS", "").split(",") if name]  # local engine
     try:
         bound_logs_in_background(env)
-        asyncio.run(_serve(LinksConfig.from_env(env), probes=env.get("PROBE") != "0"))
+        asyncio.run(_serve(LinksConfig.from_env(env), node_logs, probes=env.get("PROBE") != "0"))
     except (NodeError, OSError) as error:
         sys.stderr.write(f"votesync links: {error}\n")
         return error.exit_code if isinstance(error, NodeError) else 4
     return 0
 
 
-async def _serve(config: LinksConfig, *, probes: bool) -> None:
+async def _serve(config: LinksConfig, node_logs: Sequence[Path], *, probes: bool) -> None:
     ended = watch_for_shutdown()
     log = LogWriter(STDOUT)
-    handler = AdminHandler(config, Relay(config.peers, config.links), log.write, probes=probes)
+    traffic_log = TrafficLog(log.write)
+    # Docker passes the name of a stopped container on to a name server that may never answer. Other lookups must not wait.
+    os.environ.setdefault("RES_OPTIONS", "timeout:1 attempts:1")
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(LOOKUP_THREADS))
+    handler = AdminHandler(config, Relay(config.peers, config.links, traffic_log), log.write, probes=probes)
     server = Listener(lambda: StreamReaderProtocol(StreamReader(MAX_LINE), handler.serve), bind_sockets(config.data_dir))
+    printed_log = TrafficLog(log.write, printed.BURST_BYTES)
+    if node_logs:
+        is_first_start = os.fstat(STDOUT).st_size == 0
+        lines = printed.PrintedLines(node_logs, printed_log, from_start=is_first_start)
+        handler.relay.meter.before_message = lines.record_new_lines
+        handler.relay.spawn(lines.follow())
     handler.start()
     try:
         await ended
@@ -62,6 +82,8 @@ async def _serve(config: LinksConfig, *, probes: bool) -> None:
         server.close()
         remove_socket(config.data_dir)
         await handler.relay.close()
+        traffic_log.flush()
+        printed_log.flush()
         log.close()
 
 
@@ -111,7 +133,7 @@ class AdminHandler:
             return {"ok": True, "nodes": await self.relay.wait_for_open_links()}
         if op == "traffic":
             links = [
-                {"from": source, "to": target, "messages": traffic.messages, "bytes": traffic.bytes}
+                {"from": source, "to": target, **asdict(traffic)}
                 for (source, target), traffic in sorted(self.relay.traffic.items())
             ]
             return {"ok": True, "links": links}
@@ -177,7 +199,7 @@ class AdminHandler:
         Many nodes do not implement `status`. They count as healthy if they answer `hello`.
         """
         if not self._probes:
-            return await self._passive_status(node)
+            return self._passive_status(node)
         address = self._nodes[node]
         starts = self.relay.starts[node]
         reported: dict[str, Any] = {}
@@ -199,10 +221,11 @@ class AdminHandler:
         why = reply.get("error") or f"hello was answered with {json.dumps(reply)[:200]}"
         return {**reported, "healthy": False, "why": str(why)}
 
-    async def _passive_status(self, node: NodeId) -> dict[str, Any]:
+    def _passive_status(self, node: NodeId) -> dict[str, Any]:
         """Report a node healthy once it listens for clients, or immediately if that cannot be checked without connecting."""
         address = self._nodes[node]
-        if node in self._ready or not is_in_socket_table(address) or await is_listening(address):
+        ports = list_listening_ports() if address.host == LOOPBACK else None
+        if node in self._ready or ports is None or address.port in ports:
             return {"healthy": True, "why": ""}
         return {"healthy": False, "why": f"it does not listen on PORT ({address.port}) yet"}
 

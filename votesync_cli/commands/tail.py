@@ -14,6 +14,7 @@ from typing import Annotated, Any
 
 import typer
 
+from node_runtime.protocol.link_records import RECORD_START
 from node_runtime.protocol.votelog import decode
 from votesync_cli import completions
 from votesync_cli.engines.base import Engine, LogLine, NodeStatus
@@ -217,6 +218,8 @@ def _print_raw_logs(global_options: GlobalOptions, lines: Iterable[LogLine]) -> 
     print_progress("These nodes print no vote-log events (docs/reference/vote-log.md). This is what they print:")
     with contextlib.suppress(KeyboardInterrupt):
         for line in while_output_is_open(iter(lines)):
+            if RECORD_START.match(line.line):  # `timeline` shows these
+                continue
             if global_options.json:
                 text = json.dumps({"service": line.service, "line": line.line}, ensure_ascii=False)
             else:

@@ -26,6 +26,7 @@ LOG_OPTIONS = {"max-size": "100m", "max-file": "5"}
 # Fields that released versions did not have. While they are empty they stay out of the hash, so that no service is recreated.
 _NEWER_FIELDS = frozenset(
     {"working_dir", "logging", "userns_mode", "disables_healthcheck", "published_up_to", "dockerfile", "stage", "network"}
+    | {"aliases", "extra_hosts"}
 )
 
 
@@ -119,6 +120,8 @@ class Service:
     logging: Logging | None = None
     userns_mode: str = ""
     disables_healthcheck: bool = False
+    aliases: tuple[str, ...] = ()  # its other names in the default network
+    extra_hosts: tuple[str, ...] = ()  # name:address
 
     @property
     def display_name(self) -> str:

@@ -13,13 +13,12 @@ from itertools import permutations
 from typing import Any, Literal
 
 from node_runtime.errors import ConfigError
-from node_runtime.protocol.config import Address, NodeConfig, TlsFiles, Tunables, format_links, format_peers, parse_peers
+from node_runtime.protocol.config import Address, NodeConfig, TlsFiles, Tunables, format_links, format_peers
 from node_runtime.protocol.messages import MAX_NODES, Policy
 from votesync_cli.errors import UsageError, check_range
 
 CLIENT_PORT = 5000
 PEER_PORT = 6000
-LINK_PORT = 7000  # plus 100 times the id of the sending node, plus the id of the receiving node
 LOOPBACK = "127.0.0.1"
 TLS_DIR = "/tls"  # where services see their certificates
 LINKS_SERVICE = "links"  # the name of the service
@@ -263,13 +262,17 @@ class ClusterSpec(Tunables):
         """Return the environment of a custom node, which reaches the other nodes through the `links` proxy."""
         builtin = self.node_environment(node)
         shared = {name: builtin[name] for name in ("ID", "CLUSTER", "BIND", "PORT", "CLUSTER_PORT", "SHARED_DIR", "DATA_DIR")}
-        links = {target: address for (source, target), address in self.links().items() if source == node}
-        return shared | {"PEERS": format_peers(parse_peers("PEERS", builtin["PEERS"]) | links)}
+        return shared | {"PEERS": format_peers(self.custom_peers)}
+
+    @property
+    def custom_peers(self) -> dict[int, Address]:
+        """The address of each custom node in PEERS. Its host name leads to the proxy, except in that node's own container."""
+        return {node: Address(f"node-{node}", PEER_PORT + node) for node in range(self.nodes)}
 
     def links(self) -> dict[tuple[int, int], Address]:
         """Return the proxy's address for each ordered pair of nodes (source, target)."""
-        pairs = permutations(range(self.nodes), 2)
-        return {(source, target): Address(LINKS_SERVICE, LINK_PORT + 100 * source + target) for source, target in pairs}
+        peers = self.custom_peers
+        return {(source, target): peers[target] for source, target in permutations(peers, 2)}
 
     def links_environment(self) -> dict[str, str]:
         """Return the environment of the `links` proxy."""

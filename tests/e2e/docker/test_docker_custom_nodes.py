@@ -1,10 +1,14 @@
 """Nodes that are not votesync's own, as containers: a program of this directory, and an image that somebody has built."""
 
+import json
 import shutil
 
 import pytest
 
+from tests.e2e.docker.docker_cluster import docker
+from tests.support import network_checks
 from tests.support.cli import ROOT
+from tests.support.waiting import until
 
 EXAMPLE = ROOT / "examples" / "nodes" / "central_lock.py"
 UP = ("up", "--engine", "docker", "--nodes", "2", "--messages", "3")
@@ -23,3 +27,30 @@ def test_programs_and_images_run_as_nodes(make_image, make_cluster, base_image, 
         cluster.cli("fault", "partition", "0/1")
         assert "passes 8 of 11 rules" in cluster.cli("verify").stdout
         cluster.cli("down")
+
+
+@pytest.mark.long
+def test_the_links_behave_like_the_network_of_the_containers(make_cluster):
+    cluster = make_cluster("network")
+    shutil.copy(network_checks.__file__, cluster.directory / "checks.py")
+    node = ("--node", "python checks.py", "--node-protocol", "text")
+    cluster.cli("up", "--engine", "docker", "--nodes", "3", "--clients", "0", *node)
+    containers = [cluster.inspect(f"cluster_sync_{number}") for number in (1, 2, 3)]
+    assert len({line for container in containers for line in container["Config"]["Env"] if line.startswith("PEERS=")}) == 1
+
+    def run(source, check, target):
+        return json.loads(docker("exec", containers[source]["Id"], "python3", "checks.py", check, target))
+
+    until(lambda: run(0, "try_to_connect", "1") == "connected", "the link is open")
+    for check, expected in network_checks.EXPECTED.items():
+        assert run(0, check, "1") == run(0, check, "cluster_sync_2:6001") == expected
+    assert run(0, "try_to_connect", "0") == "connected"
+    cluster.cli("fault", "partition", "0/1,2")
+    assert [run(source, "try_to_connect", "1") for source in (0, 2)] == ["TimeoutError", "connected"]
+    cluster.cli("kill", "0", "2")
+    until(lambda: run(1, "try_to_connect", "2") == "ConnectionRefusedError", "the link is closed")
+    cluster.cli("start", "2")  # it may get the IP address that node 0 had
+    cluster.cli("start", "0")
+    until(lambda: run(2, "try_to_connect", "1") == "connected", "node 2 is recognized")
+    until(lambda: run(0, "try_to_connect", "1") == "TimeoutError", "node 0 is recognized")
+    assert run(2, "empty_connections", "1") == 0

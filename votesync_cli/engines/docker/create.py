@@ -65,7 +65,7 @@ def create_request(
         "ExposedPorts": {f"{port.target}/tcp": {} for port in _published_ports(service, isolation)},
         "StopTimeout": math.ceil(service.stop_grace_period),
         "HostConfig": _host_config(project, service, isolation),
-        "NetworkingConfig": {"EndpointsConfig": {labels.network_name(project): {"Aliases": [service.name]}}},
+        "NetworkingConfig": {"EndpointsConfig": {labels.network_name(project): {"Aliases": [service.name, *service.aliases]}}},
     }
     if service.command:
         request["Cmd"] = list(service.command)
@@ -112,6 +112,8 @@ def _host_config(project: ComposeProject, service: Service, isolation: Isolation
         "UsernsMode": service.userns_mode or (HOST_USER_NAMESPACE if isolation.remaps_users else ""),
         "LogConfig": _log_config(service.logging),
     }
+    if service.extra_hosts:
+        config["ExtraHosts"] = list(service.extra_hosts)
     if service.pids_limit is not None:
         config["PidsLimit"] = service.pids_limit
     if service.mem_limit is not None:

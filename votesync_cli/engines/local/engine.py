@@ -35,6 +35,7 @@ from votesync_cli.engines.base import (
 )
 from votesync_cli.engines.local import logs, services
 from votesync_cli.engines.local.lifecycle import Lifecycle, as_user
+from votesync_cli.engines.local.links import separate_links
 from votesync_cli.engines.local.ports import PortReservations, address_rewriter
 from votesync_cli.engines.local.state import DamagedStateFile, LocalState, PortMap, ServiceRecord, load_state, save_state
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
@@ -91,7 +92,7 @@ class LocalEngine(Engine):
                 role=service.role,
                 id=service.id,
                 config_hash=service.config_hash,
-                environment=services.local_environment(project, service, lifecycle.state.ports),
+                environment=services.local_environment(project, separate_links(project, service), lifecycle.state.ports),
                 command=services.local_command(
                     service.command, address_rewriter(lifecycle.state.ports), is_custom_node=service.is_custom_node
                 ),
@@ -243,7 +244,7 @@ class LocalEngine(Engine):
 
     def _assign_ports(self, project: ComposeProject, previous: PortMap) -> PortMap:
         take = partial(self._reservations.reserve, str(_engine_dir(project)), avoid_time_wait=project.has_custom_nodes)
-        return services.assign_ports(project.services, previous, take)
+        return services.assign_ports([separate_links(project, service) for service in project.services], previous, take)
 
     def _reserve_ports(self, project: ComposeProject, recorded: LocalState, name: str) -> list[int]:
         """Return the descriptors that reserve the project's ports. A service inherits them and keeps them while it runs.

@@ -1,6 +1,6 @@
 """Reads the log files of local services: the existing lines in order of time, then new lines, across restarts.
 
-A vote event contains its time. Any other line has none, and is sorted after the line before it.
+A vote event or a record of the links contains its time. Any other line has none, and is sorted after the one before it.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
 from node_runtime.protocol import votelog
+from node_runtime.protocol.link_records import RECORD_START
 from votesync_cli.engines.base import LineFilter, LogLine
 from votesync_cli.engines.polling import poll_for
 
@@ -129,6 +130,8 @@ def _time_of(line: bytes) -> float:
     match = _EVENT_LINE.match(line)
     if match is not None:
         return float(match[1])
+    if record := RECORD_START.match(line[:80].decode(errors="replace")):
+        return float(record[1])
     event = votelog.decode(line)
     return float(event["ts"]) if event is not None else 0.0
 

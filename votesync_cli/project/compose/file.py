@@ -88,7 +88,6 @@ def render(spec: ClusterSpec, *, is_exposed: bool = False, is_compacted: bool = 
     per_node = ["ID", "PORT", "CLUSTER_PORT"]  # the variables that differ from node to node
     if spec.has_custom_nodes:
         environments = [spec.custom_node_environment(node) for node in range(spec.nodes)]
-        per_node.append("PEERS")
     else:
         environments = [spec.node_environment(node) for node in range(spec.nodes)]
     if spec.copies:

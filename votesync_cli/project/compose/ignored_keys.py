@@ -14,19 +14,20 @@ _INNER_KEYS: Mapping[str, frozenset[str]] = {
     "build": frozenset({"context", "args", "dockerfile", "target", "network"}),
     "healthcheck": frozenset({"test", "disable", "interval", "timeout", "start_period", "retries"}),
     "logging": frozenset({"driver", "options"}),
+    "networks": frozenset({"default"}),
+    "networks.default": frozenset({"aliases"}),
     "ports": frozenset({"target", "published", "host_ip", "protocol", "mode", "name", "app_protocol"}),
     "volumes": frozenset({"type", "source", "target", "read_only", "bind"}),
     "volumes.bind": frozenset({"create_host_path"}),
 }
-_DEFAULT_NETWORK: tuple[object, ...] = (["default"], {"default": None}, {"default": {}})
 
 
 def notes_on_service(raw: Mapping[str, Any], service: Service) -> Iterator[tuple[KeyPath, str]]:
     """Yield a path within the service and a sentence for each thing that does not work as the file suggests."""
     for key, value in raw.items():
-        if key in SERVICE_KEYS:
+        if key in SERVICE_KEYS or (key == "networks" and isinstance(value, dict)):
             yield from _ignored_inside(value, (key,))
-        elif not key.startswith("x-") and not (key == "networks" and value in _DEFAULT_NETWORK):
+        elif not key.startswith("x-") and not (key == "networks" and value == ["default"]):
             yield (key,), f"votesync ignores `{key}`."
     yield from _ignored_mount_options(raw.get("volumes") or ())
     yield from _ignored_restarts(raw.get("depends_on"))

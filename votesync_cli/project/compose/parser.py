@@ -124,6 +124,13 @@ def _parse_pairs(value: Any) -> dict[str, Any]:
     return mapping
 
 
+def _parse_hosts(value: Any) -> tuple[str, ...]:
+    """Parse a mapping of names to addresses, or a list of name:address or name=address, into the Docker Engine's syntax."""
+    if not isinstance(value, dict):
+        return tuple(item.replace("=", ":", 1) for item in _parse_distinct(value))
+    return tuple(f"{name}:{address}" for name, addresses in value.items() for address in _parse_strings(addresses))
+
+
 # Keys that map directly to the field of `Service` with the same name, and their parsers.
 _SIMPLE_KEYS: dict[str, Callable[[Any], Any]] = {
     "command": _parse_command,
@@ -140,6 +147,7 @@ _SIMPLE_KEYS: dict[str, Callable[[Any], Any]] = {
     "restart": _parse_string,
     "working_dir": _parse_string,
     "userns_mode": _parse_string,
+    "extra_hosts": _parse_hosts,
 }
 SERVICE_KEYS = frozenset(
     {
@@ -244,6 +252,7 @@ def read_service(source: ComposeDocument, name: str, directory: Path, environmen
         disables_healthcheck=_is_disabled(fields.inner("healthcheck")),
         logging=_read_logging(fields.inner("logging")),
         depends_on=_read_depends_on(fields, environment),
+        aliases=_read_aliases(fields),
         **{key: value for key, value in simple.items() if value is not None},
     )
 
@@ -256,6 +265,12 @@ def is_active(source: ComposeDocument, name: str, environment: Mapping[str, str]
     enabled = {profile.strip() for profile in environment.get("COMPOSE_PROFILES", "").split(",")}
     profiles = _Fields(source, name, ("services", name), raw).get("profiles", _parse_strings) or ()
     return not enabled.isdisjoint({*profiles, "*"})
+
+
+def _read_aliases(fields: _Fields) -> tuple[str, ...]:
+    if not isinstance(fields.raw.get("networks"), dict):
+        return ()
+    return fields.inner("networks").inner("default").get("aliases", _parse_distinct) or ()
 
 
 def _read_environment(fields: _Fields, directory: Path, environment: Mapping[str, str]) -> dict[str, str]:

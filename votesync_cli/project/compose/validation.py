@@ -126,7 +126,8 @@ def _check_peers(
         _fail(source, node, "PEERS", f"PEERS lacks node {not_in_peers[0]} ({services[not_in_peers[0]]})")
     for peer, address in sorted((peer, address) for peer, address in config.peers.items() if peer in services):
         actual = Address(services[peer], configs[services[peer]].peer_address.port)
-        if address not in (actual, links.get((node.id, peer))):
+        has_own_name = peer == node.id and address.port == actual.port and f"{address.host}:0.0.0.0" in node.extra_hosts
+        if address not in (actual, links.get((node.id, peer))) and not has_own_name:
             _fail(source, node, "PEERS", f"PEERS says that node {peer} is at {address}, but it is at {actual}")
     first = next(iter(configs))
     if config.cluster != configs[first].cluster:

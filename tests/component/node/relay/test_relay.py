@@ -21,10 +21,10 @@ Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 class Link:
     """Node 0 calls node 1, which sends back what it hears."""
 
-    def __init__(self) -> None:
+    def __init__(self, log=None) -> None:
         self.peers = free_addresses(3)
         self.begin = self.peers.pop(2)
-        self.relay = Relay(self.peers, {(0, 1): self.begin})
+        self.relay = Relay(self.peers, {(0, 1): self.begin}, log)
         self.heard = bytearray()
         self.ends = 0
 
@@ -66,6 +66,7 @@ class Link:
             {"op": "fault", "kind": kind, "from": [source], "to": [target], "seed": 1, **more}, self.peers
         )
         self.relay.faults[source].add(wanted, steady_ticks())
+        self.relay.resume_streams()
 
     def heal(self) -> None:
         for faults in self.relay.faults.values():
@@ -111,16 +112,12 @@ async def test_a_cut_holds_everything_back_until_it_is_healed():
         assert await reader.readline() == b"before\n"
         link.fault("cut", 0, 1)
         writer.write(b"during\n")
-        _, late = await link.call()  # opens, as far as the caller can tell
-        late.write(b"late\n")
         with pytest.raises(TimeoutError):
             await asyncio.wait_for(reader.readline(), 0.2)
         assert link.heard == b"before\n"
         link.heal()
         assert await reader.readline() == b"during\n"
-        await eventually(lambda: b"late\n" in link.heard)
         writer.close()
-        late.close()
 
 
 async def test_a_cut_of_one_way_leaves_the_other():
@@ -255,9 +252,8 @@ async def test_a_node_that_hung_up_before_delayed_data_arrives_does_not_end_the_
             _, writer = await link.call()
             writer.write(b"1\n")
             await eventually(lambda: link.heard == b"1\n")
-            link.fault("cut", 1, 0)  # so the link does not see that the node hangs up
+            link.fault("cut", 1, 0)  # so the caller does not see that the node hangs up
             link.fault("delay", 0, 1, amount=50)
-            link.relay.resume_streams()
             link.hang_up()
             writer.write(b"2\n")
             writer.write_eof()

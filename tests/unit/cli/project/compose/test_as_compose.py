@@ -76,7 +76,7 @@ def expected_service(answer):
         "restart": answer.get("restart", "no"),
         "logging": {"driver": "", "options": {}} | logging if logging else None,
         **{key: answer.get(key, "") for key in ("user", "working_dir", "userns_mode")},
-        **{key: answer.get(key, []) for key in ("cap_drop", "security_opt", "tmpfs")},
+        **{key: answer.get(key, []) for key in ("cap_drop", "security_opt", "tmpfs", "extra_hosts", "aliases")},
         **{key: answer.get(key, False) for key in ("read_only", "init")},
     }
 

@@ -344,7 +344,9 @@ def test_nodes_that_are_not_votesync_s_own_reach_each_other_through_links(node):
     assert project.notes == ()
     assert project.links is not None
     assert [service.role for service in project.services] == ["links", *["node"] * 3, *["client"] * 3]
-    assert project.nodes[1].environment["PEERS"] == "0=links:7100,1=cluster_sync_2:6001,2=links:7102"
+    assert {node.environment["PEERS"] for node in project.nodes} == {"0=node-0:6000,1=node-1:6001,2=node-2:6002"}
+    assert project.links.aliases == ("node-0", "node-1", "node-2")
+    assert project.nodes[1].extra_hosts == ("node-1:0.0.0.0",)
     assert project.nodes[1].command == (("python", "my_node.py", "--text", "a $b") if "node" in node else ())
     assert all(service.is_custom_node for service in project.nodes)
 
