@@ -231,7 +231,7 @@ def test_a_port_in_use_is_avoided_and_all_services_know(local, progress, tmp_pat
         variables = psutil.Process(pid_of(local, made)).environ()
     assert int(variables["PORT"]) > taken
     assert variables["PEERS"] == f"0=127.0.0.1:{variables['CLUSTER_PORT']}"
-    assert any(f"{taken} (cluster_sync_1 uses " in line for line in progress)
+    assert any("taken, so " in line and "votesync ps" in line for line in progress)
     remove_all(local, made)
 
 
