@@ -8,6 +8,7 @@ const player = {
   scene: null,
   ms: 0, // the position in the animation of the scene
   shownTime: -Infinity, // the latest time of the run that was drawn; only the viewer can go back from there
+  isPresent: false, // a live page has played all scenes
   playing: true,
   speed: 1,
   view: "ring",
@@ -71,14 +72,17 @@ const player = {
   },
   // Go to where the run would be by now without slow motion. Only rounds are skipped. Return false if there is no next scene.
   advance(animation) {
-    const later = run.scenes.slice(run.scenes.indexOf(this.scene) + 1).filter((scene) => this.isAhead(scene));
+    const later = this.listLaterScenes();
     const target = this.scene.start + animation.length * 1000;
-    const isQuiet = !data.live || performance.now() - this.lastRoundAt > QUIET_MS;
+    const isQuiet = !data.live || this.isPresent || performance.now() - this.lastRoundAt > QUIET_MS;
     const isNeeded = (scene) => scene.kind !== "round" || scene.start >= target || scene.number === this.wantedRound;
     const next = later.find(isNeeded) ?? (isQuiet ? later.at(-1) : undefined);
     if (next) this.show(next, 0, this.shownTime);
     else if (!data.live) this.setPlaying(false);
     return Boolean(next);
+  },
+  listLaterScenes() {
+    return run.scenes.slice(run.scenes.indexOf(this.scene) + 1).filter((scene) => this.isAhead(scene));
   },
   // Return whether a scene can be played without going back in time. One whose log was read very late cannot.
   isAhead(scene) {
@@ -131,8 +135,9 @@ const player = {
     const { scene } = this;
     const animation = animationOf(scene);
     const ms = Math.min(this.ms, animation.length);
-    const isOver = ms >= animation.length && !run.scenes.slice(run.scenes.indexOf(scene) + 1).some((s) => this.isAhead(s));
+    const isOver = ms >= animation.length && this.listLaterScenes().length === 0;
     const isPresent = Boolean(data.live) && this.playing && isOver;
+    this.isPresent = isPresent;
     this.shownTime = Math.max(this.shownTime, animation.timeAt(ms), isPresent ? run.end : -Infinity);
     const snapshot = animation.snapshotAt(ms, this.shownTime);
     this.snapshot = snapshot;

@@ -1,11 +1,9 @@
 """Passes the events of a running cluster to the `PageBuilder`, and decides when they are shown. Does no I/O.
 
 The logs of the nodes arrive with different delays. What the page ends up with does not depend on them, because the builder
-revises what it has built. So that viewers rarely see a revision, an event is held back until one of these is true:
-
-- the logs of all running nodes have been read up to its time;
-- a later round is written, and `SETTLE_SECONDS` have passed since that was read;
-- it has waited for `MAX_WAIT`. An idle node logs nothing, so its log cannot be told from one that is late.
+revises what it has built. So that viewers rarely see a revision, an event is held back for `MAX_WAIT`: the log of an idle node
+cannot be told from one that is late. A round that is written ends the wait for everything before it after `SETTLE_SECONDS`,
+since its leader's log has the election that led to it.
 """
 
 from __future__ import annotations
@@ -76,7 +74,6 @@ class RoundFeed:
         self._shifts: dict[int, int] = {}  # from the clock of each node to the axis
         self._held: list[tuple[float, Item]] = []  # not shown yet, each with the time at which its wait ends
         self._new_items: list[Item] = []  # not passed to the builder yet
-        self._running = set(nodes)
         self._crashes: set[ProcessChange] = set()
         self._manual_actions: Sequence[ManualAction] = ()
         self._events: deque[Event] = deque(maxlen=MAX_EVENTS)  # the events between the rounds
@@ -136,10 +133,6 @@ class RoundFeed:
             change = ProcessChange(t, node, process)
             self._held.append((now + MAX_WAIT, change))
             self._new_items.append(change)
-            if process == "running":
-                self._running.add(node)
-            else:
-                self._running.discard(node)
 
     def add_file_rounds(self, rounds: Iterable[FileRound], t: int) -> None:
         """Add rounds that nodes without vote logs have written by `t`, in microseconds of the monotonic clock."""
@@ -198,8 +191,7 @@ class RoundFeed:
 
     def _release(self, now: float) -> float:
         """Return the time up to which nothing is held back any longer."""
-        last_times = [self._last_events[node].t if node in self._last_events else -math.inf for node in self._running]
-        until = max([min(last_times, default=-math.inf), *(item.t for due, item in self._held if due <= now)])
+        until = max((item.t for due, item in self._held if due <= now), default=-math.inf)
         self._held = [(due, item) for due, item in self._held if item.t > until]
         return until
 

@@ -11,11 +11,10 @@ from collections.abc import Iterable, Iterator
 from itertools import pairwise
 
 from votesync_cli.votelog.events import RoundEvent, Vote
-from votesync_cli.votelog.sampling import sampling_interval
+from votesync_cli.votelog.sampling import MEASUREMENT_SECONDS, Sampler
 
 BUSY_RATE = 24.0  # rounds per second above which they are sampled
 SHOWN_RATE = 3.0  # rounds per second that are kept then; the page takes seconds to play one
-PERIOD = 1.0  # seconds between measurements of the rate
 
 _OTHER_EVENT = re.compile(rb'"event": ?"(?!(?:ballot|vote|decided|grant|turn|written)")')
 _ROUND = re.compile(rb'"round": ?(\d{1,18})')
@@ -24,14 +23,18 @@ _PROGRESS_EVENTS = (b'"event":"ballot"', b'"event":"vote"', b'"event":"decided"'
 
 
 class LogFilter:
-    """Keeps all rounds while the cluster is quiet, and every n-th round while it is busy. `interval` is that n."""
+    """Keeps all rounds while the cluster is quiet, and every n-th round while it is busy."""
 
     def __init__(self) -> None:
-        self.interval = 1
         self.is_measured = False
-        self._highest = 0
-        self._changed_after = 0  # the last round that had been seen when `interval` changed
-        self._measured: tuple[float, int] | None = None  # when, and the highest round by then
+        self._sampler = Sampler(max_rate=BUSY_RATE, target_rate=SHOWN_RATE)
+        self._changed_after = 0  # the last round that had been seen when a sampling interval was last replaced
+        self._began: float | None = None
+
+    @property
+    def interval(self) -> int:
+        """The n of every n-th round."""
+        return self._sampler.interval
 
     def filter_lines(self, text: bytes) -> bytes:
         """Return the needed lines among some whole lines of one node's log."""
@@ -46,7 +49,7 @@ class LogFilter:
                 positions.append(match.start())
             if round_number > previous:
                 previous = round_number
-        self._highest = max(self._highest, previous)
+        self._sampler.highest_round = max(self._sampler.highest_round, previous)
         return text if interval == 1 else keep_state_lines(text, positions)
 
     def is_shown(self, event: RoundEvent) -> bool:
@@ -57,23 +60,12 @@ class LogFilter:
 
     def measure(self, now: float) -> None:
         """Adapt the sampling to the rate of rounds, at most once per period."""
-        if self._measured is not None:
-            since, highest = self._measured
-            if now - since < PERIOD:
-                return
-            self._adapt((self._highest - highest) / (now - since))
-        self._measured = (now, self._highest)
-
-    def _adapt(self, rate: float) -> None:
-        self.is_measured = True
-        threshold = BUSY_RATE if self.interval == 1 else BUSY_RATE / 2  # lower while sampling, so that it does not flap
-        is_busy = rate > threshold
-        wanted = sampling_interval(rate, SHOWN_RATE) if is_busy else 1
-        is_small_step_down = 1 < wanted < self.interval <= 2.5 * wanted  # not worth a change
-        if wanted != self.interval and not is_small_step_down:
-            if self.interval > 1:
-                self._changed_after = self._highest
-            self.interval = wanted
+        if self._began is None:
+            self._began = now
+        was_sampled = self.interval > 1
+        if self._sampler.update_rate(now) and was_sampled:
+            self._changed_after = self._sampler.highest_round
+        self.is_measured = now - self._began >= MEASUREMENT_SECONDS
 
 
 def keep_state_lines(text: bytes, positions: Iterable[int] = ()) -> bytes:

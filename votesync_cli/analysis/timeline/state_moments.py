@@ -207,7 +207,8 @@ class MomentFinder:
             case events.Election(pre=True):
                 return
             case events.Election():
-                change = Change("election", event.term, event)
+                is_repeated = any(_follows_closely(event, other) for other in self._election_events.values())
+                change = Change("election", event.term, event, is_minor=is_repeated)
             case events.Voted():
                 wins = [win for win in self._election_events.values() if isinstance(win, events.Leader)]
                 is_late = any(win.term >= event.term for win in wins)
@@ -223,8 +224,7 @@ class MomentFinder:
     def _add_ballot(self, ballot: events.Ballot, state: ClusterState) -> None:
         if not state.voters or len(state.reachable_voters(ballot.node)) >= state.majority:
             return
-        previous = self._last_stuck
-        is_repeated = previous is not None and previous.term == ballot.term and ballot.t - previous.t <= SAME_MOMENT_US
+        is_repeated = self._last_stuck is not None and _follows_closely(ballot, self._last_stuck)
         self._last_stuck = ballot
         self.changes.append(Change("stuck", ballot.term, ballot, is_minor=is_repeated))
 
@@ -235,6 +235,11 @@ class MomentFinder:
             there = Message("ballot", ballot.node, vote.node, ballot.t, vote.t)
             back = Message("vote", vote.node, ballot.node, vote.t, vote.t)
             self.changes.append(Change("stuck", vote.term, vote, [there, back], is_minor=True))
+
+
+def _follows_closely(event: Event, earlier: Event) -> bool:
+    """Return whether an event only adds to an earlier one. It then does not interrupt a moment of another topic."""
+    return event.term == earlier.term and event.t - earlier.t <= SAME_MOMENT_US
 
 
 def _compare_states(before: ClusterState, after: ClusterState) -> Iterator[Change]:
