@@ -144,21 +144,24 @@ class _Checker:
             results.append(self._sessions.finish(Violations(), ()))
         if self._votes:
             results += self._votes.finish()
+        synced_sizes = {}
         if evidence.journals:
-            results.append(self._check_journals(end.size))
+            journals = self._read_journals(end.size)
+            results.append(journals.check())
+            synced_sizes = journals.synced_sizes
         if evidence.copies:
-            results.append(check_copies(evidence.copies, evidence.copy_sizes))
+            results.append(check_copies(evidence.copies, evidence.copy_sizes, synced_sizes, is_final=not evidence.is_running))
         return results
 
-    def _check_journals(self, checked_size: int) -> RuleResult:
-        """Return the result of the rule `agreement` for the first `checked_size` bytes of the file."""
+    def _read_journals(self, checked_size: int) -> JournalChecker:
+        """Return the checker of the rule `agreement` for the first `checked_size` bytes of the file."""
         evidence = self._evidence
         owners = [node for node, copy in evidence.copies.items() if copy.resolve() == self._path.resolve()]
         written = 0
         if evidence.votes and evidence.is_original:
             written = evidence.votes.written_size
         facts = FileFacts(checked_size, owners, is_final=not evidence.is_running, written=written)
-        return JournalChecker(self._file, evidence.journals, facts).check()
+        return JournalChecker(self._file, evidence.journals, facts)
 
     def _make_verdicts(self, results: Sequence[RuleResult]) -> tuple[Verdict, ...]:
         """Return the verdicts in the order of `RULES`. A rule without a result is NOT CHECKED."""

@@ -1,4 +1,7 @@
-"""`copies`: of any two copies of the file, one is a prefix of the other (invariant 71). They may grow while being read."""
+"""`copies`: of any two copies of the file, one is a prefix of the other (invariant 71), and none has become shorter.
+
+The copies may grow while they are read.
+"""
 
 from __future__ import annotations
 
@@ -14,8 +17,13 @@ from votesync_cli.verify.verdict import Coverage
 _CHUNK = 1024 * 1024
 
 
-def check_copies(copies: Mapping[int, Path], limits: Mapping[int, int]) -> RuleResult:
+def check_copies(
+    copies: Mapping[int, Path], limits: Mapping[int, int], synced_sizes: Mapping[int, int], *, is_final: bool
+) -> RuleResult:
     """Return the result of `copies`. `limits` has the size of a copy that is only the first part of its file.
+
+    `synced_sizes` says how much each node has fsynced. A shorter copy is a violation if the evidence `is_final`. Otherwise it
+    may have been collected earlier than the journal, and counts as missing.
 
     Raises: OSError.
     """
@@ -37,7 +45,14 @@ def check_copies(copies: Mapping[int, Path], limits: Mapping[int, int]) -> RuleR
     detail = f"{len(sizes)} copies of the same size"
     if behind:
         detail = f"{len(sizes)} copies, behind: {join_names(behind)}"
-    missing = [f"node {node}" for node, path in copies.items() if not path.exists()]
+    missing = []
+    for node, path in copies.items():
+        synced = synced_sizes.get(node, 0)
+        if is_final and path.exists() and sizes[node] < synced:
+            what = f"the copy of node {node} has {sizes[node]:,} bytes, but that node has fsynced {synced:,}"
+            findings.add(what, hint="`votesync up` restores it from the other nodes.")
+        elif not path.exists() or sizes[node] < synced:
+            missing.append(f"node {node}")
     coverage = Coverage(len(copies) - len(missing), len(copies), "node")
     return RuleResult("copies", detail, findings, coverage, f"the copy of {join_names(missing)}")
 

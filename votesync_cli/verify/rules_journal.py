@@ -59,6 +59,11 @@ class JournalChecker:
                 break
         return journal
 
+    @property
+    def synced_sizes(self) -> dict[int, int]:
+        """How many bytes of the file, or of its copy, each node has fsynced."""
+        return {journal.node: journal.end(journal.synced) for journal in self._journals}
+
     def check(self) -> RuleResult:
         """Return the result of `agreement`."""
         if self._journals:

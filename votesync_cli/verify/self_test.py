@@ -1,6 +1,7 @@
 """`verify --self-test`: damages copies of a valid file in every known way, and shows which rules detect each.
 
 Each kind of damage must be detected by one of the rules that it breaks, unless the evidence for all of them is missing.
+For each rule, there is a damage that this very rule must detect.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ import json
 import re
 import tempfile
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from copy import copy as shallow_copy
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Generic, TypeVar
@@ -18,11 +20,14 @@ from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.result import CommandResult, Table
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import parse_event, read_histories
+from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.verdict import Report, Status
+from votesync_cli.verify.vote_evidence import VoteIndex
 
 MAX_COPY_BYTES = 32 * 1024 * 1024  # only this many bytes of a file are copied and damaged
 Data = TypeVar("Data")
 Location = TypeVar("Location")
+Check = Callable[..., Report]
 
 _BLOCK = rb"(Container (\d+) \nMensagem: client (\S+) time: (\d+) - message: .*\n)"
 # Two neighbouring blocks. Groups 1 to 4 are the first block, its node, session and time; groups 5 to 8 those of the second.
@@ -36,11 +41,17 @@ class Damage(Generic[Data, Location]):
     """One way to damage evidence, and the rules that it may break; `make` returns None if it does not apply.
 
     `make` gets a file and a pair of its blocks, or the lines of a client's history and the index of a block's `invoke`.
+    `certain` are rules that it always breaks, so that each of them has to detect it.
     """
 
     name: str
     breaks: tuple[str, ...]
     make: Callable[[Data, Location], Data | None]
+    certain: tuple[str, ...] = ()
+
+    def __post_init__(self) -> None:
+        if unknown := {*self.breaks} - RULES.keys() or {*self.certain} - {*self.breaks}:
+            raise ValueError(f"the damage {self.name!r} names unknown rules: {', '.join(sorted(unknown))}")
 
 
 def _splice(data: bytes, start: int, end: int, new: bytes) -> bytes:
@@ -71,6 +82,14 @@ def _swap_blocks(data: bytes, pair: re.Match[bytes]) -> bytes | None:
     return _splice(data, pair.start(1), pair.end(5), pair[5] + pair[1])
 
 
+def _swap_session_blocks(data: bytes, pair: re.Match[bytes]) -> bytes | None:
+    """Swap the first block with the next one of its session."""
+    for later in re.compile(_BLOCK).finditer(data, pair.end(1)):
+        if later[3] == pair[3] and later[4] != pair[4]:
+            return _splice(data, pair.start(1), later.end(), later[0] + data[pair.end(1) : later.start()] + pair[1])
+    return None
+
+
 def _truncate_block(data: bytes, pair: re.Match[bytes]) -> bytes | None:
     if not _in_one_round(pair):
         return None
@@ -93,12 +112,18 @@ def _move_round(data: bytes, pair: re.Match[bytes]) -> bytes | None:
 
 DAMAGES: tuple[Damage[bytes, re.Match[bytes]], ...] = (
     Damage("a block is removed", _SESSION_RULES, lambda data, pair: _splice(data, *pair.span(1), b"")),
-    Damage("a block is duplicated", ("no-duplicate", "session-order"), lambda data, pair: _insert(data, pair.end(1), pair[1])),
-    Damage("two blocks of a round are swapped", _ORDER_RULES, _swap_blocks),
-    Damage("a round is moved to the end", ("session-order", "original-time", "majority", "agreement"), _move_round),
+    Damage(
+        "a block is duplicated",
+        ("no-duplicate", "session-order"),
+        lambda data, pair: _insert(data, pair.end(1), pair[1]),
+        certain=("no-duplicate",),
+    ),
+    Damage("two blocks of a round are swapped", _ORDER_RULES, _swap_blocks, certain=("order",)),
+    Damage("two blocks of a session are swapped", ("session-order",), _swap_session_blocks),
+    Damage("a round is moved to the end", ("session-order", "real-time", "majority", "agreement"), _move_round),
     Damage("a time is altered", ("order", "no-invention", "agreement"), _alter_time),
     Damage("a text is altered", _SESSION_RULES, lambda data, pair: _insert(data, pair.end(1) - 1, b"7")),
-    Damage("a node id is altered", ("no-invention", "agreement"), _alter_node),
+    Damage("a node id is altered", ("no-invention", "agreement"), _alter_node, certain=("agreement",)),
     Damage(
         "a block is invented",
         ("no-invention", "majority", "agreement"),
@@ -109,7 +134,7 @@ DAMAGES: tuple[Damage[bytes, re.Match[bytes]], ...] = (
     Damage("a block is truncated", ("framing",), _truncate_block),
     Damage("a separator is duplicated", ("framing",), lambda data, pair: data + SEPARATOR),
     Damage("a separator lacks one #", ("framing",), lambda data, pair: data[: -len(SEPARATOR)] + SEPARATOR[1:]),
-    Damage("a round is split in two", ("majority", "agreement"), _split_round),
+    Damage("a round is split in two", ("majority", "agreement"), _split_round, certain=("majority",)),
     Damage("a line ends in CR LF", ("framing",), lambda data, pair: _splice(data, pair.end(1) - 1, pair.end(1), b"\r\n")),
     Damage("binary garbage is inserted", ("framing",), lambda data, pair: _insert(data, pair.start(), b"\x00\xff\x1b[2J\n")),
 )
@@ -154,8 +179,31 @@ HISTORY_DAMAGES = (
     Damage("a history has an extra acknowledged message", ("no-loss",), _add_extra_ack),
     Damage("a history has two acknowledged messages with the same number", ("no-loss",), _add_conflicting_ack),
     Damage("a history has a different text", ("no-invention",), _alter_sent_text),
-    Damage("a history has a premature ack", ("original-time",), _backdate_ack),
+    Damage("a history has a premature ack", ("real-time",), _backdate_ack),
 )
+
+
+def _shift_grant(votes: VoteIndex, _: None) -> VoteIndex | None:
+    """Move the start of a granted turn by one byte, so that its writer has written where it was not allowed to."""
+    for turns in votes.written_turns():
+        key = turns.term, turns.round, turns.attempt
+        grant = votes.grants.get(key)
+        if grant is not None and grant.turn == turns.turn:
+            shifted = grant.turns[:]
+            shifted[1] += 1
+            damaged = shallow_copy(votes)
+            damaged.grants = votes.grants | {key: grant._replace(turns=shifted)}
+            return damaged
+    return None
+
+
+def _flip_middle_byte(data: bytes, _: None) -> bytes:
+    middle = len(data) // 2
+    return _splice(data, middle, middle + 1, bytes([data[middle] ^ 1]))
+
+
+_GRANT_DAMAGE = Damage("a turn is written outside its grant", ("one-writer",), _shift_grant)
+_COPY_DAMAGE = Damage("a copy has a different byte", ("copies",), _flip_middle_byte)
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,17 +214,22 @@ class DamageTrial:
     possible: tuple[str, ...]
     caught: tuple[str, ...]
     line: int = 0
+    certain: tuple[str, ...] = ()  # the rules that each had to
 
     @property
     def missed(self) -> bool:
         """Whether it should have been detected and was not."""
-        return bool(self.possible) and not set(self.caught) & set(self.possible)
+        is_unnoticed = bool(self.possible) and not set(self.caught) & set(self.possible)
+        return is_unnoticed or not set(self.certain) <= set(self.caught)
 
     def cells(self) -> tuple[str, ...]:
         """Return the table row of this trial."""
+        if self.missed:
+            blind = [rule for rule in self.certain if rule not in self.caught] or self.possible
+            return self.damage, "MISSED", ", ".join(blind), "-"
         if self.caught:
             return self.damage, "detected", ", ".join(self.caught), str(self.line or "-")
-        return self.damage, "MISSED" if self.possible else "needs more evidence", "-", "-"
+        return self.damage, "needs more evidence", "-", "-"
 
 
 def trial_table(file: str, trials: Sequence[DamageTrial]) -> CommandResult:
@@ -184,17 +237,18 @@ def trial_table(file: str, trials: Sequence[DamageTrial]) -> CommandResult:
     if not trials:
         return CommandResult([f"{file} has no blocks from two different sessions, so there is nothing to damage."], [], 3)
     table = Table(("damage", "verdict", "rules", "line"), tuple(trial.cells() for trial in trials), frozenset({"line"}))
-    detected = [trial for trial in trials if trial.caught]
+    detected = [trial for trial in trials if trial.caught and not trial.missed]
     sentence = f"{len(detected)} of {len(trials)} kinds of damage detected."
     rows = [pick_attributes(trial, "damage", "caught", "possible", "missed", "line") for trial in trials]
     exit_code = 1 if any(trial.missed for trial in trials) else 0
     return CommandResult((table, "", sentence), rows, exit_code)
 
 
-def self_test(path: Path, evidence: Evidence, size: int | None = None) -> CommandResult | Report:
+def self_test(path: Path, evidence: Evidence, size: int | None = None, check: Check = check) -> CommandResult | Report:
     """Try every damage on copies of the first `size` bytes of a file (None: all); if they are invalid, return their report.
 
     If the file is larger than `MAX_COPY_BYTES`, only its beginning is used, and without the evidence, which is about all of it.
+    `check` is the checker under test.
 
     Raises: OSError.
     """
@@ -223,17 +277,19 @@ def self_test(path: Path, evidence: Evidence, size: int | None = None) -> Comman
             for damage in DAMAGES:
                 if (damaged := damage.make(data, pair)) is not None:
                     copy.write_bytes(damaged)
-                    trials.append(_make_trial(damage.name, damage.breaks, check(copy, evidence), passing_rules))
+                    trials.append(_make_trial(damage, check(copy, evidence), passing_rules))
             copy.write_bytes(data)
-            trials += _try_histories(evidence, pair, copy, passing_rules)
+            trials += _try_histories(check, evidence, pair, copy, passing_rules)
+            if evidence.votes and (votes := _GRANT_DAMAGE.make(evidence.votes, None)):
+                trials.append(_make_trial(_GRANT_DAMAGE, check(copy, replace(evidence, votes=votes)), passing_rules))
         if len(copies) > 1:
-            trials.append(_try_copies(copies, data, copy, passing_rules))
+            trials.append(_try_copies(check, copies, data, copy, passing_rules))
     return trial_table(str(path), trials)
 
 
 def _choose_pair(data: bytes) -> re.Match[bytes] | None:
     """Return two neighbouring blocks of different sessions and ascending times: near the middle, in one round if possible."""
-    pairs = [pair for pair in _PAIR.finditer(data) if pair[4] < pair[8] and pair[3] != pair[7]]
+    pairs = [pair for pair in _PAIR.finditer(data) if int(pair[4]) < int(pair[8]) and pair[3] != pair[7]]
     pairs = [pair for pair in pairs if _in_one_round(pair)] or pairs
     return pairs[len(pairs) // 2] if pairs else None
 
@@ -248,7 +304,7 @@ def _find_invoke(lines: Sequence[bytes], session: bytes, time: bytes) -> int | N
 
 
 def _try_histories(
-    evidence: Evidence, pair: re.Match[bytes], copy: Path, passing_rules: frozenset[str]
+    check: Check, evidence: Evidence, pair: re.Match[bytes], copy: Path, passing_rules: frozenset[str]
 ) -> Iterator[DamageTrial]:
     """Damage the history of the session of the pair's second block."""
     files = evidence.histories.files if evidence.histories else []
@@ -264,25 +320,26 @@ def _try_histories(
                 path = copy.with_name(Path(name).name)
                 path.write_bytes(b"".join(damaged))
                 report = check(copy, replace(evidence, histories=read_histories([path, *others])))
-                yield _make_trial(damage.name, damage.breaks, report, passing_rules)
+                yield _make_trial(damage, report, passing_rules)
         return
 
 
-def _try_copies(nodes: Iterable[int], data: bytes, copy: Path, passing_rules: frozenset[str]) -> DamageTrial:
+def _try_copies(check: Check, nodes: Iterable[int], data: bytes, copy: Path, passing_rules: frozenset[str]) -> DamageTrial:
     """Change a byte in the middle of one node's copy."""
     copies = {node: copy.with_name(f"copy-{node}") for node in nodes}
-    middle = len(data) // 2
     for path in (copy, *copies.values()):
         path.write_bytes(data)
-    copies[max(copies)].write_bytes(_splice(data, middle, middle + 1, bytes([data[middle] ^ 1])))
-    return _make_trial("a copy has a different byte", ("copies",), check(copy, Evidence(copies=copies)), passing_rules)
+    copies[max(copies)].write_bytes(_flip_middle_byte(data, None))
+    return _make_trial(_COPY_DAMAGE, check(copy, Evidence(copies=copies)), passing_rules)
 
 
-def _make_trial(name: str, breaks: tuple[str, ...], report: Report, passing_rules: frozenset[str]) -> DamageTrial:
+def _make_trial(damage: Damage[Any, Any], report: Report, passing_rules: frozenset[str]) -> DamageTrial:
+    breaks = damage.breaks
     counterexample = next((verdict.counterexample for verdict in report.failed if verdict.rule in breaks), None)
     line = 0
     if counterexample is not None:
         line = next((place.line for place in counterexample.places if not place.source), 0)
     undecided = {verdict.rule for verdict in report.unchecked}  # a rule that reports missing evidence has not missed anything
     possible = tuple(rule for rule in breaks if rule in passing_rules and rule not in undecided)
-    return DamageTrial(name, possible, tuple(verdict.rule for verdict in report.failed), line)
+    certain = tuple(rule for rule in damage.certain if rule in possible)
+    return DamageTrial(damage.name, possible, tuple(verdict.rule for verdict in report.failed), line, certain)

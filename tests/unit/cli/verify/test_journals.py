@@ -113,6 +113,20 @@ def test_a_copy_must_contain_what_its_own_node_has_fsynced(tmp_path):
     assert status() is Status.FAIL
 
 
+@pytest.mark.parametrize(("is_running", "status"), [(False, Status.FAIL), (True, Status.NOT_CHECKED)])
+def test_every_copy_must_contain_what_its_node_has_fsynced(tmp_path, is_running, status):
+    five(tmp_path, synced=5)
+    copies = {node: tmp_path / f"{node}.txt" for node in range(5)}
+    for node, path in copies.items():
+        path.write_bytes(file_of(ROUNDS[:5] if node else ROUNDS))
+    evidence = Evidence(journals=find_journal_dirs(tmp_path), copies=copies, is_running=is_running)
+    assert check(copies[0], evidence).verdicts[-1].status is Status.PASS
+    copies[3].write_bytes(b"")
+    verdict = check(copies[0], evidence).verdicts[-1]
+    assert (verdict.rule, verdict.status) == ("copies", status)
+    assert "node 3" in (verdict.needs or verdict.counterexample.what)
+
+
 def test_the_self_test_of_a_growing_file_does_without_the_journals_that_are_ahead(tmp_path):
     rounds = five(tmp_path, synced=10)
     path = write_output(tmp_path, file_of(ROUNDS))

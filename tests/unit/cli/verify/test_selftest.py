@@ -1,14 +1,19 @@
 """The self-test: a rule detects every damage, and undetected damage is reported."""
 
+from dataclasses import replace
 from pathlib import Path
+
+import pytest
 
 from tests.support.verify_builders import closed_round, file_of, good_rounds, write_histories, write_output
 from tests.support.vote_builders import NODES, load_logs, logs_of
+from tests.unit.cli.verify.test_journals import chain, write
 from votesync_cli.result import CommandResult
-from votesync_cli.verify.check import Evidence
+from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import read_histories
-from votesync_cli.verify.self_test import DAMAGES, HISTORY_DAMAGES, DamageTrial, self_test, trial_table
-from votesync_cli.verify.verdict import Report
+from votesync_cli.verify.promises import RULES
+from votesync_cli.verify.self_test import DAMAGES, HISTORY_DAMAGES, Damage, DamageTrial, self_test, trial_table
+from votesync_cli.verify.verdict import Report, Status
 from votesync_cli.views.page import render_page_text as text_of
 
 ROUNDS = good_rounds(20, sessions=NODES)
@@ -25,10 +30,31 @@ def tried(directory: Path, data: bytes, evidence: Evidence) -> CommandResult:
 def test_with_all_evidence_every_damage_is_caught(tmp_path):
     evidence = Evidence(read_histories(write_histories(tmp_path, ROUNDS)), votes=load_logs(logs_of(ROUNDS)))
     result = tried(tmp_path, file_of(ROUNDS), evidence)
-    assert [trial["damage"] for trial in result.rows] == [damage.name for damage in (*DAMAGES, *HISTORY_DAMAGES)]
+    assert [trial["damage"] for trial in result.rows[:-1]] == [damage.name for damage in (*DAMAGES, *HISTORY_DAMAGES)]
     assert not [trial for trial in result.rows if not trial["caught"] or trial["missed"]]
     assert result.exit_code == 0
-    assert "20 of 20 kinds of damage detected" in text_of(result.page)
+    assert "22 of 22 kinds of damage detected" in text_of(result.page)
+
+
+@pytest.mark.parametrize("rule", [*RULES, None])
+def test_it_fails_if_any_one_rule_is_switched_off(tmp_path, rule):
+    def check_without_rule(*arguments):
+        report = check(*arguments)
+        verdicts = [replace(one, status=Status.PASS) if one.rule == rule else one for one in report.verdicts]
+        return replace(report, verdicts=tuple(verdicts))
+
+    path = write_output(tmp_path, file_of(ROUNDS))
+    journals = [write(tmp_path, node, chain(ROUNDS), len(ROUNDS)) for node in range(NODES)]
+    histories = read_histories(write_histories(tmp_path, ROUNDS))
+    evidence = Evidence(histories, load_logs(logs_of(ROUNDS)), journals, copies={0: path, 1: path})
+    result = self_test(path, evidence, check=check_without_rule)
+    assert result.exit_code == (0 if rule is None else 1)
+    assert all(rule in trial["possible"] for trial in result.rows if trial["missed"])
+
+
+def test_a_damage_cannot_name_a_rule_that_does_not_exist():
+    with pytest.raises(ValueError, match="original-time"):
+        Damage("an ack is early", ("original-time",), lambda data, pair: data)
 
 
 def test_with_only_the_file_it_shows_which_damage_needs_more_evidence(tmp_path):
@@ -53,7 +79,7 @@ def test_rounds_of_one_block_are_enough(tmp_path):
     rounds = [[row] for rows in ROUNDS for row in rows]
     evidence = Evidence(read_histories(write_histories(tmp_path, rounds)), votes=load_logs(logs_of(rounds)))
     result = tried(tmp_path, file_of(rounds), evidence)
-    assert len(result.rows) == len(DAMAGES) + len(HISTORY_DAMAGES) - 4, "four of them need two blocks in a round"
+    assert len(result.rows) == len(DAMAGES) + len(HISTORY_DAMAGES) + 1 - 4, "four of them need two blocks in a round"
     assert not [trial for trial in result.rows if not trial["caught"] or trial["missed"]]
 
 
