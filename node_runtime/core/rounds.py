@@ -241,8 +241,8 @@ def turns_of(round_: Round) -> tuple[Turn, ...]:
 def turn_bytes(round_: Round, start: int, end: int) -> bytes:
     """Return the bytes of a round between the file offsets `start` and `end`, which must be boundaries of turns."""
     shift = round_.blocks_start - round_.offset  # from an offset in the file to a position in `encoded`
-    data = round_.encoded[start + shift : end + shift]
-    return data + SEPARATOR if end == round_.end else data
+    blocks = memoryview(round_.encoded)[start + shift : end + shift]  # a view, so that the join is the only copy
+    return b"".join((blocks, SEPARATOR if end == round_.end else b""))
 
 
 def summarize_round(round_: Round) -> dict[str, list[int]]:

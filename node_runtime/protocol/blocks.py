@@ -17,7 +17,9 @@ SEND_SESSION_PREFIX = "send-"  # the prefix of the sessions of `votesync send`
 SEPARATOR = b"#" * 56 + b"\n"
 
 CONTROL = re.compile(r"[\x00-\x08\x0a-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")
-_PRINTABLE = b"\t" + bytes(range(0x20, 0x7F))  # deleting these with `bytes.translate` is the fastest way to find any others
+_PRINTABLE = b"\t" + bytes(range(0x20, 0x7F))
+# For `bytes.translate`: turns every other byte into one that is not ASCII. That is the fastest way to find one.
+_MARK_UNPRINTABLE = bytes(byte if byte in _PRINTABLE else 0xFF for byte in range(256))
 SESSION = "[A-Za-z0-9_.:-]{1,64}"
 _SESSION = re.compile(rf"{SESSION}\Z")
 _NATIVE_BODY = re.compile(r"client (?P<session>\S+) time: (?P<time>[0-9]+(?:\.[0-9]+)?) - message: (?P<text>.*)\Z", re.DOTALL)
@@ -50,7 +52,7 @@ def find_text_problem(text: str) -> str | None:
     Control characters other than tabs are forbidden, because a newline could forge a block (invariant 38).
     """
     # The regular expression is slow, so it runs only on text that is not plain ASCII.
-    if not text.isascii() or text.encode().translate(None, _PRINTABLE):
+    if not text.isascii() or not text.encode().translate(_MARK_UNPRINTABLE).isascii():
         control = CONTROL.search(text)
         if control is not None:
             return f"has a control character or a lone surrogate, U+{ord(control[0]):04X}"
@@ -65,8 +67,8 @@ def are_plain_ascii(texts: Sequence[str]) -> bool:
     joined = "".join(texts)
     if not joined.isascii():
         return False
-    unprintable = joined.encode().translate(None, _PRINTABLE)
-    return not unprintable and max(map(len, texts)) <= MAX_MESSAGE
+    is_printable = joined.encode().translate(_MARK_UNPRINTABLE).isascii()
+    return is_printable and max(map(len, texts)) <= MAX_MESSAGE
 
 
 def native_body(session: str, time: int, text: str) -> str:

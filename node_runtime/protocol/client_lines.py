@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import lru_cache, partial
 from itertools import count, repeat
-from json.encoder import encode_basestring
+from json.encoder import encode_basestring, encode_basestring_ascii
 from json.scanner import make_scanner
 from typing import Any, NamedTuple
 
@@ -265,7 +265,8 @@ def append_requests(session: str, first: int, messages: Sequence[tuple[int, str]
     pairs: list[bytes] = []
     size = 0
     for seq, (time, text) in enumerate(messages, first):
-        pair = f"[{time},{encode_basestring(text)}]".encode()
+        quote = encode_basestring_ascii if text.isascii() else encode_basestring  # the first takes half the time
+        pair = f"[{time},{quote(text)}]".encode()
         if pairs and size + len(pair) > MAX_LINE - 256:  # leave room for the other fields
             lines.append(_batch_request(session, seq - len(pairs), pairs))
             pairs = []
@@ -277,4 +278,5 @@ def append_requests(session: str, first: int, messages: Sequence[tuple[int, str]
 
 
 def _batch_request(session: str, first: int, pairs: list[bytes]) -> bytes:
-    return f'{{"op":"append","session":"{session}","seq":{first},"messages":['.encode() + b",".join(pairs) + b"]}\n"
+    head = f'{{"op":"append","session":"{session}","seq":{first},"messages":['.encode()
+    return b"".join((head, b",".join(pairs), b"]}\n"))

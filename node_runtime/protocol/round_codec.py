@@ -276,7 +276,9 @@ def digest_of(encoded: bytes) -> Digest:
 
 def file_bytes_of(round_: Round) -> bytes:
     """Return the bytes of a round in the shared file."""
-    return round_.blocks + SEPARATOR if round_.size else b""
+    if not round_.size:
+        return b""
+    return b"".join((memoryview(round_.encoded)[round_.blocks_start :], SEPARATOR))  # a view saves a copy
 
 
 def pack_rounds(rounds: Iterable[Round]) -> list[bytes]:
