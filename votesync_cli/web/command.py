@@ -35,8 +35,7 @@ from votesync_cli.web import page_actions, runner
 from votesync_cli.web.checker import FileChecker
 from votesync_cli.web.guard import Guard
 from votesync_cli.web.hub import EventHub
-from votesync_cli.web.lesson import LessonRunner
-from votesync_cli.web.lesson_plans import LESSON_SUMMARIES
+from votesync_cli.web.lesson import LESSONS, LessonRunner
 from votesync_cli.web.messages import MessageSender
 from votesync_cli.web.server import LiveHandlers, PageActions, build_page_app
 from votesync_cli.web.watch import ClusterWatcher
@@ -167,7 +166,7 @@ def _render_page(engine: Engine, watcher: ClusterWatcher, hub: EventHub) -> str:
     cursor = hub.cursor  # read first: the page ignores updates that it gets twice, but it must not miss any
     project = watcher.project
     feed = watcher.feed
-    lessons = list(LESSON_SUMMARIES.items())
+    lessons = [(name, lesson.summary) for name, lesson in LESSONS.items()]
     data = feed.builder.describe(feed.diagram, project.name) | watcher.describe_axis()
     data |= {
         "path": str(relative_to_cwd(project.output)),

@@ -13,14 +13,34 @@ from collections.abc import Sequence
 from typing import Any
 
 from votesync_cli.engines.polling import poll_for
+from votesync_cli.errors import CommandFailed
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.lab.demo.figure_8 import FIGURE_8
+from votesync_cli.lab.demo.scenarios import SCENARIOS, VERIFY_STEP
+from votesync_cli.lab.demo.steps import Command, Setup, Step, is_healthy
+from votesync_cli.votelog.cluster_state import ClusterState
 from votesync_cli.web import runner
 from votesync_cli.web.hub import EventHub
-from votesync_cli.web.lesson_plans import LESSON_SUMMARIES, LessonStep, plan_lesson
 from votesync_cli.web.watch import LOG_DELAY, ClusterWatcher
 
+LESSONS = {**SCENARIOS, "figure-8": FIGURE_8}
+MIN_NODES = 3
 MAX_OUTPUT = 1500  # characters
 STEP_TIMEOUT = 30.0  # seconds within which the result of a step has to appear
+
+
+def plan_lesson(name: str, state: ClusterState, file: str, tag: str, *, has_clients: bool) -> list[Step]:
+    """Return the steps of a lesson for this cluster, which writes `file`.
+
+    Raises: CommandFailed if the cluster does not fit the lesson, or is not healthy.
+    """
+    if len(state.voters) < MIN_NODES:
+        raise CommandFailed("A lesson needs at least three nodes.", f"Run `votesync up --nodes {MIN_NODES}` first.")
+    if state.faults or not is_healthy(state):
+        raise CommandFailed("A lesson needs all nodes, a leader, and no faults.", "Click on Heal first.")
+    leader = state.leaders[0]
+    followers = [str(node) for node in state.voters if node != leader]
+    return [*LESSONS[name].plan(Setup(str(leader), followers, file, tag, has_clients)), VERIFY_STEP]
 
 
 class LessonRunner:
@@ -30,7 +50,7 @@ class LessonRunner:
         self._global_options = global_options
         self._watcher = watcher
         self._hub = hub
-        self._steps: Sequence[LessonStep] = ()
+        self._steps: Sequence[Step] = ()
         self._number = 0
         self._state = ""
 
@@ -39,10 +59,12 @@ class LessonRunner:
 
         Raises: CommandFailed if the lesson does not fit the cluster.
         """
-        if operation == "start" and name in LESSON_SUMMARIES:
+        if operation == "start" and name in LESSONS:
             project = self._watcher.project
             file = os.path.relpath(project.output, project.file.parent).replace(os.sep, "/")
-            self._steps = plan_lesson(name, self._watcher.feed.state, file, secrets.token_hex(2))
+            self._steps = plan_lesson(
+                name, self._watcher.feed.state, file, secrets.token_hex(2), has_clients=bool(project.clients)
+            )
             self._number = 0
             self._show("ready")
         elif operation == "do" and self._state == "ready":
@@ -59,34 +81,39 @@ class LessonRunner:
         steps = self._steps
         step = steps[self._number]
         self._show("running")
-        has_succeeded, output = self._run(step)
+        for command in step.commands:
+            has_succeeded, output = self._run(command)
+            if not has_succeeded or self._steps is not steps:
+                break
         time.sleep(LOG_DELAY)
         if self._steps is not steps:
             return  # the lesson was ended meanwhile
         if has_succeeded:
-            self._show("done", conclusion=step.conclusion, output=output, until=self._watcher.feed.end)
+            self._show("done", conclusion=step.outcome, output=output, until=self._watcher.feed.end)
         else:
             self._show("failed", conclusion="This step did not go as planned, so the lesson ends here.", output=output)
 
-    def _run(self, step: LessonStep) -> tuple[bool, str]:
-        """Run a step. Return whether it had the expected result, and the end of its output."""
+    def _run(self, command: Command) -> tuple[bool, str]:
+        """Run a command. Return whether it had the expected result, and the end of its output."""
         has_succeeded = False
         output = ""
-        for _ in poll_for(STEP_TIMEOUT if step.is_read_only else 0, 1.0):
-            code, output = run_command(self._global_options, step.command)
-            has_succeeded = code == step.exit_code and re.search(step.output_pattern, " ".join(output.split())) is not None
-            if has_succeeded:
+        for _ in poll_for(STEP_TIMEOUT if command.is_read_only else 0, 1.0):
+            code, output = run_command(self._global_options, command.line)
+            is_matched = re.search(command.pattern, " ".join(output.split())) is not None
+            has_succeeded = is_matched and code == command.exit_code
+            if is_matched:
                 break
-        if has_succeeded and step.state_check is not None:
+        if has_succeeded and command.state_check is not None:
             time.sleep(LOG_DELAY)  # the state from before the command proves nothing
-            has_succeeded = any(step.state_check(self._watcher.feed.state) for _ in poll_for(STEP_TIMEOUT))
+            has_succeeded = any(command.state_check(self._watcher.feed.state) for _ in poll_for(STEP_TIMEOUT))
         return has_succeeded, output[-MAX_OUTPUT:]
 
     def _show(self, state: str, **result: Any) -> None:
         step = self._steps[self._number]
         self._state = state
         position = {"number": self._number + 1, "steps": len(self._steps)}
-        self._hub.publish("lesson", {**position, "state": state, "intro": step.intro, "command": step.command, **result})
+        lines = "\n$ ".join(command.line for command in step.commands)
+        self._hub.publish("lesson", {**position, "state": state, "intro": step.intro, "command": lines, **result})
 
 
 def run_command(global_options: GlobalOptions, line: str) -> tuple[int | None, str]:

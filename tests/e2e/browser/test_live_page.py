@@ -15,7 +15,7 @@ from playwright.sync_api import expect
 
 from tests.support.waiting import until
 from votesync_cli import Cluster
-from votesync_cli.web.lesson_plans import LESSON_SUMMARIES
+from votesync_cli.lab.demo.scenarios import SCENARIOS
 
 PATIENCE = 90_000  # milliseconds, on a busy machine
 # What is drawn of each node, in the words of `status`.
@@ -210,12 +210,12 @@ def test_the_keyboard_freezes_and_resumes_a_node_and_reaches_a_link(page, cluste
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("name", LESSON_SUMMARIES)
+@pytest.mark.parametrize("name", SCENARIOS)
 def test_each_step_of_a_lesson_comes_true_on_three_nodes(page, cluster, name):
     heal(page, cluster)
     page.evaluate("votesync.player.speed = 20")
     page.locator("#orders >> text=Lessons").click()
-    page.locator("#menu").get_by_text(LESSON_SUMMARIES[name]).click()
+    page.locator("#menu").get_by_text(SCENARIOS[name].summary).click()
     lesson = page.locator("#lesson")
     is_last = False
     while not is_last:

@@ -15,7 +15,7 @@ from tests.e2e.local.cluster import Cluster, processes_of
 from tests.support.cli import ROOT, python
 from tests.support.waiting import LIMIT, until
 from votesync_cli.lab.demo.process import RunningCommand
-from votesync_cli.lab.demo.scenarios import DEMOS
+from votesync_cli.lab.demo.scenarios import SCENARIOS
 
 COMMAND = [sys.executable, "-m", "votesync_cli", "demo"]
 ENVIRONMENT = {**os.environ, "PYTHONPATH": str(ROOT)}
@@ -35,10 +35,12 @@ def place_of(transcript):
     return Path(tempfile.gettempdir()) / match[1]
 
 
-@pytest.mark.parametrize("name", [name if name == "retry" else pytest.param(name, marks=pytest.mark.long) for name in DEMOS])
+@pytest.mark.parametrize(
+    "name", [name if name == "retry" else pytest.param(name, marks=pytest.mark.long) for name in SCENARIOS]
+)
 def test_a_scenario_ends_with_the_proof_and_leaves_nothing(name):
     transcript = demo(name)
-    assert " 11 rules (" in transcript
+    assert re.search(r"output.txt passes \d+ (of \d+ )?rules", transcript)
     assert "FAIL" not in transcript.replace("would be a FAIL", "")
     place = place_of(transcript)
     assert not place.exists()
@@ -90,7 +92,7 @@ def test_a_terminal_that_is_closed_takes_the_cluster_with_it():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("moment", ["Creating cluster_sync_3", "2 of 5", "Killed node"])
+@pytest.mark.parametrize("moment", ["Creating cluster_sync_3", "is the leader", "Killed node"])
 def test_ctrl_c_takes_the_cluster_with_it(tmp_path, moment):
     cluster = Cluster(tmp_path / "interrupted", 5)
     command = [*COMMAND, "dead-leader", "--directory", str(cluster.directory)]
@@ -108,7 +110,7 @@ def test_ctrl_c_takes_the_cluster_with_it(tmp_path, moment):
 def test_a_step_that_fails_says_so_and_takes_the_cluster_with_it(tmp_path):
     cluster = Cluster(tmp_path / "broken", 5)
     with cluster.begin("demo", "vote", "--directory", ".") as process:
-        until(lambda: len(cluster.data()) > 1000, "messages are written")
+        until(lambda: b"Hello, class" in cluster.data(), "messages are written")
         with cluster.output.open("r+b") as file:
             file.write(b"somebody else was here")
         stderr = process.stderr.read()
@@ -125,11 +127,12 @@ def test_make_demo_keeps_its_result_and_what_was_there(tmp_path):
     for before in (False, True):
         transcript = demo("vote", "dead-leader", "--auto", "--engine", "local", "--directory", str(directory))
         assert ("Moved shared_data/output.txt to shared_data/output-" in transcript) is before
-        votes = transcript[transcript.index("$ votesync kill") :]
-        assert "leads term" in votes[votes.index("lost node") :], (
-            "the loss of the leader and the election stand among the votes"
+        assert re.search(r"(?s)of 5: majority.*Killed node.*leads term.*passes \d+ rules", transcript), (
+            "vote, election, verdict"
         )
-        assert transcript.count(" 11 rules (") == 2
+        assert len(transcript.splitlines()) <= 72, transcript
+        expectations = re.findall("Expect: .*", transcript)
+        assert len(expectations) == len(set(expectations))
         assert "removed 10 services" in transcript
         assert f"The result is {directory}/shared_data/output.txt" in transcript
         assert Cluster(directory, 5).processes() == []

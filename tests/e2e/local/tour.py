@@ -19,10 +19,20 @@ from typing import NamedTuple
 
 from tests.support.cli import ROOT, install_script
 from tests.support.waiting import LIMIT
-from votesync_cli.lab.demo.scenarios import DEMOS
+from votesync_cli.lab.demo.scenarios import SCENARIOS
+from votesync_cli.lab.demo.steps import Setup
 
 TOUR = ROOT / "docs/guides/tour.md"
 COLUMNS = 100
+SETUP = Setup("$leader", ["$second", "$third", "$fourth", "$fifth"])
+# The tour cannot show events while they happen. These are typed in place of the commands that begin with the key.
+TYPED = {
+    'votesync send "Who leads': "{}\nvotesync tail --no-follow --event leader --plain",
+    "votesync fault partition": (
+        "{}\nuntil votesync tail --no-follow --event step_down --plain 2> /dev/null | grep majority; do sleep 0.2; done"
+    ),
+    "votesync explain": "{} | grep stale",
+}
 
 _PAIR = re.compile(r"```sh\n(?P<commands>.*?)```\n\n```text\n(?P<shown>.*?)```", re.DOTALL)
 # Progress, and what other programs on the machine do.
@@ -75,22 +85,25 @@ def form(text):
 def retold(page):
     """The page with the steps of the scenarios as they are now; what their commands printed is kept."""
     shown = {block.commands: block.shown for block in blocks(page)}
-    for name, scenario in DEMOS.items():
+    for name, scenario in SCENARIOS.items():
         begin, end = f"<!-- begin {name} -->\n", f"<!-- end {name} -->"
         before, _, rest = page.partition(begin)
-        names_nodes = any("$" in step.command for step in scenario.steps)
-        steps = [_told(step, shown, finds_roles=number == 0 and names_nodes) for number, step in enumerate(scenario.steps)]
+        planned = scenario.plan(SETUP)
+        names_nodes = "$" in planned[0].commands[0].line
+        steps = [_told(step, shown, finds_roles=number == 0 and names_nodes) for number, step in enumerate(planned)]
         page = before + begin + "\n".join(steps) + end + rest.partition(end)[2]
     return page
 
 
 def _told(step, shown, *, finds_roles):
     """A step as a paragraph, its commands, what they print, and another paragraph."""
-    words, look = (re.sub(r"\$\w+", r"`\g<0>`", text) for text in (step.narration, step.expectation))
-    command = step.command + (f" | grep {step.only}" if step.only else "")
-    commands = "".join(f"{line}\n" for line in ("find_roles" if finds_roles else "", command, step.afterwards) if line)
+    words, look = (re.sub(r"\$\w+", r"`\g<0>`", text) for text in (step.intro, step.expectation))
+    commands = "find_roles\n" if finds_roles else ""
+    for command in filter(None, [*step.commands, step.terminal_view]):
+        template = next((typed for start, typed in TYPED.items() if command.line.startswith(start)), "{}")
+        commands += template.format(command.line) + "\n"
     seen = shown.get(commands, "")
-    expectation = textwrap.fill(f"Expect: {look}", 140)
+    expectation = textwrap.fill(look, 140)
     return f"{textwrap.fill(words, 140)}\n\n```sh\n{commands}```\n\n```text\n{seen}```\n\n{expectation}\n"
 
 

@@ -20,7 +20,7 @@ from votesync_cli import completions
 from votesync_cli.engines.selection import connect_docker
 from votesync_cli.errors import Interrupted, VotesyncError
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.lab.demo.scenarios import DEMOS
+from votesync_cli.lab.demo.scenarios import SCENARIOS
 from votesync_cli.options import check_known
 from votesync_cli.progress import print_progress
 from votesync_cli.project.services import OUTPUT_FILE
@@ -30,7 +30,9 @@ from votesync_cli.result import CommandResult, Table
 NamesArgument = Annotated[
     list[str] | None,
     typer.Argument(
-        metavar="[SCENARIO]...", help="Scenarios to play; default: list them.", autocompletion=completions.from_choices(*DEMOS)
+        metavar="[SCENARIO]...",
+        help="Scenarios to play; default: list them.",
+        autocompletion=completions.from_choices(*SCENARIOS),
     ),
 ]
 AutoOption = Annotated[bool, typer.Option("--auto", help="Do not wait for Enter between the steps.")]
@@ -54,10 +56,10 @@ def demo(
       votesync demo vote retry --auto   two of them, without waiting for Enter
     """
     if not names:
-        rows = [{"scenario": name, "summary": scenario.summary} for name, scenario in DEMOS.items()]
+        rows = [{"scenario": name, "summary": scenario.summary} for name, scenario in SCENARIOS.items()]
         table = Table(("scenario", "what it shows"), tuple((row["scenario"], row["summary"]) for row in rows))
         return CommandResult((table, "", "Play one: votesync demo dead-leader"), rows)
-    check_known("scenario", names, DEMOS)
+    check_known("scenario", names, SCENARIOS)
     rows_played = _play(global_options, list(dict.fromkeys(names)), auto=auto, kept=directory)
     next_command = _next_command(names[-1], global_options.engine)
     if directory is None:
@@ -123,7 +125,7 @@ def _choose_engine(global_options: GlobalOptions) -> str:
 
 def _next_command(name: str, engine: str | None) -> str:
     """Return the command that plays the next scenario on the same engine. The first one follows the last."""
-    names = list(DEMOS)
+    names = list(SCENARIOS)
     following = names[(names.index(name) + 1) % len(names)]
     engine_flag = f" --engine {engine}" if engine else ""
     return f"votesync demo {following}{engine_flag}"
@@ -139,9 +141,8 @@ def _describe_kept_directory(directory: Path, next_command: str) -> tuple[str, .
     if not is_on_path:
         lines.append(f"export PATH={shlex.quote(str(program.parent))}:$PATH")
     lines += [
-        "votesync verify --self-test              # damage copies of the file and see which rule catches it",
-        "votesync up --messages 2000 --rate 20    # restart the same five nodes and continue the file",
-        "votesync top                             # watch it all on one screen, and break something",
+        "votesync up --messages 2000 --rate 20    # the same nodes continue the file",
+        "votesync top                             # watch them, and break something",
         f"{next_command:<40} # the next scenario",
     ]
     return "", f"The result is {directory / 'shared_data' / OUTPUT_FILE}", "Try next:", *(f"  {line}" for line in lines)

@@ -18,20 +18,25 @@ from votesync_cli.errors import CommandFailed, Interrupted, TimedOut
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import parse_json_lines
 from votesync_cli.lab.demo.process import RunningCommand
-from votesync_cli.lab.demo.scenarios import DEMO_ROLES, DEMOS, DemoStep
+from votesync_cli.lab.demo.scenarios import SCENARIOS, VERIFY_STEP
+from votesync_cli.lab.demo.steps import Command, Setup, Step
 from votesync_cli.views.terminal import colorize, create_console
 
 WIDTH = 78  # columns of narration; short lines are easier to read on a projector
 OUTPUT_TIMEOUT = 60.0  # seconds to wait for a step's expected output
-LINGER_SECONDS = 2.5  # how long the votes are still shown after that
-# Lines that are hidden in a demo: a command's suggestions for what to run next, and the note that the clients are done.
-HINTS = re.compile(r"(?m)^(Next:|  votesync |All \d+ clients have finished).*\n")
+# Lines that are hidden in a demo: suggestions for what to run next, the progress of `up` and `down`, and notes of `tail`.
+HIDDEN_LINES = re.compile(
+    r"(?m)^(\x1b\[[\d;]*m)*(Next:|  votesync |✓|All \d+ clients have finished|Nodes vote on each|The run was recorded).*\n"
+)
+# A row of `verify` for a rule that has passed, with its further lines. Those of four rules are always shown.
+_COLOR = r"(?:\x1b\[[\d;]*m)*"
+MINOR_PASSES = re.compile(rf"(?m)(^(?!{_COLOR}(no-loss|no-duplicate|one-writer|majority))\S+ +{_COLOR}PASS.*\n(^ {{8}}.*\n)*)+")
 
 
 class DemoPlayer:
-    """Runs the steps of scenarios in `directory`. With `pauses`, it waits for Enter before each command.
+    """Runs the steps of scenarios in `directory`. With `pauses`, it waits for Enter before each step.
 
-    `is_up` is true once there is a cluster to remove. `rows` has a row for each step, for `--json`.
+    `is_up` is true once there is a cluster to remove. `rows` has a row for each command, for `--json`.
     """
 
     def __init__(self, global_options: GlobalOptions, directory: Path, *, pauses: bool) -> None:
@@ -48,16 +53,16 @@ class DemoPlayer:
         Raises: CommandFailed or TimedOut if a step fails; Interrupted if the user ends the demo.
         """
         if self._pauses:
-            self._print("", "Press Enter to run each command. Ctrl-C ends the demo.")
+            self._print("Press Enter to run each step. Ctrl-C ends the demo.", "")
+        self._play_step(names[0], plan_start(engine, fresh=fresh))
+        RunningCommand("votesync wait", self._directory).finish()  # so that the last round is that of a scenario
         for name in names:
-            scenario = DEMOS[name]
-            self._print("", f"── {name}: {scenario.summary}", style="bold")
-            steps = scenario.all_steps(engine, fresh=fresh, is_up=self.is_up)
-            roles: dict[str, int] = {}
-            for number, step in enumerate(steps, 1):
-                if self.is_up and not roles:
-                    roles = self._find_roles()
-                self._play_step(name, f"{number} of {len(steps)}", step.with_node_ids(roles))
+            scenario = SCENARIOS[name]
+            self._print(f"── {name}: {scenario.summary}", style="bold")
+            for step in scenario.plan(self._find_setup()):
+                self._play_step(name, step)
+        self._print("── The verdict", style="bold")
+        self._play_step(names[-1], VERIFY_STEP)
 
     def down(self, *, show_output: bool) -> None:
         """Remove the cluster, even if the user presses Ctrl-C or closes the terminal."""
@@ -65,70 +70,71 @@ class DemoPlayer:
         line = "votesync down" if show_output else "votesync down --no-keep"
         try:
             with contextlib.suppress(OSError):
-                self._print("", f"$ {line}" if show_output else "Removing the cluster …")
+                self._print(f"$ {line}" if show_output else "Removing the cluster …", style="good")
             command = RunningCommand(line, self._directory).finish()
             with contextlib.suppress(OSError):
                 if show_output or command.exit_code:
-                    summary = [text for text in command.output.splitlines() if not text.startswith("Removing ")]
+                    summary = [
+                        text for text in HIDDEN_LINES.sub("", command.output).splitlines() if not text.startswith("Removing ")
+                    ]
                     self._print(*summary)
         finally:
             for number, handler in zip(platform.STOP_SIGNALS, old_handlers, strict=True):
                 signal.signal(number, handler)
 
-    def _play_step(self, name: str, position: str, step: DemoStep) -> None:
-        indent = " " * (len(position) + 2)
-        self._print("", *textwrap.wrap(step.narration, WIDTH, initial_indent=f"{position}  ", subsequent_indent=indent))
-        expectation = textwrap.wrap(f"Expect: {step.expectation}", WIDTH, initial_indent=indent, subsequent_indent=indent)
-        self._print(*expectation, style="event")
+    def _play_step(self, name: str, step: Step) -> None:
+        self._print(*textwrap.wrap(step.intro, WIDTH))
+        self._print(*textwrap.wrap(step.expectation, WIDTH), style="event")
         if self._pauses and platform.IS_POSIX:
             import termios
 
             termios.tcflush(sys.stdin, termios.TCIFLUSH)  # discard an Enter that was pressed earlier
-        self._print("", *format_command(step.command), style="good", end="")
-        self._await_enter()
-        started = time.monotonic()
-        code, output = self._run_step(step)
-        self._print("", *expectation, style="event")  # repeated, since the first one has scrolled away
-        self.rows.append(
-            {
-                "scenario": name,
-                "command": step.command,
-                "exit_code": code,
-                "output": output,
-                "seconds": time.monotonic() - started,
-            }
-        )
+        for number, command in enumerate(filter(None, [*step.commands, step.terminal_view])):
+            self._print(*format_command(command.line), style="good", end="")
+            if number == 0 and self._pauses:
+                _await_enter()
+            else:
+                self._print("")
+            started = time.monotonic()
+            output = self._run_command(command)
+            row = {"scenario": name, "command": command.line, "exit_code": command.exit_code, "output": output}
+            self.rows.append(row | {"seconds": time.monotonic() - started})
+        self._print("")
 
-    def _run_step(self, step: DemoStep) -> tuple[int, str]:
-        """Run a step's command, next to `tail` if the step is live. Return its exit code and all output."""
+    def _run_command(self, command: Command) -> str:
+        """Run a command, and then show the events that it has caused. Return all output.
+
+        Raises: CommandFailed.
+        """
         with contextlib.ExitStack() as stack:
-            commands: list[RunningCommand] = []
 
-            def start_command(line: str) -> RunningCommand:
-                command = RunningCommand(line, self._directory)
-                commands.append(command)
-                stack.callback(self._stop_command, command)
-                return command
+            def start(line: str) -> RunningCommand:
+                process = RunningCommand(line, self._directory)
+                stack.callback(self._stop_command, process)
+                return process
 
-            def collected_output() -> str:
-                output = "".join(command.output for command in commands)
-                return " ".join(output.split())  # normalize whitespace, since a terminal wraps lines
-
-            if step.live:
-                votes = start_command("votesync tail -n 3")
-                self._relay_output(commands, lambda: votes.output != "" or votes.exit_code is not None)
-            command = start_command(step.command)
-            self._relay_output(commands, lambda: command.exit_code is not None)
-            if command.exit_code != step.exit_code:
-                raise _step_failed_error(step, command.exit_code or 0)
-            timeout = OUTPUT_TIMEOUT if step.live else 0
-            if not self._relay_output(commands, lambda: re.search(step.expected_pattern, collected_output()), timeout):
+            tail = None
+            if command.events:
+                tail = start(_format_tail(command.events))
+                _skip_first_event(tail)
+            process = start(command.line)
+            if command.is_read_only:
+                for _ in poll_for(OUTPUT_TIMEOUT):
+                    if _has_printed(process.finish(), command.pattern):
+                        break
+                    process = start(command.line)
+                self._write_output(shorten_verdict(process.finish().colored_output))
+            self._relay_output(process, lambda: process.exit_code is not None)
+            if process.exit_code != command.exit_code:
+                raise _command_failed_error(command, process.exit_code or 0)
+            is_expected = _has_printed(process, command.pattern)
+            if tail is not None and is_expected:
+                is_expected = self._relay_output(tail, lambda: _has_printed(tail, command.event_pattern), OUTPUT_TIMEOUT)
+            if not is_expected:
                 raise CommandFailed(
-                    f"The expected output is missing: {step.expectation}", f"`{step.command}` should have shown it."
+                    f"`{command.line}` did not have the expected result.", "Is this machine very busy? Try again."
                 )
-            if step.live:
-                self._relay_output(commands, lambda: False, LINGER_SECONDS)
-            return command.exit_code, collected_output()
+            return " ".join(f"{process.output} {tail.output if tail else ''}".split())
 
     def _stop_command(self, command: RunningCommand) -> None:
         """Stop a command. If it succeeded, even while being interrupted, there is a cluster to remove."""
@@ -136,40 +142,31 @@ class DemoPlayer:
         if command.exit_code == 0:
             self.is_up = True
 
-    def _relay_output(self, commands: Sequence[RunningCommand], done: Callable[[], object], timeout: float = 600.0) -> bool:
-        """Print the commands' output until `done()` is true. Return False on a timeout."""
+    def _relay_output(self, process: RunningCommand, done: Callable[[], object], timeout: float = 600.0) -> bool:
+        """Print a command's output until `done()` is true. Return False on a timeout."""
         for _ in poll_for(timeout, 0):
-            for command in commands:
-                text = HINTS.sub("", command.read_lines(0.05).replace("\r\n", "\n"))
-                if text and not self._silent:
-                    self._console.file.write(text)
-                    self._console.file.flush()
             if done():
                 return True
+            self._write_output(process.read_lines(0.05))
         return False
 
-    def _find_roles(self) -> dict[str, int]:
-        """Return the node id for each role in `DEMO_ROLES`: the leader and the two nodes after it.
+    def _write_output(self, text: str) -> None:
+        if not self._silent:
+            self._console.file.write(HIDDEN_LINES.sub("", text.replace("\r\n", "\n")))
+            self._console.file.flush()
 
-        Raises: TimedOut if there is no leader.
+    def _find_setup(self) -> Setup:
+        """Return who leads and who follows, once all nodes are healthy.
+
+        Raises: TimedOut.
         """
         for _ in poll_for(OUTPUT_TIMEOUT):
             command = RunningCommand("votesync status --json", self._directory).finish()
             rows = list(parse_json_lines(command.output.splitlines()))
-            leaders = [row["node"] for row in rows if row.get("role") == "leader" and row.get("healthy")]
-            if len(leaders) == 1:
-                return {role: (leaders[0] + offset) % len(rows) for offset, role in enumerate(DEMO_ROLES)}
+            leaders = [str(row["node"]) for row in rows if row.get("role") == "leader"]
+            if len(leaders) == 1 and all(row.get("healthy") for row in rows):
+                return Setup(leaders[0], [str(row["node"]) for row in rows if row["role"] != "leader"])
         raise TimedOut("The nodes have elected no leader.", "Is this machine very busy? Try again.")
-
-    def _await_enter(self) -> None:
-        """Wait until the user presses Enter.
-
-        Raises: Interrupted at the end of the input.
-        """
-        if not self._pauses:
-            self._print("")
-        elif not platform.read_input(sys.stdin.fileno(), 4096):  # a terminal delivers one line at a time
-            raise Interrupted("The demo was ended.", "")
 
     def _print(self, *lines: str, style: str = "", end: str = "\n") -> None:
         if not self._silent:
@@ -177,8 +174,53 @@ class DemoPlayer:
             self._console.file.flush()
 
 
-def _step_failed_error(step: DemoStep, code: int) -> CommandFailed:
-    error = CommandFailed(f"The demo cannot continue: `{step.command}` ended with exit code {code}.", "Its last lines say why.")
+def plan_start(engine: str, *, fresh: bool) -> Step:
+    """Return the step that starts five nodes, with elections that are slow enough to watch, and five clients."""
+    fresh_flag = "--fresh " if fresh else ""
+    up = f"votesync up {fresh_flag}--engine {engine} --nodes 5 --messages 1 --election-min 1500 --election-max 2500"
+    return Step(
+        "Five nodes write one shared file. Five clients send them a message each.",
+        [Command(up, r"led by node \d")],
+        "The nodes start, and elect a leader.",
+    )
+
+
+def _format_tail(events: Sequence[str]) -> str:
+    """Return the command that shows these events. It begins with an old one, and there is always an old `leader` event."""
+    options = " ".join(f"--event {event}" for event in dict.fromkeys([*events, "leader"]))
+    return f"votesync tail -n 1 {options}"
+
+
+def _skip_first_event(tail: RunningCommand) -> None:
+    """Wait until `tail` has printed its old event, and so misses no new one. Forget what it has printed."""
+    for _ in poll_for(OUTPUT_TIMEOUT, 0):
+        tail.read_lines(0.05)
+        if _has_printed(tail, r"\d:\d\d:\d\d") or tail.exit_code is not None:
+            break
+    tail.colored_output = ""
+
+
+def shorten_verdict(output: str) -> str:
+    """Replace the less important rules that have passed by `…`, so that a demo fits on two screens."""
+    return MINOR_PASSES.sub("…\n", output)
+
+
+def _has_printed(process: RunningCommand, pattern: str) -> bool:
+    """Return whether a command's output matches. Whitespace is normalized, since a terminal wraps lines."""
+    return re.search(pattern, " ".join(process.output.split())) is not None
+
+
+def _await_enter() -> None:
+    """Wait until the user presses Enter.
+
+    Raises: Interrupted at the end of the input.
+    """
+    if not platform.read_input(sys.stdin.fileno(), 4096):  # a terminal delivers one line at a time
+        raise Interrupted("The demo was ended.", "")
+
+
+def _command_failed_error(command: Command, code: int) -> CommandFailed:
+    error = CommandFailed(f"The demo cannot continue: `{command.line}` ended with exit code {code}.", "Its last lines say why.")
     error.exit_code = code or 1
     return error
 

@@ -25,11 +25,11 @@ if not shutil.which("grep"):
 
 
 class RunningCommand:
-    """A running command, which Ctrl-C does not reach. `output` has no colors; `exit_code` is None until all of it was read."""
+    """A running command, which Ctrl-C does not reach. `exit_code` is None until all of its output was read."""
 
     def __init__(self, line: str, directory: Path) -> None:
         program, *self._arguments = shlex.split(line)
-        self.output = ""
+        self.colored_output = ""
         self.exit_code: int | None = None
         self._lines = queue.SimpleQueue[str]()
         if platform.IS_POSIX and sys.stdout.isatty():
@@ -50,6 +50,11 @@ class RunningCommand:
         os.close(sink)
         threading.Thread(target=self._read, args=(source,), daemon=True).start()
 
+    @property
+    def output(self) -> str:
+        """What was read so far, without colors."""
+        return _COLORS.sub("", self.colored_output)
+
     def _read(self, source: int) -> None:
         # Reading from a pseudo-terminal raises OSError once its other end is closed.
         with contextlib.suppress(OSError), open(source, encoding=sys.stdout.encoding, errors="replace", newline="\n") as lines:
@@ -64,7 +69,7 @@ class RunningCommand:
             while line := self._lines.get(timeout=0 if text else wait):
                 text += line
             self.exit_code = self._process.wait()
-        self.output += _COLORS.sub("", text)
+        self.colored_output += text
         return text
 
     def finish(self) -> RunningCommand:

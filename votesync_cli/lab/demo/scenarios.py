@@ -1,277 +1,209 @@
-"""The scenarios of `votesync demo`: narration, commands and expected output. Data only.
-
-docs/guides/tour.md has the same steps in the same words; a test compares them.
-"""
+"""The scenarios of `votesync demo`, which are also the lessons of the page and a part of docs/guides/tour.md. Does no I/O."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
-from string import Template
 
-DEMO_ROLES = ("leader", "second", "third")  # the node that leads when a scenario begins, and the two after it
+from votesync_cli.analysis.timeline.captions import can_decide, capitalize, spell_number
+from votesync_cli.lab.demo.steps import Command, Scenario, Setup, Step, is_healthy
 
+_WRITTEN = r"#1: round \d+"
+_ONCE = r"\A1\Z"
+_REFUSED = "not acknowledged"
 
-@dataclass(frozen=True, slots=True)
-class DemoStep:
-    """One step of a scenario: a command that the user could also type.
-
-    `narration` says what is about to happen, and `expectation` what to look for. In both and in `command`,
-    `$leader`, `$second` and `$third` stand for node ids.
-
-    The output must match the regular expression `expected_pattern`, and the command must exit with `exit_code`, or
-    the demo fails. With `live`, the votes are shown while the command runs. The tour cannot show them live, so it
-    runs the commands in `afterwards`. Of a long output, the tour shows only the lines that contain `only`.
-    """
-
-    narration: str
-    command: str
-    expectation: str
-    expected_pattern: str
-    live: bool = False
-    exit_code: int = 0
-    afterwards: str = ""
-    only: str = ""
-
-    def with_node_ids(self, roles: Mapping[str, int]) -> DemoStep:
-        """Return this step with node ids in place of `$leader`, `$second` and `$third`."""
-        words = Template(self.narration).substitute(roles)
-        command = Template(self.command).substitute(roles)
-        expectation = Template(self.expectation).substitute(roles)
-        return DemoStep(words, command, expectation, self.expected_pattern, self.live, self.exit_code)
+VERIFY_STEP = Step(
+    "Now check the file against what the clients sent and how the nodes voted.",
+    [Command("votesync verify", is_read_only=True)],
+    "No rule is broken. One lost or repeated message would be a FAIL.",
+)
 
 
-@dataclass(frozen=True, slots=True)
-class Demo:
-    """`summary` is its line in the list, `lesson` its title in the tour. Each client sends `messages`, one a second."""
-
-    summary: str
-    lesson: str
-    steps: tuple[DemoStep, ...]
-    messages: int = 9999
-
-    def all_steps(self, engine: str, *, fresh: bool = False, is_up: bool = False) -> tuple[DemoStep, ...]:
-        """Return its steps, with the common first and last ones. `is_up`: the cluster is running, and its clients are idle."""
-        has_load = self.messages > 1
-        steps = []
-        if not is_up:
-            steps.append(start_step(engine, self.messages, fresh=fresh))
-        elif has_load:
-            steps.append(RESUME_STEP)
-        steps += self.steps
-        if has_load:
-            steps.append(STOP_STEP)
-        steps.append(VERIFY_STEP)
-        return tuple(steps)
+def _plan_vote(setup: Setup) -> list[Step]:
+    text = setup.tag_text("Hello, class")
+    return [
+        Step(
+            "A client sends a line. The leader puts it into a round, and all vote.",
+            [Command(f'votesync send "{text}"', _WRITTEN)],
+            f"The round is decided once {setup.describe_share(setup.majority)} nodes have it on disk.",
+            terminal_view=Command("votesync tail --no-follow -n 1 --event round", "majority", is_read_only=True),
+        ),
+        Step(
+            "Decided messages are written to one file that all nodes share.",
+            [setup.grep("-B 1", text, "message: Hello, class")],
+            "The file has the message, below the node that wrote it.",
+        ),
+    ]
 
 
-def start_step(engine: str, messages: int, *, fresh: bool = False) -> DemoStep:
-    """Return the step that starts five clients and five nodes, slowed down so that they can be watched."""
-    fresh_flag = "--fresh " if fresh else ""
-    return DemoStep(
-        "Five nodes write one shared file, and five clients send them messages. The nodes start and elect a leader.",
-        f"votesync up {fresh_flag}--engine {engine} --nodes 5 --messages {messages} --rate 1"
-        " --round-window 200 --election-min 1500 --election-max 2500",
-        "the last line says which node leads.",
-        r"led by node \d",
+def _plan_dead_leader(setup: Setup) -> list[Step]:
+    leader = setup.leader
+    kill = Command(
+        f"votesync kill {leader}",
+        state_check=lambda state: can_decide(state) and state.leaders[0] != int(leader),
+        events=("election", "leader"),
+        event_pattern="leads term",
     )
+    return [
+        Step(
+            f"Node {leader} is the leader. We kill it, as a power cut would.",
+            [kill, Command(f'votesync send "{setup.tag_text("Who leads now?")}"', _WRITTEN)],
+            "A timer runs out, another node is elected, and work goes on.",
+        ),
+        Step(
+            f"Node {leader} comes back. Its log lacks the rounds of the new term.",
+            [Command(f"votesync start {leader}", state_check=is_healthy, events=("follow",), event_pattern="follow")],
+            "It follows the new leader, which sends it what it has missed.",
+        ),
+    ]
 
 
-RESUME_STEP = DemoStep(
-    "The clients send again.", "votesync start clients", "the same five nodes keep running.", r"Started client"
-)
-STOP_STEP = DemoStep(
-    "The clients stop, so the file no longer changes.", "votesync stop clients", "the nodes keep running.", r"Stopped client"
-)
-VERIFY_STEP = DemoStep(
-    "Now the proof: check the file against what the clients sent, how the nodes voted, and their journals.",
-    "votesync verify",
-    "PASS for every rule. One lost, duplicated or invented message would be a FAIL.",
-    r" 11 rules \(",
-)
+def _plan_split_brain(setup: Setup) -> list[Step]:
+    leader = setup.leader
+    smaller = (setup.size - 1) // 2
+    larger = setup.size - smaller
+    minority = ",".join([leader, *setup.followers[: smaller - 1]])
+    partition = Command(
+        f"votesync fault partition {minority}",
+        state_check=lambda state: can_decide(state) and int(leader) not in state.leaders,
+        events=("leader", "step_down"),
+        event_pattern="(?=.*leads term).*steps down",
+    )
+    small_text = setup.tag_text("From the smaller side")
+    large_text = setup.tag_text("From the larger side")
+    return [
+        Step(
+            f"We cut the network in two, with {spell_number(larger)} nodes on the larger side. The leader, node {leader}, is on"
+            " the smaller side. Will there be two leaders, and two files?",
+            [partition],
+            "The larger side elects a new leader. The old one cannot reach a majority, so it steps down.",
+        ),
+        Step(
+            "A client sends a message to the smaller side.",
+            [Command(f'votesync send --node {leader} --no-failover --timeout 5 "{small_text}"', _REFUSED, exit_code=1)],
+            f"The message is not confirmed. {capitalize(setup.describe_share(smaller))} is not a majority.",
+        ),
+        Step(
+            "Another client sends one to the larger side.",
+            [Command(f'votesync send --node {setup.followers[smaller - 1]} --no-failover "{large_text}"', _WRITTEN)],
+            f"The message is written. {capitalize(setup.describe_share(larger))} is a majority.",
+        ),
+        Step(
+            "We heal the network.",
+            [Command("votesync fault heal", state_check=is_healthy, events=("follow",), event_pattern="follow")],
+            "All nodes follow one leader again, and the smaller side gets the rounds that it has missed.",
+        ),
+        Step(
+            "Were there two files for a while? We look for both messages.",
+            [setup.grep("-o", setup.tag_text("From the .* side"), r"\AFrom the larger side( \S+)?\Z")],
+            "Only the larger side has written. There is one file, in one order.",
+        ),
+    ]
 
-DEMOS: Mapping[str, Demo] = {
-    "vote": Demo(
-        "A message is voted on and written",
-        "What a round is",
-        (
-            DemoStep(
-                "A client sends a line. The leader puts it into a round with other new messages, and asks all nodes to vote.",
-                'votesync send "Hello, class"',
-                "each row of the table is a round, with its votes and its messages. Three of five votes are enough.",
-                r"#1: round \d+",
-                live=True,
-                afterwards="votesync tail --no-follow --event round -n 1",
-            ),
-            DemoStep(
-                "Decided messages are written to one file that all nodes share.",
-                'grep -B 1 "Hello, class" shared_data/output.txt',
-                "the node that wrote it, then the client, the time and the message.",
-                r"message: Hello, class",
-            ),
+
+def _plan_zombie_writer(setup: Setup) -> list[Step]:
+    writer = setup.followers[0]
+    session = setup.tag_session("send-zombie")
+    text = setup.tag_text("From the slow node")
+    delay = Command(
+        f"votesync fault delay {setup.leader}:{writer} 600ms",
+        state_check=lambda state: bool(state.faults) and is_healthy(state),
+    )
+    send = Command(
+        f'votesync send --session {session} --number 1 --node {writer} --no-failover "{text}"',
+        _WRITTEN,
+        events=("timeout",),
+        event_pattern="stalled",
+    )
+    return [
+        Step(
+            f"A node writes when the leader gives it permission. We delay messages from the leader to node {writer} by 600 ms.",
+            [delay],
+            f"Everything that the leader sends to node {writer} arrives late, including the permission to write.",
         ),
-    ),
-    "dead-leader": Demo(
-        "The leader dies, and the others elect a new one",
-        "A dead leader",
-        (
-            DemoStep(
-                "Node $leader leads: it proposes each round. We kill it, as a power cut would: it has no time to say goodbye.",
-                "votesync kill $leader",
-                "the votes stop for two seconds. Then another node becomes the leader, and voting continues.",
-                r"leads term",
-                live=True,
-                afterwards='votesync send "Who leads now?"\nvotesync tail --no-follow --event leader --plain',
-            ),
-            DemoStep(
-                "The dead node comes back. It reads its journal, and asks the others for the rounds it has missed.",
-                "votesync start $leader",
-                "while it was down, the votes column showed no answer from it. Now it votes again.",
-                r"started with rounds",
-                live=True,
-            ),
+        Step(
+            f"A client sends a message to node {writer}.",
+            [send],
+            f"Node {writer} does not answer in time, so the leader takes the permission back and writes the message itself.",
         ),
-    ),
-    "split-brain": Demo(
-        "The network is cut in two, and only the larger side continues",
-        "A partition",
-        (
-            DemoStep(
-                "We cut the network in two: the leader ($leader) and node $second on one side, three nodes on the other."
-                " Will there be two leaders, and two files?",
-                "votesync fault partition $leader,$second",
-                "the three elect a leader and continue. The old leader cannot reach a majority, so it steps down.",
-                r"steps down",
-                live=True,
-                afterwards="until votesync tail --no-follow --event step_down --plain 2> /dev/null | grep majority;"
-                " do sleep 0.2; done",
-            ),
-            DemoStep(
-                "A client sends a message to the smaller side.",
-                'votesync send --node $leader --no-failover --timeout 5 "From the smaller side"',
-                "no_quorum. Two of five are not a majority, so they cannot decide anything.",
-                r"no_quorum",
-                exit_code=1,
-            ),
-            DemoStep(
-                "Another client sends one to the larger side.",
-                'votesync send --node $third "From the larger side"',
-                "a round number. Three of five nodes are a majority, so they decide the message.",
-                r"#1: round \d+",
-            ),
-            DemoStep(
-                "We heal the network. The two nodes learn what was decided without them.",
-                "votesync fault heal",
-                "five nodes vote again, for one leader.",
-                r"[Hh]ealed",
-                live=True,
-            ),
-            DemoStep(
-                "Were there two files for a while? We look for both messages.",
-                'grep -o "From the .* side" shared_data/output.txt',
-                "only the larger side has written. There is one file, in one order.",
-                r"\AFrom the larger side\Z",
-            ),
+        Step(
+            "Then the old permission arrives. We ask what each node logged about this message.",
+            [Command(f"votesync explain {session}:1", "stale permission", is_read_only=True)],
+            f"Node {writer} cannot know that its permission is stale, and writes the same bytes to the same place.",
         ),
-    ),
-    "zombie-writer": Demo(
-        "A node writes after losing its permission, and does no harm",
-        "A zombie writer",
-        (
-            DemoStep(
-                "A node writes when the leader gives it permission."
-                " From now on, the leader's messages reach node $second 600 ms late.",
-                "votesync fault delay $leader:$second 600ms",
-                "everything that the leader sends to node $second is delayed, including the permission.",
-                r"600 ms",
-            ),
-            DemoStep(
-                "A client sends a message to this node.",
-                'votesync send --session send-zombie --number 1 --node $second --no-failover "From the grave"',
-                "node $second does not answer. After 250 ms the leader revokes the permission and writes the message itself.",
-                r"stalled",
-                live=True,
-            ),
-            DemoStep(
-                "Then the old permission arrives. The node cannot know that it was revoked, so it writes too.",
-                "votesync explain send-zombie:1",
-                "the line with “stale permission”: the same bytes at the same offset.",
-                r"stale permission",
-                only="stale",
-            ),
-            DemoStep(
-                "Two nodes have written it. How many times is it in the file?",
-                'grep -c "From the grave" shared_data/output.txt',
-                "a count of 1. A round is decided together with its offset in the file, so a late writer only repeats it.",
-                r"\A1\Z",
-            ),
-            DemoStep(
-                "We heal the link.",
-                "votesync fault heal",
-                "no fault is left.",
-                r"[Hh]ealed",
-            ),
+        Step(
+            "Two nodes have written it. How many times is it in the file?",
+            [setup.grep("-c", text, _ONCE)],
+            "It is there once. A round is decided together with its offset in the file, so a late writer only repeats it.",
         ),
-        messages=1,
-    ),
-    "lost-majority": Demo(
-        "Three of five nodes die, and the other two refuse to decide",
-        "A lost majority",
-        (
-            DemoStep(
-                "Three of five nodes die at once. The remaining two could still agree with each other.",
-                "votesync kill majority",
-                "the votes stop, and no new leader is elected.",
-                r"lost node",
-                live=True,
-            ),
-            DemoStep(
-                "A client sends a message anyway.",
-                'votesync send --timeout 6 "Is anybody there?"',
-                "no_quorum. The other three might be running behind a broken cable and decide something else,"
-                " so two nodes must not decide alone.",
-                r"no_quorum",
-                exit_code=1,
-            ),
-            DemoStep(
-                "The three come back, and read their journals.",
-                "votesync up",
-                "they elect a leader, and voting continues where it stopped.",
-                r"led by node \d",
-                live=True,
-            ),
+        Step(
+            "We heal the link.",
+            [Command("votesync fault heal", state_check=lambda state: not state.faults)],
+            "No fault is left.",
         ),
-    ),
-    "retry": Demo(
-        "A message is sent three times and written once",
-        "A client that retries",
-        (
-            DemoStep(
-                "A client sends a message. It is number 1 of its session.",
-                'votesync send --session send-max --number 1 --time 700 --node 0 "Exactly once"',
-                "its round, and its byte offset in the file.",
-                r"#1: ",
-            ),
-            DemoStep(
-                "Suppose the reply was lost. The client cannot know whether the message was written, so it sends number 1"
-                " again, to another node.",
-                'votesync send --session send-max --number 1 --time 700 --node 4 "Exactly once"',
-                "the same round and offset. The nodes already have number 1, so they reply without writing it again.",
-                r"#1: ",
-            ),
-            DemoStep(
-                "And once more, to a third node.",
-                'votesync send --session send-max --number 1 --time 700 --node 2 "Exactly once"',
-                "the same reply.",
-                r"#1: ",
-            ),
-            DemoStep(
-                "How many times is it in the file?",
-                'grep -c "Exactly once" shared_data/output.txt',
-                "a count of 1. The message was sent three times and written once.",
-                r"\A1\Z",
-            ),
+    ]
+
+
+def _plan_lost_majority(setup: Setup) -> list[Step]:
+    dead = " ".join([setup.leader, *setup.followers[: setup.majority - 1]])
+    kill = Command(
+        f"votesync kill {dead}",
+        state_check=lambda state: state.has_majority is False and not state.leaders,
+        events=("election",),
+        event_pattern="pre-vote",
+    )
+    return [
+        Step(
+            f"{capitalize(setup.describe_share(setup.majority))} nodes die at once, among them the leader.",
+            [kill],
+            f"No leader is elected: {setup.describe_share(setup.size - setup.majority)} is not a majority."
+            " The PreVote fails, so the term does not rise.",
         ),
-        messages=1,
-    ),
+        Step(
+            "A client sends a message anyway.",
+            [Command(f'votesync send --timeout 6 "{setup.tag_text("Is anybody there?")}"', _REFUSED, exit_code=1)],
+            "The message is not confirmed. The others might be running behind a broken cable, and decide something else.",
+        ),
+        Step(
+            "The dead nodes come back, and read their journals.",
+            [Command(f"votesync start {dead}", state_check=is_healthy, events=("leader",), event_pattern="leads term")],
+            "The nodes elect a leader, and continue where they stopped.",
+        ),
+    ]
+
+
+def _plan_retry(setup: Setup) -> list[Step]:
+    text = setup.tag_text("Exactly once")
+    session = setup.tag_session("send-max")
+
+    def send_to(node: str) -> list[Command]:
+        return [Command(f'votesync send --session {session} --number 1 --time 700 --node {node} "{text}"', "#1: ")]
+
+    return [
+        Step(
+            "A client sends a message. It is number 1 of its session.",
+            send_to(setup.leader),
+            "The reply names its round and its offset in the file.",
+        ),
+        Step(
+            "Suppose the reply was lost. The client cannot know whether the message was written, so it sends number 1 again,"
+            " to another node.",
+            send_to(setup.followers[0]),
+            "The message is confirmed again. The nodes already have number 1, so they do not write it again.",
+        ),
+        Step("And once more, to a third node.", send_to(setup.followers[1]), "The message is confirmed again."),
+        Step(
+            "How many times is it in the file?",
+            [setup.grep("-c", text, _ONCE)],
+            "It is there once, although it was sent three times.",
+        ),
+    ]
+
+
+SCENARIOS: Mapping[str, Scenario] = {
+    "vote": Scenario("A message is voted on and written", _plan_vote),
+    "dead-leader": Scenario("The leader dies, and the others elect a new one", _plan_dead_leader),
+    "split-brain": Scenario("The network is cut in two, and only the larger side continues", _plan_split_brain),
+    "zombie-writer": Scenario("A node writes after losing its permission, and does no harm", _plan_zombie_writer),
+    "lost-majority": Scenario("A majority dies, and the other nodes refuse to decide", _plan_lost_majority),
+    "retry": Scenario("A message is sent three times and written once", _plan_retry),
 }

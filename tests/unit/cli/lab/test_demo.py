@@ -1,6 +1,5 @@
-"""The scenarios of `votesync demo`: each command exists, each line fits, each pattern can be found."""
+"""The scenarios of `votesync demo`: each command exists, and each line fits."""
 
-import re
 import shlex
 
 import pytest
@@ -8,42 +7,41 @@ from typer.testing import CliRunner
 
 from votesync_cli.app import app
 from votesync_cli.lab.demo.grep import grep
-from votesync_cli.lab.demo.player import WIDTH, format_command
-from votesync_cli.lab.demo.scenarios import DEMO_ROLES, DEMOS
-
-NODE_BY_ROLE = {role: node for node, role in enumerate(DEMO_ROLES)}
-
-
-def steps(name):
-    whole = DEMOS[name].all_steps("docker", fresh=True), DEMOS[name].all_steps("local", is_up=True)
-    return [step.with_node_ids(NODE_BY_ROLE) for some in whole for step in some]
+from votesync_cli.lab.demo.player import WIDTH, format_command, plan_start, shorten_verdict
+from votesync_cli.lab.demo.scenarios import VERIFY_STEP
+from votesync_cli.lab.demo.steps import Setup
+from votesync_cli.web.lesson import LESSONS
 
 
-@pytest.mark.parametrize("name", DEMOS)
+def commands(name):
+    steps = [plan_start("docker", fresh=True), *LESSONS[name].plan(Setup("0", ["1", "2", "3", "4"])), VERIFY_STEP]
+    return [command for step in steps for command in (*step.commands, step.terminal_view) if command]
+
+
+@pytest.mark.parametrize("name", LESSONS)
 def test_every_command_of_a_scenario_exists_with_its_options(name):
-    for step in steps(name):
-        program, *words = shlex.split(step.command)
+    for command in commands(name):
+        program, *words = shlex.split(command.line)
         assert program in {"votesync", "grep"}
+        assert bool(command.events) == bool(command.event_pattern)
         if program == "votesync":
             done = CliRunner().invoke(app, [*words, "--help"])
-            assert done.exit_code == 0, f"{step.command}: {done.output}"
+            assert done.exit_code == 0, f"{command.line}: {done.output}"
 
 
-@pytest.mark.parametrize("name", DEMOS)
-def test_a_scenario_names_nodes_and_ends_with_the_proof(name):
-    for step in steps(name):
-        assert "$" not in step.narration + step.command + step.expectation
-        re.compile(step.expected_pattern)
-    assert steps(name)[-1].command == "votesync verify"
-
-
-@pytest.mark.parametrize("name", DEMOS)
+@pytest.mark.parametrize("name", LESSONS)
 def test_a_command_is_shown_on_short_lines_and_can_be_pasted(name):
-    for step in steps(name):
-        lines = format_command(step.command)
+    for command in commands(name):
+        lines = format_command(command.line)
         assert max(map(len, lines)) <= WIDTH
         pasted = "\n".join(lines).removeprefix("$ ").replace("\\\n", "")
-        assert shlex.split(pasted) == shlex.split(step.command)
+        assert shlex.split(pasted) == shlex.split(command.line)
+
+
+def test_a_shortened_verdict_keeps_every_rule_that_has_not_passed():
+    passed = "order    \x1b[32mPASS\x1b[0m  7 blocks sorted\n               by time\ncomplete PASS  yes\n"
+    kept = "no-loss  PASS  7 messages\nreal-time FAIL  1 violation\nagreement NOT CHECKED  needs\n               journals\n"
+    assert shorten_verdict(passed + kept) == "…\n" + kept
 
 
 def test_the_grep_for_windows_counts_cuts_and_shows_the_line_before():

@@ -7,8 +7,9 @@ from tests.support.pages import page_data
 from tests.support.run_builders import FakeCluster
 from votesync_cli.analysis.timeline.history import Frame, ProcessChange, Progress, StateHistory, StateRows, describe_frame
 from votesync_cli.errors import CommandFailed
+from votesync_cli.lab.demo.scenarios import SCENARIOS
 from votesync_cli.votelog.events import LogReader
-from votesync_cli.web.lesson_plans import LESSON_SUMMARIES, plan_lesson
+from votesync_cli.web.lesson import plan_lesson
 
 SECOND = 1_000_000
 
@@ -147,18 +148,20 @@ def test_a_run_of_a_release_has_unknown_logs_and_elections_of_the_size_that_it_h
 )
 def test_lessons_fit_the_size_of_the_cluster(size, minority, share, dead):
     state = Script(size).history.current_state()
-    plans = {name: plan_lesson(name, state, "output.txt", "ab") for name in LESSON_SUMMARIES}
-    assert plans["split-brain"][0].command == f"votesync fault partition {minority}"
-    assert f"{share} is not a majority" in plans["split-brain"][1].conclusion
-    assert plans["lost-majority"][0].command == f"votesync kill {dead}"
+    plans = {name: plan_lesson(name, state, "output.txt", "ab", has_clients=True) for name in SCENARIOS}
+    assert plans["split-brain"][0].commands[0].line == f"votesync fault partition {minority}"
+    assert f"{share} is not a majority" in plans["split-brain"][1].outcome
+    assert plans["lost-majority"][0].commands[0].line == f"votesync kill {dead}"
     for name in ("dead-leader", "split-brain", "lost-majority"):
-        assert not plans[name][0].state_check(state), "nothing has happened yet"
+        assert not plans[name][0].commands[0].state_check(state), "nothing has happened yet"
 
 
 def test_lessons_refuse_a_cluster_that_is_too_small_or_not_whole():
     with pytest.raises(CommandFailed, match="at least three nodes"):
-        plan_lesson("vote", Script(2).history.current_state(), "output.txt", "ab")
+        plan_lesson("vote", Script(2).history.current_state(), "output.txt", "ab", has_clients=True)
+    with pytest.raises(CommandFailed, match="Figure 8 needs five nodes"):
+        plan_lesson("figure-8", Script(3).history.current_state(), "output.txt", "ab", has_clients=True)
     script = Script()
     script.kill(4)
     with pytest.raises(CommandFailed, match="needs all nodes"):
-        plan_lesson("vote", script.history.current_state(), "output.txt", "ab")
+        plan_lesson("vote", script.history.current_state(), "output.txt", "ab", has_clients=True)

@@ -1,0 +1,104 @@
+"""The parts of a scenario, which `votesync demo` plays in a terminal and `votesync live` on its page. Does no I/O."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+from votesync_cli.analysis.timeline.captions import spell_number
+from votesync_cli.votelog.cluster_state import ClusterState
+
+StateCheck = Callable[[ClusterState], bool]
+
+
+@dataclass(frozen=True, slots=True)
+class Command:
+    """A command that the user could also type. It must exit with `exit_code`, and its output must match `pattern`.
+
+    Its effect on the cluster may come later. The page waits until the cluster's state passes `state_check`. The terminal shows
+    the vote log's `events` until they match `event_pattern`. A command that `is_read_only` is repeated until its output
+    matches.
+    """
+
+    line: str
+    pattern: str = ""
+    exit_code: int = 0
+    state_check: StateCheck | None = None
+    events: tuple[str, ...] = ()
+    event_pattern: str = ""
+    is_read_only: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """Commands that run one after the other. `intro` says what is about to happen, and `outcome` what comes of it.
+
+    `terminal_view` is one more command, with which a terminal shows what the page draws.
+    """
+
+    intro: str
+    commands: Sequence[Command]
+    outcome: str
+    terminal_view: Command | None = None
+
+    @property
+    def expectation(self) -> str:
+        """The outcome, as it is announced before the commands."""
+        return f"Expect: {self.outcome[0].lower()}{self.outcome[1:]}"
+
+
+@dataclass(frozen=True, slots=True)
+class Setup:
+    """The cluster when a scenario begins. The nodes are text, since the tour names them by shell variables.
+
+    `tag` tells the messages of this scenario from those of earlier ones on the same cluster.
+    """
+
+    leader: str
+    followers: Sequence[str]
+    file: str = "shared_data/output.txt"
+    tag: str = ""
+    has_clients: bool = True
+
+    @property
+    def size(self) -> int:
+        """The number of nodes."""
+        return 1 + len(self.followers)
+
+    @property
+    def majority(self) -> int:
+        """How many votes a decision needs."""
+        return self.size // 2 + 1
+
+    def describe_share(self, count: int) -> str:
+        """Return a share of the nodes, such as `two of five`."""
+        return f"{spell_number(count)} of {spell_number(self.size)}"
+
+    def tag_text(self, text: str) -> str:
+        """Return the text of a message, made unique."""
+        return f"{text} ({self.tag})" if self.tag else text
+
+    def tag_session(self, name: str) -> str:
+        """Return the name of a session, made unique."""
+        return f"{name}-{self.tag}" if self.tag else name
+
+    def grep(self, option: str, text: str, pattern: str) -> Command:
+        """Return the command that searches the file for a text."""
+        return Command(f'grep {option} "{text}" {shlex.quote(self.file)}', pattern)
+
+
+@dataclass(frozen=True, slots=True)
+class Scenario:
+    """`summary` is its line in a list. `plan` returns its steps for a cluster, or raises CommandFailed if it does not fit."""
+
+    summary: str
+    plan: Callable[[Setup], list[Step]]
+
+
+def is_healthy(state: ClusterState) -> bool:
+    """Return whether all voters are running and follow the same leader."""
+    if len(state.leaders) != 1:
+        return False
+    nodes = [state.nodes[number] for number in state.voters]
+    return all(node.process == "running" and node.leader == state.leaders[0] for node in nodes)
