@@ -5,18 +5,22 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
+import socket
 import ssl
 import time
 from collections.abc import AsyncGenerator, Sequence
 from typing import Any, cast
 
-from node_runtime.client.credentials import NO_CREDENTIALS, Credentials
-from node_runtime.client.failover import CONNECT_TIMEOUT_S, Link, backoff
+from node_runtime.client.background import JOB_POLL_S
+from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials
+from node_runtime.client.failover import ADDRESS_TIMEOUT_S, CONNECT_TIMEOUT_S, Link, backoff
+from node_runtime.client.lookups import Lookups
+from node_runtime.client.queries import Query
 from node_runtime.client.session import Session
 from node_runtime.errors import ClientProtocolError
 from node_runtime.protocol.config import Address
 
-__all__ = ["AUTH_ERROR_CODES", "CONNECT_TIMEOUT_S", "AsyncDriver", "ask_last_seq", "backoff"]
+__all__ = ["AUTH_ERROR_CODES", "CONNECT_TIMEOUT_S", "AsyncDriver", "ask_last_seq", "backoff", "run_query_async"]
 
 AUTH_ERROR_CODES = frozenset({"no_token", "wrong_token"})  # the error codes for missing or wrong credentials
 
@@ -69,6 +73,7 @@ class AsyncDriver:
         self._session = session
         self._credentials = credentials
         self._connections: dict[Link, _Connection] = {}
+        self._lookups = Lookups()
         self._lifetime: AsyncGenerator[None, None] | None = None  # while the driver runs
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = math.inf
@@ -151,6 +156,7 @@ class AsyncDriver:
             return
         for link in self._connections.keys() - links:
             self._connections.pop(link).close()
+            self._lookups.start_all_if_slow(link.address, self._session.failover.nodes)
         for link in links:
             if link not in self._connections:
                 self._connections[link] = _Connection(self, link)
@@ -159,7 +165,9 @@ class AsyncDriver:
         loop = asyncio.get_running_loop()
         tls = self._credentials.tls
         try:
-            transport, _ = await loop.create_connection(lambda: connection, link.address.host, link.address.port, ssl=tls)
+            sock = await self._open_socket(link)
+            host = None if tls is None else link.address.host
+            transport, _ = await loop.create_connection(lambda: connection, sock=sock, ssl=tls, server_hostname=host)
             self._credentials.check(transport)
         except ssl.SSLCertVerificationError:
             self._session.drop_untrusted(link, time.monotonic())
@@ -168,6 +176,25 @@ class AsyncDriver:
         else:
             transport.write(self._session.connected(link, time.monotonic()))
         self._pump_soon()
+
+    async def _open_socket(self, link: Link) -> socket.socket:
+        """Look up the node's host, and connect to the first of its addresses that answers.
+
+        Raises: OSError, UnicodeError.
+        """
+        while (addresses := self._lookups.resolve(link.address)) is None:
+            await asyncio.sleep(JOB_POLL_S)
+        while addresses:
+            family, kind, protocol, _, address = addresses.pop(0)
+            link.deadline = time.monotonic() + CONNECT_TIMEOUT_S
+            with contextlib.suppress(OSError), contextlib.ExitStack() as cleanup:
+                sock = cleanup.enter_context(socket.socket(family, kind, protocol))
+                sock.setblocking(False)
+                async with asyncio.timeout(ADDRESS_TIMEOUT_S if addresses else None):
+                    await asyncio.get_running_loop().sock_connect(sock, address)
+                cleanup.pop_all()
+                return sock
+        raise ConnectionRefusedError(f"cannot connect to {link.address}")
 
     def _send(self, now: float) -> None:
         link = self._session.failover.link
@@ -197,8 +224,10 @@ def _step_generator(generator: AsyncGenerator[None, None]) -> None:
         generator.asend(None).send(None)
 
 
-class _LastSeqQuery(AsyncDriver):
-    """Drives a session without messages until a node has answered `hello`."""
+class _QueryDriver(AsyncDriver):
+    """Drives a query until it has its answer."""
+
+    _session: Query
 
     async def ask(self) -> int:
         self._answer: asyncio.Future[int] = asyncio.get_running_loop().create_future()
@@ -212,8 +241,8 @@ class _LastSeqQuery(AsyncDriver):
         super()._advance(now)
         if self._session.error is not None:
             self._fail(self._session.error)
-        elif self._session.knows_last_seq and not self._answer.done():
-            self._answer.set_result(self._session.acked_seq)
+        elif self._session.answer is not None and not self._answer.done():
+            self._answer.set_result(self._session.answer)
 
     def _fail(self, error: Exception) -> None:
         if not self._answer.done():
@@ -230,6 +259,10 @@ async def ask_last_seq(
     Raises: ClientProtocolError if a node rejects the credentials.
     """
     assert addresses, "no addresses given"
-    query = Session(session, None, silence_s=CONNECT_TIMEOUT_S)
-    query.set_cluster([*enumerate(addresses)], cluster, credentials.token)
-    return await _LastSeqQuery(query, credentials).ask()
+    return await run_query_async(Query(session), Access(cluster, tuple(enumerate(addresses)), credentials))
+
+
+async def run_query_async(query: Query, access: Access) -> int:
+    """Return the answer to a query, from the first node that has one. See `ask_last_seq`."""
+    query.set_cluster(access.nodes, access.cluster, access.credentials.token, access.credentials.cluster_id)
+    return await _QueryDriver(query, access.credentials).ask()

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 from node_runtime.client.async_driver import AsyncDriver, ask_last_seq
 from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials
-from node_runtime.client.failover import Link
+from node_runtime.client.failover import HelloReply, Link
 from node_runtime.client.history import History
 from node_runtime.client.session import Message, Session
 from node_runtime.client.writer import LOGGER, describe_event
@@ -46,13 +46,13 @@ class Client(AsyncDriver):
     """One session, for one event loop. Many tasks may append at once.
 
     - `window`: the maximum number of unacknowledged messages. Further ones wait in `post`.
-    - `nodes`: the ids of the nodes at `addresses`, for the history. The default is their positions.
+    - `nodes`: the ids of the nodes at `addresses`, for nodes that do not tell theirs. The default is their positions.
     - `last_seq`: the highest sequence number that the session has used. By default the nodes are asked.
     - `invoked`: the highest sequence number that is already in the history.
     - `silence_s`: how long a node may take to answer before the client tries the next one.
     - `patience_s`: how long the client waits for the first node to start.
     - `on_ack`: called for every acknowledgement.
-    - `cluster`: the cluster's id. A node of another cluster, which may have taken over an address, is not used.
+    - `cluster`: the cluster's name. A node of another cluster, which may have taken over an address, is not used.
     """
 
     def __init__(
@@ -75,7 +75,8 @@ class Client(AsyncDriver):
         if not is_session(session):
             raise ClientProtocolError("bad_session", f"session {session!r}: must be 1 to 64 letters, digits or _ . : -")
         session_state = Session(session, last_seq, window=window, invoked=invoked, silence_s=silence_s, patience_s=patience_s)
-        session_state.set_cluster([*zip(nodes or range(len(addresses)), addresses, strict=True)], cluster, credentials.token)
+        node_list = [*zip(nodes or range(len(addresses)), addresses, strict=True)]
+        session_state.set_cluster(node_list, cluster, credentials.token, credentials.cluster_id)
         session_state.history = history
         super().__init__(session_state, credentials)
         self.session = session
@@ -236,7 +237,7 @@ class Client(AsyncDriver):
 
     def linked(self, link: Link, last_seq: int = 0) -> None:
         """Resend all unacknowledged messages on a link whose node has answered `hello` with `last_seq`."""
-        self._session.start_sending(link, last_seq)
+        self._session.start_sending(link, HelloReply(last_seq))
         self._pump_soon()
 
     def heard(self, link: Link, reply: dict[str, Any]) -> None:

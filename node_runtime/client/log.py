@@ -18,7 +18,7 @@ from functools import lru_cache, partial
 from typing import Any
 
 from node_runtime.client import background
-from node_runtime.client.async_driver import AsyncDriver, ask_last_seq
+from node_runtime.client.async_driver import AsyncDriver, run_query_async
 from node_runtime.client.blocking import BlockingDriver, PerProcess
 from node_runtime.client.calls import Append, AwaitCalls, Call, Cancel, Closed, Flush
 from node_runtime.client.credentials import AccessError
@@ -26,10 +26,12 @@ from node_runtime.client.ending import Drain, Posts, exit_hooks
 from node_runtime.client.entries import Entry, to_datetime
 from node_runtime.client.places import Locator, NoClusterError, Where
 from node_runtime.client.posts import PostFuture, PostTask
+from node_runtime.client.queries import WrittenQuery
 from node_runtime.client.read_async import AsyncReader
 from node_runtime.client.read_blocking import read_entries
 from node_runtime.client.read_cursor import Cursor
-from node_runtime.client.sockets import query_last_seq
+from node_runtime.client.session import Message
+from node_runtime.client.sockets import run_query
 from node_runtime.client.writer import LOGGER, LogSettings, Writer
 from node_runtime.errors import NodeError
 
@@ -51,6 +53,7 @@ class Unknown(NodeError):
     """
 
     written: Sequence[Entry] = ()  # the messages of `append_all` before this one
+    _message: Message | None = None  # it gets another session and number if another writer takes these
 
     def __init__(self, text: str, session: str, seq: int) -> None:
         super().__init__(text)
@@ -62,9 +65,9 @@ def open(where: Where = None, *, session: str | None = None, timeout: float = DE
     """Open the log of a cluster.
 
     `where` is a project directory, an access file, or addresses (`host:port,host:port`). The default is $VOTESYNC, or else the
-    current directory. `session` is the writer's name in the file. Programs that run at the same time need different names, so
-    by default each gets a new one. `timeout` is the default for each call, in seconds. With `history`, the log records what it
-    sends next to the shared file, if that is on this machine, so that `votesync verify` can check it.
+    current directory. `session` is the writer's name in the file; by default it gets a new one. If another writer uses the name
+    too, one of them continues as `<name>.<number>`. `timeout` is the default for each call, in seconds. With `history`, the log
+    records what it sends next to the shared file, if that is on this machine, so that `votesync verify` can check it.
 
     Raises: NoClusterError, AccessError; ValueError for an invalid session name.
     """
@@ -272,8 +275,7 @@ class AsyncLog:
         """
         access = self.locator.location().access
         async with asyncio.timeout(self.timeout):
-            addresses = [address for _, address in access.nodes]
-            return await ask_last_seq(addresses, error.session, access.cluster, access.credentials) >= error.seq
+            return bool(await run_query_async(_written_query(error), access))
 
     def read(self, *, follow: bool = False, after: int | Entry | None = None) -> AsyncIterator[Entry]:
         """Iterate over the entries of all writers in log order: all acknowledged so far, and with `follow` also new ones.
@@ -416,7 +418,7 @@ class Log:
 
         Raises: TimeoutError if no node answers.
         """
-        return query_last_seq(self._settings.locator.location(), error.session, self._timeout) >= error.seq
+        return bool(run_query(_written_query(error), self._settings.locator.location().access, self._timeout))
 
     def read(self, *, follow: bool = False, after: int | Entry | None = None) -> Iterator[Entry]:
         """Iterate over the entries of all writers in log order: all acknowledged so far, and with `follow` also new ones.
@@ -494,6 +496,13 @@ def _post_call(text: str, timeout: float) -> Append:
         return call
 
 
+def _written_query(error: Unknown) -> WrittenQuery:
+    message = error._message
+    if message is None:
+        return WrittenQuery(error.session, error.seq, None)
+    return WrittenQuery(message.session, message.seq, message)
+
+
 def _entries_or_raise(call: Append) -> list[Entry]:
     """Return the entries of a finished call.
 
@@ -504,7 +513,7 @@ def _entries_or_raise(call: Append) -> list[Entry]:
     for message in call.messages:
         if message.node is None:
             break
-        entries.append(Entry(message.text, call.session, sent_at, message.node, message.offset, message.round, message.seq))
+        entries.append(Entry(message.text, message.session, sent_at, message.node, message.offset, message.round, message.seq))
     if len(entries) == len(call.messages) and call.text_error is None:
         return entries
     if call.has_wrong_type:
@@ -515,8 +524,9 @@ def _entries_or_raise(call: Append) -> list[Entry]:
     if len(entries) == len(call.messages):
         failure = NotWritten(f"Not written: {call.text_error}.")
     elif message.seq and not message.is_refused:
-        text = f"Message {message.seq} of {call.session} may or may not be written: {call.error}."
-        failure = Unknown(text, call.session, message.seq)
+        text = f"Message {message.seq} of {message.session} may or may not be written: {call.error}."
+        failure = Unknown(text, message.session, message.seq)
+        failure._message = message
     else:
         failure = NotWritten(f"Not written: {call.error}.")
     failure.written = entries

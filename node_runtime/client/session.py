@@ -4,6 +4,9 @@ A session numbers its messages without gaps. After each reconnect it sends the u
 same numbers, and the nodes drop what they already have. So an acknowledgement means "exactly once", and a message that was sent
 without one has an unknown outcome, because it may still be written (invariant 37).
 
+A name may be used by several writers. One that finds another under its name settles the messages that it has sent, and then
+continues under a name of its own (decision 16).
+
 A driver keeps a connection open for each of `failover.links`, reports `connected`, `receive` and `drop`, calls `advance` by
 `failover.wake_at`, and sends what `outgoing` returns. Times are seconds of the monotonic clock.
 """
@@ -16,11 +19,11 @@ from collections.abc import Iterable, Sequence
 from itertools import islice
 from typing import Any, NamedTuple, Protocol
 
-from node_runtime.client.failover import Failover, Link
+from node_runtime.client.failover import Failover, HelloReply, Link
 from node_runtime.errors import ClientProtocolError, NodeError
 from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.protocol.config import Address
-from node_runtime.protocol.messages import NodeId
+from node_runtime.protocol.messages import MAX_SESSION, NodeId
 
 _MAX_BATCH = 4096  # the maximum number of messages per call of `outgoing`
 
@@ -29,12 +32,13 @@ class Message:
     """A message, and what is known of it.
 
     | state                 | the message                                  |
-    | `seq` is 0            | was never sent, so it is not in the file     |
+    | `seq` is 0            | has no number, so it is not in the file      |
     | `node` is set         | is in the file: that node acknowledged it    |
     | `is_refused`          | was refused, so it is not in the file        |
     | none of these         | was sent, and may or may not be in the file  |
     """
 
+    session = ""  # the session in which it has the number `seq`
     seq = 0
     node: NodeId | None = None
     round: int | None = None
@@ -69,12 +73,23 @@ class NodeDisconnected(NamedTuple):
     node: NodeId
 
 
+class Renamed(NamedTuple):
+    """Another writer uses the name `previous`, so the session continues under another one."""
+
+    previous: str
+
+
+Event = NodeConnected | NodeDisconnected | Renamed
+
+
 class Session:
     """One session. `last_seq` is the highest number that it has used; if None, it comes from the first node.
 
     Up to `window` messages are in flight. Messages up to `invoked` were sent by an earlier process. If a node does not answer
-    within `silence_s`, the next one is tried. With `renumbers`, the session accepts a log that lacks its acknowledged messages,
-    and continues after that log's last sequence number.
+    within `silence_s`, the next one is tried.
+
+    `writer` is a random number that identifies this writer. With it, the session chooses its own numbers, name and node: it
+    continues at the end of a log that was replaced, leaves a name that another writer uses, and follows the leader.
     """
 
     def __init__(
@@ -86,24 +101,29 @@ class Session:
         invoked: int = 0,
         silence_s: float = 3.0,
         patience_s: float = 0.0,
-        renumbers: bool = False,
+        writer: int | None = None,
     ) -> None:
         self.name = name
         self.window = window
         self.failover = Failover((), patience_s)
         self.history: HistoryRecorder | None = None
-        self.events: list[NodeConnected | NodeDisconnected] = []  # the driver removes them
+        self.events: list[Event] = []  # the driver removes them
         self.pending: deque[Message] = deque()  # not acknowledged; the first one has the number `acked_seq + 1`
         self.acked_seq = last_seq or 0
         self.knows_last_seq = last_seq is not None
         self.acked = 0  # the number of messages that were acknowledged
         self.has_connected = False
+        self.cluster_id: str | None = None  # if it is not given, that of the first node
         self.last_rejection: tuple[str, str] | None = None  # error code and message of the last rejection, until a node accepts
         self.error: NodeError | None = None  # why the session has ended
         self._invoked = invoked  # the highest number that a node may have received
         self._silence_s = silence_s
-        self._renumbers = renumbers
-        self._hello = b""
+        self._writer = writer
+        self._match_time = writer is not None
+        self._is_name_shared = False  # the session is renamed as soon as the outcome of all sent messages is known
+        self._displaced: list[Message] = []  # another writer got their numbers; they are sent again after the renaming
+        self._cluster: str | None = None
+        self._token: str | None = None
 
     @property
     def is_ready(self) -> bool:
@@ -111,10 +131,14 @@ class Session:
         link = self.failover.link
         return link is not None and link.is_ready
 
-    def set_cluster(self, nodes: Sequence[tuple[NodeId, Address]], cluster: str | None, token: str | None) -> None:
+    def set_cluster(
+        self, nodes: Sequence[tuple[NodeId, Address]], cluster: str | None, token: str | None, cluster_id: str | None = None
+    ) -> None:
         """Set the nodes for all later connections, the session's own node first."""
-        self.failover.nodes = nodes
-        self._hello = hello_request(self.name, cluster, token)
+        self.failover.set_nodes(nodes)
+        self.cluster_id = cluster_id or self.cluster_id
+        self._cluster = cluster
+        self._token = token
 
     # --- messages ---
 
@@ -128,8 +152,10 @@ class Session:
         sent = max(0, self._invoked - self.acked_seq)
         kept = deque(islice(self.pending, sent))
         kept.extend(message for message in islice(self.pending, sent, None) if message not in unwanted)
-        count = len(self.pending) - len(kept)
+        displaced = [message for message in self._displaced if message not in unwanted]
+        count = len(self.pending) - len(kept) + len(self._displaced) - len(displaced)
         self.pending = kept
+        self._displaced = displaced
         return count
 
     def outgoing(self, now: float) -> bytes:
@@ -138,9 +164,13 @@ class Session:
         if link is None or not link.is_ready:
             return b""
         in_flight = link.sent_seq - self.acked_seq
-        if in_flight >= len(self.pending) or in_flight >= self.window:
+        window = self._invoked - self.acked_seq if self._is_name_shared else self.window
+        if in_flight >= len(self.pending) or in_flight >= window:
             return b""
-        messages = list(islice(self.pending, in_flight, min(self.window, in_flight + _MAX_BATCH)))
+        probe = self.failover.probe
+        if probe is not None and probe.hello_reply is not None:
+            return b""  # the probe takes over once nothing is in flight
+        messages = list(islice(self.pending, in_flight, min(window, in_flight + _MAX_BATCH)))
         first = link.sent_seq + 1
         last = link.sent_seq + len(messages)
         history = self.history
@@ -153,10 +183,12 @@ class Session:
                 if history is not None:
                     history.invoke(seq, message.time, message.text, link.node, mono)
                 self._invoked = seq
+            message.session = self.name
             message.seq = seq
             pairs.append((message.time, message.text))
         link.sent_seq = last
         if not in_flight:
+            link.waiting_since = now
             link.deadline = now + self._silence_s
         return b"".join(append_requests(self.name, first, pairs))
 
@@ -182,13 +214,20 @@ class Session:
             if now >= link.deadline:
                 self.drop(link, now)
         self.failover.open_due(now)
+        if self.failover.probe is not None or not self.is_ready:
+            self._use_best_link(now)
 
     def connected(self, link: Link, now: float) -> bytes:
         """Note that the connection of a link is open, and return its first request."""
         self.has_connected = True
         link.deadline = now + self._silence_s
         link.acked_before_hello = self.acked_seq
-        return self._hello
+        claims_name = self._writer is not None and not self._is_name_shared
+        writer = str(self._writer) if claims_name else None
+        match_time = self._match_time or None
+        return hello_request(
+            self.name, self._cluster, self._token, cluster_id=self.cluster_id, writer=writer, match_time=match_time
+        )
 
     def drop(self, link: Link, now: float) -> None:
         """Drop a link because its connection has failed or its node cannot serve the session."""
@@ -218,10 +257,14 @@ class Session:
         seq = reply.get("seq")
         if is_ok is True and link.is_ready and type(seq) is int and reply.get("session") == self.name:
             return self._acknowledge(link, seq, reply, now)
-        if is_ok is True and not link.is_ready and type(reply.get("last_seq")) is int:
-            self.start_sending(link, reply["last_seq"])
+        if is_ok is True and link.hello_reply is None and type(reply.get("last_seq")) is int:
+            self._receive_hello(link, reply, now)
+        elif is_ok is True and link.is_ready and "leader" in reply:
+            self.failover.note_leader(self._read_leader(reply), now)
         elif link is self.failover.probe:
             self.drop(link, now)
+        elif is_ok is False and self._writer is not None and reply.get("code") in ("conflict", "session_taken"):
+            self._lose_number(link, str(reply["code"]), seq, now)
         elif is_ok is False and reply.get("retry") is False and "code" in reply:
             self._refuse(str(reply["code"]), str(reply.get("error")), seq, now)
         else:
@@ -230,26 +273,61 @@ class Session:
             self.drop(link, now)
         return []
 
-    def start_sending(self, link: Link, last_seq: int) -> None:
-        """Use a link whose node has answered `hello` with `last_seq`: all pending messages are sent on it, oldest first."""
-        if link is self.failover.probe:
-            self.failover.return_home()
+    def _receive_hello(self, link: Link, reply: dict[str, Any], now: float) -> None:
+        """Process the answer to `hello`. Nodes before 0.4.0 send only `last_seq`."""
+        cluster_id = reply.get("cluster_id")
+        if type(cluster_id) is str:
+            self.cluster_id = self.cluster_id or cluster_id
+            if cluster_id != self.cluster_id:  # the request was sent before another node had told the id
+                self.drop(link, now)
+                return
+        if type(reply.get("node")) is int:
+            link.node = reply["node"]
+        hello_reply = HelloReply(reply["last_seq"], reply.get("in_use") is True)
+        self.failover.note_hello(link, hello_reply, self._read_leader(reply), now)
+        self._use_best_link(now)
+
+    def _read_leader(self, reply: dict[str, Any]) -> NodeId | None:
+        """Return the leader that a reply names, if this session follows the leader."""
+        leader = reply.get("leader")
+        return leader if self._writer is not None and type(leader) is int else None
+
+    def _use_best_link(self, now: float) -> None:
+        link = self.failover.choose_link(now)
+        if link is not None and link.hello_reply is not None:
+            self.start_sending(link, link.hello_reply)
+
+    def start_sending(self, link: Link, reply: HelloReply) -> None:
+        """Use a link whose node has answered `hello`: all pending messages are sent on it, oldest first."""
         missing = 0
         if not self.knows_last_seq:
-            self.acked_seq = last_seq
+            self.acked_seq = reply.last_seq
             self.knows_last_seq = True
-        elif self._renumbers and last_seq < link.acked_before_hello:
+        elif self._writer is not None and reply.last_seq < link.acked_before_hello:
             # The log was replaced: by `up --fresh`, or by a backup.
-            missing = self.acked_seq - last_seq
-            self.acked_seq = last_seq
-            self._invoked = last_seq
-            for message in self.pending:
-                message.seq = 0
+            missing = self.acked_seq - reply.last_seq
+            self._restart_numbers(reply.last_seq)
+        self._invoked = max(self._invoked, self.acked_seq)
         self.last_rejection = None
+        if self._writer is not None and (reply.is_in_use or reply.last_seq > self._invoked):
+            self._is_name_shared = True
+        if self._is_name_shared and self._invoked == self.acked_seq:
+            self.rename()
+            return
         link.sent_seq = self.acked_seq
+        link.resent_seq = self._invoked
         link.deadline = math.inf
+        link.waiting_since = math.inf
+        link.hello_reply = reply
         link.is_ready = True
         self.events.append(NodeConnected(link.node, missing))
+
+    def _restart_numbers(self, last_seq: int) -> None:
+        """Give all pending messages new numbers, after `last_seq`. None of them may be in the file."""
+        self.acked_seq = last_seq
+        self._invoked = last_seq
+        for message in self.pending:
+            message.seq = 0
 
     def _acknowledge(self, link: Link, seq: int, reply: dict[str, Any], now: float) -> list[Message]:
         """Mark all messages up to `seq` as written, and return them. The messages of a session are decided in order."""
@@ -268,12 +346,15 @@ class Session:
             self.acked += 1
             self.acked_seq += 1
             acked.append(self.pending.popleft())
-        if link.sent_seq > self.acked_seq:
-            link.deadline = now + self._silence_s
-        else:
-            link.deadline = math.inf
-        self.failover.note_success()
+        self._note_answer(link, now)
         return acked
+
+    def _note_answer(self, link: Link, now: float) -> None:
+        link.waiting_since = now if link.sent_seq > self.acked_seq else math.inf
+        link.deadline = link.waiting_since + self._silence_s
+        self.failover.note_success()
+        if self._is_name_shared and self._invoked == self.acked_seq:
+            self.rename()
 
     def _refuse(self, code: str, text: str, seq: int | None, now: float) -> None:
         """End the session: the refused number stays unused, so no later message can be accepted either."""
@@ -284,3 +365,40 @@ class Session:
                     self.history.fail(seq, code, int(now * 1e6))
         subject = f"message {seq}" if seq else "this client"
         self.stop(ClientProtocolError(code, f"the node refused {subject}: {text}", seq=seq))
+
+    # --- another writer under the same name ---
+
+    def rename(self) -> None:
+        """Continue under a name of this writer's own. No message may have an unknown outcome."""
+        assert self._writer is not None
+        self._writer += 1  # another suffix each time, even if the name has to be cut
+        suffix = f".{self._writer}"
+        self.events.append(Renamed(self.name))
+        self.failover.reconnect()
+        self.name = self.name[: MAX_SESSION - len(suffix)] + suffix
+        self.pending.extendleft(reversed(self._displaced))
+        self._displaced = []
+        self._restart_numbers(0)
+        self.knows_last_seq = True
+        self._is_name_shared = False
+
+    def _lose_number(self, link: Link, code: str, seq: object, now: float) -> None:
+        """Process the reply that another writer has the number `seq` (`conflict`), or the whole session (`session_taken`)."""
+        self._is_name_shared = True
+        first = self.acked_seq + 1
+        # A node that refuses a message unseen cannot tell what has become of its earlier copies.
+        is_certain = code == "conflict" or first > link.resent_seq
+        if seq != first or first > link.sent_seq or not is_certain:
+            self.drop(link, now)
+            return
+        last = first if code == "conflict" else link.sent_seq
+        while self.acked_seq < last:
+            message = self.pending[0]
+            if self.history is not None:
+                self.history.fail(message.seq, code, int(now * 1e6))
+            # No call between these lines, as in `_acknowledge`.
+            message.seq = 0
+            self.acked_seq += 1
+            self._displaced += [message]
+            del self.pending[0]
+        self._note_answer(link, now)

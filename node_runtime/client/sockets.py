@@ -10,13 +10,13 @@ import socket
 import ssl
 import time
 from collections.abc import Callable, Sequence
-from functools import partial
 from typing import Any
 
-from node_runtime.client.background import JOB_POLL_S, Job
-from node_runtime.client.credentials import Credentials
-from node_runtime.client.failover import CONNECT_TIMEOUT_S, Link
-from node_runtime.client.places import ClusterLocation
+from node_runtime.client.background import JOB_POLL_S
+from node_runtime.client.credentials import Access, Credentials
+from node_runtime.client.failover import ADDRESS_TIMEOUT_S, CONNECT_TIMEOUT_S, Link
+from node_runtime.client.lookups import Lookups
+from node_runtime.client.queries import Query
 from node_runtime.client.session import Session
 from node_runtime.errors import ClientProtocolError
 
@@ -85,15 +85,16 @@ class _Tls:
 class _Connection:
     """The non-blocking socket of one link. It `is_open` after the host lookup, the connect and the TLS handshake."""
 
-    def __init__(self, link: Link, credentials: Credentials) -> None:
+    def __init__(self, link: Link, credentials: Credentials, lookups: Lookups) -> None:
         self.socket: socket.socket | None = None
         self.is_connected = False
         self.is_open = False
         self.unsent = b""
         self._link = link
         self._tls = None if credentials.tls is None else _Tls(credentials, credentials.tls)
-        self._lookup: Job[Sequence[Any]] | None = None
-        self._addresses: list[Any] = []
+        self._lookups = lookups
+        self._next_address_at = math.inf
+        self.addresses: list[Any] = []  # of the host, which have not been tried yet
 
     def continue_opening(self) -> None:
         """Take the next steps that need no waiting.
@@ -112,22 +113,13 @@ class _Connection:
         self.is_open = True
 
     def _resolve(self) -> bool:
-        if self._lookup is None:
-            look_up = partial(socket.getaddrinfo, self._link.address.host, self._link.address.port, type=socket.SOCK_STREAM)
-            if _is_numeric(self._link.address.host):
-                self._addresses = list(look_up(flags=socket.AI_NUMERICHOST))
-                return True
-            self._lookup = Job(look_up)
-        if not self._lookup.is_done:
-            return False
-        if self._lookup.error is not None:
-            raise self._lookup.error
-        self._addresses = list(self._lookup.result or ())
-        return True
+        addresses = self._lookups.resolve(self._link.address)
+        self.addresses = addresses or []
+        return addresses is not None
 
     def _connect(self) -> bool:
         """Try the addresses of the host in turn; return whether one is connected."""
-        while self.socket is not None or self._addresses:
+        while self.socket is not None or self.addresses:
             try:
                 self.is_connected = self._try_address()
                 return self.is_connected
@@ -137,7 +129,9 @@ class _Connection:
 
     def _try_address(self) -> bool:
         if self.socket is None:
-            family, kind, protocol, _, address = self._addresses.pop(0)
+            family, kind, protocol, _, address = self.addresses.pop(0)
+            self._link.deadline = time.monotonic() + CONNECT_TIMEOUT_S
+            self._next_address_at = time.monotonic() + ADDRESS_TIMEOUT_S
             self.socket = socket.socket(family, kind, protocol)
             self.socket.setblocking(False)
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -145,6 +139,8 @@ class _Connection:
             if code not in _CONNECTING:
                 raise OSError(code, os.strerror(code))
         if not wait((), (self.socket.fileno(),), 0.0):
+            if self.addresses and time.monotonic() >= self._next_address_at:
+                raise TimeoutError
             return False
         code = self.socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
         if code:
@@ -186,10 +182,6 @@ class _Connection:
             self.socket = None
 
 
-def _is_numeric(host: str) -> bool:
-    return ":" in host or host.replace(".", "").isdigit()
-
-
 class Sockets:
     """One connection for each link of a session. After `send`, the driver waits for `readers` and `writers`."""
 
@@ -199,6 +191,7 @@ class Sockets:
         self.max_wait_s = math.inf
         self._links: tuple[Link, ...] = ()
         self._connections: dict[Link, _Connection] = {}
+        self._lookups = Lookups()
 
     def receive(self, session: Session) -> None:
         """Pass the replies that have arrived to the session, and continue opening connections."""
@@ -235,6 +228,8 @@ class Sockets:
                 self.max_wait_s = JOB_POLL_S
             elif connection.unsent or not connection.is_connected:
                 writers.append(connection.socket.fileno())
+                if connection.addresses and not connection.is_connected:
+                    self.max_wait_s = JOB_POLL_S
             else:
                 readers.append(connection.socket.fileno())
         self.readers = readers
@@ -259,9 +254,10 @@ class Sockets:
         self._links = session.failover.links
         for link in self._connections.keys() - self._links:
             self._connections.pop(link).close()
+            self._lookups.start_all_if_slow(link.address, session.failover.nodes)
         for link in self._links:
             if link not in self._connections:
-                self._connections[link] = _Connection(link, credentials)
+                self._connections[link] = _Connection(link, credentials, self._lookups)
                 _continue_opening(session, link, self._connections[link])
 
 
@@ -276,14 +272,12 @@ def _continue_opening(session: Session, link: Link, connection: _Connection) -> 
         session.drop(link, time.monotonic())
 
 
-def query_last_seq(location: ClusterLocation, name: str, timeout: float) -> int:
-    """Return the highest decided number of a session, from the first node that answers.
+def run_query(session: Query, access: Access, timeout: float) -> int:
+    """Return the answer to a query, from the first node that has one.
 
     Raises: TimeoutError; ClientProtocolError if a node rejects the credentials.
     """
-    access = location.access
-    session = Session(name, None, silence_s=CONNECT_TIMEOUT_S)
-    session.set_cluster(access.nodes, access.cluster, access.credentials.token)
+    session.set_cluster(access.nodes, access.cluster, access.credentials.token, access.credentials.cluster_id)
     sockets = Sockets()
     deadline = time.monotonic() + timeout
     try:
@@ -295,8 +289,8 @@ def query_last_seq(location: ClusterLocation, name: str, timeout: float) -> int:
             sockets.receive(session)
             if session.error is not None:
                 raise session.error
-            if session.knows_last_seq:
-                return session.acked_seq
+            if session.answer is not None:
+                return session.answer
         raise TimeoutError(f"no node answered within {timeout} s")
     finally:
         sockets.reset(session)

@@ -21,8 +21,9 @@ from node_runtime.client.background import JOB_POLL_S, Job
 from node_runtime.client.calls import AwaitCalls, Call, Cancel, Close, Closed, CloseLater, Flush
 from node_runtime.client.credentials import NO_CREDENTIALS
 from node_runtime.client.history import History
+from node_runtime.client.name_lock import NameLock
 from node_runtime.client.places import Locator
-from node_runtime.client.session import NodeConnected, NodeDisconnected, Session
+from node_runtime.client.session import Event, NodeConnected, Renamed, Session
 from node_runtime.protocol.blocks import is_session
 from node_runtime.protocol.messages import MAX_SESSION
 
@@ -75,6 +76,8 @@ class Writer:
         self._running: deque[Call] = deque()  # their messages are in the session
         self._deadlines: list[tuple[float, int, Call]] = []  # a heap
         self._history: History | None = None
+        self._name_lock = NameLock()
+        self._acked_before_history = 0
         self._has_linked = False  # a node has accepted the current session
         self._flushed_acks = 0
         self._search: Job[object] | None = None
@@ -116,6 +119,8 @@ class Writer:
         while self._waiting and self._begin(self._waiting[0]):
             self._waiting.popleft()
         self.session.advance(now)
+        if self.session.events:  # a new link needs the history before it sends
+            self._handle_events()
 
     def outgoing(self, now: float) -> bytes:
         """Return the next requests, after writing them to the history."""
@@ -216,7 +221,7 @@ class Writer:
                 self._history.flush()  # before the program sees the acknowledgement, because it may end at once
         while self._running:
             call = self._running[0]
-            if call.is_done or call.messages[-1].node is not None:
+            if call.is_done or (call.messages[-1].node is not None and call.first_unacknowledged() is None):
                 call.finish()
             elif session.error is not None:
                 session.withdraw(call.messages)
@@ -247,27 +252,47 @@ class Writer:
     def _start_session(self) -> None:
         self._end_session()
         last_seq = None if self._settings.session else 0  # a name that the program chose may have been used before
-        self.session = Session(self._settings.session_name(), last_seq, window=WINDOW, renumbers=True)
+        writer = int.from_bytes(os.urandom(5))
+        self.session = Session(self._settings.session_name(), last_seq, window=WINDOW, writer=writer)
+        if self.session.name == self._settings.session and not self._lock_name():
+            self.session.rename()
         self._use_cluster()
 
+    def _lock_name(self) -> bool:
+        """Return False if another writer on this machine keeps a history under the session's name."""
+        directory = self._locator.location().history
+        if not self._settings.keeps_history or directory is None:
+            return True
+        try:
+            return self._name_lock.acquire(directory / f"{self.session.name}.lock")
+        except OSError as error:  # the nodes keep writers apart too
+            self.log_records.append((logging.INFO, f"cannot lock the session's name: {error}"))
+            return True
+
     def _end_session(self) -> None:
-        session = self.session
-        history = self._history
+        self._end_history(self.session.record_unknown(time.monotonic()))
+        self._name_lock.release()
         self.session = Session("", 0)
-        self._history = None
-        self._has_linked = False
         self._flushed_acks = 0
         self._search_at = math.inf
+
+    def _end_history(self, unknown: int) -> None:
+        history = self._history
+        self._history = self.session.history = None
+        self._has_linked = False
         if history is not None:
-            unknown = session.record_unknown(time.monotonic())
-            history.done(session.acked, unknown, 0, complete=not unknown)
+            history.done(self.session.acked - self._acked_before_history, unknown, 0, complete=not unknown)
             history.close()
 
     def _handle_events(self) -> None:
         session = self.session
         while session.events:
             event = session.events[0]
-            if isinstance(event, NodeConnected):
+            if isinstance(event, Renamed):
+                self._end_history(unknown=0)
+                self._name_lock.release()
+            elif isinstance(event, NodeConnected):
+                self._locator.remember_cluster_id(session.cluster_id)
                 self._search_at = math.inf
                 self._search_pause = FIRST_SEARCH_S
                 if event.missing:
@@ -280,6 +305,7 @@ class Writer:
             del session.events[0]
 
     def _begin_history(self) -> None:
+        self._acked_before_history = self.session.acked
         previous = self._history
         self._history = self.session.history = None
         if previous is not None:
@@ -304,7 +330,7 @@ class Writer:
         access = self._locator.location().access
         home = home_node_index(self.session.name, len(access.nodes))
         nodes = [*access.nodes[home:], *access.nodes[:home]]
-        self.session.set_cluster(nodes, access.cluster, access.credentials.token)
+        self.session.set_cluster(nodes, access.cluster, access.credentials.token, access.credentials.cluster_id)
         self.credentials = access.credentials
 
     def _search_cluster(self, now: float) -> None:
@@ -340,14 +366,16 @@ class Writer:
 
 
 def home_node_index(session: str, count: int) -> int:
-    """Return the position of a session's home node among `count` nodes. Sessions are spread over them by name."""
+    """Return the position of the node that a session asks first for the leader. Sessions are spread by name."""
     return int.from_bytes(session.encode(), "big") % count
 
 
-def describe_event(session: str, event: NodeConnected | NodeDisconnected) -> str:
+def describe_event(session: str, event: Event) -> str:
     """Return the text of the log record for an event."""
     if isinstance(event, NodeConnected):
         return f"{session} writes through node {event.node}"
+    if isinstance(event, Renamed):
+        return f"another writer uses the session {event.previous}, so this one continues as {session}"
     return f"{session} left node {event.node}"
 
 

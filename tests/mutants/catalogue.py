@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.mutants import (
     mutants_checkpoints,
+    mutants_client,
     mutants_damage,
     mutants_disk,
     mutants_log,
@@ -22,4 +23,5 @@ MUTANTS = (
     *mutants_checkpoints.MUTANTS,
     *mutants_damage.MUTANTS,
     *mutants_recovery.MUTANTS,
+    *mutants_client.MUTANTS,
 )

@@ -66,7 +66,7 @@ class Relay:
 
 
 async def test_append_waits_for_the_ack():
-    async with FakeNode() as node, Client([node.address], "c1", nodes=[7]) as client:
+    async with FakeNode(7) as node, Client([node.address], "c1") as client:
         assert await client.append("hello", 5) == Ack(1, 1, 0, 7)
         assert (await client.append("world")).seq == 2
         assert texts(node) == ["hello", "world"]
@@ -139,7 +139,7 @@ async def test_promise_2_lost_acks_cause_no_duplicates(tmp_path):
 
 
 async def test_a_client_leaves_a_silent_node():
-    async with FakeNode() as node, FakeNode() as other:
+    async with FakeNode() as node, FakeNode(1) as other:
         node.is_deciding = False
         async with Client([node.address, other.address], "c1", last_seq=0, silence_s=0.2, patience_s=0.1) as client:
             assert (await client.append("a")).node == 1
@@ -147,7 +147,7 @@ async def test_a_client_leaves_a_silent_node():
 
 
 async def test_a_client_leaves_a_node_without_a_leader():
-    async with FakeNode() as node, FakeNode() as other:
+    async with FakeNode() as node, FakeNode(1) as other:
         node.leader = False
         async with Client([node.address, other.address], "c1", last_seq=0, patience_s=0.1) as client:
             assert (await client.append("a")).node == 1
@@ -165,9 +165,11 @@ async def test_a_client_gives_its_own_node_time_to_start():
 
 async def test_a_client_returns_to_its_own_node():
     async with FakeNode() as node, Relay(node) as own, Relay(node) as other:
+        node.gateway.node = 1  # one log behind two addresses; each new connection gets this id
         own.is_mute = True
         async with Client([own.address, other.address], "c1", last_seq=0, silence_s=0.2, patience_s=0.1) as client:
             assert (await client.append("1")).node == 1
+            node.gateway.node = 0
             own.is_mute = False
             while (ack := await client.append(str(client.last_seq + 1))).node != 0:
                 await asyncio.sleep(0.01)

@@ -12,7 +12,7 @@ from tests.support.waiting import eventually
 
 
 async def test_promise_1_a_node_of_another_cluster_at_a_dead_nodes_address_gets_no_messages():
-    async with FakeNode(cluster="other") as other_node, FakeNode(cluster="mine") as node:
+    async with FakeNode(cluster="other") as other_node, FakeNode(1, cluster="mine") as node:
         addresses = [other_node.address, node.address]
         async with Client(addresses, "c1", last_seq=0, patience_s=0.1, cluster="mine") as client:
             assert (await client.append("a")).node == 1

@@ -125,10 +125,9 @@ def test_a_log_goes_on_after_another_program_has_used_its_session(cluster):
         log.append("twin 1")
         with votesync.open(cluster.directory, session="twin", history=False) as other:
             other.append("twin 2")
-        with pytest.raises(votesync.NotWritten):
-            log.append("twin 3")
+        log.append("twin 3")
         log.append("twin 4")
-    assert texts(cluster.directory, "twin") == ["twin 1", "twin 2", "twin 4"]
+    assert texts(cluster.directory, "twin") == ["twin 1", "twin 2", "twin 3", "twin 4"]
 
 
 @pytest.mark.parametrize("session", [None, "named"])

@@ -5,7 +5,8 @@ import random
 
 import pytest
 
-from node_runtime.client.failover import HOME_PROBE_INTERVAL_S
+from node_runtime.client.failover import HOME_PROBE_INTERVAL_S, LATE_S
+from node_runtime.client.queries import WrittenQuery
 from node_runtime.client.session import Message, NodeConnected, Session
 from node_runtime.protocol.config import Address
 
@@ -18,12 +19,19 @@ def new_session(last_seq=0, **options):
     return session
 
 
-def connect(session, now=0.0, last_seq=0):
+def connect(session, now=0.0, **fields):
     session.advance(now)
-    link = session.failover.link
+    return answer_hello(session, session.failover.link, now, **fields)
+
+
+def answer_hello(session, link, now=0.0, **fields):
     session.connected(link, now)
-    session.receive(link, {"ok": True, "session": "s", "last_seq": last_seq}, now)
+    session.receive(link, {"ok": True, "session": session.name, "last_seq": 0, **fields}, now)
     return link
+
+
+def refusal(seq, code):
+    return {"ok": False, "seq": seq, "code": code, "error": "", "retry": False}
 
 
 def add(session, texts):
@@ -80,7 +88,7 @@ def test_a_node_is_left_only_while_it_owes_an_answer():
 
 
 def test_a_late_answer_of_the_own_node_is_not_mistaken_for_a_replaced_log():
-    session = new_session(renumbers=True)
+    session = new_session(writer=100)
     session.drop(connect(session), 0.0)
     other = connect(session)
     session.advance(HOME_PROBE_INTERVAL_S)
@@ -90,13 +98,14 @@ def test_a_late_answer_of_the_own_node_is_not_mistaken_for_a_replaced_log():
     sent(session, HOME_PROBE_INTERVAL_S)
     session.receive(other, ack(1), HOME_PROBE_INTERVAL_S)
     session.receive(probe, {"ok": True, "session": "s", "last_seq": 0}, HOME_PROBE_INTERVAL_S)
+    session.advance(HOME_PROBE_INTERVAL_S + LATE_S)
     assert session.events[-1] == NodeConnected(node=0, missing=0)
     assert session.failover.links == (probe,)
-    assert sent(session, HOME_PROBE_INTERVAL_S) == [(2, "b")]
+    assert sent(session, HOME_PROBE_INTERVAL_S + LATE_S) == [(2, "b")]
 
 
 def test_a_session_continues_at_the_end_of_a_replaced_log():
-    session = new_session(10, renumbers=True)
+    session = new_session(10, writer=100)
     link = connect(session, last_seq=10)
     add(session, "a")
     sent(session)
@@ -128,7 +137,7 @@ def test_a_server_that_is_not_a_node_is_left(line):
 @pytest.mark.parametrize("seed", range(20))
 def test_what_a_session_knows_of_each_message_is_true_whatever_is_lost(seed):
     chance = random.Random(seed)
-    session = new_session(renumbers=True)
+    session = new_session(writer=100)
     file = []
     messages = []
     for step in range(400):
@@ -159,3 +168,93 @@ def test_what_a_session_knows_of_each_message_is_true_whatever_is_lost(seed):
             assert file[message.seq - 1] == message.text
         if not message.seq:
             assert message.text not in file
+
+
+@pytest.mark.parametrize("fields", [{"last_seq": 3}, {"in_use": True}])
+def test_a_new_writer_leaves_a_name_that_another_has_used_before_it_sends_anything(fields):
+    session = new_session(writer=100)
+    add(session, "a")
+    connect(session, **fields)
+    assert (session.name, sent(session)) == ("s.101", [])
+    connect(session)
+    assert sent(session) == [(1, "a")]
+
+
+def test_a_writer_that_loses_a_number_learns_the_outcome_of_the_others_and_sends_only_the_lost_one_again():
+    session = new_session(writer=100)
+    link = connect(session)
+    messages = add(session, "abc")
+    sent(session)
+    messages += add(session, "d")
+    session.receive(link, ack(1), 0.0)
+    session.receive(link, refusal(2, "conflict"), 0.0)
+    assert sent(session) == []
+    session.receive(link, ack(3), 0.0)
+    connect(session)
+    assert sent(session) == [(1, "b"), (2, "d")]
+    assert [message.session for message in messages] == ["s", "s.101", "s", "s.101"]
+
+
+def test_a_message_that_is_refused_unseen_keeps_its_number_if_it_was_sent_before():
+    session = new_session(writer=100)
+    link = connect(session)
+    add(session, "a")
+    sent(session)
+    session.drop(link, 0.0)
+    link = connect(session)
+    sent(session)
+    session.receive(link, refusal(1, "session_taken"), 0.0)
+    connect(session, last_seq=1)
+    assert (session.name, sent(session)) == ("s", [(1, "a")])
+
+
+def test_a_session_takes_the_id_of_a_node_from_its_answer_and_stays_with_its_first_cluster():
+    session = new_session()
+    link = connect(session, node=2, cluster_id="first")
+    (message,) = add(session, "a")
+    sent(session)
+    session.receive(link, ack(1), 0.0)
+    assert message.node == 2
+    assert json.loads(session.connected(link, 0.0))["cluster_id"] == "first"
+    session.drop(link, 0.0)
+    connect(session, cluster_id="second")
+    assert not session.is_ready
+
+
+def test_a_session_with_explicit_numbers_keeps_its_node():
+    session = new_session()
+    link = connect(session, node=0, leader=2)
+    session.advance(100.0)
+    assert (session.failover.links, session.is_ready) == ((link,), True)
+
+
+def test_a_writer_that_cannot_reach_the_leader_uses_another_node():
+    session = new_session(writer=100)
+    add(session, "a")
+    connect(session, node=0, leader=2)
+    assert (session.failover.probe.node, session.failover.wake_at, sent(session)) == (2, LATE_S, [])
+    session.advance(LATE_S)
+    assert sent(session, LATE_S) == [(1, "a")]
+
+
+def test_a_writer_does_not_return_at_once_to_a_leader_that_has_sent_it_away():
+    session = new_session(writer=100)
+    add(session, "a")
+    link = connect(session, node=0, leader=0)
+    sent(session)
+    session.receive(link, {"ok": False, "seq": 1, "code": "damaged", "error": "", "retry": True}, 0.0)
+    other = connect(session, node=1, leader=0)
+    assert (session.failover.links, sent(session)) == ((other,), [(1, "a")])
+
+
+@pytest.mark.parametrize(
+    ("last_seq", "reply", "answer"), [(4, None, False), (5, ack(5), True), (9, refusal(5, "conflict"), False)]
+)
+def test_a_message_counts_as_written_only_if_it_is_the_one_under_its_number(last_seq, reply, answer):
+    query = WrittenQuery("s", 5, Message("a", 1))
+    query.set_cluster(NODES, None, None)
+    link = connect(query, last_seq=last_seq)
+    assert sent(query) == ([(5, "a")] if reply else [])
+    if reply:
+        query.receive(link, reply, 0.0)
+    assert query.answer is answer

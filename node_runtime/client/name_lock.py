@@ -1,0 +1,44 @@
+"""The lock that reserves a session's name, and with it its history, for one writer on this machine."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from pathlib import Path
+
+from node_runtime import platform
+
+
+class NameLock:
+    """Holds at most one lock file. The system releases it when the process ends."""
+
+    def __init__(self) -> None:
+        self._held: tuple[Path, int] | None = None  # with its descriptor
+
+    def acquire(self, path: Path) -> bool:
+        """Take the lock without waiting; return False if another writer has it.
+
+        Raises: OSError.
+        """
+        path.parent.mkdir(parents=True, exist_ok=True)
+        while self._held is None:
+            descriptor = os.open(path, os.O_RDONLY | os.O_CREAT, 0o644)
+            with contextlib.ExitStack() as cleanup, contextlib.suppress(FileNotFoundError):
+                cleanup.callback(os.close, descriptor)
+                if not platform.try_lock(descriptor):
+                    return False
+                if os.path.samestat(os.fstat(descriptor), path.stat()):  # or else its last holder has just removed it
+                    cleanup.pop_all()
+                    self._held = (path, descriptor)
+        return True
+
+    def release(self) -> None:
+        """Remove the lock file. Closing it would not be enough, because forked processes keep it open."""
+        if self._held is None:
+            return
+        path, descriptor = self._held
+        self._held = None
+        with contextlib.suppress(OSError):  # `up --fresh` may have moved it away
+            if os.path.samestat(os.fstat(descriptor), path.stat()):
+                platform.remove_lock_file(path, is_held=True)
+        os.close(descriptor)

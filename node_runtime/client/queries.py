@@ -1,0 +1,47 @@
+"""Sessions that write nothing, but ask the nodes one question. A driver runs them until there is an `answer`. No I/O."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from node_runtime.client.failover import CONNECT_TIMEOUT_S, HelloReply, Link
+from node_runtime.client.session import Message, Session
+
+
+class Query(Session):
+    """Asks for the highest number of a session that is in the file."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(name, None, silence_s=CONNECT_TIMEOUT_S)
+        self.answer: int | None = None
+
+    def start_sending(self, link: Link, reply: HelloReply) -> None:
+        self.answer = reply.last_seq
+
+
+class WrittenQuery(Query):
+    """Asks whether a message is in the file under number `seq`. Without `message`, any message under that number counts.
+
+    Once the number is taken, the message is sent again. That cannot write it, and the node compares it with what is there.
+    """
+
+    def __init__(self, name: str, seq: int, message: Message | None) -> None:
+        super().__init__(name)
+        self._seq = seq
+        self._match_time = True
+        if message is not None:
+            self.add([Message(message.text, message.time)])
+
+    def start_sending(self, link: Link, reply: HelloReply) -> None:
+        is_taken = 0 < self._seq <= reply.last_seq
+        if is_taken and self.pending:
+            Session.start_sending(self, link, HelloReply(self._seq - 1))
+        else:
+            self.answer = is_taken
+
+    def receive(self, link: Link, reply: dict[str, Any], now: float) -> list[Message]:
+        if reply.get("code") == "conflict":
+            self.answer = False
+        elif super().receive(link, reply, now):
+            self.answer = True
+        return []

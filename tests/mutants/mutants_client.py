@@ -1,0 +1,68 @@
+"""Mutants for invariant 58 in the client library: every call that returned has its own line in the file."""
+
+from __future__ import annotations
+
+from tests.mutants.mutant import Mutant
+
+WRITERS = "tests/simulation/test_writers.py"
+SESSION = "tests/unit/node/client/test_session.py"
+INTAKE = "tests/unit/node/core/test_intake.py"
+
+MUTANTS = (
+    Mutant(
+        "an equal text of another writer counts as a retry",
+        "58",
+        "protocol/blocks.py",
+        "    if type(block) is TimedBlock:\n",
+        "    if False:\n",
+        (WRITERS,),
+    ),
+    Mutant(
+        "a writer keeps a session that another one has taken over",
+        "58",
+        "net/clients/json_protocol.py",
+        "            owner._lost_session = session\n",
+        "",
+        (WRITERS,),
+    ),
+    Mutant(
+        "a session is taken from a writer that waits for an answer",
+        "58",
+        "net/clients/json_protocol.py",
+        "if owner._writer != writer and owner.is_waiting():",
+        "if False:",
+        (WRITERS,),
+    ),
+    Mutant(
+        "a writer changes its name while messages are in flight",
+        "58",
+        "client/session.py",
+        "        if self._is_name_shared and self._invoked == self.acked_seq:\n            self.rename()\n            return\n",
+        "        if self._is_name_shared:\n            self.rename()\n            return\n",
+        (WRITERS,),
+    ),
+    Mutant(
+        "a message that lost its number is dropped",
+        "58",
+        "client/session.py",
+        "        self.pending.extendleft(reversed(self._displaced))\n",
+        "",
+        (WRITERS,),
+    ),
+    Mutant(
+        "a refused copy counts for the earlier copies too",
+        "58",
+        "client/session.py",
+        'is_certain = code == "conflict" or first > link.resent_seq',
+        "is_certain = True",
+        (SESSION,),
+    ),
+    Mutant(
+        "a writer hears of a conflict before the number is decided",
+        "58",
+        "core/intake.py",
+        "elif type(message.block) is TimedBlock:",
+        "elif False:",
+        (INTAKE,),
+    ),
+)
