@@ -13,6 +13,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any, Literal, get_args
 
+from node_runtime import platform
 from votesync_cli.errors import UsageError
 
 Role = Literal["links", "node", "client"]
@@ -340,7 +341,7 @@ def _without_empty_newer_fields(fields: list[tuple[str, Any]]) -> dict[str, Any]
 
 
 def _resolve_path(path: Path) -> str:
-    return str(path.resolve())
+    return platform.encode_path(path.resolve())
 
 
 def _file_size(path: Path) -> int:

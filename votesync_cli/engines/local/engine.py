@@ -117,7 +117,7 @@ class LocalEngine(Engine):
             if lifecycle.inspect(name).main is not None:
                 lifecycle.require_state(name, "running")
             else:
-                record = dataclasses.replace(record, user=_user_for(project, record))
+                record = dataclasses.replace(services.replace_missing_votesync(record), user=_user_for(project, record))
                 lifecycle.restart(record, self._reserve_ports(project, lifecycle.state, name))
 
     def stop(self, project: ComposeProject, name: str, timeout: float = 10.0) -> None:
@@ -212,7 +212,7 @@ class LocalEngine(Engine):
                 input=stdin,
                 capture_output=True,
                 timeout=timeout,
-                env=record.environment,
+                env=services.replace_missing_votesync(record).environment,
                 cwd=_engine_dir(project),
                 **user_options,
             )
