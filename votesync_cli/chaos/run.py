@@ -61,7 +61,7 @@ class ChaosRun:
 
         Raises: Interrupted after one of these, VotesyncError.
         """
-        with _treat_termination_as_interrupt():
+        with treat_termination_as_interrupt():
             try:
                 self._inject_all()
             except KeyboardInterrupt:
@@ -213,11 +213,20 @@ class ChaosRun:
 
 
 @contextlib.contextmanager
-def _treat_termination_as_interrupt() -> Iterator[None]:
-    """Let SIGTERM and SIGHUP raise KeyboardInterrupt, unless they are ignored, as under `nohup`."""
+def treat_termination_as_interrupt() -> Iterator[None]:
+    """Let SIGTERM and SIGHUP raise KeyboardInterrupt, unless they are ignored, as under `nohup`.
+
+    They do so only once: `timeout` sends its signal twice, and the second one must not interrupt the cleanup.
+    """
     signals = [number for number in platform.STOP_SIGNALS if signal.getsignal(number) == signal.SIG_DFL]
+
+    def interrupt(*_: object) -> None:
+        for number in signals:
+            signal.signal(number, lambda *_: None)  # child processes would inherit SIG_IGN
+        raise KeyboardInterrupt
+
     for number in signals:
-        signal.signal(number, signal.default_int_handler)
+        signal.signal(number, interrupt)
     try:
         yield
     finally:

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import os
 import random
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from node_runtime import platform
 from node_runtime.protocol.config import Address
 from votesync_cli.commands.up import up
-from votesync_cli.engines.context import open_project, read_log_lines
+from votesync_cli.engines.context import open_project
 from votesync_cli.engines.local.ports import is_port_free
 from votesync_cli.lab.cluster import Cluster
 from votesync_cli.project.spec import LINKS_SERVICE, LOOPBACK, node_service_name
+
+_MAX_LINE = 1 << 20  # bytes
 
 
 def _find_free_ports(count: int) -> int:
@@ -63,8 +65,22 @@ class TemporaryCluster(Cluster):
         with open_project(self._global_options) as (engine, project):
             return engine.admin_request(project, LINKS_SERVICE, {"op": op}, 30.0)
 
-    def read_output(self) -> dict[int, list[str]]:
-        """Return the lines that each node has printed. Raises: VotesyncError."""
+    def read_output(self) -> Iterator[tuple[int, Iterator[str]]]:
+        """Yield each node with what it has printed, in parts of many whole lines. Raises: VotesyncError."""
         with open_project(self._global_options) as (engine, project):
-            logs = {node.id: read_log_lines(engine, project, node_service_name(node.id)) for node in project.nodes}
-            return {node: [line.decode(errors="replace").rstrip("\r") for line in log] for node, log in logs.items()}
+            for node in project.nodes:
+                yield node.id, _decode_whole_lines(engine.raw_log(project, node_service_name(node.id)))
+
+
+def _decode_whole_lines(chunks: Iterable[bytes]) -> Iterator[str]:
+    """Yield the text of a log in parts that end before a newline. A line that is longer than `_MAX_LINE` is split."""
+    rest = b""
+    for chunk in chunks:
+        lines, newline, rest = (rest + chunk).rpartition(b"\n")
+        if newline:
+            yield lines.decode(errors="replace")
+        if len(rest) > _MAX_LINE:
+            yield rest.decode(errors="replace")
+            rest = b""
+    if rest:
+        yield rest.decode(errors="replace")

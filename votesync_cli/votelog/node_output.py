@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
@@ -12,11 +13,17 @@ from votesync_cli.votelog.sections import is_section_marker
 LAST_LINES = 5  # lines to show of a node that printed no error
 ERROR_LINES = 14  # maximum number of lines to show of an error
 LINE_LENGTH = 200
+EXCERPT_LINES = 500  # lines that are kept of a long output: around its first uncaught error, and at its end
 
 # The line that names an error in Python, JavaScript, Java, Go and Rust.
 _ERROR = re.compile(
     r'(?:Exception in thread ".*?" )?(?P<error>(?:[\w.]*(?:Error|Exception|\.timeout|\.gaierror)(?::.*|$))'
     r"|panic: .*|thread '.*' .*panicked at .*)"
+)
+# What a runtime prints with an error that has ended a thread or a task. Other errors were handled, or have ended the node.
+_UNCAUGHT = re.compile(
+    "Exception (?:in thread|in callback|occurred during|happened during)"
+    "|was never retrieved|Unhandled exception|panic(?::|ked at)"
 )
 _TRACEBACK = "Traceback (most recent call last):"
 # Scenarios kill nodes and close connections, so correct nodes print these too.
@@ -31,6 +38,7 @@ class PrintedError:
 
     message: str
     lines: tuple[str, ...]
+    is_uncaught: bool = False
 
     @property
     def is_connection_error(self) -> bool:
@@ -46,19 +54,23 @@ class NodeOutput:
     exit_code: int | None = None
 
     def find_error(self) -> PrintedError | None:
-        """Return the most relevant error: the last one of a node that exited, or else the first that is not routine."""
-        messages: dict[int, str] = {}  # by line index
+        """Return the most relevant error: the last one of a node that exited, or else the first unusual uncaught one.
+
+        An error that a running node has handled is returned only if it is among its last lines.
+        """
+        errors: dict[int, PrintedError] = {}  # by line index
+        is_uncaught = False
         for index, line in enumerate(self.lines):
+            is_uncaught = is_uncaught or _UNCAUGHT.search(line) is not None
             if match := _ERROR.match(line):
-                messages[index] = match["error"]
-        if not messages:
-            return None
-        if self.exit_code is not None:
-            chosen = max(messages)
-        else:
-            unusual = [index for index, message in messages.items() if not message.startswith(_CONNECTION_ERRORS)]
-            chosen = min(unusual or messages)
-        return PrintedError(escape_for_terminal(messages[chosen]), self._lines_around(chosen))
+                errors[index] = PrintedError(escape_for_terminal(match["error"]), self._lines_around(index), is_uncaught)
+                is_uncaught = False
+        if errors and self.exit_code is not None:
+            return errors[max(errors)]
+        uncaught = [error for error in errors.values() if error.is_uncaught]
+        unusual = [error for error in uncaught if not error.is_connection_error]
+        recent = [error for index, error in errors.items() if index >= len(self.lines) - LAST_LINES]
+        return next(iter(unusual or recent or uncaught), None)
 
     def _lines_around(self, index: int) -> tuple[str, ...]:
         """Return an error with its stack trace, which Python prints above the error and other languages below it."""
@@ -85,14 +97,31 @@ class NodeOutput:
         return tuple(lines)
 
     def describe_failure(self, node: int) -> str:
-        """Return a clause about a node that exited or printed an unusual error, and "" for any other node."""
+        """Return a clause about a node that exited or had an unusual uncaught error, and "" for any other node."""
         error = self.find_error()
         if self.exit_code is not None:
             reason = f" after {error.message}" if error is not None else ""
             return f"node {node} exited with code {self.exit_code}{reason}"
-        if error is not None and not error.is_connection_error:
+        if error is not None and error.is_uncaught and not error.is_connection_error:
             return f"node {node} printed {error.message}"
         return ""
+
+
+def excerpt_output(parts: Iterable[str]) -> tuple[str, ...]:
+    """Return the lines that a report may quote of an output of any length. Each part is one or more whole lines."""
+    around_error: list[str] = []
+    last = deque[str](maxlen=EXCERPT_LINES)
+    for part in parts:
+        lines = part.split("\n")
+        if not around_error and (match := _UNCAUGHT.search(part)):
+            start = part.count("\n", 0, match.start())
+            around_error = [*last, *lines[: start + 1]][-ERROR_LINES:]
+            last.clear()
+            lines = lines[start + 1 :]
+        missing = EXCERPT_LINES - len(around_error) if around_error else 0
+        around_error += lines[:missing]
+        last.extend(lines[missing:])
+    return tuple(line[: 2 * LINE_LENGTH].rstrip("\r") for line in (*around_error, *last))
 
 
 def escape_for_terminal(text: str) -> str:

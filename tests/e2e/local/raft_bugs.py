@@ -1,7 +1,7 @@
 """Counts how often `votesync grade` catches each bug of `graded_nodes/buggy_raft.py`, and prints a Markdown table.
 
-    python -m tests.e2e.local.raft_bugs                     every bug, and `none`, 10 runs of each scenario
-    python -m tests.e2e.local.raft_bugs --runs 3 forgets-vote
+    python -m tests.e2e.local.raft_bugs                     each bug in the scenario that aims at it, and `none`
+    python -m tests.e2e.local.raft_bugs --runs 3 --scenario leader-changes forgets-vote
 
 A run counts if it breaks any promise. Its seed is its number; the nodes' own timeouts are random.
 """
@@ -23,8 +23,8 @@ CAUGHT_BY = {
     "commits-old-term": "old-entries",
     "forgets-vote": "election-restart",
     "acknowledges-early": "old-entries",
-    "votes-for-any-log": "leader-changes",
-    "forgets-log": "election-restart",
+    "votes-for-any-log": "election-restart",
+    "forgets-log": "restart",
     "ignores-entry-terms": "old-entries",
 }
 
@@ -40,16 +40,15 @@ def breaks_a_promise(bug, scenario, seed):
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("bugs", nargs="*", default=["none", *CAUGHT_BY])
-    parser.add_argument("--runs", type=int, default=10)
+    parser.add_argument("--runs", type=int, default=20)
     parser.add_argument("--scenario", action="append")
     options = parser.parse_args()
-    scenarios = options.scenario or SCENARIOS
-    print(f"| bug | {' | '.join(scenarios)} |\n|{' --- |' * (len(scenarios) + 1)}")
+    print("| bug | scenario | runs that break a promise |\n| --- | --- | --- |")
     with ThreadPoolExecutor(os.cpu_count()) as pool:
         for bug in options.bugs:
-            seeds = range(1, options.runs + 1)
-            counts = [sum(pool.map(partial(breaks_a_promise, bug, scenario), seeds)) for scenario in scenarios]
-            print(f"| {bug} | {' | '.join(f'{count} of {options.runs}' for count in counts)} |", flush=True)
+            for scenario in options.scenario or ([CAUGHT_BY[bug]] if bug in CAUGHT_BY else SCENARIOS):
+                caught = sum(pool.map(partial(breaks_a_promise, bug, scenario), range(1, options.runs + 1)))
+                print(f"| {bug} | {scenario} | {caught} of {options.runs} |", flush=True)
 
 
 if __name__ == "__main__":

@@ -3,6 +3,7 @@
 import json
 import os
 import shlex
+import signal
 import socket
 import subprocess
 import sys
@@ -47,6 +48,8 @@ def graded(directory, node, scenario, *words, code):
         (faulty("no-newline"), "one-client", "answered", "End each answer with a newline"),
         (faulty("bare-ok"), "one-client", "answered", '{"ok": true}'),
         (faulty("never-flushes"), "one-client", "answered", "flush the answer"),
+        (faulty("hangs logs-traceback"), "one-client", "answered", ' s", "lines"'),
+        (faulty("hangs"), "one-client", "answered", "No node has sent anything to an address in PEERS"),
         (faulty("other-port"), "one-client", "answered", "but not on the one in PORT"),
         (faulty("returns"), "one-client", "answered", "has to keep running"),
         (faulty("needs-five-nodes"), "one-client", "answered", "use --nodes"),
@@ -117,7 +120,7 @@ def test_the_printed_commands_show_the_overlap_of_a_node_without_a_lock(tmp_path
         (faulty("needs-five-nodes"), "all-at-once", "--nodes 5", "answered one-writer"),
         (faulty("sleeps-before-listening"), "one-client", "--timeout 2", "answered"),
         (faulty("slow"), "clocks", "--timeout 2", "clocks one-writer"),
-        (faulty("sleeps-after-listening"), "one-client", "", "answered"),
+        (faulty("sleeps-after-listening logs-traceback"), "one-client", "", "answered"),
         (faulty("no-reuseaddr"), "all-at-once", "--repeat 3", "answered one-writer"),
         (TEXT, "all-at-once", "", "answered no-loss order one-writer"),
         (f"{TEXT} strict", "any-text", "", "answered no-loss no-invention"),
@@ -168,6 +171,43 @@ def test_a_node_is_told_what_keeps_it_from_being_judged(tmp_path):
     assert grades["minority"] == grades["one-writer"] == "not exercised"
     assert "only if the Unix time follows" in total["notes"][0]
     assert "never exchanged a message" in total["notes"][1]
+
+
+@pytest.mark.long
+def test_loss_is_not_exercised_on_messages_that_cannot_be_dropped(tmp_path):
+    grades, _, total = graded(tmp_path, faulty("no-lines"), "loss", code=3)
+    assert set(grades.values()) == {"not exercised"}
+    assert total["notes"][0].startswith("Not exercised: loss, because the nodes' messages do not end with a newline")
+
+
+@pytest.mark.long
+def test_a_node_behind_a_script_is_killed_and_starts_again(tmp_path):
+    script = shlex.join(["sh", "-c", f"{raft_with('none')}; echo ended"])
+    grades, _, total = graded(tmp_path, script, "dead-node", code=0)
+    assert (grades["minority"], grades["recovery"], total["notes"]) == ("kept", "kept", [])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("mistake", "outcome"),
+    [("needs-five-nodes", "does not start"), ("bare-ok", "breaks the contract"), ("overwrites", "breaks a promise")],
+)
+def test_json_says_how_a_node_failed(tmp_path, mistake, outcome):
+    assert graded(tmp_path, faulty(mistake), "one-client", "--timeout", "3", code=1)[2]["outcome"] == outcome
+
+
+@pytest.mark.long
+def test_the_finished_runs_are_reported_when_the_time_is_up(tmp_path):
+    command = [sys.executable, "-m", "votesync_cli", "grade", faulty(), "--json", "--junit", "grade.xml"]
+    with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as grading:
+        next(line for line in grading.stderr if ", seed 1: ok" in line)
+        grading.send_signal(signal.SIGTERM)
+        grading.send_signal(signal.SIGTERM)  # as `timeout` does
+        *rows, total = map(json.loads, grading.stdout)
+    assert (grading.returncode, total["outcome"]) == (130, "unfinished")
+    assert min(total["runs"], total["runs_left"]) > 0
+    assert {row["grade"] for row in rows} == {"kept", "not exercised"}
+    assert f"stopped with {total['runs_left']} runs left" in (tmp_path / "grade.xml").read_text("utf-8")
 
 
 @pytest.mark.long

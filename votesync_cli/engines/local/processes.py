@@ -76,12 +76,19 @@ def find_children(marker: str, main: MarkedProcess | None) -> list[psutil.Proces
     started_at = {}
     for pid in marked:
         with contextlib.suppress(psutil.NoSuchProcess):
-            process = psutil.Process(pid)
-            for member in (process, *process.children(recursive=True)):
+            for member in (psutil.Process(pid), *list_descendants(pid)):
                 with contextlib.suppress(psutil.NoSuchProcess):
                     started_at[member] = (member.create_time(), member.pid)
     children = [process for process in started_at if main is None or process.pid != main.pid]
     return drop_exited(sorted(children, key=started_at.__getitem__))
+
+
+def list_descendants(pid: int) -> list[psutil.Process]:
+    """Return the children of a process, and theirs; none if it has exited."""
+    try:
+        return psutil.Process(pid).children(recursive=True)
+    except psutil.NoSuchProcess:
+        return []
 
 
 def drop_exited(processes: Iterable[psutil.Process]) -> list[psutil.Process]:

@@ -103,14 +103,16 @@ def _play_all(entrants: Sequence[Contender], names: Sequence[str], engine: str |
 
 
 def _play(contender: Contender, name: str, engine: str | None, stop: threading.Event) -> ScenarioResult:
-    """Return the first run of a scenario that breaks a promise, or else the last. It has no findings if none could run."""
+    """Return the first run of a scenario that breaks a promise, or else one that exercised it; without findings if none ran."""
     setup = GradeSetup(contender.node, engine)
     played = ScenarioResult(name, 1, ())
     try:
         for seed in SCENARIOS[name].seeds_for(setup):
             if played.broken or stop.is_set():
                 break
-            played = play_scenario(setup, name, seed, stop)
+            latest = play_scenario(setup, name, seed, stop)
+            if latest.broken or not latest.no_effect or not played.findings:
+                played = latest
     except VotesyncError as error:
         print_progress(f"{contender.name} cannot play {name}: {error.message}")
     return played

@@ -87,9 +87,11 @@ class ContenderResult:
 
 
 def scenario_outcome(played: ScenarioResult) -> str:
-    """Return the outcome of a scenario in one word. A wrong file is worse than a lack of progress."""
+    """Return the outcome of a scenario in a word or two. A wrong file is worse than a lack of progress."""
     if not played.findings:
         return "-"
+    if played.no_effect and not played.broken:
+        return "not exercised"
     if played.broken.keys() - _LIVENESS:
         return "BREAKS"
     return "stops" if played.broken else "survives"

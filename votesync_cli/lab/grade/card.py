@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree as Xml
 
+from votesync_cli.errors import Interrupted
 from votesync_cli.lab.grade.failure_report import FailureReport
 from votesync_cli.lab.grade.judge import Grade, PromiseGrade
 from votesync_cli.lab.grade.promises import MINORITY, NO_DUPLICATE, ONE_WRITER, PROMISES, REAL_TIME, SUITE_NAMES
@@ -31,7 +32,7 @@ class ScenarioResult:
 
     `is_stuck`: it waited so long that the scenario is not played again. `messages` is how many messages the clients
     sent, and `peer_messages` how many the nodes sent, if known. `breaches` are violations of the contract, and
-    `run` is the directory of the recorded run.
+    `run` is the directory of the recorded run. `no_effect` says why its fault had no effect, if it had none.
     """
 
     scenario: str
@@ -44,11 +45,19 @@ class ScenarioResult:
     breaches: tuple[FailureReport, ...] = ()
     notes: tuple[str, ...] = ()
     run: Path | None = None
+    no_effect: str = ""
 
     @property
     def broken(self) -> dict[str, FailureReport]:
         """The promises that it broke, each with its counterexample."""
         return {finding.promise: finding.counterexample for finding in self.findings if finding.counterexample is not None}
+
+    @property
+    def outcome(self) -> str:
+        """The result in a few words."""
+        if self.broken:
+            return f"breaks {', '.join(self.broken)}"
+        return "not exercised" if self.no_effect else "ok"
 
     def finding_for(self, promise: str) -> PromiseGrade:
         """Return the finding for a promise."""
@@ -79,12 +88,17 @@ class CardRow:
 
 @dataclass(frozen=True, slots=True)
 class ScoreCard:
-    """The result of `grade`. `breaches` and `notes` are what the contract check has found."""
+    """The result of `grade`. `breaches` and `notes` are what the contract check has found.
+
+    `has_started` is whether the nodes came to accept clients there. `runs_left` were not played because `grade` was stopped.
+    """
 
     setup: GradeSetup
     played: tuple[ScenarioResult, ...]
     breaches: tuple[FailureReport, ...] = ()
     notes: tuple[str, ...] = ()
+    has_started: bool = True
+    runs_left: int = 0
 
     @property
     def rows(self) -> tuple[CardRow, ...]:
@@ -116,11 +130,35 @@ class ScoreCard:
             notes.append(TEXT_PROTOCOL_NOTE)
         if self.are_nodes_silent:
             notes.append(SILENT_NODES_NOTE)
+        for reason, names in self._group_unexercised_scenarios().items():
+            notes.append(f"Not exercised: {', '.join(names)}, because {reason}.")
         return list(dict.fromkeys(notes))
+
+    def _group_unexercised_scenarios(self) -> dict[str, list[str]]:
+        """Return the scenarios whose fault had no effect in any run, by the reason."""
+        exercised = {played.scenario for played in self.played if played.broken or not played.no_effect}
+        reasons = {played.scenario: played.no_effect for played in self.played if played.scenario not in exercised}
+        return {reason: [name for name in reasons if reasons[name] == reason] for reason in reasons.values()}
+
+    @property
+    def outcome(self) -> str:
+        """The result in a few words, for programs."""
+        grades = {row.grade for row in self.rows}
+        if not self.has_started:
+            return "does not start"
+        if Grade.BROKEN in grades and not self.is_unplayable:
+            return "breaks a promise"
+        if self.contract_breaches:
+            return "breaks the contract"
+        if self.runs_left:
+            return "unfinished"
+        return "passes" if Grade.KEPT in grades else "not exercised"
 
     @property
     def exit_code(self) -> int:
-        """0: nothing is broken; 1: a promise or the contract is; 3: nothing was exercised."""
+        """0: nothing is broken; 1: a promise or the contract is; 3: nothing was exercised; 130: it was stopped early."""
+        if self.runs_left:
+            return Interrupted.exit_code
         grades = {row.grade for row in self.rows}
         if Grade.BROKEN in grades or self.contract_breaches:
             return 1
@@ -204,7 +242,13 @@ class ScoreCard:
             clauses.append("it does not keep the contract")
         if self.are_nodes_silent:
             clauses.append("its nodes never exchanged a message")
+        if self.runs_left:
+            clauses.append(self._unfinished_clause)
         return f"{'; '.join(clauses)} ({plural(len(self.played), 'run')})."
+
+    @property
+    def _unfinished_clause(self) -> str:
+        return f"grading was stopped with {plural(self.runs_left, 'run')} left"
 
     # --- JSON and JUnit output ---
 
@@ -231,6 +275,9 @@ class ScoreCard:
             "protocol": self.setup.protocol,
             "contract": [breach.to_json() for breach in self.contract_breaches],
             "notes": self.all_notes,
+            "outcome": self.outcome,
+            "runs": 0 if self.is_unplayable else len(self.played),
+            "runs_left": self.runs_left,
             "exit_code": self.exit_code,
             "sentence": self.sentence,
         }
@@ -246,6 +293,10 @@ class ScoreCard:
             suite = Xml.SubElement(root, "testsuite", name=CONTRACT_TITLE)
             for breach in self.contract_breaches:
                 _add_failure(Xml.SubElement(suite, "testcase", classname=CONTRACT, name=breach.what), breach, "")
+        if self.runs_left:  # or else the runs so far would look like a pass
+            suite = Xml.SubElement(root, "testsuite", name="All runs are played")
+            case = Xml.SubElement(suite, "testcase", classname="grade", name="unfinished")
+            Xml.SubElement(case, "failure", message=self._unfinished_clause)
         for suite in root:
             for total, path in ("tests", "testcase"), ("failures", "*/failure"), ("skipped", "*/skipped"):
                 suite.set(total, str(len(suite.findall(path))))

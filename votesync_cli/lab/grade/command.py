@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import shlex
 import tempfile
 import threading
-from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
-from itertools import count
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor, as_completed
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Literal, NamedTuple
 
 import typer
 
 from votesync_cli import completions
+from votesync_cli.chaos.run import treat_termination_as_interrupt
 from votesync_cli.engines.context import compose_sources
 from votesync_cli.errors import Inconclusive, check_range
 from votesync_cli.global_options import GlobalOptions
@@ -85,10 +87,11 @@ def grade(
 
     Each run is a new cluster of local processes (containers on Windows, or with --engine docker). The smallest run that
     breaks a promise is recorded: see `votesync runs`. The exit code is 1 if a promise or the contract is broken.
+    After Ctrl-C or SIGTERM, the finished runs are reported.
 
     Examples:
       votesync grade python my_node.py --only calm    the easiest scenarios
-      votesync grade python my_node.py                all, in about four minutes
+      votesync grade python my_node.py                all, in about five minutes
       votesync grade python my_node.py --nodes 5 --timeout 30
       votesync grade python my_node.py --scenario twins --repeat 100
     """
@@ -100,29 +103,41 @@ def grade(
     command = node[0] if node and len(node) == 1 else shlex.join(node or ())
     setup = GradeSetup(command or None, global_options.engine, nodes, timeout, repeat)
     runs_directory = find_runs_directory(compose_sources(global_options))
-    with tempfile.TemporaryDirectory(prefix="votesync-grade-") as scratch:
+    card = ScoreCard(setup, (), runs_left=max(1, len(plan_runs(setup, names, seed))))
+
+    def update_card(latest: ScoreCard) -> None:
+        nonlocal card
+        card = latest
+        if junit is not None:  # each time, so that it survives even SIGKILL
+            write_file(junit, card.to_junit())
+
+    with treat_termination_as_interrupt(), tempfile.TemporaryDirectory(prefix="votesync-grade-") as scratch:
         runs = RunStore(Path(scratch))
-        card = runs.keep(_grade(setup, names, seed, runs), runs_directory)
-    if junit is not None:
-        write_file(junit, card.to_junit())
-    return card
+        update_card(card)
+        with contextlib.suppress(KeyboardInterrupt):  # the card says how many runs are left
+            _grade(setup, names, seed, runs, update_card)
+        return runs.keep(card, runs_directory)
 
 
-def _grade(setup: GradeSetup, names: Sequence[str], seed: int | None, runs: RunStore) -> ScoreCard:
+def _grade(
+    setup: GradeSetup, names: Sequence[str], seed: int | None, runs: RunStore, report: Callable[[ScoreCard], None]
+) -> None:
+    """Check the contract and play the scenarios. Call `report` with the card so far after each step."""
     checked = ContractResult(setup)
     if setup.command is not None:
         print_progress("Checking the contract …")
         checked = check_contract(setup, runs)
     breaches = tuple(breach.failure_report for breach in checked.breaches)
     if not checked.can_play:
-        return ScoreCard(checked.setup, (_contract_failure_as_run(checked),), breaches)
+        report(ScoreCard(checked.setup, (_contract_failure_as_run(checked),), breaches, has_started=checked.has_started))
+        return
     for breach in breaches:
         print_progress(f"The contract is not kept: {breach.what}.")
     plan = plan_runs(checked.setup, names, seed)
     if not plan:
         reason = "The text protocol cannot express" if setup.command else "Only a node of your own can play"
         raise Inconclusive(f"{reason} the scenario {names[0]}.", "Choose another one with --scenario.")
-    return ScoreCard(checked.setup, play_all(checked.setup, plan, runs), breaches, checked.notes)
+    play_all(ScoreCard(checked.setup, (), breaches, checked.notes, runs_left=len(plan)), plan, runs, report)
 
 
 def _contract_failure_as_run(checked: ContractResult) -> ScenarioResult:
@@ -142,30 +157,36 @@ def plan_runs(setup: GradeSetup, names: Sequence[str], seed: int | None) -> list
     return sorted(runs, key=lambda run: run.seed) * setup.repeat
 
 
-def play_all(setup: GradeSetup, plan: Sequence[PlannedRun], runs: RunStore) -> tuple[ScenarioResult, ...]:
-    """Play the runs, as many at a time as there are processors. Progress goes to stderr.
+def play_all(card: ScoreCard, plan: Sequence[PlannedRun], runs: RunStore, report: Callable[[ScoreCard], None]) -> None:
+    """Play the runs, as many at a time as there are processors. Add each to the card, and call `report` with that.
 
-    Raises: VotesyncError.
+    Progress goes to stderr. Raises: VotesyncError.
     """
+    setup = card.setup
     stop = threading.Event()
-    numbers = count(1)
     stuck: set[str] = set()
 
     def play(run: PlannedRun) -> ScenarioResult | None:
         if stop.is_set() or run.scenario in stuck:  # another seed would wait just as long and show the same
-            next(numbers)
             return None
         played = play_scenario(setup, run.scenario, run.seed, stop, runs)
         if played.is_stuck:
             stuck.add(run.scenario)
-        outcome = f"breaks {', '.join(played.broken)}" if played.broken else "ok"
-        if not stop.is_set():
-            print_progress(f"{next(numbers):>3} of {len(plan)}  {run.scenario}, seed {run.seed}: {outcome}")
         return played
 
+    report(card)
     with ThreadPoolExecutor(os.cpu_count() or 1) as pool:
         try:
-            results = [played for played in pool.map(play, plan) if played is not None]
+            for number, task in enumerate(as_completed([pool.submit(play, run) for run in plan]), 1):
+                card = replace(card, runs_left=len(plan) - number)
+                if (played := task.result()) is not None:
+                    card = replace(card, played=tuple(sorted([*card.played, played], key=_position_on_card)))
+                    print_progress(f"{number:>3} of {len(plan)}  {played.scenario}, seed {played.seed}: {played.outcome}")
+                if played is not None or not card.runs_left:
+                    report(card)
         finally:
             stop.set()
-    return tuple(sorted(results, key=lambda played: (list(SCENARIOS).index(played.scenario), played.seed)))
+
+
+def _position_on_card(played: ScenarioResult) -> tuple[int, int]:
+    return list(SCENARIOS).index(played.scenario), played.seed

@@ -77,6 +77,12 @@ class NodeConnection:
         reply, self.unread = parts
         return reply
 
+    def finish_sending(self) -> None:
+        """Tell the node that no more requests follow. Its replies can still be read."""
+        if self._socket is not None:
+            with contextlib.suppress(OSError):  # the node has reset the connection
+                self._socket.shutdown(socket.SHUT_WR)
+
     def close_if_ended(self, wait: float = 0.0) -> None:
         """Close the connection if the node has closed it, or does so within `wait` seconds."""
         if self._socket is not None and self._has_ended(self._socket, wait):

@@ -27,10 +27,9 @@ from votesync_cli.lab.grade.trial import TrialMessage, WrongLastSeq
 from votesync_cli.lab.grade.trial_cluster import TrialCluster
 from votesync_cli.lab.grade.waiting import Deadline, await_clients
 from votesync_cli.progress import print_progress
-from votesync_cli.votelog.node_output import describe_failure
 
 STEP = 0.3  # seconds to wait for one node before looking at the others
-ERROR_GRACE = 1.0  # seconds to keep waiting after a node has printed an error or half an answer
+ERROR_GRACE = 1.0  # seconds to keep waiting after a node has exited or sent half an answer
 FIRST_TIME = 368186  # the timestamp of the first message
 
 
@@ -39,6 +38,7 @@ class ContractResult:
     """The result of the check: `setup` with the node's protocol and timing, and its breaches of the contract.
 
     If no scenario can be played, `run` is the directory of the recorded check, and `messages` how many it had sent.
+    `has_started` is whether every node came to accept clients.
     """
 
     setup: GradeSetup
@@ -46,6 +46,7 @@ class ContractResult:
     notes: tuple[str, ...] = ()
     run: Path | None = None
     messages: int = 0
+    has_started: bool = True
 
     @property
     def can_play(self) -> bool:
@@ -117,6 +118,7 @@ class _Probe:
         split = split_reply if setup.protocol == "text" else split_line
         self._connections = {node: NodeConnection(address, split) for node, address in trial_cluster.addresses.items()}
         self._messages = {node: TrialMessage(f"c{node}", 1, FIRST_TIME + node, "1") for node in trial_cluster.addresses}
+        self._has_started = False
         self._appends: list[Exchange] = []
         self._wrong_last_seqs: list[WrongLastSeq] = []
 
@@ -135,7 +137,7 @@ class _Probe:
             failure_report = replace(breach.failure_report, moment=message.began, subject=f"{message.session}:{message.seq}")
             breach = replace(breach, failure_report=failure_report)
         run = runs.record(self._trial_cluster.cluster, None, {breach.promise: breach.failure_report})
-        return ContractResult(self.setup, (breach,), run=run, messages=len(self._appends))
+        return ContractResult(self.setup, (breach,), run=run, messages=len(self._appends), has_started=self._has_started)
 
     def _write_history(self, append: Exchange) -> None:
         message = self._messages[append.node]
@@ -153,6 +155,7 @@ class _Probe:
         breach = await_clients(self._trial_cluster, self.setup, self._try_to_connect, self._never_set)
         if breach is not None:
             raise _Unplayable(breach)
+        self._has_started = True
 
     def _try_to_connect(self, node: int) -> bool:
         connection = self._connections[node]
@@ -221,7 +224,22 @@ class _Probe:
             self._await_answer(exchange)
             if not self._is_as_expected(exchange):
                 time.sleep(STEP)  # the traceback may follow the end of the connection
-                raise _Unplayable(rules.judge_exchange(exchange, self._trial_cluster.outputs()))
+                outputs = self._trial_cluster.outputs()
+                raise _Unplayable(rules.judge_exchange(exchange, outputs, self._explain_silence(exchange)))
+
+    def _explain_silence(self, exchange: Exchange) -> str:
+        """Look for evidence of why a request got no answer. This ends its connection."""
+        if exchange.reply is not None or exchange.fragment or exchange.is_closed:
+            return ""
+        from_traffic = self._trial_cluster.explain_waiting()
+        self._connections[exchange.node].finish_sending()
+        afterwards = replace(exchange)
+        self._read(afterwards, ERROR_GRACE)
+        if afterwards.reply or afterwards.fragment:
+            return rules.FLUSH_HINT
+        if exchange in self._appends and not self._reader.missing([self._messages[exchange.node]]):
+            return "The message is in the file, so only the answer is missing."
+        return f"{from_traffic} {rules.SLOW_HINT}".strip()
 
     def _await_answer(self, exchange: Exchange) -> None:
         # Twice the timeout, since a node may listen long before it is ready.
@@ -234,7 +252,7 @@ class _Probe:
                 time.sleep(STEP / 3)
                 exchange.reply = None
                 self._send(exchange)
-            elif exchange.fragment or self._has_failed():
+            elif exchange.fragment or self._trial_cluster.exit_codes():
                 deadline.shorten(ERROR_GRACE)
             elif exchange.seconds > 3 and not has_announced:
                 has_announced = True
@@ -276,7 +294,7 @@ class _Probe:
             file = self._reader.read()
             is_malformed = bool(file) and len(missing) == len(messages)
             # A JSON node has said that the message is in the file. In the text protocol, `committed` often comes earlier.
-            if self.setup.protocol == "json" or is_malformed or self._has_failed():
+            if self.setup.protocol == "json" or is_malformed or self._trial_cluster.exit_codes():
                 deadline.shorten(self.setup.timeout / 3 + self.setup.nodes * ERROR_GRACE)
             if deadline.has_passed():
                 node = messages.index(missing[0])
@@ -299,9 +317,6 @@ class _Probe:
         return [
             'The node did not answer {"op":"status"}, which `votesync up` sends. Answer unknown requests with {"ok":false}.'
         ]
-
-    def _has_failed(self) -> bool:
-        return bool(describe_failure(self._trial_cluster.outputs(), ()))
 
     def _wait(self, condition: Callable[[], bool], seconds: float) -> None:
         deadline = Deadline(seconds, self._trial_cluster.lag)

@@ -21,6 +21,7 @@ from votesync_cli.votelog.node_output import NodeOutput, QuotedLine, describe_fa
 
 SHOWN_LINES = 4  # of a file that lacks a message
 SLOW_HINT = "If it only needs more time, use --timeout."
+FLUSH_HINT = "The answer came only when the connection was closed. Read one line at a time, and flush the answer to it."
 
 _HEADER = re.compile(HEADER_PREFIX + rb"\d+ ?")
 _TYPE_NAMES = {bool: "true", int: "a whole number, without quotes", str: "a string"}
@@ -34,6 +35,7 @@ _ERROR_HINTS = {
     "ConnectionRefusedError": "All nodes start at the same time, so try again if another one refuses the connection.",
     "can't open file": "Check the command: it runs in the current directory.",
     "not found": "Check the command: it runs in the current directory.",
+    "Extra data": "One recv() may return two messages, more often so behind the links. End each with a newline.",
     "IndexError": "If it needs a certain number of nodes, use --nodes.",
 }
 
@@ -80,8 +82,8 @@ def is_acknowledgement(reply: Mapping[str, Any], session: str, seq: int) -> bool
     return reply.get("ok") is True and reply.get("session") == session and reply.get("seq") == seq
 
 
-def judge_exchange(exchange: Exchange, outputs: Mapping[int, NodeOutput]) -> Breach:
-    """Describe an exchange that did not get the expected answer."""
+def judge_exchange(exchange: Exchange, outputs: Mapping[int, NodeOutput], silence_hint: str = "") -> Breach:
+    """Describe an exchange that did not get the expected answer. `silence_hint` is what is known about a lack of any."""
     answered = "nothing"
     if exchange.reply is not None:
         answered = _printable_line(exchange.reply)
@@ -96,10 +98,10 @@ def judge_exchange(exchange: Exchange, outputs: Mapping[int, NodeOutput]) -> Bre
         hint = "Keep the connection open, and answer one request after the other on it."
     else:
         what = f"node {exchange.node} did not answer {exchange.name} within {exchange.seconds:.0f} s"
-        hint = f"Answer each request when it has arrived, and flush the answer. {SLOW_HINT}"
+        hint = silence_hint or SLOW_HINT
     if exchange.reply is None and (failure := describe_failure(outputs, [exchange.node])):
         what += f"; {failure}"
-        hint = _KEEP_RUNNING if outputs[exchange.node].exit_code == 0 else _hint_for_error(failure)
+        hint = _KEEP_RUNNING if _has_returned(outputs[exchange.node]) else _hint_for_error(failure)
     expected = exchange.expected if isinstance(exchange.expected, bytes) else _encode_json(exchange.expected)
     lines = [("sent", _printable_line(exchange.request)), ("answered", answered), ("expected", _printable_line(expected))]
     return Breach(FailureReport(what, (*lines, *quote_output(outputs, [exchange.node])), hint), ANSWERED, exchange.node)
@@ -130,6 +132,11 @@ def _hint_for_field(name: str, reply: Mapping[str, Any], expected: object) -> st
     return ""
 
 
+def _has_returned(output: NodeOutput) -> bool:
+    """Return whether a node ended without an error. A script may exit with 0 although its program has failed."""
+    return output.exit_code == 0 and output.find_error() is None
+
+
 def _hint_for_error(printed: str) -> str:
     return next((hint for part, hint in _ERROR_HINTS.items() if part in printed), "")
 
@@ -141,7 +148,7 @@ def judge_start(node: int, outputs: Mapping[int, NodeOutput], seconds: float, ot
     if exited:
         what = describe_failure(outputs, exited)
         hint = _hint_for_error(" ".join([what, *(text for _, text in lines)]))
-        if outputs[exited[0]].exit_code == 0:
+        if _has_returned(outputs[exited[0]]):
             hint = _KEEP_RUNNING
     elif other_ports:
         what = f"node {node} listens on port {other_ports[0]}, but not on the one in PORT"

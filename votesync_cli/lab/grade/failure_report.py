@@ -116,7 +116,7 @@ def expected_answer(trial: Trial, message: TrialMessage) -> str:
 
 
 def _timed_lines(trial: Trial, steps: Iterable[_Step], digits: int = 2) -> list[QuotedLine]:
-    start = min((*(message.began for message in trial.messages), *(fault.began for fault in trial.faults)), default=0)
+    start = trial.origin
     return [(step.kind, f"{(step.moment - start) / 1e6:.{digits}f} s  {step.text}") for step in sorted(steps)]
 
 

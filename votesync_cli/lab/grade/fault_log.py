@@ -5,13 +5,14 @@ from __future__ import annotations
 from dataclasses import replace
 
 from node_runtime.client.history import now_mono
+from votesync_cli.lab.grade.traffic import Traffic
 from votesync_cli.lab.grade.trial import TrialFault
 from votesync_cli.lab.grade.trial_cluster import TrialCluster
 
-LINK_FAULTS = ("partition", "cut", "delay", "drop", "dup", "reorder")
+_LINK_FAULTS = ("partition", "cut", "delay", "drop", "dup", "reorder")
 _REPAIRS = ("heal", "start", "unpause")
 _FAULTS_ENDED_BY = {
-    "heal": LINK_FAULTS,
+    "heal": _LINK_FAULTS,
     "start": ("kill", "fill-disk"),
     "unpause": ("pause",),
     "kill": ("pause",),
@@ -30,6 +31,30 @@ class FaultLog:
     def victims(self) -> set[int]:
         """The nodes that are dead, paused or cut off now."""
         return {node for fault in self.faults if fault.ended is None for node in fault.victims}
+
+    def explain_no_effect(self, traffic: Traffic | None) -> str:
+        """Say why the first fault, which is the one that a scenario is about, had no effect; "" if it had one."""
+        if not self.faults:
+            return ""
+        first = self.faults[0]
+        if first.command == "fill-disk" and not first.had_effect:
+            return "only the disk of local nodes on Linux can be filled"
+        if not first.had_effect:
+            return "the node had already exited"
+        if first.command in _LINK_FAULTS and traffic is not None and not traffic.was_disturbed:
+            return traffic.explain_no_effect()
+        return ""
+
+    def measure_connect_delay(self) -> float:
+        """Return how many seconds after the last partition a node may still be waiting in `connect`.
+
+        TCP doubles the pause between its attempts, so that can take as long as the partition did.
+        """
+        cuts = [fault for fault in self.faults if fault.command in ("partition", "cut")]
+        traffic = self._trial_cluster.read_traffic()
+        if traffic is None or not traffic.totals["blocked"]:
+            return 0.0
+        return max(((fault.ended - fault.began) / 1e6 for fault in cuts if fault.ended is not None), default=0.0)
 
     def inject(self, words: str, seconds: float | None = None) -> None:
         """Inject or end a fault, given in the syntax of the command line. One on the links may end by itself after `seconds`.

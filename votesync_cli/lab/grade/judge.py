@@ -1,7 +1,7 @@
 """The judge: decides from a run's evidence whether each promise was kept, broken or not exercised. No I/O.
 
 A promise counts as kept only if the run could have broken it: without an answer nothing can be lost, and without a
-retry nothing can be written twice.
+retry nothing can be written twice. A run whose fault had no effect keeps nothing.
 """
 
 from __future__ import annotations
@@ -121,11 +121,11 @@ def _unanswered(trial: Trial, awaited: PhaseOutcome) -> Iterator[FailureReport]:
     is_unwritten = message.answered is not None and not _is_written(trial, message)
     expected = named.EXPECTED[named.NO_LOSS] if is_unwritten else expected_answer(trial, message)
     failure_report = describe_violation(trial, what, [message], expected=expected, until=awaited.until)
-    is_silent = not message.is_rejected and not describe_failure(trial.outputs, ())
-    if is_silent:
-        yield replace(failure_report, hint=named.WAITING_HINTS[awaited.proves])
-    else:
+    if message.is_rejected or is_unwritten or describe_failure(trial.outputs, ()):
         yield failure_report
+        return
+    hint = trial.hint or named.WAITING_HINTS[awaited.proves]
+    yield replace(failure_report, hint=f"{hint} If the nodes only need more time, use --timeout.")
 
 
 def _is_written(trial: Trial, message: TrialMessage) -> bool:
@@ -171,6 +171,8 @@ def _verdicts(trial: Trial, promise: str) -> Iterator[Verdict]:
 
 def _is_exercised(trial: Trial, promise: str) -> bool:
     """Return whether the run could have broken the promise."""
+    if trial.no_effect:
+        return False
     if promise == named.PREFIX:
         return trial.changes_seen > 1
     if promise == named.ONE_WRITER and trial.sections:  # sections that take no time on the node's clock can never overlap

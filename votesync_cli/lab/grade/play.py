@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import sys
 import time
 from collections.abc import Callable
 from dataclasses import replace
@@ -15,13 +16,14 @@ from votesync_cli.lab.grade.card import ScenarioResult
 from votesync_cli.lab.grade.client_group import ClientGroup
 from votesync_cli.lab.grade.clients import JsonClient, TextClient, TrialClient
 from votesync_cli.lab.grade.contract_rules import judge_last_seq
-from votesync_cli.lab.grade.fault_log import LINK_FAULTS, FaultLog
+from votesync_cli.lab.grade.fault_log import FaultLog
 from votesync_cli.lab.grade.judge import judge_trial
 from votesync_cli.lab.grade.reader import FileWatcher
 from votesync_cli.lab.grade.run_store import RunStore
 from votesync_cli.lab.grade.scenarios import SCENARIOS, Phase
 from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.steering import NoLeader, Steering
+from votesync_cli.lab.grade.traffic import OWN_ADDRESS_NOTE
 from votesync_cli.lab.grade.trial import PhaseOutcome, Trial, TrialMessage, read_all_blocks
 from votesync_cli.lab.grade.trial_cluster import REUSE_ADVICE, TrialCluster
 from votesync_cli.lab.grade.waiting import Deadline, await_clients
@@ -37,6 +39,9 @@ IDLE_SECONDS = 0.5  # seconds without a message after which the links count as i
 IDLE_ATTEMPTS = 4
 PORTS_NOTE = f"After a kill, the node's ports were blocked for a minute, so other seeds were skipped. {REUSE_ADVICE}"
 ENTER_LEAVE_NOTE = 'ENTER and LEAVE count only if the Unix time follows: print(f"ENTER {time.time()}").'
+CONNECT_NOTE = "On this system, connect() succeeds across a partition. Use --engine docker if the nodes rely on its timeout."
+JOINED_NOTE = "A node read two JSON messages at once. TCP allows that, and the links make it likelier: end each with a newline."
+NO_LEADER = "no single node keeps sending to all the others, as a leader does"
 _POLL = 0.01
 
 
@@ -96,24 +101,25 @@ class TrialPlayer:
         self._trial_cluster.output.touch()  # if nothing was written, every acknowledged message counts as lost
         clock_offset = now_mono() - time.time_ns() // 1000
         printed = self._trial_cluster.cluster.read_output()
+        traffic = self._trial_cluster.read_traffic()
         messages = [message for client in self._clients.values() for message in client.messages]
         return Trial(
             messages=tuple(message for message in messages if message.attempts),
             faults=tuple(self._log.faults),
-            lacks_leader=self._lacks_leader,
+            no_effect=NO_LEADER if self._lacks_leader else self._log.explain_no_effect(traffic),
+            hint=self._trial_cluster.explain_waiting(),
             phase_outcomes=tuple(self._awaited),
             reader_violations=tuple(self._reader.violations),
             changes_seen=self._reader.changes_seen,
             report=self._trial_cluster.cluster.verify(),
             blocks=read_all_blocks(self._trial_cluster.output),
-            sections=tuple(section for node, lines in printed.items() for section in read_sections(node, lines, clock_offset)),
+            sections=tuple(section for node, parts in printed for section in read_sections(node, parts, clock_offset)),
             wrong_last_seqs=tuple(wrong for client in self._clients.values() for wrong in client.wrong_last_seqs),
             peer_messages=self._trial_cluster.peer_messages(),
             protocol=self._setup.protocol,
         )
 
     def _play_phase(self, phase: Phase, timeout: float) -> None:
-        traffic = self._trial_cluster.peer_messages()
         for client in self._clients.values():
             client.reset_to_home_node()
         if phase.faults_first:
@@ -126,6 +132,7 @@ class TrialPlayer:
                 wanted = ((self._seed - 1) % 10 + 1) * len(self._clients)
                 self._wait(lambda: group.answers >= wanted or group.is_done, lambda: group.answers, timeout)
                 self._inject_faults(phase)
+            timeout += self._log.measure_connect_delay()
             group.victims = self._log.victims
             group.faults_injected.set()
             self._await_client_group(group, phase, timeout)
@@ -137,10 +144,6 @@ class TrialPlayer:
             keys = tuple((message.session, message.seq) for message in late or self._unwritten())
             self._awaited.append(PhaseOutcome(phase.proves, group.answers + len(late), now_mono(), timeout, keys))
         self._reader.check_prefix()
-        if traffic is not None and self._trial_cluster.peer_messages() == traffic:  # a fault on an unused link has no effect
-            self._log.faults = [
-                replace(fault, had_effect=False) if fault.command in LINK_FAULTS else fault for fault in self._log.faults
-            ]
 
     def _await_client_group(self, group: ClientGroup, phase: Phase, timeout: float) -> None:
         if phase.behavior == "stay":
@@ -227,14 +230,15 @@ def _play_once(setup: GradeSetup, name: str, seed: int, stop: Event, runs: RunSt
             seed=seed,
             findings=judge_trial(trial),
             seconds=time.monotonic() - began,
-            is_stuck=trial.is_stuck or trial.lacks_leader or trial_cluster.has_waited_for_ports,
+            is_stuck=trial.is_stuck or trial.no_effect == NO_LEADER or trial_cluster.has_waited_for_ports,
             messages=len(trial.messages),
             peer_messages=trial.peer_messages,
             breaches=tuple(judge_last_seq(wrong).failure_report for wrong in trial.wrong_last_seqs[:1]),
             notes=_notes(trial, trial_cluster),
+            no_effect=trial.no_effect,
         )
         if runs is not None and played.broken and not stop.is_set():
-            return replace(played, run=runs.record(trial_cluster.cluster, trial.report, played.broken))
+            return replace(played, run=runs.record(trial_cluster.cluster, trial.report, played.broken, trial.origin))
         return played
     finally:
         trial_cluster.cluster.close(keep=False)
@@ -242,7 +246,14 @@ def _play_once(setup: GradeSetup, name: str, seed: int, stop: Event, runs: RunSt
 
 def _notes(trial: Trial, trial_cluster: TrialCluster) -> tuple[str, ...]:
     notes = [PORTS_NOTE] if trial_cluster.has_waited_for_ports else []
-    lines = (line for output in trial.outputs.values() for line in output.lines)
+    if trial.hint == OWN_ADDRESS_NOTE:
+        notes.append(OWN_ADDRESS_NOTE)
+    has_cut = any(fault.command in ("partition", "cut") for fault in trial.faults)
+    if has_cut and trial.peer_messages and trial_cluster.cluster.is_local and sys.platform != "linux":
+        notes.append(CONNECT_NOTE)
+    lines = [line for output in trial.outputs.values() for line in output.lines]
+    if any("JSONDecodeError: Extra data" in line for line in lines):
+        notes.append(JOINED_NOTE)
     if not trial.sections and any(map(is_marker_without_time, lines)):
         notes.append(ENTER_LEAVE_NOTE)
     return tuple(notes)

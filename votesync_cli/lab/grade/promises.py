@@ -53,11 +53,10 @@ EXPECTED = {
     PREFIX: "what is in the file never changes",
 }
 
-# What to look for if a message gets no answer, and no node has printed an error.
-_SLOW = "If they only need more time, use --timeout."
+# What to look for if a message gets no answer although the nodes talk, and neither their output nor their traffic says why.
 WAITING_HINTS = {
-    ANSWERED: f"The nodes may be waiting for each other, or for a message that was lost. {_SLOW}",
-    MINORITY: f"The other nodes may be waiting for the one that has failed. {_SLOW}",
-    CLOCKS: f"The nodes may be waiting for the time of a message to come. {_SLOW}",
-    RECOVERY: f"The nodes may be waiting for something that the fault has lost, such as a connection or a lock. {_SLOW}",
+    ANSWERED: "The nodes may be waiting for each other.",
+    MINORITY: "The other nodes may be waiting for the one that has failed.",
+    CLOCKS: "The nodes may be waiting for the time of a message to come.",
+    RECOVERY: "The nodes may be waiting for something that the fault has lost, such as a connection or a lock.",
 }

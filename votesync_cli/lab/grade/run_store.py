@@ -24,13 +24,21 @@ class RunStore:
     def __init__(self, scratch: Path) -> None:
         self._scratch = scratch
 
-    def record(self, cluster: TemporaryCluster, report: Report | None, broken: Mapping[str, FailureReport]) -> Path | None:
-        """Remove the cluster, and return the directory of its recorded run, whose verdict includes the `broken` promises."""
+    def record(
+        self, cluster: TemporaryCluster, report: Report | None, broken: Mapping[str, FailureReport], origin: int = 0
+    ) -> Path | None:
+        """Remove the cluster, and return the directory of its recorded run, whose verdict includes the `broken` promises.
+
+        `origin` is the moment from which their counterexamples count seconds, if they do.
+        """
         with store.warn_on_failure("the run is not recorded"):
             cluster.close(keep=True)
             run = store.latest_run(cluster.directory / ".votesync" / store.RUNS)
             if run is not None:
-                store.write_verdict(run, "verify", _verdict_rows(report, broken), store.now())
+                rows = _verdict_rows(report, broken)
+                if origin:
+                    rows[-1]["origin_mono"] = origin
+                store.write_verdict(run, "verify", rows, store.now())
                 return Path(shutil.move(run.path, tempfile.mkdtemp(dir=self._scratch)))
         return None
 

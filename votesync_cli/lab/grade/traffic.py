@@ -9,6 +9,11 @@ from typing import Any
 
 Link = tuple[int, int]  # from, to
 
+OWN_ADDRESS_NOTE = (
+    "The nodes send each other their own addresses, but on the local engine each node gets different addresses in PEERS. "
+    "Identify nodes by ID, or use --engine docker, where PEERS is the same for all."
+)
+NO_CONTACT_HINT = "No node has sent anything to an address in PEERS."
 LEADER_MESSAGES = 2  # that a node has to send to everybody: a candidate sends one too
 
 
@@ -26,6 +31,29 @@ class Traffic:
         for link in links:
             totals.update({name: int(count) for name, count in link.items() if name not in ("from", "to")})
         return cls(Counter({(link["from"], link["to"]): link["messages"] for link in links}), totals)
+
+    @property
+    def was_disturbed(self) -> bool:
+        """Whether a fault has done anything to a message or a connection attempt."""
+        return any(self.totals[name] for name in ("dropped", "duplicated", "delayed", "held", "blocked"))
+
+    def explain_no_effect(self) -> str:
+        """Say why a fault on the links has disturbed nothing."""
+        if self.totals["spared"]:
+            return "the nodes' messages do not end with a newline, so the links cannot drop, repeat or reorder single ones"
+        return "the fault hit no message between the nodes"
+
+    def explain_waiting(self, *, is_local: bool) -> str:
+        """Return what the traffic says about why a client gets no answer, or "" if it says nothing."""
+        if is_local and self.totals["names_own_address"]:
+            return OWN_ADDRESS_NOTE
+        if not self.messages.total() and not self.totals["connections"]:
+            return NO_CONTACT_HINT
+        if not self.messages.total():
+            return "The nodes have connected to each other, but sent nothing. Flush each message to another node."
+        if self.totals["dropped"]:
+            return f"The links dropped {self.totals['dropped']} of the nodes' messages: a node may still be waiting for one."
+        return ""
 
 
 def find_broadcasters(messages: Counter[Link], nodes: Iterable[int], minimum: int) -> list[int]:

@@ -116,7 +116,10 @@ class ReaderViolation:
 
 @dataclass(frozen=True, slots=True)
 class Trial:
-    """The evidence of one run of a scenario. If it could not begin, `problem` says why and `hint` what to do."""
+    """The evidence of one run of a scenario. If it could not begin, `problem` says why.
+
+    `hint` is what is known about that problem, or about why a client got no answer.
+    """
 
     messages: tuple[TrialMessage, ...] = ()
     faults: tuple[TrialFault, ...] = ()
@@ -132,7 +135,12 @@ class Trial:
     wrong_last_seqs: tuple[WrongLastSeq, ...] = ()
     peer_messages: int | None = None  # how many the nodes sent each other; None if nobody counted them
     protocol: Protocol = "json"
-    lacks_leader: bool = False  # the scenario is about the leader, and none was found
+    no_effect: str = ""  # why the fault that the scenario is about had no effect, if it had none
+
+    @property
+    def origin(self) -> int:
+        """The moment from which a counterexample counts its seconds."""
+        return min((*(message.began for message in self.messages), *(fault.began for fault in self.faults)), default=0)
 
     @property
     def is_stuck(self) -> bool:

@@ -19,7 +19,7 @@ from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.traffic import Traffic
 from votesync_cli.lab.testbed import TemporaryCluster
 from votesync_cli.progress import print_progress
-from votesync_cli.votelog.node_output import NodeOutput
+from votesync_cli.votelog.node_output import NodeOutput, excerpt_output
 
 LINKS_LIMIT = 60.0  # seconds for the service that holds the links to start
 TIME_WAIT_LIMIT = 75.0  # seconds; Linux keeps a closed connection for 60
@@ -47,6 +47,7 @@ class TrialCluster:
         self._has_links = setup.command is not None
         self._seed = seed
         self._pids: dict[int, int] = {}
+        self._program_pids: list[int] = []  # also those of the programs behind scripts
         self._killed: set[int] = set()
         self._exit_codes: dict[int, int] = {}
         if self._has_links:
@@ -61,6 +62,7 @@ class TrialCluster:
         for _ in poll_for(LINKS_LIMIT, 0.05):
             with contextlib.suppress(CommandFailed):  # the service is still starting
                 if not self._has_links or self.cluster.request_links("open")["ok"]:
+                    self._refresh_nodes()  # by now, scripts have started their programs
                     return
         raise EnvironmentFault("The links between the nodes did not start.", "Run `votesync doctor` to check this machine.")
 
@@ -91,15 +93,20 @@ class TrialCluster:
         traffic = self.read_traffic()
         return None if traffic is None else traffic.messages.total()
 
+    def explain_waiting(self) -> str:
+        """Return what the traffic says about why a client gets no answer, or "" if it says nothing."""
+        traffic = self.read_traffic()
+        return "" if traffic is None else traffic.explain_waiting(is_local=self.cluster.is_local)
+
     def exit_codes(self) -> Mapping[int, int]:
         """Return the exit codes of the nodes that have ended by themselves so far."""
         self._refresh_nodes()
         return self._exit_codes
 
     def outputs(self) -> dict[int, NodeOutput]:
-        """Return what each node has printed so far."""
+        """Return an excerpt of what each node has printed so far."""
         codes = self.exit_codes()
-        return {node: NodeOutput(tuple(lines), codes.get(node)) for node, lines in self.cluster.read_output().items()}
+        return {node: NodeOutput(excerpt_output(parts), codes.get(node)) for node, parts in self.cluster.read_output()}
 
     def unexpected_ports(self, node: int) -> list[int]:
         """Return the ports on which a local node listens besides PORT and CLUSTER_PORT."""
@@ -110,7 +117,7 @@ class TrialCluster:
     def lag(self) -> float:
         """Return how many seconds the running nodes have waited for a processor so far, or 0 if the system does not tell."""
         waited = 0
-        for pid in self._pids.values():
+        for pid in self._program_pids:
             with contextlib.suppress(OSError):  # a process that has just ended
                 waited += sum(map(_waiting_time, Path(f"/proc/{pid}/task").glob("*/schedstat")))
         return waited / 1e9
@@ -186,6 +193,7 @@ class TrialCluster:
         """Return the nodes as they are now, and remember their processes and exit codes."""
         nodes = [row for row in self.cluster.ps() if row["role"] == "node"]
         self._pids = {row["id"]: row["pid"] for row in nodes if row["pid"] is not None and row["engine"] == "local"}
+        self._program_pids = [member for pid in self._pids.values() for member in _list_process_tree(pid)]
         for row in nodes:
             if row["state"] == "exited" and row["exit_code"] is not None and row["id"] not in self._killed:
                 self._exit_codes[row["id"]] = row["exit_code"]
@@ -205,11 +213,17 @@ class TrialCluster:
         import resource
 
         size = self.output.stat().st_size if self.output.exists() else 0
-        for pid in self._pids.values():
+        for pid in self._program_pids:
             with contextlib.suppress(ProcessLookupError):
                 _, hard_limit = resource.prlimit(pid, resource.RLIMIT_FSIZE)
                 resource.prlimit(pid, resource.RLIMIT_FSIZE, (size + free_bytes, hard_limit))
         return f"the disk is full {free_bytes} bytes past the end of the file"
+
+
+def _list_process_tree(pid: int) -> list[int]:
+    from votesync_cli.engines.local.processes import list_descendants  # the local engine does not exist on Windows
+
+    return [pid, *(process.pid for process in list_descendants(pid))]
 
 
 def _waiting_time(schedstat: Path) -> int:

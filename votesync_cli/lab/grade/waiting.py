@@ -9,7 +9,6 @@ from collections.abc import Callable
 from votesync_cli.lab.grade.contract_rules import Breach, judge_start
 from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.trial_cluster import TrialCluster
-from votesync_cli.votelog.node_output import describe_failure
 
 MAX_LAG = 60.0  # seconds by which a deadline is extended at most
 INSPECT_EVERY = 0.5  # seconds between two checks of nodes that accept no clients yet
@@ -48,11 +47,11 @@ def await_clients(
         if time.monotonic() - inspected < INSPECT_EVERY:
             continue
         inspected = time.monotonic()
-        outputs = trial_cluster.outputs()
+        has_exited = bool(trial_cluster.exit_codes())
         other_ports = trial_cluster.unexpected_ports(waiting[0])
-        if other_ports or describe_failure(outputs, ()):
+        if other_ports:
             deadline.shorten(setup.timeout / 3 + 1.5 * setup.startup)
-        if deadline.has_passed() or any(output.exit_code is not None for output in outputs.values()):
-            return judge_start(waiting[0], outputs, time.monotonic() - began, other_ports)
+        if has_exited or deadline.has_passed():
+            return judge_start(waiting[0], trial_cluster.outputs(), time.monotonic() - began, other_ports)
     trial_cluster.await_links()
     return None

@@ -11,6 +11,7 @@ import socket
 import sys
 import threading
 import time
+import traceback
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -34,7 +35,7 @@ if mistake("needs-five-nodes"):
 def coordinate(server):
     while True:
         with server.accept()[0] as peer, contextlib.suppress(OSError):
-            peer.sendall(b"go\n")
+            peer.sendall(b"go;" if mistake("no-lines") else b"go\n")
             peer.recv(1)
 
 
@@ -110,6 +111,8 @@ def answer(request):
         return {"ok": False}
     if mistake("raises") or (mistake("raises-later") and request["seq"] == 4):
         print(request["mesage"])
+    if mistake("hangs"):
+        threading.Event().wait()
     if mistake("exits-later") and request["seq"] == 4:
         print("giving up")
         os._exit(3)
@@ -123,12 +126,13 @@ def answer(request):
 
 
 def serve(client):
-    with client, client.makefile("rb") as lines, contextlib.suppress(ConnectionError):
+    with contextlib.suppress(ConnectionError), client, client.makefile("rwb") as lines:
         for line in lines:
             reply = answer(json.loads(line))
             text = str(reply) if mistake("python-dict") else json.dumps(reply)
+            lines.write(text.encode() + (b"" if mistake("no-newline") else b"\n"))
             if not mistake("never-flushes"):
-                client.sendall(text.encode() + (b"" if mistake("no-newline") else b"\n"))
+                lines.flush()
 
 
 def listen(port):
@@ -140,6 +144,11 @@ def listen(port):
 
 
 forgotten = {f"c{node}": last_seq(f"c{node}") for node in range(len(PEERS))} if mistake("last-seq-in-memory") else {}
+if mistake("logs-traceback"):
+    try:
+        raise TimeoutError("a peer is not up yet")
+    except OSError:
+        traceback.print_exc()
 if mistake("sleeps-before-listening"):
     time.sleep(3)
 threading.Thread(target=coordinate, args=(listen(int(os.environ["CLUSTER_PORT"])),), daemon=True).start()

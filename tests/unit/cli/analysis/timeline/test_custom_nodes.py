@@ -62,7 +62,7 @@ def run(tmp_path):
     ]
     files = {
         "history/client_0.jsonl": "\n".join(history),
-        "votes/cluster_sync_1.log": f"ENTER {NOW}.020\nLEAVE {NOW}.040\nKeyError: 'b'",
+        "votes/cluster_sync_1.log": f"ENTER {NOW}.020\nLEAVE {NOW}.040\nException in thread Thread-1:\nKeyError: 'b'",
         "votes/cluster_sync_2.log": f"ENTER {NOW}.030\nLEAVE {NOW}.050",
         "clients/links.log": "",
     }

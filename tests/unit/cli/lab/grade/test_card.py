@@ -110,6 +110,19 @@ def test_nodes_that_never_talk_are_pointed_out(counts, is_said):
     assert ("never exchanged a message" in card.sentence) == is_said
 
 
+def test_a_scenario_is_named_as_not_exercised_if_none_of_its_runs_had_an_effect():
+    idle = [replace(played(name, 1), no_effect="nothing was hit") for name in ("loss", "duplicates", "reordering")]
+    card = ScoreCard(GradeSetup("node"), (*idle, played("loss", 2, no_loss=Grade.KEPT)))
+    assert card.all_notes == ["Not exercised: duplicates, reordering, because nothing was hit."]
+
+
+def test_an_unfinished_grading_never_looks_like_a_pass():
+    card = ScoreCard(GradeSetup("node"), (played("restart", 1, no_loss=Grade.KEPT),), runs_left=2)
+    assert (card.outcome, card.exit_code, replace(card, runs_left=0).outcome) == ("unfinished", 130, "passes")
+    assert Xml.fromstring(card.to_junit()).find("*/*/failure").get("message") == "grading was stopped with 2 runs left"
+    assert replace(CARD, runs_left=2).outcome == "breaks a promise"
+
+
 def test_hints_name_only_options_of_grade():
     sources = [path.read_text("utf-8") for path in Path(command.__file__).parent.glob("*.py") if path.name != "command.py"]
     named = {option for source in sources for option in re.findall(r"(?:use|[Ww]ith) --([a-z-]+)", source)}

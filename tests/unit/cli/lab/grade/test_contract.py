@@ -7,9 +7,10 @@ from node_runtime.protocol.text_lines import split_reply
 from votesync_cli.lab.grade.contract_rules import Exchange, judge_exchange, judge_framing, judge_missing_block, judge_start
 from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.trial import TrialMessage
-from votesync_cli.votelog.node_output import NodeOutput, quote_output
+from votesync_cli.votelog.node_output import EXCERPT_LINES, NodeOutput, excerpt_output, quote_output
 
 BLOCK = b"Container 0 \nMensagem: client c0 time: 7 - message: 1\n"
+UNCAUGHT = "Exception in thread Thread-1 (serve):"
 
 
 def traceback(error):
@@ -33,7 +34,7 @@ def append(**came):
         (append(reply=b'{"ok":true,"session":"c0","seq":2}'), '"seq" has to be the same as in the request.'),
         (append(fragment=b'{"ok":true}'), "newline"),
         (append(is_closed=True), "Keep the connection open"),
-        (append(), "flush"),
+        (append(), "use --timeout"),
     ],
 )
 def test_a_wrong_answer_is_shown_with_the_request_and_the_right_answer(exchange, hint):
@@ -57,6 +58,7 @@ def test_a_wrong_answer_is_shown_with_the_request_and_the_right_answer(exchange,
         (NodeOutput(traceback("IndexError: list index out of range"), 1), [], "--nodes"),
         (NodeOutput(("sh: 1: pyton: not found",), 127), [], "Check the command"),
         (NodeOutput((), 0), [], "keep running"),
+        (NodeOutput((*traceback("IndexError: list index out of range"), "the script ends"), 0), [], "--nodes"),
         (NodeOutput(), [8080], "PORT and CLUSTER_PORT"),
         (NodeOutput(), [], "BIND"),
     ],
@@ -88,10 +90,28 @@ def test_other_lines_in_the_file_get_a_hint():
 
 def test_a_broken_connection_does_not_hide_the_real_error_and_is_no_failure_by_itself():
     routine = traceback("BrokenPipeError: [Errno 32] Broken pipe")
-    output = NodeOutput((*routine, "----", *traceback("KeyError: 'x'"), "----", *routine))
+    output = NodeOutput((UNCAUGHT, *routine, UNCAUGHT, *traceback("KeyError: 'x'"), UNCAUGHT, *routine))
     assert output.find_error().lines == traceback("KeyError: 'x'")
     assert output.describe_failure(1) == "node 1 printed KeyError: 'x'"
-    assert not NodeOutput(routine).describe_failure(1)
+    assert not NodeOutput((UNCAUGHT, *routine)).describe_failure(1)
+
+
+def test_an_error_that_a_node_has_handled_is_not_given_as_a_cause():
+    handled = traceback("TimeoutError: the peer is not up yet")
+    report = judge_exchange(append(seconds=20), {0: NodeOutput(handled)}).failure_report
+    assert report.what == "node 0 did not answer `append` within 20 s"
+    assert report.lines[-1] == ("node 0", handled[-1])
+    assert [text for _, text in quote_output({0: NodeOutput((*handled, *"12345"))}, [0])] == list("12345")
+
+
+def test_a_long_output_is_cut_down_to_its_error_and_its_end():
+    chatter = ["\n".join(["waiting"] * 300)] * 30
+    output = NodeOutput(
+        excerpt_output([*chatter, f"before\n{UNCAUGHT}", *traceback("KeyError: 'x'"), *chatter, "x" * 10_000, "last"])
+    )
+    assert len(output.lines) <= 2 * EXCERPT_LINES
+    assert max(map(len, output.lines)) < 1000
+    assert (output.find_error().lines, output.lines[-1]) == (traceback("KeyError: 'x'"), "last")
 
 
 @pytest.mark.parametrize(

@@ -125,6 +125,13 @@ def test_a_fault_that_hit_nothing_proves_nothing(tmp_path):
         assert grades(run)[named.MINORITY] is grade
 
 
+def test_a_run_whose_fault_had_no_effect_keeps_nothing_but_can_break_a_promise(tmp_path):
+    run = replace(make_trial(tmp_path, GOOD, FIRST, SECOND_ONE), no_effect="nothing was dropped")
+    assert set(grades(run).values()) == {Grade.NOT_EXERCISED}
+    shrunk = replace(run, reader_violations=(ReaderViolation(named.PREFIX, "3 bytes are gone"),))
+    assert grades(shrunk)[named.PREFIX] is Grade.BROKEN
+
+
 def test_an_answer_that_came_too_early_is_a_loss_that_was_lucky(tmp_path):
     sight = ReaderViolation(named.NO_LOSS, "message 1 of client c0 was answered before it was in the file", ("c0", 1))
     shown = broken(replace(make_trial(tmp_path, GOOD, FIRST, SECOND_ONE), reader_violations=(sight,)), named.NO_LOSS)
