@@ -13,6 +13,7 @@ from typing import Any
 
 from node_runtime import platform
 from votesync_cli.engines.base import EXITED_STATES, ServiceState
+from votesync_cli.engines.cluster_id import cluster_id_variables
 from votesync_cli.engines.docker import labels
 from votesync_cli.engines.docker.security import security_config
 from votesync_cli.project.services import (
@@ -58,9 +59,10 @@ def create_request(
 
     Raises: UsageError.
     """
+    environment = {**service.environment, **cluster_id_variables(project)}
     request: dict[str, Any] = {
         "Image": service.image,
-        "Env": [f"{name}={value}" for name, value in service.environment.items()],
+        "Env": [f"{name}={value}" for name, value in environment.items()],
         "User": "0:0" if isolation.rootless else service.user,
         "Labels": labels.container_labels(project, service, compose_hash=compose_hash, image_id=image_id),
         "ExposedPorts": {f"{port.target}/tcp": {} for port in _published_ports(service, isolation)},
