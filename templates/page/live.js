@@ -110,6 +110,7 @@ function listen(cursor) {
   const updateRun = (content) => {
     run.update(content);
     messages.updateRecipients();
+    showHoldButton();
     player.refresh();
   };
   const setConnection = (problem) => {
@@ -160,8 +161,19 @@ function showActionButtons(live) {
   if (hasLeader)
     addAction("Split the vote", "The leader dies while the links are slow, so there are several candidates", "split-vote");
   addAction("Heal", "Start all nodes, and heal all faults", "recover");
+  if (!live.isForeign) {
+    const toggle = () => server.runAction(states.at(run.end).held.length ? "release" : "hold");
+    const title = "While the election timers are held, you decide who is elected: click on a node, and make it time out";
+    $("orders").append(createButton("Hold timers", toggle, { title, id: "hold" }));
+    showHoldButton();
+  }
+  if (live.hasClients) addAction("Start clients", "The clients send their messages again", "start", "clients");
   if (hasLeader)
-    addButton("Lessons", "Six short lessons on this cluster", ({ target }) => lesson.openMenu(live.lessons, target));
+    addButton("Lessons", "Short lessons on this cluster", ({ target }) => lesson.openMenu(live.lessons, target));
+}
+
+function showHoldButton() {
+  $("hold")?.setAttribute("aria-pressed", String(states.at(run.end).held.length > 0));
 }
 
 function showShareButton({ guests, code: [size, path] }) {

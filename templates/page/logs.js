@@ -4,6 +4,10 @@ const TERM_COLORS = 8;
 const LOG_LEFT = 24; // for the number of the node
 const LOG_TOP = 18; // for the numbers of the rounds
 const CELL_WIDTH = 26;
+const DIGIT_WIDTH = 8;
+const MIN_FIELD_WIDTH = 34;
+// The fields to the right of each log: whom the node voted for, and the newest leader's indexes for it.
+const FIELDS = ["vote", "match", "next"];
 
 // Return the rounds in ascending order, with a null for each gap between them.
 function withGaps(rounds) {
@@ -28,6 +32,12 @@ function chooseColumns(lastRounds, maxColumns) {
   return withGaps(chosen);
 }
 
+// Return the values of FIELDS for a node.
+function listFields(id, snapshot) {
+  const indexes = indexesOf(snapshot.leaders[0], id, snapshot);
+  return [snapshot.nodes[id].votedFor, indexes?.match ?? null, indexes?.next ?? null];
+}
+
 const logs = {
   svg: $("logs"),
   drawnKey: "",
@@ -40,6 +50,7 @@ const logs = {
     const width = this.svg.clientWidth / scale;
     const rowHeight = maxRowHeight / Math.max(1, (nodes.length / 6) ** 0.6); // rows shrink from seven nodes on
     const facts = nodes.map(({ process, last, terms }) => [process, last, terms]);
+    const fields = snapshot.members.map((id) => listFields(id, snapshot));
     const key = JSON.stringify([
       width,
       rowHeight,
@@ -48,15 +59,24 @@ const logs = {
       snapshot.decided,
       snapshot.decidedTerms,
       facts,
+      fields,
     ]);
     if (key === this.drawnKey) return;
     this.drawnKey = key;
     this.svg.replaceChildren();
-    this.width = width;
     const height = Math.ceil(LOG_TOP + rowHeight * nodes.length);
     setAttributes(this.svg, { height: height * scale, viewBox: `0 0 ${width} ${height}` });
     const lastRounds = nodes.map(({ last }) => last ?? 0);
-    const columns = chooseColumns(lastRounds, Math.max(1, Math.floor((width - LOG_LEFT) / CELL_WIDTH)));
+    const hasFields = nodes.some(({ followers }) => followers); // older versions do not log them
+    const fieldWidth = hasFields ? Math.max(MIN_FIELD_WIDTH, String(Math.max(...lastRounds) + 1).length * DIGIT_WIDTH + 4) : 0;
+    this.width = width - FIELDS.length * fieldWidth;
+    const drawFields = (values, attributes, parent) =>
+      values.forEach((value, index) => {
+        const x = this.width + (index + 0.5) * fieldWidth;
+        createShape("text", { ...attributes, "data-field": FIELDS[index], x }, parent, value ?? "–");
+      });
+    if (hasFields) drawFields(FIELDS, { class: "number", y: 8 }, this.svg);
+    const columns = chooseColumns(lastRounds, Math.max(1, Math.floor((this.width - LOG_LEFT) / CELL_WIDTH)));
     if (nodes.some(({ last }) => last !== null)) this.drawNumbers(columns, Math.max(...lastRounds));
     snapshot.members.forEach((id, row) => {
       const y = LOG_TOP + row * rowHeight;
@@ -67,6 +87,7 @@ const logs = {
       );
       g.setAttribute("font-size", Math.min(13, rowHeight * 0.75));
       this.drawRow(g, id, snapshot, columns, rowHeight);
+      if (hasFields) drawFields(fields[row], { y: rowHeight / 2 - 1 }, g);
     });
   },
   // Draw as many round numbers as fit, starting from the right.

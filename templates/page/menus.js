@@ -52,11 +52,15 @@ const NODE_ACTIONS = {
 const toChoices = (actions, args) =>
   Object.entries(actions).map(([command, label]) => [label, () => server.runAction(command, args)]);
 function describeNode(id, snapshot) {
-  const { term, leader, last, fault } = snapshot.nodes[id];
+  const { term, leader, last, votedFor, fault } = snapshot.nodes[id];
+  const indexes = indexesOf(leader, id, snapshot);
   return [
     `Node ${id}: ${nodeLabel(id, snapshot) || "running"}`,
     `Term ${term ?? "unknown"}, last round ${last ?? "unknown"}`,
     leader !== null && leader !== id && `Follows node ${leader}`,
+    votedFor !== null && `Voted for node ${votedFor} in this term`,
+    indexes && `At node ${leader}: match index ${indexes.match}, next index ${indexes.next}`,
+    snapshot.held.includes(id) && "Its election timer is held",
     fault && `Fault: ${fault}`,
   ];
 }
@@ -73,6 +77,7 @@ function openNodeMenu(id, x, y, from) {
     messages.sendTo(id, cutsOff);
   };
   if (process === "running") choices.unshift(["Send it a message", send(false)]);
+  if (process === "running" && !data.live.isForeign) choices.push(...toChoices({ timeout: "Make it time out now" }, [id]));
   // A leader that is cut off steps down within a second, which is too soon for two clicks.
   if (process === "running" && present.leaders[0] === id) choices.push(["Cut it off, and send it a message", send(true)]);
   menu.open(`Node ${id}`, choices, x, y, from);
@@ -83,7 +88,7 @@ function openLinksMenu(links, x, y, from) {
   const title = links.length > 1 ? `${links.length} links:` : "The link";
   const them = links.length > 1 ? "them" : "it";
   const actions = { cut: `Cut ${them}`, delay: `Slow ${them} down by 100 ms` };
-  if (names.some((name) => name in states.at(run.end).links)) actions.heal = "Heal all faults";
+  if (names.some((name) => name in states.at(run.end).links)) actions["heal-links"] = "Heal all links";
   menu.open(`${title} ${links.map((link) => link.join("–")).join(", ")}`, toChoices(actions, names), x, y, from);
 }
 

@@ -174,7 +174,8 @@ const ring = {
     const writes = snapshot.writer === id;
     let badge = snapshot.refused.has(id) ? "refusal" : "";
     if (snapshot.votes.has(id)) badge = "vote";
-    const key = [process, role, term, label, leads, writes, badge, fault, hasWaitingMessage].join();
+    const isHeld = snapshot.held.includes(id);
+    const key = [process, role, term, label, leads, writes, badge, fault, isHeld, hasWaitingMessage].join();
     if (key === node.drawnKey) return; // most frames change no node
     node.drawnKey = key;
     const classes = { off: process === "down", frozen: process === "paused", leading: leads, standing: label === "candidate" };
@@ -188,7 +189,7 @@ const ring = {
     const prefix = this.radius < 24 || term > 999 ? "t" : "term ";
     const hidesTerm = isTiny || (term === null && data.live?.isForeign);
     node.term.textContent = hidesTerm ? "" : `${prefix}${term ?? "?"}`;
-    node.fault.textContent = fault ? "⚡" : "";
+    node.fault.textContent = (fault ? "⚡" : "") + (isHeld ? "❚❚" : "");
     node.badge.replaceChildren();
     if (badge) MESSAGE_ICONS[badge](createShape("g", { class: badge }, node.badge));
     node.envelope.replaceChildren();

@@ -2,12 +2,22 @@
 // The globals that the scripts share are listed in dom.js.
 const DECIDED = -1; // in place of a node: the last round that is known to be decided
 const MAX_POINTS = 100000; // a page that stays open for days forgets the older half
-const UNKNOWN_NODE = { process: "unknown", role: null, term: null, leader: null, terms: [], fault: "" };
+const UNKNOWN_NODE = {
+  process: "unknown",
+  role: null,
+  term: null,
+  leader: null,
+  votedFor: null,
+  terms: [],
+  followers: null,
+  fault: "",
+};
 const UNKNOWN_STATE = {
   nodes: {},
   members: [],
   voters: [],
   leaders: [],
+  held: [],
   decidedTerms: [],
   links: {},
   hasMajority: null,
@@ -37,6 +47,16 @@ class TimeSeries {
 
 // Return the term of a round. `terms` has [first round, term] for each term in a log.
 const termAt = (terms, round) => terms.findLast(([firstRound]) => firstRound <= round)?.[1] ?? null;
+
+// Return a leader's { next, match } index for a follower, or null if they are unknown. The leader logs them only for the
+// followers that do not keep up. The others have been sent the whole log, and have confirmed the decided rounds that they have.
+function indexesOf(leaderId, followerId, snapshot) {
+  const leader = snapshot.nodes[leaderId];
+  if (!leader?.followers || leader.last === null || leaderId === followerId) return null;
+  const { last } = snapshot.nodes[followerId];
+  const [next, match] = leader.followers[followerId] ?? [null, last === null ? null : Math.min(last, snapshot.decided)];
+  return match === null ? null : { next: next ?? leader.last + 1, match };
+}
 
 const states = {
   frames: new TimeSeries(), // the whole cluster, with its caption

@@ -22,6 +22,8 @@ class PageShowsTheTruth(Checker):
     def __init__(self, *, old_logs=False):
         self.moments = 0
         self.known_rounds = 0
+        self.known_indexes = 0
+        self._indexes = {}  # by leader: what it had last, and its heartbeats since then
         self._old_logs = old_logs
         self.history = StateHistory(origin=0)
         self._states = {}  # by time: what was compared with the truth
@@ -78,6 +80,9 @@ class PageShowsTheTruth(Checker):
             if node.core is not None:
                 self._compare_node(node, shown.nodes[node.id])
         self._compare_cluster(world, shown)
+        for node in world.nodes:
+            if node.core is not None and role_name(node.state) == "leader" and not self._old_logs:
+                self._compare_indexes(node.state, shown)
 
     def _compare_node(self, node, shown):
         core = node.state
@@ -89,6 +94,7 @@ class PageShowsTheTruth(Checker):
             return
         truth = ("paused" if node.paused else "running", role_name(core), core.term, core.role.leader, core.log.last.index)
         self._expect((shown.process, shown.role, shown.term, shown.leader, shown.last), truth, f"node {node.id}")
+        self._expect(shown.voted_for, core.voted_for, f"the vote of node {node.id}")
         learners = tuple(member.node_id for member in core.members if not member.voter)
         self._expect((shown.voters, shown.learners), (core.voters, learners), f"the members at node {node.id}")
         for index in range(max(1, shown.last - 12), shown.last + 1):
@@ -96,6 +102,24 @@ class PageShowsTheTruth(Checker):
             if core.log.is_in_memory(index) and (term is not None or index == shown.last):
                 self._expect(term, core.log.round(index).term, f"round {index} of node {node.id}")
                 self.known_rounds += 1
+
+    def _compare_indexes(self, core, shown):
+        """Compare a leader's next and match indexes once they have stood still for a while, as in `indexesOf`."""
+        truth = {peer: (progress.next_index, progress.match_index) for peer, progress in core.role.peers.items()}
+        facts = (core.term, truth, core.log.last.index, shown.decided, [node.last for node in shown.nodes.values()])
+        if self._indexes.get(core.me, (None,))[0] != facts:
+            self._indexes[core.me] = (facts, set())
+        heartbeats = self._indexes[core.me][1]
+        heartbeats.add(core.role.heartbeat_at)
+        if len(heartbeats) < 6 or core.log.decided != shown.decided:
+            return
+        leader = shown.nodes[core.me]
+        for peer, indexes in truth.items():
+            last = shown.nodes[peer].last if peer in shown.nodes else None
+            if peer in leader.followers or last is not None:
+                next_index, match_index = leader.followers.get(peer) or (None, min(last, shown.decided))
+                self._expect((next_index or leader.last + 1, match_index), indexes, f"node {peer} at leader {core.me}")
+                self.known_indexes += 1
 
     def _compare_cluster(self, world, shown):
         decided = world.truth.rounds
@@ -144,6 +168,7 @@ def test_the_page_shows_what_the_nodes_had(seeds, copies):
     checkers = run_seeds(seeds, copies=copies)
     assert sum(checker.moments for checker in checkers) > 200 * len(seeds)
     assert sum(checker.known_rounds for checker in checkers) > 200 * len(seeds)
+    assert sum(checker.known_indexes for checker in checkers) > 20 * len(seeds)
 
 
 @pytest.mark.parametrize("seeds", [[3, 10], pytest.param(range(200, 215), marks=pytest.mark.long)], ids=["few", "many"])

@@ -39,6 +39,7 @@ class NodeState:
     voters: tuple[int, ...] = ()
     learners: tuple[int, ...] = ()
     logs_state: bool = False
+    asks_pre_votes: bool = False  # if it is a candidate
     voted_for: int | None = None
     followers: Mapping[int, tuple[int | None, int]] | None = None
 
@@ -80,6 +81,11 @@ class ClusterState:
         """The nodes that consider themselves the leader, the one with the highest term first."""
         leaders = [number for number, node in self.nodes.items() if node.is_leader]
         return sorted(leaders, key=lambda number: self.nodes[number].term or 0, reverse=True)
+
+    @property
+    def held_nodes(self) -> list[int]:
+        """The nodes whose election timers are held."""
+        return sorted({node for node, rule in self.faults if rule.kind == "hold"})
 
     @property
     def link_faults(self) -> dict[Link, FaultRule]:
@@ -291,7 +297,7 @@ def _apply_election_event(node: NodeState, event: Event) -> NodeState:
     follower = "recovering" if node.role == "recovering" else "follower"
     match event:
         case events.Election():
-            return replace(node, role="candidate", leader=None)
+            return replace(node, role="candidate", leader=None, asks_pre_votes=event.pre)
         case events.Leader():
             return replace(node, role="leader", leader=event.node)
         case events.Follow():

@@ -168,10 +168,11 @@ def _render_page(engine: Engine, watcher: ClusterWatcher, hub: EventHub) -> str:
     feed = watcher.feed
     lessons = [(name, lesson.summary) for name, lesson in LESSONS.items()]
     data = feed.builder.describe(feed.diagram, project.name) | watcher.describe_axis()
+    live = {"lessons": lessons, "engine": engine.name, "isForeign": project.has_custom_nodes, "cursor": cursor}
     data |= {
         "path": str(relative_to_cwd(project.output)),
         "rounds": list(feed.rows.values()),
         "proof": None,
-        "live": {"lessons": lessons, "engine": engine.name, "isForeign": project.has_custom_nodes, "cursor": cursor},
+        "live": live | {"hasClients": bool(project.clients)},
     }
     return render_page_data(data)

@@ -6,6 +6,7 @@ import contextlib
 import time
 from collections.abc import Sequence
 
+from node_runtime.net.faults.rules import KINDS, LOCAL_KINDS
 from votesync_cli.actions.faults import heal_faults, start_fault
 from votesync_cli.actions.services import apply_action
 from votesync_cli.deploy.readiness import agreed_leader
@@ -47,6 +48,16 @@ def run_action(global_options: GlobalOptions, command: str, arguments: Sequence[
         case "heal", _:
             heal_faults(global_options)
             return "All faults are healed."
+        case "heal-links", _:
+            heal_faults(global_options, [kind for kind in KINDS if kind not in LOCAL_KINDS])
+            return "All links are healed."
+        case "hold", []:
+            return " ".join(start_fault(global_options, ["hold"]).page)
+        case "release", []:
+            heal_faults(global_options, ["hold"])
+            return "The election timers are running again."
+        case "timeout", [node]:
+            return " ".join(start_fault(global_options, ["timeout", node]).page)
         case "recover", _:
             return _recover(global_options)
         case "split-vote", _:

@@ -63,6 +63,18 @@ def is_down(state: ClusterState) -> bool:
 
 
 def describe_outlook(state: ClusterState) -> str:
+    """Return sentences on whether the cluster can decide rounds, and on what keeps it from electing a leader."""
+    sentences = [_describe_ability(state)]
+    running = {number: node for number, node in state.nodes.items() if node.process == "running"}
+    if asking := [number for number, node in running.items() if node.role == "candidate" and node.asks_pre_votes]:
+        asks = "asks for PreVotes: its term rises" if len(asking) == 1 else "ask for PreVotes: their terms rise"
+        sentences.append(f"{capitalize(format_nodes(asking))} {asks} only if a majority agrees.")
+    elif state.held_nodes and not can_decide(state):
+        sentences.append(f"{capitalize(_name_timers(state.held_nodes, state))} held.")
+    return " ".join(filter(None, sentences))
+
+
+def _describe_ability(state: ClusterState) -> str:
     """Return a sentence on whether the cluster can decide rounds. It is empty if all is well, or if no votes are logged."""
     if is_down(state):
         return "The cluster is down."
@@ -103,7 +115,8 @@ def _may_have_unknown_leader(state: ClusterState) -> bool:
 
 def describe_change(before: ClusterState, after: ClusterState) -> str:
     """Return sentences on the processes and the faults that differ between two states; empty if none do."""
-    sentences = [*_describe_processes(before, after), *_describe_links(before, after), *_describe_node_faults(before, after)]
+    describers = (_describe_processes, _describe_links, _describe_node_faults, _describe_timers)
+    sentences = [sentence for describe in describers for sentence in describe(before, after)]
     return " ".join(f"{capitalize(sentence)}." for sentence in sentences)
 
 
@@ -196,7 +209,32 @@ def _describe_node_faults(before: ClusterState, after: ClusterState) -> Iterator
 
 def list_node_faults(state: ClusterState) -> list[tuple[int, str]]:
     """Return (node, description) for each fault of a node's own clock or disk."""
-    return [(node, _describe_rule(rule).replace("skew", "clock")) for node, rule in state.faults if rule.kind in LOCAL_KINDS]
+    kinds = LOCAL_KINDS - {"hold"}
+    return [(node, _describe_rule(rule).replace("skew", "clock")) for node, rule in state.faults if rule.kind in kinds]
+
+
+def _describe_timers(before: ClusterState, after: ClusterState) -> Iterator[str]:
+    if held := [node for node in after.held_nodes if node not in before.held_nodes]:
+        yield f"{_name_timers(held, after)} held"
+    if released := [node for node in before.held_nodes if node not in after.held_nodes and _process_in(after, node) != "down"]:
+        yield f"{_name_timers(released, after)} running again"
+
+
+def _name_timers(nodes: list[int], state: ClusterState) -> str:
+    """Return the subject and the verb of a sentence on the election timers of these nodes."""
+    if set(state.voters_in_state("running")) <= set(nodes):
+        return "the election timers are"
+    if len(nodes) == 1:
+        return f"the election timer of node {nodes[0]} is"
+    return f"the election timers of {format_nodes(nodes)} are"
+
+
+def describe_forced_timeout(nodes: list[int], before: ClusterState) -> str:
+    """Return sentences on nodes that were made to time out. `before` is the state before that."""
+    text = f"{capitalize(format_nodes(nodes))} {'is' if len(nodes) == 1 else 'are'} made to time out."
+    if can_decide(before):
+        return f"{text} Nodes that hear their leader refuse a PreVote, so the term does not rise."
+    return text
 
 
 def _group_by_text(faults: Iterable[tuple[int, str]]) -> dict[str, list[int]]:

@@ -238,6 +238,7 @@ def describe_frame(state: ClusterState, moment: Moment | None = None) -> dict[st
         "members": _list_shown_nodes(state),
         "voters": state.voters,
         "leaders": state.leaders,
+        "held": state.held_nodes,
         "decidedTerms": state.decided_terms,
         "links": {f"{a}-{b}": text for (a, b), text in captions.describe_link_faults(state).items()},
         "hasMajority": state.has_majority,
@@ -250,8 +251,8 @@ def describe_frame(state: ClusterState, moment: Moment | None = None) -> dict[st
 
 
 def _describe_node(node: NodeState, fault: str) -> dict[str, Any]:
-    role = {"role": node.role, "term": node.term, "leader": node.leader}
-    return {"process": node.process, **role, "terms": node.terms, "fault": fault}
+    role = {"role": node.role, "term": node.term, "leader": node.leader, "votedFor": node.voted_for}
+    return {"process": node.process, **role, "terms": node.terms, "followers": node.followers, "fault": fault}
 
 
 def _list_shown_nodes(state: ClusterState) -> Sequence[int]:

@@ -104,6 +104,11 @@ def _describe_election(moment: Moment, state: ClusterState) -> Description:
     return Description("tie", candidates, captions.describe_candidates(candidates, term, moment.before), term)
 
 
+def _describe_timeout(moment: Moment, _: ClusterState) -> Description:
+    nodes = sorted({change.event.node for change in moment.changes if change.event is not None})
+    return Description("note", nodes, captions.describe_forced_timeout(nodes, moment.before))
+
+
 def _describe_failure(moment: Moment, state: ClusterState) -> Description:
     nodes = captions.changed_processes(moment.before, state)
     kind = "down" if nodes else "fault"
@@ -137,6 +142,7 @@ def _describe_note(moment: Moment, _: ClusterState) -> Description:
 
 TOPICS: dict[str, Callable[[Moment, ClusterState], Description]] = {
     "election": _describe_election,  # a node stands for election, votes, wins, or follows the winner
+    "timeout": _describe_timeout,  # the fault `timeout` makes a node ask for PreVotes
     "failure": _describe_failure,  # a process stops running, or a fault begins
     "recovery": _describe_recovery,  # a process runs again, or a fault ends
     "log": _describe_logs,  # a node's undecided rounds are overwritten, or it has caught up after a recovery
@@ -204,6 +210,8 @@ class MomentFinder:
             return [Message(kind, node, event.node, min(cause.t, event.t), event.t)]
 
         match event:
+            case events.Election(forced=True):
+                change = Change("timeout", None, event)
             case events.Election(pre=True):
                 return
             case events.Election():

@@ -1,0 +1,96 @@
+"""The page's controls for the election timers, the votes and indexes that it shows, and the lesson on Figure 8."""
+
+import pytest
+from playwright.sync_api import expect
+
+from tests.e2e.browser.test_live_page import PATIENCE, click_action, expect_caption, expect_status, open_as_presenter, serve
+from tests.support.waiting import until
+from votesync_cli import Cluster
+
+# For each node: [vote, match, next], as drawn beside its log.
+FIELDS = """() => Object.fromEntries([...document.querySelectorAll('#logs [data-log]')].map((row) =>
+  [row.dataset.log, [...row.querySelectorAll('[data-field]')].map((field) => field.textContent)]))"""
+# For each node: the terms of its rounds, with a question mark for those that are not decided.
+LOGS = """() => [...document.querySelectorAll('#logs [data-log]')].map((row) =>
+  [...row.querySelectorAll('.cell')].map((cell) =>
+    cell.querySelector('text').textContent + (cell.classList.contains('decided') ? '' : '?')).join(' '))"""
+
+
+def choose(page, node, text):
+    page.locator(f'#ring [data-node="{node}"]').click()
+    with page.expect_response("**/act") as order:
+        page.locator("#menu").get_by_text(text).click()
+    assert order.value.ok, order.value.text()
+
+
+def statuses(cluster):
+    return {row["node"]: row for row in cluster.status()}
+
+
+def test_the_teacher_holds_the_timers_and_chooses_the_next_leader(open_page, tmp_path):
+    with Cluster(3, directory=tmp_path / "timers", clients=1, messages=1) as cluster, serve(cluster) as server:
+        page = open_as_presenter(open_page, server)
+        page.evaluate("votesync.player.speed = 20")
+        until(lambda: cluster.output.read_bytes().count(b"Mensagem") == 1, "the client has sent its message")
+        click_action(page, "Hold timers")
+        expect(page.locator("#hold")).to_have_attribute("aria-pressed", "true", timeout=PATIENCE)
+        old = next(node for node, row in statuses(cluster).items() if row["role"] == "leader")
+        chosen, other = (node for node in range(3) if node != old)
+        term = statuses(cluster)[old]["term"]
+
+        choose(page, chosen, "Make it time out now")
+        expect_caption(page, "refuse a PreVote, so the term does not rise")
+        click_action(page, "Kill the leader")
+        expect_caption(page, "Nothing is decided until a leader is elected. The election timers are held.")
+        until(lambda: not statuses(cluster)[other]["healthy"], "the leader has been silent for an election timeout")
+        assert statuses(cluster)[other]["term"] == term
+
+        choose(page, chosen, "Make it time out now")
+        expect_caption(page, f"Node {chosen} has two of three votes, and leads term {term + 1}.")
+        until(lambda: statuses(cluster)[other]["healthy"], "the new leader works")
+        click_action(page, "Start clients")
+        until(lambda: cluster.output.read_bytes().count(b"Mensagem") == 2, "the client has sent once more")
+
+        def shows_votes_and_indexes():
+            rows = statuses(cluster)
+            peers = rows[chosen]["peers"]
+            indexes = {node: [str(peer["match"]), str(peer["next"])] for node, peer in peers.items()}
+            fields = page.evaluate(FIELDS)
+            votes = [fields[str(node)][0] for node in (chosen, other)]
+            return votes == [str(chosen)] * 2 and all(fields[node][1:] == indexes[node] for node in peers)
+
+        until(shows_votes_and_indexes, "the page to show what the leader's status says")
+        click_action(page, "Hold timers")
+        expect(page.locator("#hold")).to_have_attribute("aria-pressed", "false", timeout=PATIENCE)
+        assert statuses(cluster)[chosen]["faults"] == []
+
+
+@pytest.mark.long
+def test_figure_8_has_an_old_round_on_a_majority_and_then_overwrites_it(open_page, tmp_path):
+    with Cluster(5, directory=tmp_path / "figure", clients=1, messages=0) as cluster, serve(cluster) as server:
+        page = open_as_presenter(open_page, server)
+        page.evaluate("votesync.player.speed = 20")
+        expect_status(page, cluster)
+        term = statuses(cluster)[0]["term"]
+        page.locator("#orders >> text=Lessons").click()
+        page.locator("#menu").get_by_text("Figure 8").click()
+        lesson = page.locator("#lesson")
+        logs = {}
+        for step in ("hold", "a", "b", "step down", "c", "come back", "d", "heal", "verify"):
+            lesson.get_by_role("button", name="Do it").click()
+            page.wait_for_selector("#lesson:is([data-state=done], [data-state=failed])", timeout=PATIENCE)
+            assert lesson.get_attribute("data-state") == "done", lesson.inner_text()
+            expect_status(page, cluster)
+            logs[step] = page.evaluate(LOGS)
+            lesson.get_by_role("button", name="Finish" if step == "verify" else "Next step").click()
+
+        def ends(step):
+            return sorted(log.removeprefix(logs["hold"][0]).strip() for log in logs[step])
+
+        old, second, third = f"{term}?", f"{term + 1}?", f"{term + 2}?"
+        assert ends("a") == sorted(["", "", "", old, old])
+        assert ends("b") == sorted(["", "", old, old, second])
+        assert ends("c") == sorted(["", old, f"{old} {third}", f"{old} {third}", second])
+        assert ends("d") == sorted([f"{old} {third}", *[f"{term + 1} {term + 3}"] * 4])
+        assert ends("heal") == [f"{term + 1} {term + 3}"] * 5
+        assert b"On a majority" not in cluster.output.read_bytes()
