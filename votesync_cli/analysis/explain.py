@@ -166,7 +166,7 @@ def build_explanation(
     waits = tuple(_list_waits(message, trace, hold, elections_and_stalls))
     why = list(_describe_position(round_number, file_round, message))
     if trace:
-        why += _describe_decision(trace, hold, file_round)
+        why += _describe_decision(trace, hold, file_round, min((step.t for step in steps), default=0))
     why += _describe_longest_wait(waits)
     missing = tuple(_list_missing_evidence(recording, trace, message, file_round))
     return Explanation(question, round_number, file_round, message, trace, tuple(steps), waits, tuple(why), missing)
@@ -317,13 +317,15 @@ def _list_waits(
         ("acked", message.answered_at if message and message.outcome == "ok" else None),
         ("written", trace.written[0].t if message is None and trace and trace.written else None),
     ]
-    timed = [(name, t) for name, t in stages if t is not None]
+    logged = [(name, t) for name, t in stages if t is not None]
+    # A stage may be logged after a later one. It counts as no later than that, so that the waits add up to the whole time.
+    timed = [(name, min(t for _, t in logged[index:])) for index, (name, _) in enumerate(logged)]
     for (before, start), (name, end) in itertools.pairwise(timed):
         if (before, name) == ("sent", "acked"):
             text = "for its acknowledgement"
         else:
             text = _describe_wait(name, trace, hold, [event for event in elections_and_stalls if start < event.t <= end])
-        yield Wait(name, max(0, end - start), text)
+        yield Wait(name, end - start, text)
 
 
 def _describe_wait(stage: str, trace: RoundTrace | None, hold: TurnHold | None, meanwhile: Sequence[Event]) -> str:
@@ -372,8 +374,8 @@ def _describe_deciding_vote(trace: RoundTrace | None) -> str:
 # --- sentences ---
 
 
-def _describe_decision(trace: RoundTrace, hold: TurnHold | None, file_round: FileRound | None) -> Iterator[str]:
-    """Yield sentences on who proposed, decided and wrote the round."""
+def _describe_decision(trace: RoundTrace, hold: TurnHold | None, file_round: FileRound | None, origin: int) -> Iterator[str]:
+    """Yield sentences on who proposed, decided and wrote the round. The table of steps counts from `origin`."""
     winner = trace.winner
     if winner is not None and winner.decided is not None:
         voters = sorted(winner.decided.votes)
@@ -381,7 +383,10 @@ def _describe_decision(trace: RoundTrace, hold: TurnHold | None, file_round: Fil
         if len(voters) > 1:
             who = f"{', '.join(map(str, voters[:-1]))} and {voters[-1]}"
         proposed = f"Round {trace.round} was proposed by node {winner.leader} in term {winner.term}"
-        yield f"{proposed} and decided by the votes of {who}, {format_duration(winner.decided.quorum_us)} later."
+        start = proposed_at(winner) or origin
+        when = "" if start == origin else f" at {format_duration(winner.decided.t - origin)}"
+        took = format_duration(winner.decided.t - start)
+        yield f"{proposed} and decided by the votes of {who}{when}, {took} after the proposal."
     if winner is None:
         yield f"Round {trace.round} is not in the file. {_describe_undecided(trace)}"
     elif others := list_replaced_proposals(trace):

@@ -12,6 +12,7 @@ from votesync_cli.analysis.lookup import explain_line, explain_message
 from votesync_cli.views.page import page_in_words, render_page_text
 from votesync_cli.votelog.blocks import RoundQuery, find_round
 from votesync_cli.votelog.recording import Recording
+from votesync_cli.votelog.text import format_duration
 
 
 def answer(maker: FakeCluster, wanted: RoundQuery, question: str = "made") -> Explanation:
@@ -44,6 +45,26 @@ def test_the_steps_are_in_order_from_sending_to_acknowledgement():
     first = list(dict.fromkeys(step.kind for step in explanation.steps))
     assert first == ["sent", "proposed", "vote", "decided", "granted", "wrote", "written", "acked"]
     assert sum(wait.us for wait in explanation.waits) == explanation.steps[-1].t - explanation.start_time
+
+
+@pytest.mark.parametrize("is_sent_known", [True, False])
+@pytest.mark.parametrize("logged_late_us", [0, 13_300])
+def test_the_sentences_have_the_times_of_the_tables(logged_late_us, is_sent_known):
+    maker = sample_run()
+    original = answer(maker, RoundQuery(message=("0", 1)))
+    winner = original.trace.winner
+    winner.decided = replace(winner.decided, quorum_us=max(1, winner.decided.quorum_us - logged_late_us))
+    original.trace.turns[:] = [replace(turn, t=turn.t + logged_late_us) for turn in original.trace.turns]
+    original.trace.written[:] = [replace(event, t=event.t + logged_late_us) for event in original.trace.written]
+    message = original.message if is_sent_known else None
+    explanation = build_explanation("made", maker.recording(), original.trace, original.file_round, message)
+    times = {step.kind: step.t - explanation.start_time for step in explanation.steps}
+    waits = {wait.stage: wait.us for wait in explanation.waits}
+    assert waits["decided"] == times["decided"] - times["proposed"]
+    at = f" at {format_duration(times['decided'])}" if is_sent_known else ""
+    assert any(why.endswith(f"{at}, {format_duration(waits['decided'])} after the proposal.") for why in explanation.why)
+    total = times["acked" if is_sent_known else "written"]
+    assert explanation.why[-1].endswith(f"out of {format_duration(total)} in total.")
 
 
 def test_a_rejection_has_its_reason_and_an_uncounted_vote_is_late():
