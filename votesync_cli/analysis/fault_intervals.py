@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from node_runtime.net.faults.rules import LOCAL_KINDS
 from votesync_cli.votelog.events import Event, Fault, Heal, PeerDown, Start, Stop
+from votesync_cli.votelog.faults import merge_cuts
 from votesync_cli.votelog.recording import Recording
 from votesync_cli.votelog.wording import describe_faults
 
@@ -28,6 +29,9 @@ class FaultInterval(NamedTuple):
     text: str
     links: tuple[tuple[int, int], ...] = ()
     is_open: bool = False
+    amount: float = 0.0  # the largest of the fault, with its jitter
+    sides: tuple[tuple[int, ...], ...] = ()  # of a partition
+    command: str = ""  # that took the node down, if known
 
 
 def find_fault_intervals(recording: Recording, start: int, end: int) -> list[FaultInterval]:
@@ -107,7 +111,9 @@ def _fault_interval(faults: Sequence[Fault], until: int) -> FaultInterval:
         if fault.detail.kind not in LOCAL_KINDS:
             links.update(product(fault.detail.sources, fault.detail.targets))
     kind, text = describe_faults(faults)
-    return FaultInterval(faults[0].node, faults[0].t, until, kind, text, tuple(sorted(links)))
+    amount = max(fault.detail.amount + fault.detail.jitter for fault in faults)
+    sides = merge_cuts([fault.detail for fault in faults])[0].groups
+    return FaultInterval(faults[0].node, faults[0].t, until, kind, text, tuple(sorted(links)), amount=amount, sides=sides)
 
 
 def _down_interval(last_event: Event, until: int) -> FaultInterval:

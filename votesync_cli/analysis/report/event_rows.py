@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from votesync_cli.analysis.fault_intervals import FaultInterval
 from votesync_cli.analysis.timeline.diagram import PROCESS_STATES
 from votesync_cli.analysis.timing import group_bursts
 from votesync_cli.votelog.events import ClusterEvent, Event, Fault, Heal, Vote
+from votesync_cli.votelog.faults import FaultRule
 from votesync_cli.votelog.recording import ManualAction
 from votesync_cli.votelog.text import format_nodes
 from votesync_cli.votelog.wording import describe_faults, describe_group, event_severity, group_similar_events
@@ -33,9 +33,12 @@ class FaultSpan(NamedTuple):
     end: int
     kind: str
     nodes: tuple[int, ...]
+    sides: tuple[tuple[int, ...], ...] = ()  # of a partition
 
     def describe(self, node_count: int) -> str:
-        """Return a label such as `node 3 down`, `cut at nodes 0 and 2` or `cut at all nodes`."""
+        """Return a label such as `node 3 down`, `cut at nodes 0 and 2`, `cut at all nodes` or `partition 0 / 1,2`."""
+        if self.sides:
+            return str(FaultRule(self.kind, groups=self.sides))
         who = "all nodes" if len(self.nodes) == node_count > 2 else format_nodes(self.nodes)
         if self.kind in PROCESS_STATES:
             return f"{who} {self.kind}"
@@ -87,21 +90,3 @@ def _fault_rows(changes: Sequence[Fault | Heal]) -> Iterator[EventRow]:
         injected = [event for event in group if isinstance(event, Fault) and event.node == first.node]
         what = describe_faults(injected)[1] if injected else f"{fault} healed"
         yield EventRow(first.t, kind, event_severity(first), f"{format_nodes(nodes)}: {what}")
-
-
-def merge_fault_intervals(intervals: Iterable[FaultInterval]) -> list[FaultSpan]:
-    """Combine the intervals of one kind that begin and end at about the same time."""
-    spans: list[FaultSpan] = []
-    for interval in sorted(intervals, key=lambda interval: (interval.kind, interval.start)):
-        if spans and _is_same_fault(spans[-1], interval):
-            last = spans[-1]
-            nodes = tuple(sorted({*last.nodes, interval.node}))
-            spans[-1] = FaultSpan(last.start, max(last.end, interval.end), last.kind, nodes)
-        else:
-            spans.append(FaultSpan(interval.start, interval.end, interval.kind, (interval.node,)))
-    return sorted(spans)
-
-
-def _is_same_fault(span: FaultSpan, interval: FaultInterval) -> bool:
-    is_simultaneous = abs(span.start - interval.start) <= SAME_EVENT_US and abs(span.end - interval.end) <= SAME_EVENT_US
-    return span.kind == interval.kind and is_simultaneous

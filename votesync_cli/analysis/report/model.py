@@ -12,8 +12,9 @@ from typing import Any, NamedTuple
 
 from votesync_cli.analysis.fault_intervals import find_noticed_intervals
 from votesync_cli.analysis.report.clients import ClientStats, ClientSummary, Overtaking
-from votesync_cli.analysis.report.event_rows import EventRow, FaultSpan, event_rows, manual_action_rows, merge_fault_intervals
+from votesync_cli.analysis.report.event_rows import EventRow, FaultSpan, event_rows, manual_action_rows
 from votesync_cli.analysis.report.highlights import Highlight, draw_highlights, find_highlights
+from votesync_cli.analysis.report.incidents import Incident, add_manual_actions, group_incidents
 from votesync_cli.analysis.report.scan import RoundScan
 from votesync_cli.analysis.report.summary import summarize_run
 from votesync_cli.analysis.report.vote_stats import VoteStats
@@ -170,15 +171,15 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
     highlights = find_highlights(stats.rounds, recording.events, evidence.scan.failures, evidence.violations)
     highlights = draw_highlights(highlights, evidence.votes, evidence.violations)
     rows = sorted([*event_rows(recording.events), *manual_action_rows(actions, base)], key=lambda row: row.t)
-    fault_spans = _find_fault_spans(recording, busy[1])
-    timed_actions = [(action.time_on_axis(base), action) for action in actions]
+    incidents = _find_incidents(recording, actions, busy[1])
+    fault_spans = [incident.span for incident in incidents]
     waits = sorted(client_stats.waits)
     sources = {"file": verdict, "histories": evidence.clients, "votes": recording.events}
     return RunReport(
         title=title,
         source=verdict.file if verdict else title,
         verdict=verdict,
-        story=tuple(summarize_run(origin, busy, stats, evidence.clients, fault_spans, timed_actions, verdict)),
+        story=tuple(summarize_run(origin, busy, stats, evidence.clients, incidents, verdict)),
         began=(base + origin) / 1e6 if base is not None else None,
         policy=_find_writer_policy(recording),
         busy=(busy[0] - origin, busy[1] - origin),
@@ -207,11 +208,15 @@ def _name_order_source(evidence: ReportEvidence) -> str:
     return "the histories" if evidence.clients else "the file"
 
 
-def _find_fault_spans(recording: Recording, busy_until: int) -> list[FaultSpan]:
-    """Return when something was broken. Nodes that go down after everything else were removed by `votesync down`."""
+def _find_incidents(recording: Recording, actions: Sequence[ManualAction], busy_until: int) -> list[Incident]:
+    """Return what was broken. Nodes that go down after everything else, without a command, were removed by `votesync down`."""
     last_activity = max([busy_until, *(event.t for event in recording.events if isinstance(event, Start | Leader))])
-    spans = merge_fault_intervals(find_noticed_intervals(recording))
-    return [span for span in spans if span.kind != "down" or span.start <= last_activity]
+    timed_actions = [(action.time_on_axis(recording.base), action) for action in actions]
+    end = recording.events[-1].t if recording.events else busy_until
+    intervals = add_manual_actions(find_noticed_intervals(recording), timed_actions, end)
+    return group_incidents(
+        interval for interval in intervals if interval.kind != "down" or interval.command or interval.start <= last_activity
+    )
 
 
 def _find_writer_policy(recording: Recording) -> str:

@@ -135,8 +135,8 @@ def _failure_facts(model: RunReport) -> Iterator[Fact]:
     rejections = sum(node.no.total() for node in votes.nodes)
     yield Fact("rejections", f"{rejections:,}", "votes against a proposal")
     faults = Counter(span.kind for span in model.fault_spans)
-    down = faults.pop("down", 0)
-    paused = faults.pop("paused", 0)
+    down = faults["down"]
+    paused = faults["paused"]
     yield Fact("faults", f"{faults.total():,}", ", ".join(f"{count} {kind}" for kind, count in faults.items()))
     yield Fact("times down", f"{down:,}", "a node logged nothing until its next start, or until the end")
     yield Fact("times paused", f"{paused:,}" if paused else "", "a node was paused manually")

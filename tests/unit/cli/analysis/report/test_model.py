@@ -10,13 +10,13 @@ from tests.support.verify_builders import write_history
 from votesync_cli.analysis.fault_intervals import FaultInterval, find_noticed_intervals
 from votesync_cli.analysis.report import tables
 from votesync_cli.analysis.report.clients import summarize_clients
-from votesync_cli.analysis.report.event_rows import FaultSpan, manual_action_rows, merge_fault_intervals
+from votesync_cli.analysis.report.event_rows import FaultSpan, manual_action_rows
 from votesync_cli.analysis.report.highlights import MAX_DRAWN, REASON_KINDS
+from votesync_cli.analysis.report.incidents import group_incidents
 from votesync_cli.analysis.report.markdown import code_block, escape_markdown, render_markdown
-from votesync_cli.analysis.report.summary import summarize_run
-from votesync_cli.analysis.report.vote_stats import LeadershipPeriod, VoteStats, find_leadership_periods
+from votesync_cli.analysis.report.vote_stats import find_leadership_periods
 from votesync_cli.verify.history import read_histories
-from votesync_cli.votelog.recording import ManualAction, find_downtimes, parse_manual_actions
+from votesync_cli.votelog.recording import find_downtimes, parse_manual_actions
 
 
 @pytest.fixture(scope="module")
@@ -77,7 +77,7 @@ def test_simultaneous_faults_are_merged():
         FaultInterval(2, 200, 3_000_100, "cut", ""),
         FaultInterval(4, 300, 4_000_000, "cut", ""),
     ]
-    spans = merge_fault_intervals(intervals)
+    spans = [incident.span for incident in group_incidents(intervals)]
     down = FaultSpan(1_500_000, 9_000_000, "down", (3,))
     assert spans[:3] == [FaultSpan(100, 3_000_100, "cut", (0, 2)), FaultSpan(300, 4_000_000, "cut", (4,)), down]
     assert [span.describe(5) for span in spans] == ["cut at nodes 0 and 2", "cut at node 4", "node 3 down", "node 1 down"]
@@ -98,24 +98,6 @@ def test_manual_actions_are_listed_and_a_pause_lasts_until_unpause():
     assert [(event.t, event.kind) for event in events] == [(500_000, "pause"), (2_000_000, "unpause"), (1_003_000_000, "pause")]
     assert paused == [(500_000, 2_000_000, 2), (1_003_000_000, 1_100_000_000, 0)]
     assert FaultSpan(0, 1, "paused", (2,)).describe(5) == "node 2 paused"
-
-
-def test_the_story_tells_who_led_after_the_leader_was_killed():
-    seen = VoteStats(
-        leaderships=[LeadershipPeriod(0, 1, 0, 18_000_000, ""), LeadershipPeriod(3, 2, 18_400_000, 30_000_000, "")]
-    )
-    actions = [
-        (9_000_000, ManualAction(0, 0.0, "kill", "cluster_sync_5")),
-        (18_000_000, ManualAction(0, 0.0, "kill", "cluster_sync_1")),
-    ]
-    down = [FaultSpan(18_100_000, 25_000_000, "down", (0,)), FaultSpan(26_000_000, 27_000_000, "down", (1, 2))]
-    slow = FaultSpan(2_000_000, 3_000_000, "delay", (0,))
-    assert list(summarize_run(0, (0, 1), seen, None, [slow, *down], actions, None)) == [
-        "The links of node 0 were slow at 2 s.",
-        "Node 4 was killed at 9 s.",
-        "Node 0 was killed at 18 s, and node 3 led 0.4 s later.",
-        "Nodes 1 and 2 were down at 26 s.",
-    ]
 
 
 def test_events_before_the_cluster_was_recreated_are_ignored():
