@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from votesync_cli.analysis.timeline.custom import OVERLAP_RULE, draw_custom_run
+from votesync_cli.analysis.timeline.custom import OVERLAP_RULE, align_with_verdict, draw_custom_run
 from votesync_cli.analysis.timeline.diagram import WHOLE_RUN, DiagramScope, Timeline, draw_timeline
 from votesync_cli.analysis.timeline.page import PAGE_FILES, assemble_page, encode_data
 from votesync_cli.analysis.timeline.recorded_page import RecordedPage
@@ -83,10 +83,12 @@ def build_timeline(
     """Return the timeline of a run, with the verdict's violations marked."""
     if recording.custom is None:
         timeline = draw_timeline(recording, scope)
-    else:
-        timeline = draw_custom_run(recording, recording.custom, scope)
-        verdict = [row for row in verdict if row.get("rule") != OVERLAP_RULE]  # overlaps are marked already
-    add_violations(timeline, recording, verdict, run_evidence.file_lines())
+        add_violations(timeline, recording, verdict, run_evidence.file_lines())
+        return timeline
+    timeline = draw_custom_run(recording, recording.custom, scope)
+    others = [row for row in verdict if row.get("rule") != OVERLAP_RULE]  # overlaps are marked already
+    add_violations(timeline, recording, others, run_evidence.file_lines())
+    align_with_verdict(timeline, verdict, scope)
     return timeline
 
 

@@ -6,20 +6,31 @@ decoded events on one time axis.
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import defaultdict, deque
+from collections.abc import Iterator
 from itertools import chain, islice
+from operator import attrgetter
 from pathlib import PurePath
 
+from node_runtime.protocol.link_records import MAX_CONTENT
 from votesync_cli.jsonlines import parse_json_lines
 from votesync_cli.project.spec import parse_node_service_name
+from votesync_cli.runs import store
 from votesync_cli.runs.evidence import RunEvidence
+from votesync_cli.runs.extent import files_in
+from votesync_cli.runs.logs import read_file_lines
+from votesync_cli.runs.printed import PRINTED_FILE
+from votesync_cli.votelog.activity import ActivityReader, PeerMessage, PrintedLine
 from votesync_cli.votelog.blocks import parse_file_rounds
 from votesync_cli.votelog.custom_run import CustomRun
 from votesync_cli.votelog.events import Fault, Heal
 from votesync_cli.votelog.log_index import VoteLogIndex
 from votesync_cli.votelog.node_output import NodeOutput
 from votesync_cli.votelog.recording import Recording, add_histories, find_downtimes
-from votesync_cli.votelog.sections import read_sections
+from votesync_cli.votelog.sections import is_section_marker, read_sections
+
+MAX_MESSAGES = 50_000
+MAX_PRINTED = 20_000
 
 
 def read_custom_run(evidence: RunEvidence, index: VoteLogIndex) -> Recording | None:
@@ -35,8 +46,11 @@ def read_custom_run(evidence: RunEvidence, index: VoteLogIndex) -> Recording | N
     if not all(isinstance(event, Fault | Heal) for event in recording.events):
         return None
     add_histories(recording, evidence.history_lines())
-    outputs = _read_outputs(evidence)
+    logs = _Logs(evidence)
+    outputs = {node: NodeOutput(tuple(lines)) for node, lines in logs.lines.items()}
     clock_origin_us = recording.base or _find_client_clock_base(evidence)
+    messages = sorted((message.shifted(-clock_origin_us) for message in logs.messages), key=attrgetter("t"))
+    printed = sorted((line._replace(t=line.t - clock_origin_us) for line in logs.printed), key=attrgetter("t"))
     # The critical sections that the nodes reported in their output.
     sections = sorted(
         chain.from_iterable(read_sections(node, output.lines, shift=-clock_origin_us) for node, output in outputs.items())
@@ -44,6 +58,9 @@ def read_custom_run(evidence: RunEvidence, index: VoteLogIndex) -> Recording | N
     actions = evidence.manual_actions()
     times = [event.t for event in recording.events]
     times += [action.time_on_axis(clock_origin_us) for action in actions]
+    times += [line.t for line in printed]
+    for peer_message in messages:
+        times += [peer_message.t, peer_message.arrives]
     for section in sections:
         times += [section.start, section.end]
     for message in recording.sent.values():
@@ -53,7 +70,8 @@ def read_custom_run(evidence: RunEvidence, index: VoteLogIndex) -> Recording | N
             times.append(message.answered_at)
     end = max(times, default=0)
     recording.base = clock_origin_us
-    recording.members = sorted({*outputs, *range(evidence.run.nodes if evidence.run else 0)})
+    members = {*outputs, *range(evidence.run.nodes if evidence.run else 0), *(line.node for line in printed)}
+    recording.members = sorted(members.union(*((message.source, message.target) for message in messages)))
     recording.paused = find_downtimes(actions, clock_origin_us, end, ("pause",))
     down = find_downtimes(actions, clock_origin_us, end, ("kill", "stop"))
     recording.custom = CustomRun(
@@ -63,17 +81,47 @@ def read_custom_run(evidence: RunEvidence, index: VoteLogIndex) -> Recording | N
         down=down,
         start=min(times, default=0),
         end=end,
+        messages=messages,
+        printed=printed,
+        notes=list(logs.list_notes()),
     )
     return recording
 
 
-def _read_outputs(evidence: RunEvidence) -> dict[int, NodeOutput]:
-    lines = defaultdict[int, list[str]](list)
-    for line in evidence.logs.lines_by_time():
-        node = parse_node_service_name(PurePath(line.service).stem)  # a recorded run gives the path of the log
-        if node is not None:
-            lines[node].append(line.line)
-    return {node: NodeOutput(tuple(printed)) for node, printed in lines.items()}
+class _Logs:
+    """What the nodes printed and sent, with Unix times in microseconds. Of a long run, only the end is kept."""
+
+    def __init__(self, evidence: RunEvidence) -> None:
+        self.lines = defaultdict[int, list[str]](list)
+        self.messages = deque[PeerMessage](maxlen=MAX_MESSAGES)
+        self.printed = deque[PrintedLine](maxlen=MAX_PRINTED)
+        self._reader = ActivityReader()
+        for line in evidence.logs.lines_by_time():
+            node = parse_node_service_name(PurePath(line.service).stem)  # a recorded run gives the path of the log
+            if node is None:
+                self._add(self._reader.read(line.line))
+                continue
+            self.lines[node].append(line.line)
+            if line.ts:  # from Docker
+                self._add(PrintedLine(round(line.ts * 1e6), node, line.line[:MAX_CONTENT]))
+        if evidence.directory is not None:
+            for record in read_file_lines(*files_in(evidence.directory / store.CLIENTS / PRINTED_FILE)):
+                self._add(self._reader.read(record.decode(errors="replace")))
+
+    def _add(self, item: PeerMessage | PrintedLine | None) -> None:
+        if isinstance(item, PeerMessage):
+            self.messages.append(item)
+        elif item is not None and item.text.strip() and not is_section_marker(item.text):
+            self.printed.append(item)
+
+    def list_notes(self) -> Iterator[str]:
+        """Yield a sentence for each limit that was reached."""
+        if self._reader.unrecorded:
+            yield f"{self._reader.unrecorded:,} messages or printed lines came too fast to be recorded."
+        if len(self.messages) == MAX_MESSAGES:
+            yield f"Only the last {MAX_MESSAGES:,} messages between the nodes are drawn."
+        if len(self.printed) == MAX_PRINTED:
+            yield f"Only the last {MAX_PRINTED:,} printed lines are drawn."
 
 
 def _find_client_clock_base(evidence: RunEvidence) -> int:

@@ -9,8 +9,9 @@ import os
 import shutil
 import threading
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
@@ -22,6 +23,7 @@ from votesync_cli.project import project_files, recovery
 from votesync_cli.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject
 from votesync_cli.runs import store
 from votesync_cli.runs.extent import measure_extent
+from votesync_cli.runs.printed import PRINTED_FILE, read_printed_records
 from votesync_cli.runs.store import Run
 from votesync_cli.votelog.blocks import LineCounter
 
@@ -210,10 +212,15 @@ def copy_logs(
     engine: Engine, project: ComposeProject, services: Sequence[ServiceState], stage: Path, budget: CopyBudget
 ) -> None:
     """Copy each service's log below `stage`. Each has its own thread, since an engine may hang."""
-    for start in range(0, len(services), _PARALLEL_LOGS):
-        batch = services[start : start + _PARALLEL_LOGS]
+    logs: list[tuple[str, Callable[[], Iterator[bytes]], Path]] = [
+        (state.service, partial(engine.raw_log, project, state.service), recorded_log_path(stage, state)) for state in services
+    ]
+    if project.has_custom_nodes and any(state.container for state in services):
+        logs.append(("printed lines", partial(read_printed_records, engine, project), stage / store.CLIENTS / PRINTED_FILE))
+    for start in range(0, len(logs), _PARALLEL_LOGS):
+        batch = logs[start : start + _PARALLEL_LOGS]
         limit = budget.bytes // len(batch)
-        readers = [_LogCopier(engine, project, service, recorded_log_path(stage, service), limit) for service in batch]
+        readers = [_LogCopier(service, read, target, limit) for service, read, target in batch]
         for reader in readers:
             reader.target.parent.mkdir(exist_ok=True)
             reader.start()
@@ -242,22 +249,21 @@ def recorded_log_path(run: Path, service: ServiceState) -> Path:
 class _LogCopier(threading.Thread):
     """Copies one service's log. After `stop` or `limit` bytes it ends with a complete line, and `problem` says why."""
 
-    def __init__(self, engine: Engine, project: ComposeProject, service: ServiceState, target: Path, limit: int) -> None:
-        super().__init__(name=f"log-{service.service}", daemon=True)
-        self.service = service.service
+    def __init__(self, service: str, read: Callable[[], Iterator[bytes]], target: Path, limit: int) -> None:
+        super().__init__(name=f"log-{service}", daemon=True)
+        self.service = service
         self.target = target
         self.stop = threading.Event()
         self.written = 0
         self.problem = ""
-        self._engine = engine
-        self._project = project
+        self._read = read
         self._limit = limit
 
     def run(self) -> None:
         """Read until the end."""
         try:
             with self.target.open("xb") as out:
-                for chunk in self._engine.raw_log(self._project, self.service):
+                for chunk in self._read():
                     out.write(chunk)
                     self.written += len(chunk)
                     if self.stop.is_set() or self.written > self._limit:

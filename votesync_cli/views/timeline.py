@@ -16,12 +16,16 @@ from votesync_cli.analysis.timeline.diagram import PROCESS_STATES, Arrow, Bar, D
 from votesync_cli.analysis.timing import describe_turns
 from votesync_cli.views.page import wrap_line
 from votesync_cli.views.terminal import UNLIMITED_WIDTH, colorize
+from votesync_cli.votelog.activity import PeerMessage
 from votesync_cli.votelog.events import Election, Fault, Grant, Heal, Vote
+from votesync_cli.votelog.node_output import escape_for_terminal
 from votesync_cli.votelog.text import format_duration, format_nodes, spell_out_symbols
 
 # The underscores keep an entry on one line, and are printed as spaces.
 LEGEND = "■_ballot  ●_vote  ○_late_vote  ◆_decided  █_writing  ▪_written  ★_elected  ✗_problem  ╎_fault"
-CUSTOM_LEGEND = "•_message,_answer  █_critical_section  ✗_problem  ╎_fault"  # for nodes that log no votes
+CUSTOM_LEGEND = "●_sends  •_client  ▪_prints  █_critical_section  ✗_problem  ╎_fault"  # for nodes that log no votes
+FOCUS_NOTE = "This is the part around the first violation. --html FILE writes a page with the whole run."
+MAX_SHOWN_CONTENT = 100  # characters of a message
 LANE_SYMBOLS = {"held": "┃", "down": " ", "fault": "╎", "": "│"}  # by the state of the lane, in order of precedence
 LEFT_WIDTH = 18  # columns of the time and the round
 MIN_TEXT_WIDTH = 40
@@ -54,6 +58,7 @@ class DiagramItem(NamedTuple):
     round: int | None = None
     other_lanes: Sequence[int] = ()
     other_symbol: str = ""
+    is_fault: bool = False
 
 
 def lines(timeline: Timeline, output: Console) -> Iterator[str]:
@@ -64,12 +69,21 @@ def lines(timeline: Timeline, output: Console) -> Iterator[str]:
 
 def spoken(timeline: Timeline) -> Iterator[str]:
     """Yield the events in words, one per line."""
-    yield from map(spell_out_symbols, timeline.notes)
+    yield from map(spell_out_symbols, _list_notes(timeline))
     for item in list_diagram_items(timeline):
         lane = timeline.lanes[item.lane] if item.lane >= 0 else "violation of"
         subject = "" if item.text.startswith((f"{lane} ", f"{lane}: ")) else f"{lane}: "
         round_text = f", round {item.round}" if item.round is not None else ""
-        yield spell_out_symbols(f"at {item.t / 1e6:.4f} s{round_text}: {subject}{item.text}")
+        yield spell_out_symbols(f"at {_format_seconds(item.t, timeline)} s{round_text}: {subject}{item.text}")
+
+
+def _list_notes(timeline: Timeline) -> list[str]:
+    return timeline.notes if timeline.focus is None else [*timeline.notes, FOCUS_NOTE]
+
+
+def _format_seconds(t: int, timeline: Timeline) -> str:
+    digits = 4 if timeline.has_votes else 6  # as many as `grade` prints
+    return f"{(t - timeline.zero) / 1e6:.{digits}f}"
 
 
 # --- the items of the diagram ---
@@ -86,14 +100,33 @@ def list_diagram_items(timeline: Timeline) -> list[DiagramItem]:
     entries += [_item_for_bar(bar, granting_lanes.get((bar.round, bar.lane, bar.start)), timeline) for bar in timeline.bars]
     for band in timeline.bands:
         if band.kind == "paused" or (band.kind == "down" and not timeline.has_votes):
-            entries.append(
-                DiagramItem(band.start, 4, band.lane, "✗", f"{band.text}, for {format_duration(band.end - band.start)}")
-            )
+            text = f"{band.text}, for {format_duration(band.end - band.start)}"
+            entries.append(DiagramItem(band.start, 4, band.lane, "✗", text, is_fault=True))
     entries += [
         DiagramItem(violation.start, 0, -1, "", f"{violation.rule}: {violation.text}", violation.round)
         for violation in timeline.violations
     ]
+    entries += [_item_for_message(message, timeline) for message in timeline.messages]
+    entries += [
+        DiagramItem(t, 5, lane, "▪", f"{timeline.lanes[lane]} prints: {escape_for_terminal(text)}")
+        for t, lane, text in timeline.printed
+    ]
+    if timeline.focus is not None:  # earlier faults stay, since they may still be active
+        start, end = timeline.focus
+        entries = [item for item in entries if item.t <= end and (item.t >= start or item.is_fault)]
     return sorted(entries, key=lambda item: (item.t, item.order))
+
+
+def _item_for_message(message: PeerMessage, timeline: Timeline) -> DiagramItem:
+    text = f"{message.label} to {timeline.lanes[message.target]}"
+    if message.fate:
+        text += f", {message.fate_text}"
+    content = escape_for_terminal(" ".join(message.content.split()))
+    if len(content) > MAX_SHOWN_CONTENT:
+        content = f"{content[:MAX_SHOWN_CONTENT]}…"
+    if content and content != message.label:
+        text += f": {content}"
+    return DiagramItem(message.t, 5, message.source, "●", text, None, [message.target], "✗" if message.is_stopped else "")
 
 
 def _item_for_mark(
@@ -102,7 +135,9 @@ def _item_for_mark(
     def make_item(
         order: int, symbol: str, others: Sequence[int] = (), other_symbol: str = "", text: str = mark.text
     ) -> DiagramItem:
-        return DiagramItem(mark.t, order, mark.lane, symbol, text, mark.round, others, other_symbol)
+        return DiagramItem(
+            mark.t, order, mark.lane, symbol, text, mark.round, others, other_symbol, mark.kind in ("fault", "heal")
+        )
 
     def senders(kind: str) -> list[int]:
         return [arrow.lane for arrow in arrows[kind, mark.round] if arrow.to == mark.lane]
@@ -183,7 +218,7 @@ class TextDiagram:
         entries = LEGEND if self._timeline.has_votes else CUSTOM_LEGEND
         legend = [line.replace("_", " ") for line in wrap_line(entries, self._width)]
         heading = f"{'seconds':>10}  {'round':<6}{names}".rstrip()
-        return [*self._timeline.notes, *legend, heading[: self._width]]
+        return [*_list_notes(self._timeline), *legend, heading[: self._width]]
 
     def rows(self) -> Iterator[DiagramRow]:
         """Yield one line per event, or more if its text needs them."""
@@ -192,7 +227,7 @@ class TextDiagram:
             round_label = f"r{item.round}" if item.round is not None else ""
             first, *more = wrap_line(item.text, self._text_width)
             lanes = self._draw_lanes(item, state)
-            line = f"{item.t / 1e6:>10.4f}  {round_label:<6}{lanes} {first}"
+            line = f"{_format_seconds(item.t, self._timeline):>10}  {round_label:<6}{lanes} {first}"
             yield DiagramRow(line[: self._width], item.symbol == "■", item.lane < 0)
             for text in more:
                 background = "".join(self._draw_background(item.t, state))
@@ -236,7 +271,7 @@ class TextDiagram:
                 row[self._center(lane)] = "▶" if side > 0 else "◀"
                 continue
             row[self._center(lane)] = item.other_symbol
-            if self._lane_width > 2:
+            if self._lane_width > 2 and item.other_symbol != "✗":  # the others answer, unless a message is stopped
                 row[self._center(item.lane) + side] = "◀" if side > 0 else "▶"
         row[self._center(item.lane)] = item.symbol
         return "".join(row)

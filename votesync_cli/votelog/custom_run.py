@@ -1,10 +1,11 @@
-"""The evidence of a run of custom nodes that log no votes: their file, and what they printed. Does no I/O."""
+"""The evidence of a run of custom nodes that log no votes: their file, their messages and their output. Does no I/O."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from votesync_cli.votelog.activity import PeerMessage, PrintedLine
 from votesync_cli.votelog.blocks import FileRound
 from votesync_cli.votelog.node_output import NodeOutput
 from votesync_cli.votelog.sections import CriticalSection
@@ -24,6 +25,9 @@ class CustomRun:
     down: Sequence[tuple[int, int, int]]
     start: int
     end: int
+    messages: Sequence[PeerMessage] = ()
+    printed: Sequence[PrintedLine] = ()
+    notes: Sequence[str] = ()  # on what is missing from `messages` and `printed`
 
     @property
     def error_notes(self) -> list[str]:

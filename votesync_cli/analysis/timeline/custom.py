@@ -1,4 +1,4 @@
-"""The diagram of nodes that log no votes: their clients, their faults, and the critical sections that they printed. No I/O.
+"""The diagram of nodes that log no votes: their messages, clients and faults, and what they printed. Does no I/O.
 
 Its rounds are those of the file. No log says when a round was written, so it is drawn at the first critical section of its
 writer after its message was sent, or else at its acknowledgement.
@@ -9,9 +9,11 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections import defaultdict, deque
 from collections.abc import Mapping, Sequence
+from typing import Any
 
-from votesync_cli.analysis.timeline.diagram import Band, Bar, DiagramScope, Timeline, Violation, draw_without_votes
+from votesync_cli.analysis.timeline.diagram import WHOLE_RUN, Band, Bar, DiagramScope, Timeline, Violation, draw_without_votes
 from votesync_cli.analysis.timing import RoundSpan
+from votesync_cli.votelog.activity import PrintedLine
 from votesync_cli.votelog.blocks import Block
 from votesync_cli.votelog.custom_run import CustomRun
 from votesync_cli.votelog.recording import Recording, SentMessage
@@ -19,9 +21,10 @@ from votesync_cli.votelog.sections import CriticalSection, find_overlaps
 
 OVERLAP_RULE = "one-writer"
 MAX_OVERLAPS = 50  # further overlaps are not drawn
+MESSAGES_BEFORE_VIOLATION = 40
+MESSAGES_AFTER_VIOLATION = 12
 NO_SECTIONS_NOTE = (
-    "These nodes log no votes. To see their critical sections, "
-    "let them print ENTER and LEAVE (docs/reference/node-contract.md)."
+    "To see the critical sections of these nodes, let them print ENTER and LEAVE (docs/reference/node-contract.md)."
 )
 
 
@@ -45,10 +48,37 @@ def draw_custom_run(recording: Recording, run: CustomRun, scope: DiagramScope) -
     diagram.bars = [_section_bar(diagram, section, round_of_section[section]) for section in sections]
     diagram.bands += _down_bands(diagram, run, end)
     _add_overlaps(diagram, sections, round_of_section)
-    diagram.notes += run.error_notes
+    _add_activity(diagram, run, end)
+    diagram.notes += [*run.error_notes, *run.notes]
     if not run.sections:
         diagram.notes.append(NO_SECTIONS_NOTE)
     return diagram
+
+
+def _add_activity(diagram: Timeline, run: CustomRun, end: int) -> None:
+    lanes = {diagram.node_of(lane): lane for lane in range(diagram.nodes)}
+    start = diagram.origin
+    for message in run.messages:
+        if start <= message.t <= end:
+            diagram.messages.append(
+                message.shifted(-start)._replace(source=lanes[message.source], target=lanes[message.target])
+            )
+    diagram.printed = [PrintedLine(t - start, lanes[node], text) for t, node, text in run.printed if start <= t <= end]
+
+
+def align_with_verdict(diagram: Timeline, verdict: Sequence[Mapping[str, Any]], scope: DiagramScope) -> None:
+    """Count the time as `grade` did, and focus a whole run on the messages around its first violation."""
+    for row in verdict:
+        if isinstance(row.get("origin_mono"), int):
+            diagram.zero = row["origin_mono"] - diagram.origin
+    if not diagram.violations or scope._replace(clients=False) != WHOLE_RUN:
+        return
+    violation = diagram.violations[0]
+    times = [message.t for message in diagram.messages]
+    first = bisect_right(times, violation.start) - MESSAGES_BEFORE_VIOLATION
+    last = bisect_right(times, violation.end) + MESSAGES_AFTER_VIOLATION
+    if first > 0 or last < len(times):
+        diagram.focus = (times[first] if first > 0 else 0, times[last] if last < len(times) else diagram.end)
 
 
 def messages_by_content(recording: Recording) -> dict[tuple[str, str, str], SentMessage]:

@@ -21,6 +21,7 @@ from votesync_cli.analysis.timing import (
     list_grant_holds,
     proposed_at,
 )
+from votesync_cli.votelog.activity import PeerMessage, PrintedLine
 from votesync_cli.votelog.events import Event, Follow, PeerDown, RoundEvent, Voted
 from votesync_cli.votelog.recording import Recording, SentMessage
 from votesync_cli.votelog.rounds import Proposal, RoundTrace
@@ -101,7 +102,8 @@ class Timeline:
     """The diagram. `lanes` has the names of the lanes: first those of the `nodes`, like `node 0`, then those like `client 7`.
 
     `origin` is its start on the axis of the recording, `began` the same in Unix seconds. `notes` are caveats. Without
-    `has_votes`, the nodes are custom nodes, and the bars are the critical sections that they printed.
+    `has_votes`, the nodes are custom nodes, and the bars are the critical sections that they printed. They have `messages`
+    and `printed` lines, with lanes in place of nodes. Times are shown in seconds after `zero`. As text, only `focus` is shown.
     """
 
     lanes: list[str] = field(default_factory=list)
@@ -118,12 +120,17 @@ class Timeline:
     exit_code: int = 0
     view: str = "timeline"
     has_votes: bool = True
+    messages: list[PeerMessage] = field(default_factory=list)
+    printed: list[PrintedLine] = field(default_factory=list)
+    zero: int = 0
+    focus: tuple[int, int] | None = None
 
     @property
     def end(self) -> int:
         """The time of the last event."""
         last_event = self.points[-1].t if self.points else 0
-        return max([last_event, *(arrow.arrives for arrow in self.arrows), *(bar.end for bar in self.bars)])
+        times = [last_event, *(line.t for line in self.printed[-1:]), *(message.arrives for message in self.messages)]
+        return max([*times, *(arrow.arrives for arrow in self.arrows), *(bar.end for bar in self.bars)])
 
     def lanes_of(self, nodes: Iterable[int]) -> tuple[int, ...]:
         """Return the lane numbers of these nodes."""
@@ -135,17 +142,20 @@ class Timeline:
 
     def to_json(self) -> Iterator[dict[str, Any]]:
         """Yield a header, then one object per element in the order of time."""
-        yield {"lanes": self.lanes, "nodes": self.nodes, "began": self.began, "end_us": self.end, "notes": self.notes}
-        rows: list[tuple[int, str, DiagramPoint | Arrow | Bar | Band | Violation]] = [
+        header = {"lanes": self.lanes, "nodes": self.nodes, "began": self.began, "end_us": self.end, "notes": self.notes}
+        yield header if self.has_votes else header | {"zero_us": self.zero}
+        rows: list[tuple[int, str, DiagramPoint | Arrow | Bar | Band | Violation | PeerMessage | PrintedLine]] = [
             *((point.t, "event", point) for point in self.points),
             *((arrow.t, "arrow", arrow) for arrow in self.arrows),
             *((bar.start, "holds", bar) for bar in self.bars),
             *((band.start, "band", band) for band in self.bands),
             *((violation.start, "violation", violation) for violation in self.violations),
+            *((message.t, "message", message) for message in self.messages),
+            *((line.t, "printed", line) for line in self.printed),
         ]
         for _, element_type, element in sorted(rows, key=lambda row: row[0]):
             values = {name: value for name, value in element._asdict().items() if name not in ("event", "stale")}
-            for name in ("lane", "to"):
+            for name in ("lane", "to", "source", "target", "node"):
                 if name in values:
                     values[name] = self.lanes[values[name]]
             yield {"is": element_type, **values}

@@ -12,6 +12,8 @@ from html import escape
 from votesync_cli.analysis.timeline.axis import Axis
 from votesync_cli.analysis.timeline.diagram import PROCESS_STATES, Arrow, DiagramPoint, Timeline
 from votesync_cli.analysis.timing import describe_turns
+from votesync_cli.votelog.activity import PeerMessage
+from votesync_cli.votelog.node_output import escape_for_terminal
 from votesync_cli.votelog.text import format_duration
 
 # In pixels:
@@ -90,6 +92,8 @@ def render_svg(diagram: Timeline, title: str, *, styled: bool = True) -> Iterato
     times += [bar.end for bar in diagram.bars]
     if not diagram.has_votes:
         times += [bar.start for bar in diagram.bars]
+        times += [item.t for item in diagram.messages]
+        times += [line.t for line in diagram.printed]
     axis = Axis(times, [(span.start, span.end) for span in diagram.rounds], MIN_AXIS_LENGTH, MAX_AXIS_LENGTH)
     drawing = _SvgDiagram(diagram, axis)
     width = round(LEFT_MARGIN + axis.length + 72)
@@ -107,7 +111,9 @@ def render_svg(diagram: Timeline, title: str, *, styled: bool = True) -> Iterato
     yield from drawing.draw_bands()
     yield from drawing.draw_bars()
     yield from map(drawing.draw_arrow, diagram.arrows)
-    yield from map(drawing.draw_point, diagram.points)
+    yield from map(drawing.draw_message, diagram.messages)
+    printed = (DiagramPoint(t, lane, "printed", 0, None, escape_for_terminal(text)) for t, lane, text in diagram.printed)
+    yield from map(drawing.draw_point, [*diagram.points, *printed])
     yield from drawing.draw_violations()
     yield "</svg>\n"
 
@@ -120,6 +126,8 @@ def _describe(diagram: Timeline) -> str:
 def _legend(height: int, diagram: Timeline) -> Iterator[str]:
     """Yield the legend: one row for arrows and one for shapes."""
     arrows = list(_ARROWS_LEGEND) if diagram.has_votes else []
+    if diagram.messages:
+        arrows += [("ballot", "between nodes"), ("refusal", "dropped or held")]
     if len(diagram.lanes) > diagram.nodes:
         arrows.append(("client", "message, answer"))
     bar = "holds the permission" if diagram.has_votes else "in the critical section"
@@ -242,6 +250,13 @@ class _SvgDiagram:
         kind = _ARROW_CLASSES.get(arrow.kind, arrow.kind)
         line = f'<path class="{kind}" fill="none" d="M{x1:.1f} {y1}L{x2:.1f} {y2}"/>'
         return f'{line}<path class="{kind} shape" d="{head}"/>\n'
+
+    def draw_message(self, message: PeerMessage) -> str:
+        """Return the arrow of a message between custom nodes, with its content as a tooltip."""
+        kind = "refusal" if message.is_stopped else "ballot"
+        arrow = self.draw_arrow(Arrow(kind, message.source, message.t, message.target, message.arrives, None))
+        text = ": ".join(filter(None, (message.label, message.fate_text, escape_for_terminal(message.content))))
+        return f"<g><title>{escape(text)}</title>{arrow}</g>\n"
 
     def draw_point(self, point: DiagramPoint) -> str:
         """Return the shape of an event, with a tooltip."""

@@ -7,8 +7,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node_runtime.protocol.blocks import SEPARATOR, native_block
+from node_runtime.protocol.votelog import encode
 from tests.support.cli import votesync
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.votelog.activity import label_message
 from votesync_cli.votelog.sections import CriticalSection, find_overlaps, is_marker_without_time, read_sections
 from votesync_cli.web.command import render_recorded_page
 
@@ -108,3 +110,66 @@ def test_explain_names_what_went_wrong_with_a_message(run):
     assert "Message c0:2 was acknowledged, but it is not in the file." in lost
     assert "Node 0 printed KeyError: 'b'" in lost
     assert "has no block or round r9" in votesync(run, "explain", "r9", "--run", ".", code=3).stderr
+
+
+def record(at, **fields):
+    """A line of the links' log at this millisecond."""
+    return encode({"ts": round(NOW + at / 1000, 6), "mono": at * 1000, **fields})
+
+
+def message_record(at, text, *, sent=None, arrives=None, **fields):
+    arrivals = [at * 1000] if arrives is None else [time * 1000 for time in arrives]
+    route = {"message": at, "from": 0, "to": 1}
+    return record(at, **route, sent=(sent or at) * 1000, arrives=arrivals, size=len(text), text=text, **fields)
+
+
+@pytest.mark.parametrize(
+    ("text", "label"),
+    [
+        ('{"sender": "a", "kind": "request", "clock": 3}', "request"),
+        ('{"term":1,"msgType":"AppendEntries","entries":[{"text":"cut off he', "AppendEntries"),
+        ("{'type': 2, 'id': 1}", "2"),
+        ('{"RequestVote": {"term": 4}}', "RequestVote"),
+        ('["token", 4]', "token"),
+        ("REQUEST 4 1 and more", "REQUEST 4 1"),
+        ("\x1b[2Jand-a-very-long-word", "\\x1b[2Jand-a-very-l…"),
+    ],
+)
+def test_a_message_is_labelled_with_its_type_or_its_first_words(text, label):
+    assert label_message(text) == label
+
+
+def test_the_timeline_shows_messages_what_faults_did_to_them_and_printed_lines(run):
+    records = [
+        message_record(12, '{"type":"ask"}\n'),
+        message_record(13, "LOST 1\n", arrives=[], fate="dropped"),
+        message_record(14, "SLOW\n", arrives=[19], fate="delayed"),
+        message_record(15, "LATE\n", arrives=[], fate="held"),
+        record(16, message=5, **{"from": 1}, to=0, sent=16_000, arrives=[16_000], size=2, hex="00ff"),
+        record(17, printed="waiting \x1b[2J", service="cluster_sync_2"),
+        message_record(18, "LATE\n", sent=15, fate="held"),
+        record(19, unrecorded=7),
+        message_record(19, "cut off")[:-20],
+    ]
+    (run / "clients/links.log").write_bytes(b"".join(records))
+    shown = votesync(run, "timeline", "--run", ".", "--plain").stdout
+    assert "7 messages or printed lines came too fast to be recorded." in shown
+    assert [line for line in shown.splitlines() if line.startswith("at 0.00") and "c0:1" not in line] == [
+        'at 0.002000 seconds: node 0: ask to node 1: {"type":"ask"}',
+        "at 0.003000 seconds: node 0: LOST 1 to node 1, dropped",
+        "at 0.004000 seconds: node 0: SLOW to node 1, delayed by 5.00ms",
+        "at 0.005000 seconds: node 0: LATE to node 1, held by a cut",
+        "at 0.006000 seconds: node 1: 2 bytes to node 0: 00 ff",
+        "at 0.007000 seconds: node 1 prints: waiting \\x1b[2J",
+        "at 0.008000 seconds: node 0: LATE to node 1, delivered after being held for 3.00ms",
+    ]
+
+
+def test_a_failure_is_shown_with_the_messages_before_it_on_the_clock_of_the_verdict(run):
+    early = [message_record(at, f"early {at}") for at in range(-100, 0)]
+    late = [message_record(at, f"late {at}") for at in range(100, 200)]
+    (run / "clients/links.log").write_bytes(b"".join(early + late))
+    (run / "verdict.jsonl").write_text(json.dumps({"verdict": "FAIL", "origin_mono": 10_000}), "utf-8")
+    shown = votesync(run, "timeline", "--run", ".", "--plain", "--verdict", "verdict.jsonl").stdout
+    assert "at 0.020000 seconds, round 2: violation of: one-writer" in shown
+    assert [f"{text} to" in shown for text in ("early -41", "early -40", "late 110", "late 120")] == [False, True, True, False]
