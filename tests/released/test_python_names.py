@@ -4,6 +4,7 @@ import importlib
 import inspect
 import json
 import re
+from enum import EnumType
 
 import pytest
 
@@ -42,6 +43,8 @@ def problem(name, parameters):
         value = getattr(importlib.import_module(module), attribute)
         if member and member not in members(value):
             return "it is gone"
+        if isinstance(value, EnumType) and not member:
+            return ""  # the parameters of an enum are Python's, and differ between its versions
         for arguments, keywords in calls(parameters) if parameters else ():
             bound = inspect.signature(getattr(value, member) if member else value).bind(*arguments, **keywords)
             if any(isinstance(word, str) and word != place for place, word in bound.arguments.items()):
