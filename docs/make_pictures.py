@@ -1,15 +1,17 @@
-"""Draw the pictures of the README from one real run of a real cluster.
+"""Draw the pictures of the README from real runs of real clusters.
 
     make pictures
+    python docs/make_pictures.py start      only start.svg, which needs Docker
 
 It runs `votesync` on a pseudo-terminal in a directory of its own and draws what came out, unaltered: `tail.svg` is the
 terminal, `timeline.svg` the rounds around the leader's death, `report.png` the top of the run's report. `live.png` and
-`top.svg` are further runs, in `votesync live` and `votesync top`.
+`top.svg` are further runs, in `votesync live` and `votesync top`. `start.svg` is the three commands on Docker.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import fcntl
 import io
 import json
@@ -40,6 +42,7 @@ HERE = Path(__file__).resolve().parent
 IMAGES = HERE / "images"
 VOTESYNC = [sys.executable, "-m", "votesync_cli"]
 WIDTH, HEIGHT = 112, 200
+START_WIDTH = 100
 THEME = TerminalTheme(
     (24, 26, 32),
     (212, 215, 221),
@@ -69,10 +72,11 @@ THEME = TerminalTheme(
 class Screen:
     """What one command writes to a terminal of its own."""
 
-    def __init__(self, *words: str) -> None:
+    def __init__(self, *words: str, width: int = WIDTH, with_stderr: bool = False) -> None:
         main, terminal = pty.openpty()
-        fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("HHHH", HEIGHT, WIDTH, 0, 0))
-        self._process = subprocess.Popen([*VOTESYNC, *words], stdin=terminal, stdout=terminal, stderr=subprocess.DEVNULL)
+        fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("HHHH", HEIGHT, width, 0, 0))
+        stderr = terminal if with_stderr else subprocess.DEVNULL
+        self._process = subprocess.Popen([*VOTESYNC, *words], stdin=terminal, stdout=terminal, stderr=stderr)
         os.close(terminal)
         self._written = bytearray()
         self._main = main
@@ -93,17 +97,49 @@ class Screen:
         """All that it wrote, when it has ended."""
         if stop:
             self._process.send_signal(2)
-        self._process.wait(timeout=60)
+        self._process.wait(timeout=300)
         self._reader.join()
         return self._written.decode().replace("\r\n", "\n")
 
 
 def main() -> None:
-    """Run the cluster, draw it, take it down."""
+    """Draw all pictures, or only the first one."""
+    os.environ |= {"TERM": "xterm-256color", "PYTHONPATH": str(HERE.parent), "TTY_INTERACTIVE": "0"}
+    os.environ.pop("NO_COLOR", None)
+    draw_start()
+    if sys.argv[1:] != ["start"]:
+        draw_local_runs()
+
+
+def draw_start() -> None:
+    """Draw `up`, `tail` and `verify` on Docker."""
+    console = Console(record=True, width=START_WIDTH, file=io.StringIO())
+    with tempfile.TemporaryDirectory() as place, contextlib.chdir(place):
+        os.environ["COMPOSE_PROJECT_NAME"] = "firstrun"
+        try:
+            started = Screen("up", "--nodes", "5", width=START_WIDTH, with_stderr=True).text()
+            if "on the docker engine" not in started:
+                sys.exit(f"The first picture needs Docker:\n{started}")
+            show(console, "votesync up --nodes 5", started.partition("Next:")[0] + "…")
+            time.sleep(3)
+            show(console, "votesync tail -n 2 --no-follow", Screen("tail", "-n", "2", "--no-follow", width=START_WIDTH).text())
+            show(console, "votesync verify", Screen("verify", width=START_WIDTH).text())
+        finally:
+            quietly("down")
+    save("start", console.export_svg(title="votesync on Docker", theme=THEME))
+
+
+def show(console: Console, command: str, written: str) -> None:
+    """Add a command and its output to a picture."""
+    console.print(Text(f"$ {command}", style="bold"))
+    console.print(Text.from_ansi(written.rstrip()), end="\n\n")
+
+
+def draw_local_runs() -> None:
+    """Run a cluster of local processes, draw it, take it down."""
     with tempfile.TemporaryDirectory() as place:
         os.chdir(place)
-        os.environ |= {"TERM": "xterm-256color", "PYTHONPATH": str(HERE.parent), "COMPOSE_PROJECT_NAME": "votesync"}
-        os.environ.pop("NO_COLOR", None)
+        os.environ["COMPOSE_PROJECT_NAME"] = "votesync"
         console = Console(record=True, width=WIDTH, file=io.StringIO())
         try:
             session(console)
@@ -145,13 +181,8 @@ async def top() -> None:
 
 def session(console: Console) -> None:
     """What the picture shows."""
-
-    def show(command: str, written: str) -> None:
-        console.print(Text(f"$ {command}", style="bold"))
-        console.print(Text.from_ansi(written.rstrip()), end="\n\n")
-
     text = Screen("up", "--engine", "local", "--nodes", "5").text()
-    show("votesync up --nodes 5", text.split("\n")[0])
+    show(console, "votesync up --nodes 5", text.split("\n")[0])
     leader = next(row["node"] for row in rows("status") if row["role"] == "leader")
     tail = Screen("tail", "-n", "1")
     time.sleep(1.5)
@@ -160,9 +191,9 @@ def session(console: Console) -> None:
     quietly("start", str(leader))
     time.sleep(2)
     written = tail.text(stop=True)
-    show(f"votesync tail -n 1    # meanwhile, elsewhere: votesync kill {leader}; votesync start {leader}", written)
+    show(console, f"votesync tail -n 1    # meanwhile, elsewhere: votesync kill {leader}; votesync start {leader}", written)
     quietly("wait")
-    show("votesync verify", Screen("verify").text())
+    show(console, "votesync verify", Screen("verify").text())
 
 
 def diagram() -> None:

@@ -1,5 +1,6 @@
 """README.md is correct: on a clean clone, its commands work in their order, and print what it shows."""
 
+import os
 import re
 import shlex
 import shutil
@@ -11,7 +12,7 @@ from tests.e2e.local.tour import ROOT, Shell, form
 
 PAGE = (ROOT / "README.md").read_text("utf-8")
 BLOCK = re.compile(r"(?ms)^```(sh|console)\n(.*?)^```")
-NOWHERE = "unix:///nowhere/docker.sock"  # clusters on Docker share their names with other users of this machine
+NOWHERE = "unix:///nowhere/docker.sock"
 
 
 def clone(target):
@@ -42,16 +43,22 @@ def test_no_page_or_example_installs_votesync_by_name():
 
 
 @pytest.mark.long
-def test_the_commands_of_the_readme_work_on_a_clean_clone(tmp_path):
+@pytest.mark.parametrize("engine_name", ["docker", "local"])
+def test_the_commands_of_the_readme_work_on_a_clean_clone(tmp_path, request, engine_name):
+    project = f"vst{os.getpid()}-lab"  # clusters on Docker share their names with other users of this machine
+    variable = f"DOCKER_HOST={NOWHERE}"
+    if engine_name == "docker":
+        variable = f"VOTESYNC_BASE_IMAGE={request.getfixturevalue('base_image')}"
     clone(tmp_path / "clone")
     shell = Shell(tmp_path)
     try:
-        shell.run(f"cd {shlex.quote(str(tmp_path / 'clone'))}; export DOCKER_HOST={NOWHERE}")
+        shell.run(f"cd {shlex.quote(str(tmp_path / 'clone'))}; export COMPOSE_PROJECT_NAME={project} {variable}")
         for command, shown in commands():
             watched = f"timeout --signal=INT 20 {command}" if command == "votesync tail" else f"{command}\necho ended with $?"
             seen = shell.run(watched)
             assert "ended with 0" in seen or command == "votesync tail", seen
-            missing = set(form(shown)) - {"…"} - set(form(seen))
+            expected = shown.replace("lab:", f"{project}:").replace("docker engine", f"{engine_name} engine")
+            missing = set(form(expected)) - {"…"} - set(form(seen))
             assert not missing, f"{command} printed:\n{seen}"
     finally:
         shell.run("votesync down -v")

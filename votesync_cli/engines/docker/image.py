@@ -66,6 +66,7 @@ def _ensure_built(api: APIClient, image: str, build: Build) -> None:
         existing = find_image(api, image)
         is_default = not build.dockerfile and not build.stage  # the hash of the content says nothing about these two
         if is_default and existing is not None and _is_current(existing, find_image(api, base), content):
+            report_step(Step("image", image, "up to date", "done"))
             return
         hint = f"{_BASE_HINT}, run `docker pull {base}` with network access, {WITHOUT_DOCKER_HINT}."
         _ensure_present(api, base, hint)
