@@ -157,11 +157,11 @@ def test_the_timeline_shows_messages_what_faults_did_to_them_and_printed_lines(r
     assert [line for line in shown.splitlines() if line.startswith("at 0.00") and "c0:1" not in line] == [
         'at 0.002000 seconds: node 0: ask to node 1: {"type":"ask"}',
         "at 0.003000 seconds: node 0: LOST 1 to node 1, dropped",
-        "at 0.004000 seconds: node 0: SLOW to node 1, delayed by 5.00ms",
+        "at 0.004000 seconds: node 0: SLOW to node 1, delayed by 5.00 milliseconds",
         "at 0.005000 seconds: node 0: LATE to node 1, held by a cut",
         "at 0.006000 seconds: node 1: 2 bytes to node 0: 00 ff",
         "at 0.007000 seconds: node 1 prints: waiting \\x1b[2J",
-        "at 0.008000 seconds: node 0: LATE to node 1, delivered after being held for 3.00ms",
+        "at 0.008000 seconds: node 0: LATE to node 1, delivered after being held for 3.00 milliseconds",
     ]
 
 
