@@ -232,6 +232,11 @@ def test_a_subdirectory_belongs_to_the_project_above(subdirectory):
     assert list(subdirectory.iterdir()) == []
 
 
+def test_the_shared_directory_with_its_marker_files_is_no_project_of_its_own(subdirectory, tmp_path):
+    (tmp_path / "shared_data" / ".votesync").mkdir(exist_ok=True)
+    assert count_planned_nodes(tmp_path / "shared_data") == 2
+
+
 def test_settings_in_a_subdirectory_describe_a_project_of_its_own(subdirectory, tmp_path):
     above = (tmp_path / "compose.yml").read_text()
     assert count_planned_nodes(subdirectory, "--messages", "3") == 5

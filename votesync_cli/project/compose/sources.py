@@ -25,6 +25,7 @@ OVERRIDES = (
     "docker-compose.override.yaml",
 )
 _STATE_DIR = ".votesync"
+_DATA_DIRS = ("shared_data", f"{_STATE_DIR}/data")  # what is left of a project without its compose file
 UTF16_BOMS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
 
@@ -83,7 +84,7 @@ def _find_project_directory(cwd: Path) -> Path:
     A project of another user, as in /tmp, does not count: the local engine would run its commands.
     """
     for directory in (cwd, *cwd.parents):
-        if _existing(directory, (*FILE_NAMES, *OVERRIDES, _STATE_DIR, "shared_data")):
+        if _existing(directory, (*FILE_NAMES, *OVERRIDES, *_DATA_DIRS)):
             is_project = _existing(directory, FILE_NAMES) and _existing(directory, [_STATE_DIR])
             return directory if is_project and directory.stat().st_uid == cwd.stat().st_uid else cwd
     return cwd
