@@ -29,7 +29,7 @@ const lesson = {
     box.dataset.state = step.state === "done" && !isConcluded ? "running" : step.state;
     box.replaceChildren(
       createElement("p", isConcluded ? step.conclusion : step.intro),
-      createElement("code", `${step.number} of ${step.steps}   $ ${step.command}`),
+      createElement("code", `Step ${step.number} of ${step.steps}\n$ ${step.command}`),
     );
     if (isConcluded && step.output) box.append(createElement("pre", step.output));
     if (!server.isPresenter) return;

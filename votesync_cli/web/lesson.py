@@ -12,8 +12,10 @@ import time
 from collections.abc import Sequence
 from typing import Any
 
+from votesync_cli.actions.faults import start_fault
+from votesync_cli.chaos.fault_parser import FAULT_KINDS
 from votesync_cli.engines.polling import poll_for
-from votesync_cli.errors import CommandFailed
+from votesync_cli.errors import CommandFailed, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.demo.figure_8 import FIGURE_8
 from votesync_cli.lab.demo.scenarios import SCENARIOS, VERIFY_STEP
@@ -120,6 +122,10 @@ def run_command(global_options: GlobalOptions, line: str) -> tuple[int | None, s
     """Run `votesync` or `grep`. Return the exit code, which is None after a timeout, and the output."""
     program, *arguments = shlex.split(line)
     try:
+        if arguments[0] == "fault" and arguments[1] in FAULT_KINDS:
+            # A fault may have to hit a message in flight, and starting a process takes seconds on a busy machine.
+            done = start_fault(global_options, arguments[1:])
+            return done.exit_code, "\n".join(done.page)
         if program == "votesync":
             result = runner.run_votesync(global_options, arguments)
         elif shutil.which(program):
@@ -128,4 +134,6 @@ def run_command(global_options: GlobalOptions, line: str) -> tuple[int | None, s
             result = runner.run_program(global_options, [*runner.PYTHON_MODULE, "votesync_cli.lab.demo.grep", *arguments])
     except subprocess.TimeoutExpired as error:
         return None, f"The command took more than {error.timeout:g} seconds."
+    except VotesyncError as error:
+        return error.exit_code, f"{error.message} {error.hint}"
     return result.returncode, (result.stdout + result.stderr).strip()
