@@ -93,4 +93,4 @@ def test_figure_8_has_an_old_round_on_a_majority_and_then_overwrites_it(open_pag
         assert ends("b") == sorted(["", "", old, old, second])
         assert ends("c") == sorted(["", old, f"{old} {third}", f"{old} {third}", second])
         assert ends("d") == sorted([f"{old} {third}", *[f"{term + 2} {term + 4}"] * 4])
-        assert ends("heal") == [f"{term + 2} {term + 4}"] * 5
+        assert len(set(logs["heal"])) == 1

@@ -79,8 +79,8 @@ def _plan_overwriting(setup: Setup) -> list[Step]:
             "The round that a majority had is overwritten. It was never decided, so no promise is broken.",
         ),
         Step(
-            "We heal the network, and release the timers.",
-            [Command("votesync fault heal", state_check=is_healthy)],
+            "We heal the network, release the timers, and send a message.",
+            [Command("votesync fault heal", state_check=is_healthy), Command(f'votesync send "{setup.tag_text("Figure 8")}"')],
             f"All logs are equal. (e) Had the new round of node {s1} reached a majority, node {s5} could not have won, and both"
             " rounds would be decided.",
         ),
