@@ -23,6 +23,7 @@ from node_runtime.client.places import Locator
 from node_runtime.client.writer import Writer
 
 REPORT_AFTER_S = 10.0  # how long a program that keeps posting has to look at a failed post before that is reported
+INTERRUPTED = "the wait was interrupted."
 _NO_NODE_S = 1.0  # how long a drain waits for a cluster that has never accepted a connection
 _GIVEN_UP_S = 5.0  # after a failed drain, others end at once for this long: an exiting program flushes several times
 # These packages end the processes that they fork with `os._exit`, which runs no `atexit` function.
@@ -100,7 +101,7 @@ class Posts:
     def add(self, call: Append, log: object) -> None:
         """Note a new post."""
         if time.monotonic() >= self._report_at:
-            self.report_failed()
+            self.finish()
         self.pending[call] = log
         self._unreported[call] = True
 
@@ -117,19 +118,13 @@ class Posts:
         """Note that the program has the post's result."""
         self._unreported.pop(call, None)
 
-    def report_failed(self) -> None:
-        """Report the posts that have failed, unless the program has seen their errors."""
-        self._report([call for call in self._unreported.copy() if call.is_done], None)
-
     def finish(self, reason: str | None = None) -> None:
-        """Also report the pending posts, because nothing waits for them any longer."""
-        self._report([*self._unreported], reason)
-
-    def _report(self, calls: list[Append], reason: str | None) -> None:
+        """Report the failed posts whose errors the program has not seen. With a reason to give up, also the pending ones."""
+        calls = [call for call in self._unreported.copy() if call.is_done or reason is not None]
         self._report_at = math.inf
         missing = [call for call in calls if self._unreported.pop(call, False) and not _is_acknowledged(call)]
         if missing:
-            cause = missing[0].error or missing[0].text_error or "no acknowledgement came"
+            cause = missing[0].error or missing[0].text_error
             report_loss(len(missing), "posted message", reason or f"{str(cause).removesuffix('.')}.")
 
 

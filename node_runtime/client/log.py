@@ -22,7 +22,7 @@ from node_runtime.client.async_driver import AsyncDriver, run_query_async
 from node_runtime.client.blocking import BlockingDriver, PerProcess
 from node_runtime.client.calls import Append, AwaitCalls, Call, Cancel, Closed, Flush
 from node_runtime.client.credentials import AccessError
-from node_runtime.client.ending import Drain, Posts, exit_hooks
+from node_runtime.client.ending import INTERRUPTED, Drain, Posts, exit_hooks
 from node_runtime.client.entries import Entry, to_datetime
 from node_runtime.client.places import Locator, NoClusterError, Where
 from node_runtime.client.posts import PostFuture, PostTask
@@ -126,8 +126,8 @@ class _AsyncWriter(AsyncDriver):
         try:
             await self._finish_posts()
         finally:
-            self.session_name = ""
             await self._stop_and_wait()
+            self.posts.finish()  # those that other tasks have made meanwhile
         if self.tasks:
             await asyncio.wait(self.tasks)
 
@@ -136,29 +136,32 @@ class _AsyncWriter(AsyncDriver):
         if self._thread is threading.current_thread() or not self._thread.is_alive():
             self.posts.finish(_LOOP_STOPPED if self.posts.pending else None)
             return
+        calls = [*self.posts.pending] if self.posts.needs_drain else []
         deadline = time.monotonic() + background.EXIT_TIMEOUT_S
-        while self.posts.needs_drain and time.monotonic() < deadline:
+        while calls and time.monotonic() < deadline:
             time.sleep(background.JOB_POLL_S)
-        self.posts.finish()
+            calls = [call for call in calls if not call.is_done]
+        if calls or exit_hooks.have_run:
+            self.posts.finish("the program ended before the acknowledgement.")
 
     async def _finish_posts(self) -> None:
-        reason = None
+        reason: str | None = INTERRUPTED
         try:
-            if self.posts.needs_drain:
-                for call in self._drain.plan_calls():
-                    await self.run(call)
-                reason = self._drain.failure
+            if not self.posts.needs_drain:
+                reason = None
+                return
+            for call in self._drain.plan_calls():
+                await self.run(call)
+            reason = self._drain.failure
         finally:
             self.posts.finish(reason)
 
     async def _close_with_loop(self) -> None:
         await asyncio.sleep(0)  # other generators are being closed too, and may append
-        while self._callers:
+        deadline = time.monotonic() + background.EXIT_TIMEOUT_S
+        while self._callers and time.monotonic() < deadline:
             await asyncio.sleep(background.JOB_POLL_S)
-        try:
-            await self._finish_posts()
-        finally:
-            await self._stop_and_wait()
+        await self.close()
 
     def close_soon(self) -> None:
         """End a session that was not closed. Safe in any thread, in a forked process, and after the event loop has ended."""
@@ -300,13 +303,17 @@ class AsyncLog:
             raise call.error
         if tasks:
             await asyncio.wait(tasks)
-        driver.posts.report_failed()
+        driver.posts.finish()
 
     async def close(self) -> None:
         """Wait up to ten seconds for the posts, say on stderr how many are not acknowledged, and end the session."""
         while self._followers:
             self._followers.pop().stop()
-        await self._driver().close()
+        driver = self._driver()
+        try:
+            await driver.close()
+        finally:
+            driver.session_name = ""
 
 
 class _BlockingWriter(BlockingDriver):
@@ -323,10 +330,9 @@ class _BlockingWriter(BlockingDriver):
 
     def finish_posts(self) -> None:
         """Wait for the posts, and report those that are not acknowledged."""
-        reason = None
+        reason: str | None = INTERRUPTED
         try:
-            if self.posts.needs_drain:
-                reason = self.drain()
+            reason = self.drain() if self.posts.needs_drain else None
         finally:
             self.posts.finish(reason)
 
@@ -447,7 +453,7 @@ class Log:
         if call.error is not None:
             raise call.error
         driver.callbacks.wait(call.deadline - time.monotonic())
-        driver.posts.report_failed()
+        driver.posts.finish()
 
     def close(self) -> None:
         """Wait up to ten seconds for the posts, say on stderr how many are not acknowledged, and end the session."""
@@ -460,6 +466,7 @@ class Log:
                 driver.finish_posts()
         finally:
             driver.close()
+            driver.posts.finish()  # those that other threads have made meanwhile
 
 
 _logs_by_key: weakref.WeakValueDictionary[str, Log] = weakref.WeakValueDictionary()

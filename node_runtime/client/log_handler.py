@@ -11,7 +11,7 @@ from functools import partial
 
 from node_runtime.client.blocking import BlockingDriver, PerProcess
 from node_runtime.client.calls import Append, Call, Closed
-from node_runtime.client.ending import exit_hooks, report_loss
+from node_runtime.client.ending import INTERRUPTED, exit_hooks, report_loss
 from node_runtime.client.places import Locator, Where
 from node_runtime.client.records import to_single_line
 from node_runtime.client.writer import LOGGER, LogSettings
@@ -59,7 +59,7 @@ class _RecordQueue(BlockingDriver):
 
     def finish(self) -> None:
         """Wait for the records, and report on stderr those that the file neither has nor mentions."""
-        reason: str | None = "the wait was interrupted."
+        reason: str | None = INTERRUPTED
         try:
             reason = self._drain_records()
         finally:

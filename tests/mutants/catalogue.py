@@ -7,6 +7,7 @@ from tests.mutants import (
     mutants_client,
     mutants_damage,
     mutants_disk,
+    mutants_endings,
     mutants_log,
     mutants_members,
     mutants_recovery,
@@ -24,4 +25,5 @@ MUTANTS = (
     *mutants_damage.MUTANTS,
     *mutants_recovery.MUTANTS,
     *mutants_client.MUTANTS,
+    *mutants_endings.MUTANTS,
 )

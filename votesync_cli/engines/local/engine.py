@@ -214,6 +214,7 @@ class LocalEngine(Engine):
                 timeout=timeout,
                 env=services.replace_missing_votesync(record).environment,
                 cwd=_engine_dir(project),
+                start_new_session=True,  # as in a container, Ctrl-C reaches only the caller
                 **user_options,
             )
         except subprocess.TimeoutExpired:

@@ -77,26 +77,6 @@ def test_a_handler_without_a_cluster_says_so_once(tmp_path, capsys, monkeypatch)
     assert "nowhere" in complaint
 
 
-def test_flush_waits_for_posts_that_wait_for_their_session_or_for_room(cluster):
-    with votesync.open(cluster.directory, session="flushed") as log:
-        for number in range(3000):
-            log.post(f"flushed {number}")
-        log.flush()
-        assert texts(cluster.directory, "flushed") == [f"flushed {number}" for number in range(3000)]
-
-
-def test_the_end_of_a_with_block_waits_for_what_was_posted(cluster):
-    async def program():
-        async with votesync.open_async(cluster.directory) as log:
-            log.post("posted with asyncio")
-
-    with votesync.open(cluster.directory) as log:
-        log.post("posted")
-    assert texts(cluster.directory, "posted") == ["posted"]
-    run(program())
-    assert texts(cluster.directory, "posted") == ["posted", "posted with asyncio"]
-
-
 def test_a_batch_may_come_from_a_generator_that_uses_the_log(cluster):
     program = "import votesync; log = votesync.open(); log.append_all(log.append('inner').text + '!' for _ in range(1))"
     run_program(f"import signal; signal.alarm(60); {program}", cluster.directory)
@@ -112,12 +92,6 @@ def test_each_error_names_its_own_message_when_several_are_in_flight():
             assert [error.seq for error in errors] == [2, 3, 4]
 
     run(program())
-
-
-def test_a_failed_batch_says_which_messages_are_written(cluster):
-    with votesync.open(cluster.directory) as log, pytest.raises(votesync.NotWritten) as failure:
-        log.append_all(["one", "two", "th\nree", "four"])
-    assert [entry.text for entry in failure.value.written] == ["one", "two"]
 
 
 def test_a_log_goes_on_after_another_program_has_used_its_session(cluster):

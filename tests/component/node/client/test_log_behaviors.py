@@ -1,0 +1,271 @@
+"""One table of behaviors for the blocking and the async log, so that the two cannot drift apart."""
+
+import asyncio
+import contextlib
+import gc
+import signal
+import threading
+
+import pytest
+
+import votesync
+from node_runtime.client import background, ending
+from tests.component.node.client.test_client import texts
+from tests.support.gateway_node import FakeNode
+from tests.support.ports import free_port
+from tests.support.waiting import LIMIT, eventually
+
+
+class Async:
+    """The calls that differ between the logs, as coroutines."""
+
+    def __init__(self, port, timeout=LIMIT):
+        self.log = votesync.open_async(f"127.0.0.1:{port}", timeout=timeout)
+
+    async def call(self, method, *arguments, **options):
+        return await getattr(self.log, method)(*arguments, **options)
+
+    async def leave_with_block(self, failure=None):
+        await self.log.__aexit__(failure, None, None)
+
+    async def result_of(self, post):
+        return await post
+
+    async def next_of(self, reader):
+        return await anext(reader, None)
+
+    async def interrupt_append(self, text):
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(0.1):
+                await self.log.append(text)
+
+
+class Blocking:
+    """The same in threads, because the node runs in the event loop."""
+
+    def __init__(self, port, timeout=LIMIT):
+        self.log = votesync.open(f"127.0.0.1:{port}", timeout=timeout)
+
+    async def call(self, method, *arguments, **options):
+        return await asyncio.to_thread(getattr(self.log, method), *arguments, **options)
+
+    async def leave_with_block(self, failure=None):
+        await self.call("__exit__", failure, None, None)
+
+    async def result_of(self, post):
+        return await asyncio.to_thread(post.result)
+
+    async def next_of(self, reader):
+        return await asyncio.to_thread(next, reader, None)
+
+    async def interrupt_append(self, text):
+        previous = signal.signal(signal.SIGUSR1, signal.default_int_handler)
+        with pytest.raises(KeyboardInterrupt):  # noqa: PT012 - the signal may come at once
+            threading.Timer(0.1, signal.pthread_kill, [threading.get_ident(), signal.SIGUSR1]).start()
+            self.log.append(text)
+        signal.signal(signal.SIGUSR1, previous)
+
+
+ENDINGS = {
+    "close": lambda user: user.call("close"),
+    "with": lambda user: user.leave_with_block(),
+    "exception in with": lambda user: user.leave_with_block(SystemExit),
+}
+each_ending = pytest.mark.parametrize("end", ENDINGS.values(), ids=ENDINGS)
+
+
+@pytest.fixture(params=[Blocking, Async])
+def connect(request):
+    gc.collect()  # a log of an earlier test may still have something to report
+    return request.param
+
+
+@pytest.fixture
+def complaints(capsys, connect):
+    """Returns the lines that were printed on stderr since the last call."""
+    capsys.readouterr()
+    return lambda: capsys.readouterr().err.splitlines()
+
+
+async def test_messages_are_written_in_the_order_of_their_calls(connect):
+    async with FakeNode() as node:
+        user = connect(node.address.port)
+        first = user.log.post("a")
+        await user.call("append", "b")
+        user.log.post("c")
+        last = await user.call("append_all", ["d", "e"])
+        assert texts(node) == [*"abcde"]
+        assert [entry.seq for entry in (await user.result_of(first), *last)] == [1, 4, 5]
+        await user.call("close")
+
+
+@pytest.mark.parametrize("end", [*ENDINGS.values(), lambda user: user.call("flush")], ids=[*ENDINGS, "flush"])
+async def test_pending_posts_are_written_and_have_their_results(connect, end, complaints, monkeypatch):
+    monkeypatch.setattr(background, "EXIT_TIMEOUT_S", LIMIT)
+    async with FakeNode() as node:
+        user = connect(node.address.port)
+        posts = [user.log.post(str(number)) for number in range(1500)]  # more than fit into the window
+        await end(user)
+        assert texts(node) == [str(number) for number in range(1500)]
+        assert [post.result().seq for post in posts] == list(range(1, 1501))
+        await user.call("close")
+    assert complaints() == []
+
+
+@each_ending
+async def test_posts_that_no_node_takes_are_counted_once(connect, end, complaints, monkeypatch):
+    monkeypatch.setattr(background, "EXIT_TIMEOUT_S", 0.05)
+    user = connect(free_port(), timeout=0.2)
+    posts = [user.log.post(text) for text in "abc"]
+    await end(user)
+    assert all(post.done() for post in posts)
+    await user.call("close")
+    assert complaints() == ["votesync: 3 posted messages may be lost: no node answers."]
+
+
+@pytest.mark.parametrize(("text", "error"), [("two\nlines", votesync.NotWritten), (5, TypeError)])
+async def test_a_failed_post_is_reported_unless_the_program_has_its_error(connect, text, error, complaints):
+    async with FakeNode() as node:
+        user = connect(node.address.port)
+        with pytest.raises(error):
+            await user.result_of(user.log.post(text))
+        await user.call("flush")
+        assert complaints() == []
+        user.log.post(text)
+        await user.call("append", "next")
+        await user.call("close")
+    (line,) = complaints()
+    assert line.startswith("votesync: 1 posted message may be lost: ")
+
+
+async def test_a_program_that_keeps_running_hears_of_failed_posts(connect, complaints, monkeypatch):
+    monkeypatch.setattr(ending, "REPORT_AFTER_S", 0.0)
+    async with FakeNode() as node:
+        user = connect(node.address.port)
+        user.log.post("two\nlines")
+        await user.call("append", "next")
+        user.log.post("later")
+        assert len(complaints()) == 1
+        await user.call("close")
+
+
+async def test_a_post_is_written_even_if_it_is_cancelled(connect):
+    async with FakeNode() as node:
+        user = connect(node.address.port)
+        user.log.post("a").cancel()
+        await user.call("append", "b")
+        assert texts(node) == ["a", "b"]
+        await user.call("close")
+
+
+@pytest.mark.parametrize("how", ["interrupted", "timed out"])
+async def test_an_append_that_ends_before_it_was_sent_is_never_written(connect, how):
+    port = free_port()
+    user = connect(port)
+    if how == "interrupted":
+        await user.interrupt_append("first attempt")
+    else:
+        with pytest.raises(votesync.NotWritten):
+            await user.call("append", "first attempt", timeout=0.05)
+    async with FakeNode(port=port) as node:
+        assert (await user.call("append", "second attempt")).seq == 1
+        assert texts(node) == ["second attempt"]
+        await user.call("close")
+
+
+async def test_a_message_with_an_unknown_outcome_is_written_once_and_can_be_asked_for(connect):
+    async with FakeNode() as node:
+        user = connect(node.address.port)
+        await user.call("append", "first")
+        node.is_deciding = False
+        with pytest.raises(votesync.Unknown) as failure:
+            await user.call("append", "second", timeout=0.05)
+        with pytest.raises(TimeoutError):
+            await user.call("flush", timeout=0.05)
+        await eventually(lambda: node.queue)
+        node.is_deciding = True
+        node.decide()
+        await user.call("flush")
+        assert await user.call("is_written", failure.value)
+        assert texts(node) == ["first", "second"]
+        await user.call("close")
+
+
+async def test_a_failed_batch_says_which_messages_are_written(connect):
+    async with FakeNode() as node:
+        user = connect(node.address.port)
+        with pytest.raises(votesync.NotWritten) as failure:
+            await user.call("append_all", ["one", "two", "th\nree", "four"])
+        assert [entry.text for entry in failure.value.written] == texts(node) == ["one", "two"]
+        await user.call("close")
+
+
+async def test_closing_ends_a_following_reader_and_the_log_can_be_used_again(connect):
+    async with FakeNode() as node:
+        user = connect(node.address.port)
+        await user.call("append_all", ["a", "b"])
+        following = user.log.read(follow=True)
+        finite = user.log.read()
+        assert [(await user.next_of(reader)).text for reader in (following, following, finite)] == [*"aba"]
+        waiting = asyncio.create_task(user.next_of(following))
+        await user.call("close")
+        await user.call("append", "c")
+        assert await waiting is None
+        assert (await user.next_of(finite)).text == "b"
+        assert await user.next_of(finite) is None
+        await user.call("close")
+
+
+async def test_a_reader_raises_if_the_log_cannot_be_read_to_its_end(connect):
+    async with FakeNode() as node:
+        node.write("a", "b")
+        del node.content[-1:]
+        user = connect(node.address.port, timeout=0.3)
+        with pytest.raises(TimeoutError, match="No node served the read"):
+            await user.next_of(user.log.read())
+
+
+# --- asyncio alone ---
+
+
+async def test_a_wait_for_the_next_entry_may_be_cancelled_any_number_of_times():
+    async with FakeNode() as node, votesync.open_async(str(node.address)) as log:
+        seen = []
+        async with contextlib.aclosing(log.read(follow=True)) as reader:
+            for text in "abc":
+                await log.append(text)
+                while text not in seen:
+                    with contextlib.suppress(TimeoutError):
+                        async with asyncio.timeout(0):
+                            seen.append((await anext(reader)).text)
+        assert seen == [*"abc"]
+        await eventually(lambda: not node.gateway.readers.streams)
+
+
+async def test_the_posts_of_a_task_that_its_group_cancels_are_written():
+    async def post_and_wait(address):
+        async with votesync.open_async(address) as log:
+            log.post("a")
+            await asyncio.Event().wait()
+
+    async def fail():
+        raise ZeroDivisionError
+
+    async def run_group(address):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(post_and_wait(address))
+            group.create_task(fail())
+
+    async with FakeNode() as node:
+        with pytest.raises(ExceptionGroup):
+            await run_group(str(node.address))
+        assert texts(node) == ["a"]
+
+
+async def test_a_close_that_is_cancelled_still_counts_its_posts(capsys):
+    log = votesync.open_async(f"127.0.0.1:{free_port()}")
+    log.post("a")
+    with pytest.raises(TimeoutError):
+        async with asyncio.timeout(0):
+            await log.close()
+    assert "votesync: 1 posted message may be lost: the wait was interrupted.\n" in capsys.readouterr().err
