@@ -42,7 +42,8 @@ class AsyncReader(AsyncGenerator[Entry, None]):
                 raise StopAsyncIteration
             self._followers.add(self)
             task = self._task = self._task or asyncio.create_task(self._fetch_chunk())
-            await asyncio.wait([task])
+            if not task.done():
+                await asyncio.wait([task])
             if task is self._task and not self._is_stopped:
                 chunk = task.result()
                 self._task = None

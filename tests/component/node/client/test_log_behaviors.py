@@ -100,7 +100,7 @@ async def test_messages_are_written_in_the_order_of_their_calls(connect):
 
 
 @pytest.mark.parametrize("end", [*ENDINGS.values(), lambda user: user.call("flush")], ids=[*ENDINGS, "flush"])
-async def test_pending_posts_are_written_and_have_their_results(connect, end, complaints, monkeypatch):
+async def test_invariant_118_pending_posts_are_written_and_have_their_results(connect, end, complaints, monkeypatch):
     monkeypatch.setattr(background, "EXIT_TIMEOUT_S", LIMIT)
     async with FakeNode() as node:
         user = connect(node.address.port)
@@ -124,7 +124,7 @@ async def test_posts_that_no_node_takes_are_counted_once(connect, end, complaint
 
 
 @pytest.mark.parametrize(("text", "error"), [("two\nlines", votesync.NotWritten), (5, TypeError)])
-async def test_a_failed_post_is_reported_unless_the_program_has_its_error(connect, text, error, complaints):
+async def test_invariant_118_a_failed_post_is_reported_unless_the_program_has_its_error(connect, text, error, complaints):
     async with FakeNode() as node:
         user = connect(node.address.port)
         with pytest.raises(error):

@@ -127,13 +127,13 @@ def written_by(directory, cluster):
 
 
 @pytest.mark.parametrize(("writer", "ending"), CASES)
-def test_all_messages_are_written(cluster, tmp_path, writer, ending):
+def test_invariant_118_all_messages_are_written(cluster, tmp_path, writer, ending):
     assert run(tmp_path, WRITERS[writer], ENDINGS[ending], str(cluster.directory)) == []
     assert written_by(tmp_path, cluster) == list(range(COUNT))
 
 
 @pytest.mark.parametrize(("writer", "ending"), CASES)
-def test_without_a_cluster_one_line_counts_them(tmp_path, writer, ending):
+def test_invariant_118_without_a_cluster_one_line_counts_them(tmp_path, writer, ending):
     shorten = "import node_runtime.client.background as background\nbackground.EXIT_TIMEOUT_S = 0.05\n"
     (line,) = run(tmp_path, shorten + WRITERS[writer], ENDINGS[ending], f"127.0.0.1:{free_port()}", timeout=0.2)
     assert line.startswith(f"votesync: {COUNT} {'log records' if writer == 'record' else 'posted messages'} may be lost: ")

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import shutil
 import signal
 import socket
 import subprocess
@@ -201,6 +202,36 @@ for number in range({REQUESTS}):
     with running(f"celery --app jobs worker {options}", tmp_path, cluster.directory) as process:
         until(lambda: len([*tmp_path.glob("*.done")]) == REQUESTS or process.poll() is not None, "all tasks")
     assert_all_records(new_texts())
+
+
+def test_rq_loses_nothing_although_each_job_ends_with_os_exit(cluster, new_texts, tmp_path):
+    rq = pytest.importorskip("rq")
+    redis = pytest.importorskip("redis")
+    if not shutil.which("redis-server"):
+        pytest.skip("redis-server is not installed")
+    (tmp_path / "jobs.py").write_text(f"""
+import logging, votesync
+logger = logging.getLogger("jobs")
+logger.addHandler(votesync.LogHandler())
+
+def job(number):
+    for record in range({RECORDS}):
+        logger.warning("record %d %d", number, record)
+    votesync.open().post("posted")
+""")
+    port = free_port()
+    with subprocess.Popen(["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--save", ""], cwd=tmp_path) as server:
+        try:
+            until(lambda: listens(port), "Redis to listen")
+            with redis.Redis("127.0.0.1", port) as connection:
+                for number in range(REQUESTS):
+                    rq.Queue(connection=connection).enqueue("jobs.job", number)
+            with running(f"rq worker --burst --url redis://127.0.0.1:{port}", tmp_path, cluster.directory) as worker:
+                worker.wait(LIMIT)
+        finally:
+            server.terminate()
+    assert_all_records(new_texts())
+    assert new_texts().count("posted") == REQUESTS
 
 
 @pytest.mark.parametrize("enqueue", [False, True])

@@ -1,0 +1,71 @@
+"""Mutants for the client library: nothing is dropped silently (invariant 118), and a reader gets the true log (113)."""
+
+from __future__ import annotations
+
+from tests.mutants.mutant import Mutant
+
+BEHAVIORS = "tests/component/node/client/test_log_behaviors.py"
+WRITTEN = f"{BEHAVIORS}::test_invariant_118_pending_posts_are_written_and_have_their_results"
+COUNTED = f"{BEHAVIORS}::test_invariant_118_a_failed_post_is_reported_unless_the_program_has_its_error"
+WITHDRAWN = f"{BEHAVIORS}::test_an_append_that_ends_before_it_was_sent_is_never_written"
+ENDINGS = "tests/component/node/client/test_log_endings.py::test_invariant_118_all_messages_are_written"
+READ_MACHINE = "tests/unit/node/client/test_read_machine.py"
+
+MUTANTS = (
+    Mutant(
+        "closing a blocking log drops its posts",
+        "118",
+        "client/log.py",
+        "                driver.finish_posts()\n",
+        "                pass\n",
+        (WRITTEN,),
+    ),
+    Mutant(
+        "closing an async log drops its posts",
+        "118",
+        "client/log.py",
+        "            await self._finish_posts()\n",
+        "            pass\n",
+        (WRITTEN,),
+    ),
+    Mutant(
+        "a post that failed is forgotten",
+        "118",
+        "client/ending.py",
+        "        if _is_acknowledged(call):\n",
+        "        if True:\n",
+        (COUNTED,),
+    ),
+    Mutant(
+        "the end of the event loop drops the posts",
+        "118",
+        "client/async_driver.py",
+        "            await self._close_with_loop()\n",
+        "            self._stop()\n",
+        (ENDINGS,),
+    ),
+    Mutant(
+        "a forked child ends without the hooks",
+        "118",
+        "client/ending.py",
+        "            os._exit = _exit_after_hooks\n",
+        "            pass\n",
+        (ENDINGS,),
+    ),
+    Mutant(
+        "a cancelled append is sent later",
+        "118",
+        "client/writer.py",
+        '            self._end_early(call.call, Closed("the call was cancelled"))\n',
+        "",
+        (WITHDRAWN,),
+    ),
+    Mutant(
+        "a reader falls back to a file that nodes have found damaged",
+        "113",
+        "client/read_machine.py",
+        "if location.output is not None and self._damage is None:",
+        "if location.output is not None:",
+        (READ_MACHINE,),
+    ),
+)
