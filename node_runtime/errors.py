@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 RECOVER_HINT = "If a majority of the nodes is gone for good, see `votesync recover`."  # added to every `no_quorum` error
+# For a node that cannot use its journal. It cannot tell whether the others can.
+LOST_JOURNAL_HINT = "run `votesync recover`, which shows how to continue with what is left"
 
 
 class NodeError(Exception):
@@ -66,7 +68,7 @@ class JournalGone(JournalError):
     def __init__(self, path: str) -> None:
         super().__init__(
             f"{path} was removed or replaced while this node was running, as `git stash -u`, `git clean -fdx` and `rm -r` do."
-            " Put it back (`git stash pop`) and run `votesync up`, or start over with `votesync up --fresh`."
+            f" Put it back (`git stash pop`) and run `votesync up`, or {LOST_JOURNAL_HINT}."
         )
 
 

@@ -134,5 +134,6 @@ def _check_prefix(config: NodeConfig, prefix: PrefixCheck, log: Log, synced_end:
         raise SharedFileError(
             f"output.txt in {config.shared_dir} differs from this node's journal at byte {prefix.mismatch_at}: another program"
             " changed it, or one of the two is a copy from another time."
-            " Restore the original, move the file away to have it rebuilt, or run `votesync up --fresh` to start over."
+            " Restore the original, or move the file away to have it rebuilt from the journals. If it is newer than they are,"
+            " continue it with `votesync recover`."
         )

@@ -6,7 +6,7 @@ from node_runtime.disk.frames import JournalOwner
 from node_runtime.disk.replay import list_segments
 from node_runtime.disk.state_file import StateFile
 from node_runtime.disk.storage import Storage, make_dir
-from node_runtime.errors import JournalError
+from node_runtime.errors import LOST_JOURNAL_HINT, JournalError
 from node_runtime.protocol.messages import HardState
 
 JOURNAL_DIR = "journal"
@@ -44,7 +44,7 @@ def open_state_file(storage: Storage, data_dir: str, owner: JournalOwner, member
         if has_journal:
             raise JournalError(
                 f"{data_dir}/state is missing although {directory} exists, so this node no longer knows its vote."
-                " Restore the file, or start over with `votesync up --fresh`."
+                f" Restore the file, or {LOST_JOURNAL_HINT}."
             )
         make_dir(storage, directory)
         return StateFile.create(storage, data_dir, owner.tag, owner.node, members)
@@ -53,7 +53,7 @@ def open_state_file(storage: Storage, data_dir: str, owner: JournalOwner, member
         state_file.close()
         raise JournalError(
             f"{directory} is missing or empty although {data_dir}/state has term {state_file.state.term}: the rounds this node"
-            " voted for are gone. Restore the directory, or start over with `votesync up --fresh`."
+            f" voted for are gone. Restore the directory, or {LOST_JOURNAL_HINT}."
         )
     make_dir(storage, directory)
     if members:

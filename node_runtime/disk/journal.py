@@ -20,7 +20,7 @@ from node_runtime.disk.replay import NO_SEGMENTS, JournalScan, OnCheckpoint, OnF
 from node_runtime.disk.segments import Segments
 from node_runtime.disk.state_file import StateFile
 from node_runtime.disk.storage import Storage, disk_error, disk_errors, is_unreadable, remove_if_exists
-from node_runtime.errors import JournalError, JournalFull, JournalGone, NodeError
+from node_runtime.errors import LOST_JOURNAL_HINT, JournalError, JournalFull, JournalGone, NodeError
 from node_runtime.protocol.messages import HardState, Round
 from node_runtime.protocol.round_codec import unpack_rounds
 
@@ -464,7 +464,7 @@ class Journal:
         if scan.term > self.state.term:
             raise JournalError(
                 f"{self._data_dir}/state says term {self.state.term}, but the journal holds a round of term {scan.term}: the"
-                " state file is an older copy. Restore the newer one, or start over with `votesync up --fresh`."
+                f" state file is an older copy. Restore the newer one, or {LOST_JOURNAL_HINT}."
             )
         if tail is TailState.CORRUPT:
             self._state.save(HardState(self.state.term, self.state.voted_for, recovering=True))

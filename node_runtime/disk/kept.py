@@ -9,8 +9,7 @@ import hashlib
 from collections.abc import Iterable
 
 from node_runtime.disk.storage import Storage, open_file, write_all
-
-KEPT_PREFIX = "output-kept-"
+from node_runtime.protocol.blocks import KEPT_PREFIX
 
 
 def is_lost_by_writing(actual: bytes, expected: bytes) -> bool:

@@ -19,7 +19,7 @@ from node_runtime.disk.frames import SEGMENT_HEADER_BYTES, Frame, FrameReader, J
 from node_runtime.disk.index import ResumePosition, RoundMap
 from node_runtime.disk.patches import Patch, PatchFiles
 from node_runtime.disk.storage import Storage, create_durably, open_file, write_all, write_zeros
-from node_runtime.errors import JournalError, PeerProtocolError
+from node_runtime.errors import LOST_JOURNAL_HINT, JournalError, PeerProtocolError
 from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.messages import Round
 from node_runtime.protocol.round_codec import unpack_rounds
@@ -242,7 +242,7 @@ class JournalScan:
             raise JournalError(
                 f"{location} follows round {frame.after}, but the last round before it is {self.round_map.last} "
                 "(invariant 22). "
-                "Keep the directory for a bug report, and start over with `votesync up --fresh`."
+                f"Keep the directory for a bug report, and {LOST_JOURNAL_HINT}."
             )
         try:
             rounds = unpack_rounds(frame.payload, frame.round_count)

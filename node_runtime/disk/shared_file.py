@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from node_runtime.disk.kept import is_lost_by_writing, keep_bytes
 from node_runtime.disk.storage import Storage, create_durably, disk_error, disk_errors, make_dir, open_file, write_all
-from node_runtime.errors import DiskError, FileDiskError, NewerFormatError, SharedFileError
+from node_runtime.errors import LOST_JOURNAL_HINT, DiskError, FileDiskError, NewerFormatError, SharedFileError
 from node_runtime.protocol.block_parser import BLOCK_START, BODY_START, ROUND_END
 from node_runtime.protocol.checkpoint import Checkpoint, HashedRange
 from node_runtime.protocol.messages import MAX_MESSAGE
@@ -30,7 +30,7 @@ _DIFF_STEP = 64  # bytes that are compared at a time; differences closer than th
 _MAX_MARKER_BYTES = 64
 _READ_BYTES = 1024 * 1024
 _UNKNOWN_IDENTITY = (-1, -1)
-_MAX_BLOCK_BYTES = MAX_MESSAGE + 1024
+_MAX_BLOCK_BYTES = MAX_MESSAGE + 1024  # the longest text, and ample room for the rest of its block
 _BLOCK_OR_ROUND_END = re.compile(BLOCK_START + b"|" + ROUND_END)
 
 
@@ -402,15 +402,14 @@ def claim_file(
             elif old_marker != marker:
                 raise SharedFileError(
                     f"the journal of node {node} that {path} was written with is gone, so it is not the same voter any more."
-                    " Restore the journal, or run `votesync up --fresh`, which moves the file to output-<UTC time>.txt and"
-                    " starts over."
+                    f" Restore the journal, or {LOST_JOURNAL_HINT}. To start over, run `votesync up --fresh`."
                 )
             return
         output = storage.stat(path)
         if is_fresh and not marker_names and output is not None and output.size:
             raise SharedFileError(
-                f"{path} contains {output.size} bytes that this cluster did not write. Run `votesync up --fresh`, which moves"
-                " it to output-<UTC time>.txt, or move it yourself."
+                f"{path} contains {output.size} bytes that this cluster did not write. Continue it with `votesync recover`,"
+                " or run `votesync up --fresh`, which moves it to output-<UTC time>.txt, or move it yourself."
             )
         storage.close(create_durably(storage, marker_dir, name, marker))
 

@@ -12,7 +12,7 @@ import zlib
 from typing import NamedTuple
 
 from node_runtime.disk.storage import Storage, check_not_replaced, create_durably, disk_errors, open_file, write_all
-from node_runtime.errors import JournalError, NewerFormatError
+from node_runtime.errors import LOST_JOURNAL_HINT, JournalError, NewerFormatError
 from node_runtime.protocol.messages import MAX_NODES, HardState
 
 STATE_NAME = "state"
@@ -91,7 +91,7 @@ class StateFile:
             if not slots:
                 raise JournalError(
                     f"{path} is damaged in both copies, so this node no longer knows its vote. Restore it from a copy"
-                    " made while the node was down, or start over with `votesync up --fresh`."
+                    f" made while the node was down, or {LOST_JOURNAL_HINT}."
                 )
             slot = max(slots, key=lambda slot: slot.sequence)
             if slot.members is None:
@@ -252,7 +252,7 @@ def check_owner(path: str, stored: tuple[bytes, int], expected: tuple[bytes, int
     if stored_tag != tag:
         raise JournalError(
             f"{path} belongs to another cluster. Give this node its own DATA_DIR, or set CLUSTER back to the old name."
-            f" If the journal is from before `votesync recover`, run `votesync replace {node}`."
+            f" If the journal is from before a recovery, {LOST_JOURNAL_HINT}."
         )
     if stored_node != node:
         raise JournalError(f"{path} belongs to node {stored_node}, but this is node {node}. Give each node its own DATA_DIR.")

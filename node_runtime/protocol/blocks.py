@@ -14,6 +14,7 @@ from node_runtime.protocol.messages import MAX_MESSAGE
 
 FORMAT_VERSION = 1
 SEND_SESSION_PREFIX = "send-"  # the prefix of the sessions of `votesync send`
+KEPT_PREFIX = "output-kept-"  # of the files in which a node saves bytes that a repair replaces
 SEPARATOR = b"#" * 56 + b"\n"
 
 CONTROL = re.compile(r"[\x00-\x08\x0a-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")

@@ -122,7 +122,8 @@ def test_invariant_111_old_members_that_come_back_do_not_start(project):
 
     shutil.rmtree(project.data(0))
     lost.rename(project.data(0))
-    assert "votesync replace 0" in project.up(code=1).stderr
+    assert "votesync recover" in project.up(code=1).stderr
+    assert "votesync replace 0" in project.cli("recover", code=1).stderr
     assert project.output.read_bytes() == before
 
 

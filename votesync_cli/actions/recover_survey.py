@@ -26,6 +26,7 @@ from votesync_cli.engines.base import Engine, NodeStatus, ServiceState
 from votesync_cli.engines.node_status import query_node_statuses
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
 from votesync_cli.progress import print_progress
+from votesync_cli.project.journals import is_superseded
 from votesync_cli.project.project_files import file_error
 from votesync_cli.project.recovery import RecoveryDir, current_generation
 from votesync_cli.project.services import OUTPUT_FILE, ComposeProject, Service
@@ -84,6 +85,8 @@ def survey_cluster(engine: Engine, project: ComposeProject) -> Survey:
             name = node_service_name(node)
             state_dir = data_dir if states is None else states / name
             survivor = inspect_journal(local_journal(first_config.cluster_tag, node, str(data_dir), str(state_dir)))
+            if states is None and not survivor.problem and is_superseded(project, node, survivor.identity):
+                survivor.problem = "another journal has replaced this one"
             if survivor.problem and name in observed and observed[name].problem:
                 survivor.problem = observed[name].problem.removesuffix(".")
             survivors.append(survivor)
@@ -160,10 +163,10 @@ def _reaches_majority(node: NodeStatus) -> bool:
 def _refuse_needless_recovery(survey: Survey) -> None:
     quorum = survey.quorum
     if quorum.is_reached and not survey.newer:
-        lost = [survivor.node for survivor in survey.survivors if survivor.node in quorum.voters and not survivor.identity]
+        lost = [f"`votesync replace {node}`" for node in quorum.voters if node not in quorum.able_to_vote]
         hint = "Start the nodes with `votesync up`."
         if lost:
-            hint = f"Start them with `votesync up --no-wait`, then run `votesync replace {lost[0]}`."
+            hint = f"Start them with `votesync up --no-wait`, then run {' and '.join(lost)}."
         count = f"{len(quorum.able_to_vote)} of its {len(quorum.voters)} nodes have intact journals"
         raise CheckFailed(f"The cluster still has a majority: {count}.", hint)
     if survey.most_advanced is None and not any(file.size for file in survey.files):

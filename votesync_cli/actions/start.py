@@ -74,6 +74,8 @@ def start_cluster(
             with recorder.open_run_afterwards(engine, project, recorded_options, begun):
                 nodes = execute_plan(rollout, steps, before, wait=wait, rollback=rollback)
             _warn_of_frozen_outputs(project)
+            if warning := journals.kept_files_warning(project):
+                print_progress(warning)
             return StartResult(project, engine.name, effective_operations(steps), nodes, is_new=not before)
 
 

@@ -6,11 +6,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from node_runtime.errors import RECOVER_HINT
-from votesync_cli.engines.base import NodeStatus
+from votesync_cli.engines.base import EXITED_STATES, NodeStatus
 from votesync_cli.engines.context import open_project
 from votesync_cli.engines.node_status import query_node_statuses
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import TimeoutOption
+from votesync_cli.project.journals import kept_files_warning
 from votesync_cli.result import CommandResult, Table
 from votesync_cli.votelog.text import describe_damaged_part, format_nodes
 
@@ -27,7 +28,8 @@ def status(global_options: GlobalOptions, timeout: TimeoutOption = 2.0) -> Comma
       votesync status
     """
     with open_project(global_options) as (engine, project):
-        return status_table(project.name, query_node_statuses(engine, project, timeout), project.insecure_warning)
+        warning = "\n".join(filter(None, [kept_files_warning(project), project.insecure_warning]))
+        return status_table(project.name, query_node_statuses(engine, project, timeout), warning)
 
 
 def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "") -> CommandResult:
@@ -47,7 +49,9 @@ def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "") -
             "implement `status` (docs/reference/node-contract.md)."
         )
     if not has_majority and all(node.get("leader") is None for node in nodes):
-        notes.append(RECOVER_HINT)
+        stopped = [node for node in nodes if node.state in {*EXITED_STATES, "absent"}]
+        # `up` names `recover` itself if the journals are gone.
+        notes.append("Start the nodes with `votesync up`." if stopped else RECOVER_HINT)
     if warning:
         notes.append(warning)
     rows = [_to_json(project, node) for node in nodes]

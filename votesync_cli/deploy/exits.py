@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Collection
 
+from node_runtime.protocol import votelog
 from votesync_cli.engines.base import EXITED_STATES, Engine, ServiceState
 from votesync_cli.engines.context import last_lines
 from votesync_cli.engines.node_status import ask_node
@@ -53,6 +54,7 @@ def explain_exit(engine: Engine, project: ComposeProject, service: ServiceState,
     if service.problem:
         return EnvironmentFault(f"{service.service} cannot start: {service.problem}", f"Then run `votesync {command}` again.")
     lines = last_lines(engine, project, service.service)
+    lines = [line for line in lines if votelog.decode(line) is None] or lines  # events would bury the reason
     excerpt = "".join(f"\n  {service.service} | {line}" for line in lines) or " (none)"
     code = "" if service.exit_code is None else f" with exit code {service.exit_code}"
     is_environment = service.exit_code == _ENVIRONMENT_EXIT_CODE

@@ -14,12 +14,15 @@ from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 
 from node_runtime import platform
+from node_runtime.protocol.blocks import KEPT_PREFIX
 from votesync_cli.errors import CheckFailed, EnvironmentFault
+from votesync_cli.progress import print_progress
 from votesync_cli.project.project_files import (
     HISTORY_DIR,
     MARKERS_DIR,
     MEMBERS_FILE,
     make_directory,
+    relative_to_cwd,
     translate_os_errors,
     write_file,
 )
@@ -30,6 +33,7 @@ REPLACED = (
     b"replaced\n"  # the content of a node's marker file if a new journal may replace the old (docs/internals/decisions/0005)
 )
 LOCK = "lock"  # in the data directory; a running node holds a lock on it
+_MAX_NAMED_FILES = 3
 
 
 def check_journals(project: ComposeProject, *, is_running: bool = False, wait: bool = True) -> None:
@@ -156,6 +160,17 @@ def stale_outputs(project: ComposeProject) -> list[Path]:
     return [path for path in candidates if path.is_file() and path not in project.outputs.values()]
 
 
+def kept_files_warning(project: ComposeProject) -> str:
+    """Return a warning that names the files in which nodes have kept bytes before a repair. Empty if there are none."""
+    paths = sorted(path for folder in ("", "node_*/") for path in project.shared_dir.glob(f"{folder}{KEPT_PREFIX}*"))
+    if not paths:
+        return ""
+    names = ", ".join(str(relative_to_cwd(path)) for path in paths[:_MAX_NAMED_FILES])
+    if len(paths) > _MAX_NAMED_FILES:
+        names += f" and {len(paths) - _MAX_NAMED_FILES:,} more {KEPT_PREFIX}* files"
+    return f"warning: A repair replaced bytes of the file, and kept them in {names}. Look for lost messages, then delete them."
+
+
 def timestamp() -> str:
     """Return the current UTC time, for the names of files that are moved aside."""
     return time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
@@ -239,8 +254,16 @@ def _marked_nodes(project: ComposeProject) -> set[str]:
     return names
 
 
+def is_superseded(project: ComposeProject, node: int, identity: bytes) -> bool:
+    """Return whether a node's marker file names another journal than the one with this identity (invariant 28)."""
+    try:
+        return (_markers_dir(project) / f"node_{node}").read_bytes().strip() != identity.hex().encode()
+    except FileNotFoundError:
+        return False
+
+
 def retire_journal(project: ComposeProject, name: str, node: int) -> None:
-    """Move a former member's journal aside, so that the next node with its id starts with an empty one.
+    """Move a former member's journal aside, so that the next node with its id starts with an empty one, and say where to.
 
     Raises: EnvironmentFault.
     """
@@ -251,6 +274,7 @@ def retire_journal(project: ComposeProject, name: str, node: int) -> None:
         if journal.exists():
             make_directory(old.parent)
             journal.rename(old)
+            print_progress(f"Moved {_display_path(journal, project)} to {_display_path(old, project)}.")
     write_file(marker, REPLACED.decode())
 
 

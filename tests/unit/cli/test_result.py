@@ -2,6 +2,8 @@
 
 import json
 
+import pytest
+
 from votesync_cli.commands import doctor, ps, send, status, up, wait
 from votesync_cli.commands.doctor import Check
 from votesync_cli.deploy.plan import Operation
@@ -47,6 +49,12 @@ def test_status_fails_without_a_healthy_majority():
     assert status.status_table("p", (node(0), node(1), lost)).exit_code == 0
     assert status.status_table("p", (node(0), node(1, healthy=False), lost)).exit_code == 1
     assert status.status_table("p", (node(0), lost)).exit_code == 1, "a half is no majority"
+
+
+@pytest.mark.parametrize(("state", "command"), [("exited", "up"), ("absent", "up"), ("running", "recover")])
+def test_status_suggests_recover_only_if_no_node_can_simply_be_started(state, command):
+    nodes = [NodeStatus(f"cluster_sync_{number + 1}", number, state, None, "no answer") for number in range(3)]
+    assert f"`votesync {command}`" in status.status_table("p", nodes).page[-1]
 
 
 def test_status_shows_why_a_node_does_not_respond():
