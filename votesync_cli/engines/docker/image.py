@@ -176,7 +176,7 @@ def _build(api: APIClient, name: str, build: Build, labels: Mapping[str, str]) -
             if reason := _error_of(event):
                 _remove_partial_layers(api, output)
                 _print_build_output(output)
-                raise _build_error(reason, output, name, build)
+                raise _build_error(reason, name, build)
 
 
 def _build_events(api: APIClient, options: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
@@ -216,18 +216,20 @@ def _needs_buildkit(error: str, build: Build) -> bool:
     return _HERE_DOCUMENT.search(dockerfile) is not None
 
 
-def _build_error(error: str, output: str, name: str, build: Build) -> VotesyncError:
+def _build_error(error: str, name: str, build: Build) -> VotesyncError:
     base = build.args.get("BASE_IMAGE") or "its base"
     if f"non-zero code: {NO_PYTHON_EXIT_CODE}" in error:
         return EnvironmentFault(f"The image {base} has no Python 3.11 or newer.", f"{_BASE_HINT}.")
     if re.search(r'exec: "/bin/sh"|/bin/sh: (?:stat|no such)|unable to find user root', error):
         return EnvironmentFault(f"The image {base} has no shell, which the build needs.", f"{_BASE_HINT} and a shell.")
+    if known := known_error(error, "build the image"):
+        return known
+    reason = " ".join(error.split()).rstrip(".")
     if _needs_buildkit(error, build):
         return EnvironmentFault(
-            f"The Dockerfile of {name} needs BuildKit, which votesync cannot use: {' '.join(error.split()).rstrip('.')}.",
+            f"The Dockerfile of {name} needs BuildKit, which votesync cannot use: {reason}.",
             "Run `docker compose build`, then remove `build` from the compose file and keep `image`.",
         )
-    last = (output.strip().splitlines() or ["nothing"])[-1]
-    return known_error(error, "build the image") or error_from_text(
-        f"{error} (last line of its output: {last[:200]})", "build the image"
-    )
+    if "non-zero code" in error:
+        return EnvironmentFault(f"Docker could not build the image: {reason}.", "See the output of that command above.")
+    return error_from_text(error, "build the image")
