@@ -69,8 +69,8 @@ ACTIONS = {
 }
 
 
-def apply_action(global_options: GlobalOptions, command: str, nodes: Sequence[str]) -> Iterator[Said]:
-    """Apply one of the `ACTIONS` to all of these services at once.
+def apply_action(global_options: GlobalOptions, command: str, nodes: Sequence[str], *, check: bool = True) -> Iterator[Said]:
+    """Apply one of the `ACTIONS` to all of these services at once. With `check`, make sure that those it starts stay up.
 
     Raises: UsageError for an unknown service; CommandFailed for a service in a `refused` state. If one word selects several
     services, as `majority` does, those in such a state are skipped instead.
@@ -93,7 +93,7 @@ def apply_action(global_options: GlobalOptions, command: str, nodes: Sequence[st
             return _Outcome(observe_service(engine, project, name), has_changed=True)
 
         outcomes, errors = query_in_parallel(targets, apply)
-        if action.starts:
+        if action.starts and check:
             started = [name for name, outcome in outcomes.items() if outcome is not None and outcome.has_changed]
             for service in find_failed_starts(engine, project, started):
                 del outcomes[service.service]

@@ -9,10 +9,11 @@ from typing import Any
 
 from node_runtime import platform
 from node_runtime.protocol.config import Address
+from votesync_cli.actions.services import apply_action
 from votesync_cli.commands.up import up
 from votesync_cli.engines.context import open_project
 from votesync_cli.engines.local.ports import is_port_free
-from votesync_cli.lab.cluster import Cluster
+from votesync_cli.lab.cluster import Cluster, Node
 from votesync_cli.project.spec import LINKS_SERVICE, LOOPBACK, node_service_name
 
 _MAX_LINE = 1 << 20  # bytes
@@ -59,6 +60,11 @@ class TemporaryCluster(Cluster):
             self._remove_temporary_directory()
             self._release_guard()
             raise
+
+    def start(self, *which: Node) -> list[int]:
+        """Start nodes without waiting for them. If one exits at once, that is for the caller to notice and to judge."""
+        results = self._call(apply_action, "start", [str(node) for node in which], check=False)
+        return [int(result.facts["id"]) for result in results]
 
     def request_links(self, op: str) -> Mapping[str, Any]:
         """Send a request to the service that holds the links between the nodes. Raises: VotesyncError."""
