@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import math
 from collections.abc import Sequence
+from json.scanner import make_scanner
 from typing import Any, NamedTuple
 
 from node_runtime.protocol.config import Address
@@ -18,7 +19,7 @@ _ELECTION_PROBE_INTERVAL_S = 0.1  # while the leader is late, and the other node
 BACKOFF_S = (0.0, 0.02, 0.05, 0.1, 0.2, 0.5)
 _MAX_REPLY = 1024 * 1024  # bytes; a longer line does not come from a node
 
-_decode = json.JSONDecoder().raw_decode
+_scan_json = make_scanner(json.JSONDecoder())  # type: ignore[arg-type]  # typeshed is wrong
 
 
 def backoff(failures: int, nodes: int) -> float:
@@ -57,8 +58,8 @@ class Link:
         replies = []
         for line in lines:
             try:
-                reply, _ = _decode(line.decode())
-            except (ValueError, RecursionError):
+                reply, _ = _scan_json(line.decode(), 0)
+            except (ValueError, RecursionError, StopIteration):
                 reply = None
             replies.append(reply if isinstance(reply, dict) else {})
         return replies
@@ -99,6 +100,13 @@ class Failover:
         if probe.hello_reply is not None or not link.is_ready:
             return min(wake_at, link.waiting_since + LATE_S)
         return wake_at
+
+    def is_settled(self, now: float) -> bool:
+        """Return True if a link carries the messages, and there is nothing else to do. This is a shortcut for each message."""
+        link = self.link
+        if link is None or not link.is_ready or self.probe is not None or now >= link.deadline:
+            return False
+        return now < self._open_at or (link.node == self._leader and now < link.waiting_since + LATE_S)
 
     def set_nodes(self, nodes: Sequence[tuple[NodeId, Address]]) -> None:
         """Set the nodes for all later connections, the home node first."""

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import math
 import os
 import time
 import uuid
@@ -142,13 +143,14 @@ class History:
         self._lines = []
         self._flushed_lines += len(lines)
         self._must_flush = False
-        data = memoryview("".join(lines).encode())
+        data = "".join(lines).encode()
         self.size += len(data)
-        deadline = time.monotonic() + self.patience_s
+        deadline = math.inf
         while data:
             try:
                 data = data[os.write(self._descriptor, data) :]
             except OSError as error:
+                deadline = min(deadline, time.monotonic() + self.patience_s)
                 if error.errno not in platform.DISK_FULL_ERRORS or time.monotonic() >= deadline:
                     raise OSError(error.errno, error.strerror, str(self._path)) from None
                 time.sleep(_DISK_FULL_RETRY_S)

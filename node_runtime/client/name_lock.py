@@ -42,3 +42,4 @@ class NameLock:
             if os.path.samestat(os.fstat(descriptor), path.stat()):
                 platform.remove_lock_file(path, is_held=True)
         os.close(descriptor)
+        platform.remove_lock_file(path, is_held=False)

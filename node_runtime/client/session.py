@@ -209,13 +209,14 @@ class Session:
     # --- connections ---
 
     def advance(self, now: float) -> None:
-        """Drop the links whose nodes are silent, and open the links that are due."""
+        """Drop the links whose nodes are silent, open the links that are due, and move to a better node."""
+        if self.failover.is_settled(now):
+            return
         for link in self.failover.links:
             if now >= link.deadline:
                 self.drop(link, now)
         self.failover.open_due(now)
-        if self.failover.probe is not None or not self.is_ready:
-            self._use_best_link(now)
+        self._use_best_link(now)
 
     def connected(self, link: Link, now: float) -> bytes:
         """Note that the connection of a link is open, and return its first request."""

@@ -221,7 +221,10 @@ class Writer:
                 self._history.flush()  # before the program sees the acknowledgement, because it may end at once
         while self._running:
             call = self._running[0]
-            if call.is_done or (call.messages[-1].node is not None and call.first_unacknowledged() is None):
+            is_written = call.messages[-1].node is not None
+            if is_written and session.pending:  # an earlier message may have lost its number to another writer
+                is_written = call.first_unacknowledged() is None
+            if call.is_done or is_written:
                 call.finish()
             elif session.error is not None:
                 session.withdraw(call.messages)
