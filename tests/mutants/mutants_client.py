@@ -15,7 +15,7 @@ MUTANTS = (
         "protocol/blocks.py",
         "    if type(block) is TimedBlock:\n",
         "    if False:\n",
-        (WRITERS,),
+        (WRITERS, INTAKE),
     ),
     Mutant(
         "a writer keeps a session that another one has taken over",
@@ -39,7 +39,7 @@ MUTANTS = (
         "client/session.py",
         "        if self._is_name_shared and self._invoked == self.acked_seq:\n            self.rename()\n            return\n",
         "        if self._is_name_shared:\n            self.rename()\n            return\n",
-        (WRITERS,),
+        (SESSION,),
     ),
     Mutant(
         "a message that lost its number is dropped",

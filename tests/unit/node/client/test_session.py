@@ -208,6 +208,20 @@ def test_a_message_that_is_refused_unseen_keeps_its_number_if_it_was_sent_before
     assert (session.name, sent(session)) == ("s", [(1, "a")])
 
 
+def test_a_writer_that_meets_another_first_learns_the_outcome_of_what_it_has_sent():
+    session = new_session(writer=100)
+    link = connect(session)
+    add(session, "a")
+    sent(session)
+    session.drop(link, 0.0)
+    add(session, "b")
+    link = connect(session, last_seq=7)
+    assert (session.name, sent(session)) == ("s", [(1, "a")])
+    session.receive(link, ack(1), 0.0)
+    connect(session)
+    assert (session.name, sent(session)) == ("s.101", [(1, "b")])
+
+
 def test_a_session_takes_the_id_of_a_node_from_its_answer_and_stays_with_its_first_cluster():
     session = new_session()
     link = connect(session, node=2, cluster_id="first")
