@@ -42,7 +42,7 @@ MUTANTS = (
         "client/async_driver.py",
         "            await self._close_with_loop()\n",
         "            self._stop()\n",
-        (ENDINGS,),
+        (f"{ENDINGS}[async post-return]",),
     ),
     Mutant(
         "a forked child ends without the hooks",
@@ -50,7 +50,7 @@ MUTANTS = (
         "client/ending.py",
         "            os._exit = _exit_after_hooks\n",
         "            pass\n",
-        (ENDINGS,),
+        (f"{ENDINGS}[record-thread in fork]",),
     ),
     Mutant(
         "a cancelled append is sent later",
