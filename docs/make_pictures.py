@@ -2,6 +2,7 @@
 
     make pictures
     python docs/make_pictures.py start      only start.svg, which needs Docker
+    python docs/make_pictures.py your-node  only your-node.png: an example node in `votesync live`
 
 It runs `votesync` on a pseudo-terminal in a directory of its own and draws what came out, unaltered: `tail.svg` is the
 terminal, `timeline.svg` the rounds around the leader's death, `report.png` the top of the run's report. `live.png` and
@@ -103,12 +104,12 @@ class Screen:
 
 
 def main() -> None:
-    """Draw all pictures, or only the first one."""
+    """Draw all pictures, or only the one that is named."""
     os.environ |= {"TERM": "xterm-256color", "PYTHONPATH": str(HERE.parent), "TTY_INTERACTIVE": "0"}
     os.environ.pop("NO_COLOR", None)
-    draw_start()
-    if sys.argv[1:] != ["start"]:
-        draw_local_runs()
+    drawings = {"start": draw_start, "your-node": draw_example_node, "local": draw_local_runs}
+    for name in sys.argv[1:] or drawings:
+        drawings[name]()
 
 
 def draw_start() -> None:
@@ -230,6 +231,40 @@ def pages(place: Path) -> None:
             live.terminate()
             live.wait()
         browser.close()
+
+
+def draw_example_node() -> None:
+    """Draw Ricart–Agrawala in `votesync live`, when a node leaves its critical section and answers those that waited."""
+    node = f"python '{HERE.parent / 'examples/nodes/ricart_agrawala.py'}'"
+    with tempfile.TemporaryDirectory() as place, contextlib.chdir(place), sync_playwright() as player:
+        os.environ["COMPOSE_PROJECT_NAME"] = "ricart_agrawala"
+        quietly("up", "--engine", "local", "--nodes", "4", "--node", node)
+        live = subprocess.Popen([*VOTESYNC, "--json", "live", "--no-open"], stdout=subprocess.PIPE, text=True)
+        assert live.stdout is not None
+        try:
+            browser = player.chromium.launch(executable_path=shutil.which("chromium"))
+            page = browser.new_page(viewport={"width": 1280, "height": 720})
+            page.goto(json.loads(live.stdout.readline())["url"])
+            page.wait_for_selector("#proof:not([hidden]):not(.open)", timeout=90_000)
+            page.wait_for_function(
+                """() => {
+                  const { player, run, animationOf } = votesync;
+                  for (const exchange of run.rounds.slice(4).filter(({ holds }) => holds.length === 4)) {
+                    const { arrows, holds: [first] } = animationOf(exchange);
+                    const answers = arrows.filter(({ from, startMs }) => from === first.node && startMs >= first.endMs);
+                    if (answers.length < 3 || answers[2].startMs > answers[0].startMs) continue;
+                    player.goTo(exchange, answers[0].startMs + 480);
+                    return true;
+                  }
+                }""",
+                timeout=90_000,
+            )
+            page.wait_for_function("() => !votesync.player.isFrameRequested")
+            page.screenshot(path=IMAGES / "your-node.png")
+        finally:
+            live.terminate()
+            live.wait()
+            quietly("down")
 
 
 def watch(page: Page, url: str) -> None:

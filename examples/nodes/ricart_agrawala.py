@@ -53,6 +53,7 @@ class Lock:
         self.clock = max(self.clock, clock)
         if self.request is not None and self.request < (clock, sender):
             self.waiting.append(sender)
+            print(f"node {sender} has to wait", flush=True)
         else:
             send(sender, "ok")
 

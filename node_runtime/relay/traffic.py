@@ -1,4 +1,4 @@
-"""Counts what passes the links and what the faults do to it, and records it in the log (docs/reference/node-contract.md)."""
+"""Counts what passes the links and what the faults do to it, and records it in the log (docs/reference/file-formats.md)."""
 
 from __future__ import annotations
 

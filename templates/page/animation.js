@@ -1,7 +1,7 @@
 // A scene in slow motion: when each message leaves and arrives on the screen, and which time of the run is shown meanwhile.
-const SLOWDOWN = 500; // a round takes only a few milliseconds
+const SLOWDOWN = data.isCustom ? 20 : 500; // a round takes only a few milliseconds; in an exchange, nothing shows a wait
 // Durations on the screen:
-const MIN_MESSAGE_MS = 430;
+const MIN_MESSAGE_MS = data.isCustom ? 900 : 430; // a label has to be read
 const MAX_LINEAR_WAIT_MS = 1400; // longer waits are compressed, or a stalled turn would take minutes
 const LEAD_IN_MS = 900;
 const DECISION_MS = 1600; // long enough to read that a round is decided, or an election won
@@ -22,8 +22,8 @@ class SceneAnimation {
     this.scene = scene;
     this.isRound = scene.kind === "round";
     const hasClients = scene.arrows.some((arrow) => arrow.kind === "send");
-    this.leadIn = this.isRound && !hasClients ? LEAD_IN_MS : 0;
-    this.arrows = scene.arrows.map((arrow) => ({ ...arrow }));
+    this.leadIn = this.isRound && !hasClients && !data.isCustom ? LEAD_IN_MS : 0;
+    this.arrows = data.isCustom && this.isRound ? listExchangeArrows(scene) : scene.arrows.map((arrow) => ({ ...arrow }));
     this.holds = scene.holds.map((hold) => ({ ...hold }));
     this.keyframes = []; // [milliseconds on the screen, microseconds in the scene]
     this.decidedAt = Infinity;
@@ -115,6 +115,8 @@ class SceneAnimation {
       votes: new Set(showsVotes ? [...proposers, ...findSenders("vote", "late", "elects")] : []),
       refused: new Set(showsVotes ? findSenders("refusal") : []),
       writer: hold?.node ?? null,
+      writers: scene.kind === "violation" ? findWritersAt(scene.start) : this.holds.filter(isActive).map(({ node }) => node),
+      started: [...this.arrows, ...this.holds].filter(({ startMs }) => startMs <= ms).sort((a, b) => a.startMs - b.startMs),
       isRetry: hold?.attempt > 0,
       nextWriter: nextHold?.node ?? null,
       isDecided: ms >= this.decidedAt,
@@ -126,11 +128,22 @@ class SceneAnimation {
     };
   }
   // Return how many turns of a round are in the file after `ms` milliseconds; Infinity once the round is written.
+  // In an exchange, each line counts as a turn.
   countWrittenTurns(ms) {
+    if (data.isCustom && ms < this.finishedAt) {
+      return this.scene.lines.filter((line) => this.scene.start + line[LINE_TIME] <= this.timeAt(ms)).length;
+    }
     if (ms >= this.finishedAt && this.scene.state === "written") return Infinity;
     const finished = this.holds.filter(({ endMs }) => endMs <= ms);
     return Math.max(0, ...finished.map(({ lastTurn }) => lastTurn + 1));
   }
+}
+
+// Return the nodes that are in their critical sections at a time.
+function findWritersAt(t) {
+  const exchange = data.isCustom ? run.rounds[indexAfter(run.rounds, t) - 1] : null;
+  const holds = exchange?.holds.filter(({ start, end }) => exchange.start + start <= t && t <= exchange.start + end);
+  return holds?.map(({ node }) => node) ?? [];
 }
 
 function animationOf(scene) {

@@ -4,7 +4,12 @@ const spellNumber = (count) => NUMBERS[count] ?? count.toLocaleString("en");
 const capitalize = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 const countText = (count, noun) => `${spellNumber(count)} ${noun}${count === 1 ? "" : "s"}`;
 const joinSentences = (...sentences) => sentences.filter(Boolean).join(" ");
-const formatClock = (us) => new Date((run.began + us / 1e6) * 1000).toLocaleTimeString("en-GB");
+
+// Format a time of the run. That of custom nodes is in seconds, as `votesync grade` prints it.
+function formatClock(us) {
+  if (data.isCustom && !data.live) return `${((us - data.zero) / 1e6).toFixed(6)} s`;
+  return new Date((run.began + us / 1e6) * 1000).toLocaleTimeString("en-GB");
+}
 
 function withThreeDigits(value) {
   if (value < 9.995) return value.toFixed(2);
@@ -27,17 +32,8 @@ function describeShare(count, snapshot) {
 
 const describeRoundSize = (round) => (round.count === null ? "messages" : countText(round.count, "message"));
 
-// Describe a round of custom nodes, which log no votes.
-function describeCustomRound(round, snapshot) {
-  if (snapshot.writer !== null) return `Node ${snapshot.writer} is in its critical section.`;
-  if (!snapshot.isWritten && round.holds.length) return "A client waits for its message to be written.";
-  const are = round.count === 1 ? "is" : "are";
-  return `${capitalize(describeRoundSize(round))} ${are} in the file. These nodes log no votes, so none can be shown.`;
-}
-
 function describeRound(round, snapshot) {
-  const hasNoVotes = round.leader === null && round.arrows.every(({ kind }) => kind === "send" || kind === "ack");
-  if (hasNoVotes) return describeCustomRound(round, snapshot);
+  if (data.isCustom) return describeExchange(round, snapshot);
   const size = describeRoundSize(round);
   const name = `round ${round.number}`;
   if (!snapshot.isProposed) {
@@ -70,6 +66,7 @@ function describeScene(scene, snapshot) {
 function describePresent(scene, snapshot) {
   const waiting = messages.waiting.at(-1);
   if (waiting) return joinSentences(describeWaitingMessage(waiting, snapshot), snapshot.canDecide ? "" : snapshot.outlook);
+  if (data.isCustom && scene.kind === "round") return snapshot.outlook || QUIET_CAPTION;
   if (scene.kind === "violation" || (!snapshot.canDecide && !snapshot.outlook)) return describeScene(scene, snapshot);
   if (!snapshot.canDecide || snapshot.leaders.length > 1) return joinSentences(snapshot.caption, snapshot.outlook);
   if (snapshot.outlook) return snapshot.outlook;
@@ -85,6 +82,7 @@ function describeWaitingMessage(message, snapshot) {
 
 // Return the lines of the tooltip for a message in flight.
 function describeMessage(arrow, scene) {
+  if (data.isCustom) return [describeArrow(arrow), arrow.content];
   const name = (node) => (node === null ? "a client" : `node ${node}`);
   const route = `From ${name(arrow.from)} to ${name(arrow.to)}`;
   const round = scene.number === undefined ? "a round" : `round ${scene.number}`;

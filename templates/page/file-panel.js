@@ -23,7 +23,7 @@ const filePanel = {
       const isNew = round === current;
       // Infinity means that the round is fully written. `lines` is only a sample of its `count` messages.
       if (!isNew || writtenTurns === Infinity) {
-        rows.push(createElement("hr"));
+        if (!data.isCustom) rows.push(createElement("hr"));
         const omitted = (round.count ?? 0) - round.lines.length;
         if (omitted > 0 && round.lines.length) rows.push(createElement("p", `and ${omitted.toLocaleString("en")} more`));
       }
@@ -39,6 +39,7 @@ const filePanel = {
   },
   // Return how many messages of a round are in the file after some turns. A turn writes consecutive messages of one node.
   countWrittenLines(round, writtenTurns) {
+    if (data.isCustom) return writtenTurns;
     let turns = 0;
     let previousNode = null;
     let count = 0;
@@ -100,6 +101,11 @@ function openDetail(title, paragraphs, rows) {
 function explainRound(round, message) {
   presenter.stopFollowing();
   player.goTo(round);
+  if (data.isCustom) {
+    if (message)
+      openDetail(`“${message.text}”`, [createElement("p", `Node ${message.node} wrote it, in line ${message.line}.`)], []);
+    return;
+  }
   const sentences = [];
   if (message) {
     const sender = isClientNumber(message.session) ? `Client ${message.session}` : message.session;

@@ -2,7 +2,7 @@
 // Zoomed out, it shows how much each node wrote; zoomed in, every message.
 
 // The kinds of events and arrows that each filter button hides.
-const FILTER_GROUPS = {
+const RAFT_GROUPS = {
   ballots: ["ballot", "decided"],
   votes: ["vote", "late", "refusal"],
   permission: ["grant", "pass", "turn", "timeout"],
@@ -10,6 +10,9 @@ const FILTER_GROUPS = {
   elections: ["asks", "elects", "leads", "election", "voted", "leader", "follow", "step_down"],
   clients: ["send", "ack", "ok", "fail", "unknown"],
 };
+const CUSTOM_GROUPS = { messages: ["message"], "printed lines": ["printed"] };
+if (!data.live) CUSTOM_GROUPS.clients = RAFT_GROUPS.clients;
+const FILTER_GROUPS = data.isCustom ? CUSTOM_GROUPS : RAFT_GROUPS;
 
 // Turn { key: [kind, …] } into { kind: key }.
 function invertTable(table) {
@@ -22,7 +25,7 @@ function invertTable(table) {
 
 const GROUP_BY_KIND = invertTable(FILTER_GROUPS);
 const COLOR_BY_KIND = invertTable({
-  ballot: ["ballot", "decided"],
+  ballot: ["ballot", "decided", "message"],
   vote: ["vote", "late"],
   write: ["grant", "pass", "turn"],
   gold: ["asks", "elects", "leads", "election", "voted", "leader", "follow"],
@@ -52,6 +55,7 @@ const lanes = {
   to: 1,
   followsPlayer: false,
   hiddenGroups: new Set(),
+  labelBoxes: [], // of the labels in the last frame, as [left, right, y]
   drawn: {}, // the numbers of rounds and arrows in the last frame, for tests
   resize() {
     Object.assign(this, fitCanvas(this.canvas));
@@ -91,6 +95,11 @@ const lanes = {
     this.showRange(this.from + offset, this.to + offset);
   },
   showScene(scene) {
+    if (data.isCustom && scene.kind === "violation") {
+      const start = findLeadUp(scene.start);
+      this.showRange(start - (scene.end - start) * 0.05, scene.end + Math.max(600, (scene.end - start) * 0.25));
+      return;
+    }
     const minimum = scene.kind === "round" || scene.arrows.length ? 600 : MOMENT_PADDING_US;
     const padding = Math.max(minimum, (scene.end - scene.start) * 0.4);
     this.showRange(scene.start - padding, scene.end + padding);
@@ -126,6 +135,14 @@ const lanes = {
     context.textAlign = align;
     context.fillText(text, x, y);
   },
+  // Draw a label unless it would cover another one.
+  drawFreeLabel(color, text, x, y) {
+    const right = x + this.context.measureText(text).width + 4;
+    if (x < LEFT || this.labelBoxes.some((box) => x < box[1] && box[0] < right && Math.abs(box[2] - y) < 13)) return;
+    this.labelBoxes.push([x, right, y]);
+    this.fillRect(colors.background, 0.8, x - 1, y - 7, right - x - 2, 14);
+    this.drawLabel(color, "left", text, x, y);
+  },
   draw(scene, t) {
     const { context, width, height } = this;
     const rounds = this.findVisibleRounds();
@@ -133,6 +150,7 @@ const lanes = {
     context.font = LANES_FONT;
     context.textBaseline = "middle";
     this.drawn = { rounds: rounds.length, arrows: 0 };
+    this.labelBoxes = [];
     this.drawRuler();
     this.drawBands();
     this.drawViolations();
@@ -144,6 +162,7 @@ const lanes = {
     const isDetailed = rounds.length <= 12 || (rounds.length <= MAX_DETAILED_ROUNDS && rounds.some(isWide));
     if (isDetailed) {
       for (const round of rounds) this.drawRound(round, round === scene);
+      if (data.isCustom) rounds.forEach((exchange) => this.drawExchangeLabels(exchange));
     } else {
       this.drawOverview(rounds);
     }
@@ -160,8 +179,8 @@ const lanes = {
     const minStep = (this.to - this.from) / maxTicks;
     const magnitude = 10 ** Math.floor(Math.log10(minStep));
     const step = [1, 2, 5, 10].map((factor) => factor * magnitude).find((candidate) => candidate >= minStep);
-    for (let t = Math.ceil(this.from / step) * step; t <= this.to; t += step) {
-      this.drawLabel(colors.soft, "center", formatTick(t, step), this.timeToX(t), 9);
+    for (let t = Math.ceil((this.from - data.zero) / step) * step; t <= this.to - data.zero; t += step) {
+      this.drawLabel(colors.soft, "center", formatTick(t, step), this.timeToX(data.zero + t), 9);
     }
   },
   drawBands() {
@@ -228,14 +247,16 @@ const lanes = {
         );
       });
     }
-    const caption = `Rounds ${rounds[0].number} to ${rounds.at(-1).number}: how much each node wrote. Zoom in for the messages.`;
+    let subject = `Rounds ${rounds[0].number} to ${rounds.at(-1).number}: how much each node wrote.`;
+    if (data.isCustom) subject = "How often each node was in the critical section.";
+    const caption = `${subject} Zoom in for the messages.`;
     this.drawLabel(colors.soft, "right", caption, this.width - RIGHT, this.height - 10);
   },
   drawRound(round, isCurrent) {
     const left = this.timeToX(round.start);
     const width = this.timeToX(round.end) - left;
     if (isCurrent) this.fillRect(colors.focus, 0.1, left - 3, TOP - 6, Math.max(5, width + 6), this.height - TOP - BOTTOM + 8);
-    if (width > 26 || isCurrent) {
+    if (!data.isCustom && (width > 26 || isCurrent)) {
       const middle = clamp(left + width / 2, LEFT + 14, this.width - 20);
       this.drawLabel(isCurrent ? colors.focus : colors.soft, "center", `r${round.number}`, middle, this.height - 10);
     }
@@ -245,9 +266,32 @@ const lanes = {
     for (const arrow of round.arrows) this.drawArrow(arrow, round.start);
     for (const [t, lane, kind] of round.events) this.drawEvent(kind, round.start + t, lane, 3.5);
   },
+  drawExchangeLabels({ arrows, events, start }) {
+    for (const arrow of this.hiddenGroups.has("messages") ? [] : arrows.filter(({ kind }) => kind === "message")) {
+      const [[x1, y1], [x2, y2]] = this.findEnds(arrow, start);
+      const isStopped = arrow.fate in STOPPED_SYMBOLS;
+      const text = joinSentences(STOPPED_SYMBOLS[arrow.fate], arrow.label, arrow.fate && `(${arrow.fate})`);
+      const share = isStopped ? 1 : 1 - Math.min(0.5, (0.4 * this.laneHeight) / Math.abs(y2 - y1)); // near its head
+      this.drawFreeLabel(arrow.fate ? colors.fault : colors.ballot, text, x1 + (x2 - x1) * share + 4, y1 + (y2 - y1) * share);
+    }
+    for (const [t, lane, kind, text] of this.hiddenGroups.has("printed lines") ? [] : events) {
+      if (kind === "printed")
+        this.drawFreeLabel(colors.soft, text.slice(0, 40), this.timeToX(start + t), this.laneToY(lane) + 14);
+    }
+  },
+  // Return the two ends of an arrow. A message that a fault stops ends halfway to the next lane.
+  findEnds(arrow, origin) {
+    const from = this.laneToY(arrow.lane);
+    const to = this.laneToY(arrow.toLane);
+    const halfway = from + (Math.sign(to - from) * this.laneHeight) / 2;
+    return [
+      [this.timeToX(origin + arrow.start), arrow.fate === "released" ? halfway : from],
+      [this.timeToX(origin + arrow.end), arrow.fate in STOPPED_SYMBOLS ? halfway : to],
+    ];
+  },
   drawHold(hold, origin) {
     const left = this.timeToX(origin + hold.start);
-    const width = Math.max(1.5, this.timeToX(origin + hold.end) - left);
+    const width = Math.max(data.isCustom ? 6 : 1.5, this.timeToX(origin + hold.end) - left);
     this.fillRect(colors.write, hold.isExact ? 0.6 : 0.3, left, this.laneToY(hold.lane) - 6, width, 12);
   },
   drawMoment(moment, isDetailed) {
@@ -268,11 +312,8 @@ const lanes = {
   drawArrow(arrow, origin) {
     if (this.hiddenGroups.has(GROUP_BY_KIND[arrow.kind])) return;
     const { context } = this;
-    const x1 = this.timeToX(origin + arrow.start);
-    const y1 = this.laneToY(arrow.lane);
-    const x2 = this.timeToX(origin + arrow.end);
-    const y2 = this.laneToY(arrow.toLane);
-    const color = colors[COLOR_BY_KIND[arrow.kind]];
+    const [[x1, y1], [x2, y2]] = this.findEnds(arrow, origin);
+    const color = arrow.fate ? colors.fault : colors[COLOR_BY_KIND[arrow.kind]];
     const lineWidth = arrow.kind === "grant" || arrow.kind === "pass" ? 2.2 : 1.3;
     context.setLineDash(DASHES[arrow.kind] ?? []);
     drawLine(context, { strokeStyle: color, lineWidth }, [x1, y1], [x2, y2]);
@@ -320,7 +361,8 @@ const lanes = {
     const t = this.xToTime(x);
     const rounds = this.findVisibleRounds();
     const event = this.describeNearestEvent(lane, t, rounds.length <= MAX_DETAILED_ROUNDS ? rounds : []);
-    if (event) return event;
+    const message = rounds.length <= MAX_DETAILED_ROUNDS ? this.describeNearestMessage(x, y, rounds) : null;
+    if (message || event) return message ?? event;
     const isAtTime = ({ start, end }) => start <= t && t <= end;
     const band = run.bands.find((candidate) => candidate.lane === lane && isAtTime(candidate));
     if (band) {
@@ -328,9 +370,25 @@ const lanes = {
       return { lines: [run.lanes[lane] ?? "", band.text, `for ${duration}`] };
     }
     const round = rounds.find(isAtTime);
-    if (!round) return null;
+    if (!round || data.isCustom) return null;
     const summary = `${countText(round.count ?? 0, "message")}, ${formatDuration(round.end - round.start)}`;
     return { round, lines: [`Round ${round.number}`, summary] };
+  },
+  describeNearestMessage(x, y, exchanges) {
+    if (!data.isCustom || this.hiddenGroups.has("messages")) return null;
+    let nearest = null;
+    let smallestDistance = 6; // pixels
+    for (const round of exchanges) {
+      for (const arrow of round.arrows.filter(({ kind }) => kind === "message")) {
+        const [[x1, y1], [x2, y2]] = this.findEnds(arrow, round.start);
+        const share = (y - y1) / (y2 - y1);
+        const distance = Math.abs(x1 + (x2 - x1) * share - x) + (1 - share); // of two arrows on one line, the shorter one wins
+        if (share < 0.05 || share > 0.95 || distance >= smallestDistance) continue;
+        smallestDistance = distance;
+        nearest = { round, arrow, lines: describeMessage(arrow, round) };
+      }
+    }
+    return nearest;
   },
   describeNearestEvent(lane, t, rounds) {
     let nearest = null;
@@ -342,6 +400,7 @@ const lanes = {
         smallestDistance = distance;
         const when = `${kind}, ${formatDuration(offset)} after its ballot`;
         nearest = { round, lines: [`${run.lanes[lane]}, round ${round.number}`, text, when] };
+        if (data.isCustom) nearest.lines = [run.lanes[lane], text, formatClock(round.start + offset)];
       }
     }
     for (const event of run.events) {
@@ -376,8 +435,9 @@ lanes.canvas.addEventListener("pointerup", (event) => {
   const isClick = drag && !drag.hasMoved;
   drag = null;
   if (!isClick) return;
-  const round = lanes.describeAt(event.offsetX, event.offsetY)?.round;
-  if (round) explainRound(round);
+  const { round, arrow } = lanes.describeAt(event.offsetX, event.offsetY) ?? {};
+  if (arrow) explainPeerMessage(arrow, round);
+  else if (round) explainRound(round);
 });
 lanes.canvas.addEventListener("pointerleave", () => tooltip.hide());
 
@@ -395,13 +455,15 @@ $("fit").onclick = () => lanes.showRange(0, run.end);
 $("number").oninput = () => $("number").setCustomValidity("");
 $("jump").onsubmit = (event) => {
   event.preventDefault();
-  const round = run.findRound(Number($("number").value));
+  const round = run.findFileRound(Number($("number").value));
   if (round) {
     explainRound(round);
     return;
   }
   let problem = "There are no rounds.";
-  if (run.rounds.length) {
+  if (data.isCustom) {
+    problem = "This page does not have that round of the file.";
+  } else if (run.rounds.length) {
     problem = `No such round. This page has rounds ${run.rounds[0].number} to ${run.rounds.at(-1).number}.`;
   }
   $("number").setCustomValidity(problem);

@@ -80,7 +80,7 @@ $("follow").onclick = () => presenter.follow(!presenter.isFollowed);
 // --- the connection ---
 let guestsMayWrite = false;
 function showForm() {
-  $("write").hidden = !server.isPresenter && !guestsMayWrite;
+  $("write").hidden = !data.live.takesMessages || (!server.isPresenter && !guestsMayWrite);
   $("recipient").hidden = !server.isPresenter;
   $("guests").checked = guestsMayWrite;
   filePanel.redraw();
@@ -157,7 +157,8 @@ function showActionButtons(live) {
   const hasLeader = !live.isForeign || run.rounds.some((round) => round.leader !== null);
   $("orders").hidden = false;
   if (hasLeader) addAction("Kill the leader", "The others elect a new one", "kill", "leader");
-  addAction("Split the cluster", "The leader and some others are cut off from the majority", "partition", "minority");
+  const minority = hasLeader ? "The leader and some others are" : "A minority is";
+  addAction("Split the cluster", `${minority} cut off from the majority`, "partition", "minority");
   if (hasLeader)
     addAction("Split the vote", "The leader dies while the links are slow, so there are several candidates", "split-vote");
   addAction("Heal", "Start all nodes, and heal all faults", "recover");
@@ -168,8 +169,7 @@ function showActionButtons(live) {
     showHoldButton();
   }
   if (live.hasClients) addAction("Start clients", "The clients send their messages again", "start", "clients");
-  if (hasLeader)
-    addButton("Lessons", "Short lessons on this cluster", ({ target }) => lesson.openMenu(live.lessons, target));
+  if (hasLeader) addButton("Lessons", "Short lessons on this cluster", ({ target }) => lesson.openMenu(live.lessons, target));
 }
 
 function showHoldButton() {

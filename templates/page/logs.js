@@ -138,7 +138,17 @@ const drawCell = (classes) => (g) => {
   createShape("text", { "font-size": 17 }, cell, "2");
 };
 const drawIcon = (kind) => (g) => MESSAGE_ICONS[kind](createShape("g", { class: classOfIcon(kind) }, g));
-const LEGEND = [
+const drawLabeled = (fate) => (g) => {
+  const icon = createShape("g", { class: `message ${fate}`, transform: "scale(.8)" }, g);
+  MESSAGE_ICONS.message(icon, { label: "", fate });
+};
+const CUSTOM_LEGEND = [
+  [(g) => createShape("circle", { class: "halo", r: 11, "stroke-width": 5 }, g), "in the critical section"],
+  [drawLabeled("dropped"), "dropped by a fault"],
+  [drawLabeled("held"), "held until the link is healed"],
+  ...(data.live ? [] : [[drawIcon("send"), "a client's message"]]),
+];
+const RAFT_LEGEND = [
   [drawCell("term-2 decided"), "round of term 2, decided (committed)"],
   [drawCell("term-2"), "round that is not decided"],
   [drawIcon("leads"), "leader"],
@@ -158,7 +168,7 @@ const KEYS = [
   ["V", "broken rule"],
 ];
 for (const legend of document.querySelectorAll(".legend")) {
-  const items = LEGEND.map(([draw, text]) => {
+  const items = (data.isCustom ? CUSTOM_LEGEND : RAFT_LEGEND).map(([draw, text]) => {
     const icon = createShape("svg", { viewBox: "-16 -16 32 32", "aria-hidden": "true" });
     draw(icon);
     return createElement("li", [icon, text]);

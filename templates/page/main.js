@@ -84,11 +84,21 @@ seekBar.resize();
 if (data.path) $("path").textContent = data.path;
 if (!data.live && !run.rounds.some((round) => round.lines.length)) $("path").textContent = "The file is not in this page";
 if (data.notes.length) player.showNotice(data.notes.join(" "));
+if (data.isCustom) {
+  document.body.classList.add("custom");
+  $("raft").setAttribute("aria-label", "The messages between the nodes");
+  $("raft").querySelector("h2").firstChild.textContent = "Messages ";
+  $("guide").querySelector("h2").textContent = "Your nodes, in slow motion";
+}
 player.start();
 showVerdict(data.proof);
+if (data.isCustom && run.violations.length) {
+  player.goTo(run.violations[0]);
+  showView("lanes"); // they show what led to it
+}
 const roundInUrl = /^#round=(\d+)$/.exec(location.hash);
 if (roundInUrl) {
-  const round = run.findRound(Number(roundInUrl[1]));
+  const round = run.findFileRound(Number(roundInUrl[1]));
   if (round) player.goTo(round);
 }
 if (data.live) connect(data.live);

@@ -48,6 +48,7 @@ const NODE_ACTIONS = {
     partition: "Cut it off",
   },
 };
+if (data.live?.isForeign) delete NODE_ACTIONS.running.skew;
 // Turn { command: label } into the [label, handler] pairs of a menu.
 const toChoices = (actions, args) =>
   Object.entries(actions).map(([command, label]) => [label, () => server.runAction(command, args)]);
@@ -56,7 +57,7 @@ function describeNode(id, snapshot) {
   const indexes = indexesOf(leader, id, snapshot);
   return [
     `Node ${id}: ${nodeLabel(id, snapshot) || "running"}`,
-    `Term ${term ?? "unknown"}, last round ${last ?? "unknown"}`,
+    !data.isCustom && `Term ${term ?? "unknown"}, last round ${last ?? "unknown"}`,
     leader !== null && leader !== id && `Follows node ${leader}`,
     votedFor !== null && `Voted for node ${votedFor} in this term`,
     indexes && `At node ${leader}: match index ${indexes.match}, next index ${indexes.next}`,
@@ -76,7 +77,7 @@ function openNodeMenu(id, x, y, from) {
     menu.close();
     messages.sendTo(id, cutsOff);
   };
-  if (process === "running") choices.unshift(["Send it a message", send(false)]);
+  if (process === "running" && data.live.takesMessages) choices.unshift(["Send it a message", send(false)]);
   if (process === "running" && !data.live.isForeign) choices.push(...toChoices({ timeout: "Make it time out now" }, [id]));
   // A leader that is cut off steps down within a second, which is too soon for two clicks.
   if (process === "running" && present.leaders[0] === id) choices.push(["Cut it off, and send it a message", send(true)]);

@@ -52,7 +52,7 @@ const player = {
     const elapsed = clamp(now - this.lastFrameAt, 0, MAX_FRAME_MS);
     this.lastFrameAt = now;
     if (!this.scene) {
-      const placeholder = data.live ? "Reading the vote logs …" : "This run has no votes.";
+      const placeholder = data.live ? "Reading the logs …" : "This run has nothing to show.";
       setText("say", this.problem || placeholder);
       return;
     }
@@ -75,7 +75,10 @@ const player = {
     const later = this.listLaterScenes();
     const target = this.scene.start + animation.length * 1000;
     const isQuiet = !data.live || this.isPresent || performance.now() - this.lastRoundAt > QUIET_MS;
-    const isNeeded = (scene) => scene.kind !== "round" || scene.start >= target || scene.number === this.wantedRound;
+    // Custom nodes show the effect of a fault only in their next exchange.
+    const skipsNothing = data.isCustom && (!data.live || this.scene.kind !== "round");
+    const isNeeded = (scene) =>
+      skipsNothing || scene.kind !== "round" || scene.start >= target || scene.number === this.wantedRound;
     const next = later.find(isNeeded) ?? (isQuiet ? later.at(-1) : undefined);
     if (next) this.show(next, 0, this.shownTime);
     else if (!data.live) this.setPlaying(false);
@@ -143,7 +146,8 @@ const player = {
     this.snapshot = snapshot;
     if (this.view === "ring") {
       ring.draw(scene, ms, snapshot, this.isLive(animation));
-      logs.draw(snapshot);
+      if (data.isCustom) stepList.draw(scene, snapshot.started);
+      else logs.draw(snapshot);
     } else {
       if (this.playing && lanes.followsPlayer && this.drawnScene !== scene) lanes.showScene(scene);
       lanes.draw(scene, snapshot.t);
@@ -157,7 +161,7 @@ const player = {
       setText("say", this.problem || describe(scene, snapshot));
     }
     this.drawPace(animation);
-    setText("about", snapshot.summary);
+    setText("about", data.isCustom ? "Click one to see its content." : snapshot.summary);
     if (data.live) this.drawLiveButton(animation);
     const progress = { scene: scene.kind, round: scene.number ?? "", ms: Math.round(ms), present: isPresent };
     Object.assign(document.body.dataset, { ready: "yes", ...progress });
@@ -178,7 +182,8 @@ const player = {
     }
     const parts = [];
     if (animation.slowdown > 1) parts.push(`${animation.slowdown.toLocaleString("en")}× slower`);
-    if (this.playing && step > 1 && step < 1e6) parts.push(`1 round in ${step.toLocaleString("en")}`);
+    if (this.playing && step > 1 && step < 1e6)
+      parts.push(`1 ${data.isCustom ? "exchange" : "round"} in ${step.toLocaleString("en")}`);
     $("slow").textContent = parts.join(", ");
   },
   drawLiveButton(animation) {
@@ -259,6 +264,7 @@ const player = {
   },
   // Highlight a message that this tab has sent, and play its round.
   showOwnMessage(round, text) {
+    if (data.isCustom) return; // what such a node calls a round is not known to the page
     this.ownMessage = { round, text };
     const isPresenterPaused = presenter.isFollowed && presenter.view && !presenter.view.playing;
     if (isPresenterPaused) {

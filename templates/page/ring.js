@@ -28,6 +28,13 @@ const MESSAGE_ICONS = {
   },
 };
 Object.assign(MESSAGE_ICONS, {
+  message: (g, { label, fate }) => {
+    const text = joinSentences(STOPPED_SYMBOLS[fate], label, fate === "duplicated" && "×2");
+    const width = 16 + 9.5 * text.length;
+    const attributes = { class: `term-${colorOfLabel(label)}`, x: -width / 2, y: -14, width, height: 28, rx: 14 };
+    createShape("rect", attributes, g);
+    createShape("text", { y: 6 }, g, text);
+  },
   late: MESSAGE_ICONS.vote,
   elects: MESSAGE_ICONS.vote,
   pass: MESSAGE_ICONS.grant,
@@ -43,6 +50,7 @@ function nodeLabel(id, snapshot) {
   const node = snapshot.nodes[id];
   if (node.process !== "running") return PROCESS_LABELS[node.process];
   if (node.role === "follower" && snapshot.voters.length && !snapshot.voters.includes(id)) return "joining";
+  if (data.isCustom) return snapshot.writers.includes(id) ? "critical section" : "";
   return node.role ?? (data.live?.isForeign ? "" : "unknown");
 }
 
@@ -137,7 +145,7 @@ const ring = {
     setAttributes(node.halo, { r: r * 1.14, "stroke-width": r * 0.14 });
     setAttributes(node.timer, { r: r * 1.13, "stroke-width": Math.max(3, r * 0.14) });
     setAttributes(node.crown, { transform: `translate(0 ${-r - 4}) scale(${r / 50})` });
-    setAttributes(node.id, { y: r * 0.1, "font-size": r * 0.74 });
+    setAttributes(node.id, { y: r * (data.isCustom ? 0.26 : 0.1), "font-size": r * 0.74 });
     setAttributes(node.term, { y: r * 0.58, "font-size": Math.max(9, r * 0.33) });
     setAttributes(node.role, { y: r * 1.1 + this.fontSize + 2, "font-size": this.fontSize });
     setAttributes(node.badge, { transform: `translate(${r * 0.8} ${-r * 0.72}) scale(${scale})` });
@@ -171,7 +179,7 @@ const ring = {
     if (timer !== null) node.timer.setAttribute("stroke-dasharray", `${timer} 1`);
     const label = nodeLabel(id, snapshot);
     const leads = snapshot.leaders.includes(id);
-    const writes = snapshot.writer === id;
+    const writes = snapshot.writer === id || (data.isCustom && snapshot.writers.includes(id));
     let badge = snapshot.refused.has(id) ? "refusal" : "";
     if (snapshot.votes.has(id)) badge = "vote";
     const isHeld = snapshot.held.includes(id);
@@ -181,13 +189,13 @@ const ring = {
     const classes = { off: process === "down", frozen: process === "paused", leading: leads, standing: label === "candidate" };
     for (const name in classes) node.g.classList.toggle(name, classes[name]);
     node.g.classList.toggle("silent", process === "unknown");
-    node.g.setAttribute("aria-label", `Node ${id}, ${label || "running"}, term ${term ?? "unknown"}`);
+    node.g.setAttribute("aria-label", `Node ${id}, ${label || "running"}${data.isCustom ? "" : `, term ${term ?? "unknown"}`}`);
     node.crown.style.display = leads ? "" : "none";
     node.halo.style.display = writes ? "" : "none";
     const isTiny = this.radius < 13;
     node.role.textContent = isTiny ? "" : label;
     const prefix = this.radius < 24 || term > 999 ? "t" : "term ";
-    const hidesTerm = isTiny || (term === null && data.live?.isForeign);
+    const hidesTerm = isTiny || data.isCustom || (term === null && data.live?.isForeign);
     node.term.textContent = hidesTerm ? "" : `${prefix}${term ?? "?"}`;
     node.fault.textContent = (fault ? "⚡" : "") + (isHeld ? "❚❚" : "");
     node.badge.replaceChildren();
@@ -209,7 +217,7 @@ const ring = {
       dot.trail.style.display = display;
       if (!flight) return;
       this.setDotArrow(dot, flight.arrow);
-      this.moveDot(dot, this.findPath(flight.arrow), flight.progress);
+      this.moveDot(dot, this.findPath(flight.arrow), flight.progress, findCoveredPart(flight.arrow));
     });
   },
   // Return the arrows to draw, each with its progress from 0 to 1.
@@ -225,25 +233,26 @@ const ring = {
     return flights;
   },
   setDotArrow(dot, arrow) {
+    const looksSame = dot.kind === arrow.kind && dot.arrow.label === arrow.label && dot.arrow.fate === arrow.fate;
     dot.arrow = arrow;
-    if (dot.kind === arrow.kind) return;
+    if (looksSame) return;
     dot.kind = arrow.kind;
     dot.g.replaceChildren();
     createShape("circle", { class: "target", r: 24 }, dot.g);
-    MESSAGE_ICONS[arrow.kind](dot.g);
-    const className = classOfIcon(arrow.kind);
+    MESSAGE_ICONS[arrow.kind](dot.g, arrow);
+    const className = joinSentences(classOfIcon(arrow.kind), arrow.fate);
     dot.g.setAttribute("class", className);
     dot.trail.setAttribute("class", `trail ${className}`);
   },
   // With reduced motion, the dot stays in the middle and its trail covers the whole path.
-  moveDot(dot, { from: [x1, y1], to: [x2, y2], gap }, progress) {
+  moveDot(dot, { from: [x1, y1], to: [x2, y2], gap }, progress, [first, last]) {
     const length = Math.hypot(x2 - x1, y2 - y1) || 1;
     const pointAt = (distance) => [
       (x1 + ((x2 - x1) / length) * distance).toFixed(1),
       (y1 + ((y2 - y1) / length) * distance).toFixed(1),
     ];
     const eased = reducedMotion.matches ? 0.5 : progress * progress * (3 - 2 * progress);
-    const traveled = gap + Math.max(0, length - 2 * gap) * eased;
+    const traveled = gap + Math.max(0, length - 2 * gap) * (first + (last - first) * eased);
     const scale = clamp(this.radius / 48, 0.6, 1.1).toFixed(2);
     setAttributes(dot.g, { transform: `translate(${pointAt(traveled).join(" ")}) scale(${scale})` });
     setEnds(dot.trail, pointAt(gap), pointAt(reducedMotion.matches ? length - gap : traveled));

@@ -4,6 +4,8 @@ const data = JSON.parse($("data").textContent);
 const MAX_ROUNDS = 20000; // a page that stays open for days drops every second round of the older half
 const ARROW_FIELDS = 5; // numbers per arrow in a flat list
 const HOLD_FIELDS = 7;
+const LINE_TIME = 4; // in a line of an exchange: when it was written
+const LINE_ROUND = 5; // and its round in the file
 
 // Split a flat list into rows of `size` items.
 function splitRows(flat, size) {
@@ -47,16 +49,18 @@ const parseHold = ([lane, start, duration, turn, lastTurn, attempt, isExact]) =>
 });
 
 // `events` are [time in the round, lane, kind, text], `lines` are [line, node, session, text], and `votes` are node ids.
-// `bytes` is [start, end] in the file, or null.
+// `bytes` is [start, end] in the file, or null. With `data.isCustom` it is an exchange (custom.js), whose lines have two more fields.
 // Arrows and holds are parsed on first use, since most rounds of a long run are never drawn in detail.
 class Round {
-  constructor([number, start, duration, state, leader, term, count, flatArrows, flatHolds, events, lines, votes, bytes]) {
+  constructor(row) {
+    const [number, start, duration, state, leader, term, count, flatArrows, flatHolds, events, lines, votes, bytes] = row;
+    this.peerMessages = row[13] ?? [];
     this.kind = "round";
     this.end = start + duration;
     Object.assign(this, { number, start, state, leader, term, count, flatArrows, flatHolds, events, lines, votes, bytes });
   }
   get arrows() {
-    this.parsedArrows ??= parseArrows(this.flatArrows);
+    this.parsedArrows ??= [...parseArrows(this.flatArrows), ...this.peerMessages.map(parsePeerMessage)];
     return this.parsedArrows;
   }
   get holds() {
@@ -169,6 +173,11 @@ const run = {
   },
   findRound(number) {
     return this.rounds.find((round) => round.number === number);
+  },
+  // Return the scene that shows a round of the file.
+  findFileRound(number) {
+    if (!data.isCustom) return this.findRound(number);
+    return this.rounds.find(({ lines }) => lines.some((line) => line[LINE_ROUND] === number));
   },
   // Find a scene again after an update. Its kind may have changed, for instance from a tie to an election.
   findScene({ kind, start, number }) {

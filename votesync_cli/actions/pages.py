@@ -97,7 +97,7 @@ def render_run_page(run_evidence: RunEvidence, recording: Recording, verdict: Ve
     numbers = [span.round for span in timeline.rounds]
     rounds = range(min(numbers, default=0), max(numbers, default=-1) + 1)
     page = RecordedPage(timeline, recording.events, rounds, parse_file_rounds(run_evidence.file_lines()))
-    rows = page.build_rows(timeline, recording.rounds_by_offset)
+    rows = page.build_rows(timeline, recording.rounds_by_offset) if timeline.has_votes else page.build_exchange_rows()
     return render_page_data({"rounds": rows, **page.finish(run_evidence.title, verdict)})
 
 

@@ -173,6 +173,6 @@ def _render_page(engine: Engine, watcher: ClusterWatcher, hub: EventHub) -> str:
         "path": str(relative_to_cwd(project.output)),
         "rounds": list(feed.rows.values()),
         "proof": None,
-        "live": live | {"hasClients": bool(project.clients)},
+        "live": live | {"hasClients": bool(project.clients), "takesMessages": project.settings.get("node_protocol") != "text"},
     }
     return render_page_data(data)

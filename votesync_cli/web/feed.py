@@ -21,13 +21,12 @@ from votesync_cli.analysis.timeline.page import (
     ShownMessage,
     build_round_rows,
     describe_between_rounds,
-    list_shown_messages,
 )
-from votesync_cli.votelog.blocks import FileRound
 from votesync_cli.votelog.cluster_state import ClusterState, ProcessState
 from votesync_cli.votelog.events import Election, Event, Members, PeerDown, RoundEvent, Start, State, Written
 from votesync_cli.votelog.recording import ManualAction, Recording, build_recording, clock_offset, find_downtimes
 from votesync_cli.votelog.rounds import RoundTrace
+from votesync_cli.web.custom_feed import MAX_ROWS, ExchangeFeed
 
 SETTLE_SECONDS = 0.3
 MAX_WAIT = 1.5  # seconds
@@ -67,6 +66,7 @@ class RoundFeed:
         self.rows: dict[int, list[Any]] = {}  # by round
         self.diagram = Timeline()  # without rounds
         self.lane_count = max(nodes, default=-1) + 1  # the number of a node is that of its lane
+        self.exchanges: ExchangeFeed | None = None
         self.origin: int | None = None
         self.end = 0
         self._read_messages = read_messages
@@ -80,7 +80,6 @@ class RoundFeed:
         self._last_events: dict[int, Event] = {}  # the last event of each node, which dates its crash if it has crashed
         self._round_events: list[RoundEvent] = []  # of the latest rounds
         self._open_rounds: dict[int, float] = {}  # rounds whose row is missing or outdated, with when they last had an event
-        self._file_rows: list[list[Any]] = []  # rows of rounds that are only known from the file
 
     @property
     def began(self) -> float | None:
@@ -134,17 +133,13 @@ class RoundFeed:
             self._held.append((now + MAX_WAIT, change))
             self._new_items.append(change)
 
-    def add_file_rounds(self, rounds: Iterable[FileRound], t: int) -> None:
-        """Add rounds that nodes without vote logs have written by `t`, in microseconds of the monotonic clock."""
-        if self._round_events:
-            return
-        for round_ in rounds:
-            start = t - self._begin_at(t)
-            self.end = max(self.end, start)
-            count = len(round_.blocks)
-            self._file_rows.append(
-                [round_.ordinal, start, 0, "written", None, 0, count, [], [], [], list_shown_messages(round_), [], None]
-            )
+    def show_exchanges(self, since: float, t: int, ts: float) -> ExchangeFeed:
+        """Show custom nodes that log no votes, from `since` on. That and `ts` are Unix seconds; `t` is `ts` on the axis."""
+        origin = self._begin_at(t + self._find_shift(t, ts) - round((ts - since) * 1e6))
+        self.exchanges = ExchangeFeed((self._base or 0) + origin)
+        self.diagram.has_votes = False
+        self.builder.add(ProcessChange(origin - 1, node, "running") for node in range(self.lane_count))
+        return self.exchanges
 
     def take_update(self, now: float) -> FeedUpdate:
         """Return what is new or revised since the last call."""
@@ -159,8 +154,7 @@ class RoundFeed:
             states = self.builder.advance(self._release(now))
         if states is not None and (states.frames or self._has_event_since(states.since)):
             between = self._redraw_between_rounds()
-        rows = [*self._file_rows, *self._take_rows(now)]
-        self._file_rows = []
+        rows = self._take_rows(now) if self.exchanges is None else self._take_exchange_rows(self.exchanges)
         if rows:
             self._store_rows(rows)
         self.end = max(self.end, self._find_present(now))
@@ -227,6 +221,13 @@ class RoundFeed:
         unique = {id(event): event for event in events}
         return build_recording(sorted(unique.values(), key=lambda event: event.seq), self._base, range(self.lane_count))
 
+    def _take_exchange_rows(self, exchanges: ExchangeFeed) -> list[list[Any]]:
+        breaks = [moment.start for moment in self.builder.states.moments]
+        breaks += [item.t - (self.origin or 0) for _, item in self._held if isinstance(item, Event)]
+        rows = exchanges.take_rows(sorted(breaks))
+        self.end = max([self.end, *(start + duration for _, start, duration, *_ in rows)])
+        return rows
+
     def _take_rows(self, now: float) -> list[list[Any]]:
         """Return the rows of the open rounds that have ended. A round that gets another event later is open again."""
         if self.origin is None or not self._open_rounds:
@@ -267,6 +268,7 @@ class RoundFeed:
         diagram = draw_rounds(recording, {}, self.origin, last)
         diagram.bands += self._find_unlogged_downtime(recording, diagram, last)
         before = describe_between_rounds(self.diagram)
+        diagram.has_votes = self.exchanges is None
         self.diagram = diagram
         after = describe_between_rounds(diagram)
         return after if after != before else None
@@ -284,7 +286,9 @@ class RoundFeed:
     def _store_rows(self, rows: Iterable[list[Any]]) -> None:
         by_round = self.rows | {row[0]: row for row in rows}  # a copy, because other threads read it
         numbers = sorted(by_round)
-        if len(numbers) > MAX_ROUNDS:
+        if self.exchanges is not None:
+            del numbers[:-MAX_ROWS]
+        elif len(numbers) > MAX_ROUNDS:
             del numbers[: len(numbers) // 2 : 2]
         self.rows = {number: by_round[number] for number in numbers}
 

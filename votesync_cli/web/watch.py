@@ -14,15 +14,16 @@ from typing import Any
 
 from node_runtime import platform
 from node_runtime.client.history import now_mono
+from node_runtime.protocol.votelog import decode
 from votesync_cli.engines.base import Engine, LogLine
-from votesync_cli.engines.context import read_project
+from votesync_cli.engines.context import last_lines, read_project
 from votesync_cli.errors import VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs import store
 from votesync_cli.runs.following import VIEWER_NICENESS, start_of_last_rounds
 from votesync_cli.votelog.cluster_state import ProcessState
-from votesync_cli.votelog.events import LogReader, PeerDown, RoundEvent, Start
+from votesync_cli.votelog.events import Fault, Heal, LogReader, PeerDown, RoundEvent, Start
 from votesync_cli.votelog.recording import parse_manual_actions
 from votesync_cli.votelog.sampling import mentions_round
 from votesync_cli.web.feed import MAX_WAIT, FeedUpdate, RoundFeed
@@ -34,6 +35,7 @@ UPDATE_INTERVAL = 0.25  # seconds between two updates
 LOG_DELAY = MAX_WAIT + 2 * UPDATE_INTERVAL  # seconds until what a node has logged is on the page
 OBSERVE_EVERY = 2.0  # seconds between two checks of the processes, unless a node reports that it has lost another
 PAST_ROUNDS = 200  # the number of earlier rounds that the page starts with
+PAST_SECONDS = 120  # the same for custom nodes that log no votes
 REOPEN_AFTER = 0.5  # seconds after which logs that have ended are opened again
 
 _PROCESSES: dict[str, ProcessState] = {"running": "running", "paused": "paused"}  # by the engine's state; all others are down
@@ -63,10 +65,17 @@ class ClusterWatcher(threading.Thread):
         self._compose_stamp = read_file_stamp(project.file)
         self._observe_at = 0.0
         self._problem = ""
+        self._logs_votes = not project.has_custom_nodes or any(
+            decode(line) for node in project.nodes for line in last_lines(engine, project, node.name)
+        )
         self._start_over()
 
     def _start_over(self) -> None:
         self.feed = RoundFeed(SharedFileReader(self.project.output).read_messages, [node.id for node in self.project.nodes])
+        if not self._logs_votes:
+            run = store.current_run(self.project)
+            since = max(time.time() - PAST_SECONDS, run.started.timestamp() if run else 0)
+            self.feed.show_exchanges(since, now_mono(), time.time())
         self.log_filter = LogFilter()
         self._reader = LogReader()
         self._file_reader = SharedFileReader(self.project.output)
@@ -82,7 +91,7 @@ class ClusterWatcher(threading.Thread):
         if sys.platform == "linux":  # where this applies to the calling thread only
             platform.lower_priority(VIEWER_NICENESS)
         try:
-            since = start_of_last_rounds(self._engine, self.project, PAST_ROUNDS)
+            since = self.feed.began or start_of_last_rounds(self._engine, self.project, PAST_ROUNDS)
             if since:
                 self._read_past(since)
             self._follow_new_logs(since)
@@ -131,8 +140,8 @@ class ClusterWatcher(threading.Thread):
         self._read_manual_actions(now)
         if now >= self._observe_at:
             self._observe(now)
-        if self.project.has_custom_nodes:
-            self.feed.add_file_rounds(self._file_reader.read_closed_rounds(), now_mono())
+        if self.feed.exchanges is not None:
+            self.feed.exchanges.add_file_rounds(self._file_reader.read_closed_rounds(), time.time_ns() // 1000)
         # `now` is from before the logs were read, so that a slow step does not end the wait for lines that it has not read.
         self._publish(self.feed.take_update(now))
 
@@ -150,6 +159,8 @@ class ClusterWatcher(threading.Thread):
         by_service: defaultdict[str, list[str]] = defaultdict(list)
         for _ in range(len(self._lines)):
             line = self._lines.popleft()
+            if self.feed.exchanges is not None:
+                self.feed.exchanges.add_line(line)
             by_service[line.service].append(f"{line.line}\n")
         for lines in by_service.values():
             yield from self.log_filter.filter_lines("".join(lines).encode(errors="replace")).splitlines()
@@ -158,7 +169,9 @@ class ClusterWatcher(threading.Thread):
         event = self._reader.read(line, now)
         if event is None:
             return
-        if event.position_before.cluster:  # `up --fresh` has begun another cluster
+        is_first_vote = not self._logs_votes and not isinstance(event, Fault | Heal)
+        if event.position_before.cluster or is_first_vote:  # the former: `up --fresh` has begun another cluster
+            self._logs_votes = True
             self._start_over()
             self._hub.reset()
             self._add_line(line, now)

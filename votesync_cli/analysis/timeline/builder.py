@@ -98,7 +98,8 @@ class PageBuilder:
         """Return all data of the page except its `rounds`. `verdict` has the rows of `verify --json`."""
         return {
             "title": title,
-            **pick_attributes(diagram, "lanes", "nodes", "began", "end", "notes"),
+            **pick_attributes(diagram, "lanes", "nodes", "began", "end", "notes", "zero"),
+            "isCustom": not diagram.has_votes,
             "proof": page.describe_verdict(verdict) or page.NOT_CHECKED_VERDICT,
             "kinds": list(ARROW_KINDS),
             "states": self.states.to_json(),

@@ -27,6 +27,7 @@ SCRIPTS = (
     "run.js",
     "states.js",
     "captions.js",
+    "custom.js",
     "animation.js",
     "ring.js",
     "logs.js",
@@ -75,18 +76,19 @@ def build_round_rows(diagram: Timeline, lines: Mapping[int, Sequence[ShownMessag
     for point in diagram.points:
         points[point.round].append(point)
     return [
-        _round_row(span, arrows[span.round], bars[span.round], points[span.round], lines.get(span.round, ()))
+        build_round_row(span, arrows[span.round], bars[span.round], points[span.round], lines.get(span.round, ()))
         for span in diagram.rounds
     ]
 
 
-def _round_row(
+def build_round_row(
     span: RoundSpan,
     arrows: Iterable[Arrow],
     bars: Iterable[Bar],
     points: Iterable[DiagramPoint],
-    messages: Iterable[ShownMessage],
+    messages: Iterable[Sequence[Any]],
 ) -> list[Any]:
+    """Return the row of one round. `messages` are its `ShownMessage`s."""
     start = span.start
     # Apart from what clients sent, anything before the start belongs to an earlier proposal that was overwritten.
     points = [point for point in points if point.t >= start or point.kind == "send"]

@@ -9,6 +9,7 @@ from typing import Any
 from votesync_cli.analysis.timeline import page
 from votesync_cli.analysis.timeline.builder import PageBuilder
 from votesync_cli.analysis.timeline.diagram import Timeline, draw_rounds, list_noticed_bands
+from votesync_cli.analysis.timeline.exchanges import build_exchange_row, list_steps, split_exchanges
 from votesync_cli.analysis.timeline.history import ProcessChange, StateHistory
 from votesync_cli.votelog.blocks import FileRound
 from votesync_cli.votelog.events import Event, Leader, RoundEvent
@@ -39,6 +40,15 @@ class RecordedPage:
         self.rounds_by_offset |= rounds_by_offset
         rows = page.build_round_rows(drawn, self._read_messages(rounds_by_offset))
         return [row for row in rows if row[0] in self._shown_rounds]
+
+    def build_exchange_rows(self) -> list[list[Any]]:
+        """Return the rows of custom nodes that log no votes."""
+        diagram = self.diagram
+        breaks = {point.t for point in diagram.points if point.event is not None}
+        breaks.update(*((band.start, band.end) for band in diagram.bands if not band.is_open))
+        breaks.update(band.start for band in diagram.bands)
+        exchanges = split_exchanges(list_steps(diagram, self._file_rounds), sorted(breaks))
+        return [build_exchange_row(number, steps) for number, steps in enumerate(exchanges, 1)]
 
     def add_window(self, window: Recording) -> list[list[Any]]:
         """Add the next window of a long run, and return the page's rows for its rounds."""
@@ -92,11 +102,13 @@ class RecordedPage:
 
 def _find_process_changes(diagram: Timeline) -> Iterator[ProcessChange]:
     """Yield the changes that are only known afterwards: a node was paused, or it must have been down since it restarted."""
+    if not diagram.has_votes:  # such nodes log neither their start nor their end
+        yield from (ProcessChange(diagram.origin - 1, diagram.node_of(lane), "running") for lane in range(diagram.nodes))
     for silent, band in zip(diagram.bands, list_noticed_bands(diagram), strict=True):
         node = diagram.node_of(band.lane)
         start = diagram.origin + band.start
-        if band.kind == "paused":
-            yield ProcessChange(start, node, "paused")
+        if band.kind == "paused" or (band.kind == "down" and not diagram.has_votes):
+            yield ProcessChange(start, node, "paused" if band.kind == "paused" else "down")
             if not band.is_open:
                 yield ProcessChange(diagram.origin + band.end, node, "running")
         elif band.kind == "down" and not band.is_open:

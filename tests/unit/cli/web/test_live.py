@@ -273,13 +273,15 @@ def test_of_nodes_that_log_no_votes_the_file_tells(tmp_path):
     assert text.read_closed_rounds() == []
     maker.round(0, 2)
     (tmp_path / "output.txt").write_bytes(maker.file + b"Container 1 \n")
-    feed.add_file_rounds(text.read_closed_rounds(), 5_000_000)
+    exchanges = feed.show_exchanges(100.0, 0, 100.0)
+    exchanges.add_file_rounds(text.read_closed_rounds(), 105_000_000)
     maker.round(1)
     (tmp_path / "output.txt").write_bytes(maker.file)
-    feed.add_file_rounds(text.read_closed_rounds(), 7_000_000)
+    exchanges.add_file_rounds(text.read_closed_rounds(), 107_000_000)
+    exchanges.add_file_rounds([], 109_000_000)
     rows = feed.take_update(0.0).rows
-    assert [(row[0], row[1], row[6]) for row in rows] == [(1, 0, 2), (2, 2_000_000, 1)]
-    assert rows[1][10][0].line == 6
+    assert [(row[0], row[1], row[6]) for row in rows] == [(1, 0, 2), (2, 5_000_000, 1)]
+    assert rows[1][10][0][0] == 6
 
 
 @pytest.mark.long

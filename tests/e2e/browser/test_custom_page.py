@@ -1,0 +1,94 @@
+"""The page of custom nodes that log no votes, in a real browser."""
+
+import json
+import re
+import sys
+from subprocess import PIPE, Popen
+
+import pytest
+from playwright.sync_api import expect
+
+from node_runtime.protocol.blocks import SEPARATOR, native_block
+from tests.support.cli import ROOT, votesync
+from tests.unit.cli.analysis.timeline.test_custom_nodes import NOW, message_record, record
+from votesync_cli import Cluster
+
+RAFT_WORDS = re.compile(r"\b(raft|term|leader|ballots?|votes?|elections?)\b", re.IGNORECASE)
+MARKUP = '{"type":"<b>ask","text":"</script><img src=x>"}'
+
+
+@pytest.fixture
+def recorded(tmp_path):
+    """Node 0 asks, loses a message, and writes; node 1 enters meanwhile."""
+    records = [
+        message_record(12, MARKUP),
+        message_record(14, "LOST 1", arrives=[], fate="dropped"),
+        record(16, printed="my turn", service="cluster_sync_1"),
+    ]
+    files = {
+        "history/client_0.jsonl": json.dumps({"event": "begin", "session": "c0", "ts": NOW, "mono": 0}).encode(),
+        "votes/cluster_sync_1.log": f"ENTER {NOW}.020\nLEAVE {NOW}.040\n".encode(),
+        "votes/cluster_sync_2.log": f"ENTER {NOW}.030\nLEAVE {NOW}.050\n".encode(),
+        "clients/links.log": b"".join(records),
+        "output.txt": native_block(0, "c0", 7, "a") + SEPARATOR,
+    }
+    for name, data in files.items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_bytes(data)
+    votesync(tmp_path, "timeline", "--run", ".", "--html", "run.html")
+    return (tmp_path / "run.html").as_uri()
+
+
+def test_the_page_tells_what_the_nodes_did_and_nothing_about_raft(open_page, recorded):
+    page = open_page(recorded)
+    expect(page.locator("#say")).to_contain_text("node 1 entered the critical section while node 0 was in it")
+    expect(page.locator("#lanes")).to_be_visible()
+    x, y = page.evaluate("[votesync.lanes.timeToX(0), (votesync.lanes.laneToY(0) + votesync.lanes.laneToY(1)) / 2]")
+    page.locator("#view").click(position={"x": x + 1, "y": y})
+    expect(page.locator("#detail pre")).to_have_text(MARKUP)
+
+    page.click("#as-ring")
+    captions = page.evaluate("""() => {
+      const { player, run, animationOf } = votesync;
+      const captions = [];
+      for (let ms = 1; ms < animationOf(run.rounds[0]).length; ms += 20) {
+        player.goTo(run.rounds[0], ms);
+        player.draw(Infinity);
+        captions.push(document.getElementById("say").textContent);
+      }
+      return [...new Set(captions)];
+    }""")
+    assert captions == [
+        "Node 0 sends “<b>ask” to node 1.",
+        "Node 0 sends “LOST 1” to node 1: dropped.",
+        "Node 0 prints “my turn”.",
+        "Node 0 is in the critical section.",
+        "Nodes 0 and 1 are in the critical section at the same time.",
+        "Node 1 is in the critical section.",
+        "Node 1 has left the critical section.",
+    ]
+    expect(page.locator("#steps b")).to_have_text(["<b>ask", "LOST 1"])
+    expect(page.locator("#entries button")).to_have_count(1)
+    page.click("#help")
+    assert not RAFT_WORDS.search(page.inner_text("body").replace("votesync", ""))
+
+
+@pytest.mark.long
+def test_a_live_page_shows_the_messages_of_an_example_and_what_a_cut_holds(open_page, tmp_path):
+    command = f"'{sys.executable}' '{ROOT / 'examples/nodes/ricart_agrawala.py'}'"
+    live = [sys.executable, "-m", "votesync_cli", "live", "--json", "--no-open"]
+    with Cluster(nodes=3, directory=tmp_path, node=command) as cluster, Popen(live, cwd=tmp_path, stdout=PIPE) as server:
+        try:
+            cluster.send("before the page", node=1)
+            page = open_page(json.loads(server.stdout.readline())["url"])
+            page.locator("#steps b", has_text="ok").first.wait_for()
+            page.locator("#entries button", has_text="before the page").wait_for()
+            page.click('[data-node="0"]')
+            assert "clock" not in page.inner_text("#menu")
+            page.click("text=Cut it off")
+            page.locator("#say", has_text="The network is split").wait_for()
+            page.fill("#text", "across the cut")
+            page.press("#text", "Enter")
+            page.locator("#steps i", has_text="held by a cut").first.wait_for()
+        finally:
+            server.terminate()
