@@ -101,6 +101,7 @@ def project(request, tmp_path):
 def test_the_previous_release_is_upgraded_and_can_take_over_again(project, version, options, tmp_path):
     previous = code_of(version, tmp_path / "previous")
     project.start_with(previous, *options.split())
+    assert "older version of votesync on nodes 0, 1 and 2" in project.cli("fault", "hold", code=1).stderr
     project.checkpoint_often()
     project.upgrade()
     project.await_files("*.checkpoint")

@@ -1,5 +1,7 @@
 """The page's controls for the election timers, the votes and indexes that it shows, and the lesson on Figure 8."""
 
+import os
+
 import pytest
 from playwright.sync_api import expect
 
@@ -25,6 +27,15 @@ def choose(page, node, text):
 
 def statuses(cluster):
     return {row["node"]: row for row in cluster.status()}
+
+
+def test_the_page_holds_the_timers_and_shows_the_vote(open_page, tmp_path):
+    with Cluster(1, directory=tmp_path / "hold") as cluster, serve(cluster) as server:
+        page = open_as_presenter(open_page, server)
+        click_action(page, "Hold timers")
+        expect(page.locator("#hold")).to_have_attribute("aria-pressed", "true", timeout=PATIENCE)
+        until(lambda: page.evaluate(FIELDS) == {"0": ["0", "–", "–"]}, "the leader's vote for itself")
+        assert [fault["kind"] for fault in statuses(cluster)[0]["faults"]] == ["hold"]
 
 
 @pytest.mark.long
@@ -67,8 +78,12 @@ def test_the_teacher_holds_the_timers_and_chooses_the_next_leader(open_page, tmp
 
 
 @pytest.mark.long
-def test_figure_8_has_an_old_round_on_a_majority_and_then_overwrites_it(open_page, tmp_path):
-    with Cluster(5, directory=tmp_path / "figure", clients=1, messages=0) as cluster, serve(cluster) as server:
+@pytest.mark.parametrize("engine_name", ["local", "docker"])
+def test_figure_8_has_an_old_round_on_a_majority_and_then_overwrites_it(open_page, tmp_path, request, monkeypatch, engine_name):
+    if engine_name == "docker":
+        monkeypatch.setenv("VOTESYNC_BASE_IMAGE", request.getfixturevalue("base_image"))
+    options = {"engine": engine_name, "directory": tmp_path / f"lessons{os.getpid()}", "clients": 1, "messages": 0}
+    with Cluster(5, **options) as cluster, serve(cluster, engine_name) as server:
         page = open_as_presenter(open_page, server)
         page.evaluate("votesync.player.speed = 20")
         expect_status(page, cluster)

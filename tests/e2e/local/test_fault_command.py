@@ -5,6 +5,7 @@ import json
 import pytest
 
 from node_runtime.client.history import read_events
+from tests.support.cli import votesync
 from tests.support.waiting import until
 
 
@@ -107,6 +108,12 @@ def test_with_held_timers_the_chosen_node_is_elected_and_the_hold_survives_a_res
     faulty.cli("start", str(old))
     until(lambda: unwell(faulty, set()), "all are well")
     assert [fault["kind"] for fault in faulty.status(old)["faults"]] == ["hold"]
+
+
+def test_the_timers_of_your_own_nodes_cannot_be_held(tmp_path):
+    votesync(tmp_path, "generate", "--engine", "local", "--faults", "--node", "python my_node.py")
+    refusal = votesync(tmp_path, "fault", "hold", "--engine", "local", code=1)
+    assert "cannot control the election timers of your own nodes" in refusal.stderr
 
 
 def test_clients_go_on_at_other_nodes_while_theirs_turns_them_away(faulty):

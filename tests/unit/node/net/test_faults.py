@@ -257,3 +257,14 @@ def test_an_expired_fault_is_reported_even_if_a_message_noticed_it_first():
     panel.handle({"op": "fault", "kind": "cut", "for_ms": 10}, 0)
     assert faults.plan_delays(1, 10 * MS) == [0]
     assert [fault["kind"] for fault in panel.poll(10 * MS)] == ["cut"]
+
+
+def test_a_hold_lasts_until_it_expires_and_a_timeout_leaves_no_fault():
+    panel, faults, changes = panel_of(1)
+    assert panel.handle({"op": "fault", "kind": "timeout", "from": [1]}, 0)["applied"]
+    assert not panel.handle({"op": "fault", "kind": "timeout", "from": [2]}, 0)["applied"]
+    assert "happens once" in panel.handle({"op": "fault", "kind": "timeout", "for_ms": 5}, 0)["error"]
+    assert not faults.active
+    panel.handle({"op": "fault", "kind": "hold", "for_ms": 5}, 0)
+    panel.poll(5 * MS)
+    assert changes == [NodeFaults(hold=True), NodeFaults()]

@@ -165,3 +165,23 @@ def test_lessons_refuse_a_cluster_that_is_too_small_or_not_whole():
     script.kill(4)
     with pytest.raises(CommandFailed, match="needs all nodes"):
         plan_lesson("vote", script.history.current_state(), "output.txt", "ab", has_clients=True)
+
+
+def test_captions_tell_of_held_timers_and_of_a_pre_vote_that_does_not_raise_the_term():
+    script = Script(3)
+    for node in range(3):
+        script.log(node, "fault", fault="hold", detail={"kind": "hold", "from": [0, 1, 2]})
+    script.now += SECOND
+    script.log(1, "election", pre=True, forced=True)
+    assert script.frame["outlook"] == "Node 1 asks for PreVotes: its term rises only if a majority agrees."
+    script.report(1, 1, 0, 3, [[1, 1]])
+    script.kill(0)
+    assert script.frame["outlook"] == "Nothing is decided until a leader is elected. The election timers are held."
+    script.now += SECOND
+    script.log(2, "heal", fault="hold")
+    assert script.captions == [
+        "The election timers are held.",
+        "Node 1 is made to time out. Nodes that hear their leader refuse a PreVote, so the term does not rise.",
+        "The leader, node 0, is down.",
+        "The election timer of node 2 is running again.",
+    ]
