@@ -82,7 +82,7 @@ def _recover(global_options: GlobalOptions) -> str:
         with contextlib.suppress(CommandFailed):  # there may be nothing to do
             list(apply_action(global_options, command, ["all"]))
     heal_faults(global_options)
-    return "All nodes are running, and all faults are healed."
+    return "Started all nodes, and healed all faults."
 
 
 def _split_vote(global_options: GlobalOptions) -> str:

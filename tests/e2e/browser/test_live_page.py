@@ -239,7 +239,7 @@ def test_the_conclusion_of_a_step_waits_for_its_animation(page, cluster):
         page.locator("#play").click()
     expect(page.locator("#lesson p")).to_contain_text("A client sends a line")
     page.locator("#play").click()
-    expect(page.locator("#lesson p")).to_contain_text("as soon as two of three nodes", timeout=PATIENCE)
+    expect(page.locator("#lesson p")).to_contain_text("two of three nodes have it on disk", timeout=PATIENCE)
     assert any("is written to the file" in caption for caption in page.evaluate("captions"))
     page.get_by_role("button", name="End", exact=True).click()
     expect(page.locator("#lesson")).to_be_hidden(timeout=PATIENCE)
