@@ -162,4 +162,20 @@ MUTANTS = (
         "if True:",
     ),
     mutant("broken files are kept for ever", "109", "disk/journal.py", "            self._delete_old_broken_files()\n", ""),
+    Mutant(
+        "damaged copies are not combined",
+        "97",
+        "checkpoints/fetching.py",
+        "in guess_originals(versions):",
+        "in ():",
+        ("tests/simulation/test_damage.py",),
+    ),
+    Mutant(
+        "a node acknowledges while its fsyncs fail",
+        "99",
+        "core/turns.py",
+        "min(answerable, core.upto.synced)",
+        "answerable",
+        ("tests/scenarios/test_effects.py",),
+    ),
 )

@@ -1,4 +1,4 @@
-"""Mutants of invariants 110 to 112: the recovery of a cluster that has lost its majority."""
+"""Mutants of invariants 110 to 112 and 115 to 117: recoveries, and the law that no repair destroys data."""
 
 from __future__ import annotations
 
@@ -8,25 +8,44 @@ SALVAGE = "recovery/salvage.py"
 SURVIVORS = "recovery/survivors.py"
 REBUILD = "recovery/rebuild.py"
 OLD_FILE = "recovery/old_file.py"
+SOURCES = "recovery/sources.py"
+EVIDENCE = "recovery/evidence.py"
+FILE = "disk/shared_file.py"
+MISTAKES = ("tests/simulation/test_mistakes.py",)
+FILE_TESTS = ("tests/component/node/disk/test_shared_file.py",)
 TESTS = ("tests/simulation/test_recovery.py",)
 
 MUTANTS = (
-    Mutant("the shortest journal is recovered", "110", SURVIVORS, "return max(readable,", "return min(readable,", TESTS),
+    Mutant("the shortest journal is recovered", "110", SURVIVORS, "return max(complete,", "return min(complete,", TESTS),
     Mutant(
         "a recovery drops what only the file has",
         "110",
         SALVAGE,
-        "        if file is not None:\n",
-        "        if False:\n",
+        "self._add_from_file(policy)",
+        "pass",
         TESTS,
     ),
-    Mutant("a recovery drops undecided rounds", "110", SALVAGE, "self._add_undecided(undecided, file)", "pass", TESTS),
-    Mutant("an undecided round overrules the file", "110", SALVAGE, "file.contradicts(round_)", "False", TESTS),
+    Mutant(
+        "a recovery drops undecided rounds",
+        "110",
+        SALVAGE,
+        "self._add_undecided(journal.read_rounds(checkpoints, self.add))",
+        "journal.read_rounds(checkpoints, self.add)",
+        TESTS,
+    ),
+    Mutant(
+        "an undecided round overrules the file",
+        "110",
+        SALVAGE,
+        "self.evidence.contradicts(round_.offset, file_bytes_of(round_))",
+        "False",
+        TESTS,
+    ),
     Mutant("messages from the file restart their session", "110", OLD_FILE, "last_seq(session) + counts", "counts", TESTS),
     Mutant(
         "compacted bytes are taken from any copy",
         "110",
-        OLD_FILE,
+        SOURCES,
         "hashlib.sha256(data).digest() == file_range.sha256",
         "data",
         TESTS,
@@ -60,4 +79,29 @@ MUTANTS = (
         "a damaged journal counts as a vote", "112", SURVIVORS, " or scan.classify_tail(end) is TailState.CORRUPT", "", TESTS
     ),
     Mutant("an empty journal counts as the lost one", "112", SURVIVORS, "member.journal == survivor.identity", "True", TESTS),
+    Mutant("a write keeps nothing", "115", FILE, "self._keep_differing_chunks(start, [data])", "pass", FILE_TESTS),
+    Mutant("a repair keeps nothing", "115", FILE, "self._keep_differing_chunks(start, chunks)", "pass", MISTAKES),
+    Mutant("a cut keeps nothing", "115", FILE, "self._keep(size, end)", "pass", FILE_TESTS),
+    Mutant("a kept message is cut in two", "115", FILE, "self._find_end_of_block(lost[-1][-1])", "lost[-1].stop", FILE_TESTS),
+    Mutant("a node with an older journal leads", "116", "core/election.py", "if core.is_behind_file:", "if False:", MISTAKES),
+    Mutant("a follower cuts its newer copy", "116", "effects.py", "elif state.is_behind_file:", "elif False:", MISTAKES),
+    Mutant(
+        "a node follows a leader that lacks decided rounds",
+        "116",
+        "effects.py",
+        "if output.lost_rounds:",
+        "if False:",
+        MISTAKES,
+    ),
+    Mutant("a newer file is not recovered", "116", SURVIVORS, "candidate.last.end, file.size) >= 0", "0, 0) >= 0", MISTAKES),
+    Mutant(
+        "the first copy overrules the others",
+        "117",
+        EVIDENCE,
+        "if all(map(longest.startswith, versions)):",
+        "if True:",
+        MISTAKES,
+    ),
+    Mutant("a recovery ignores hashes", "117", EVIDENCE, "self._proven.append(self._hashes)", "pass", MISTAKES),
+    Mutant("a disagreement is not reported", "117", EVIDENCE, "self.disagreements.append(disagreement)", "pass", MISTAKES),
 )

@@ -194,17 +194,22 @@ class History:
             outcome.named += world.kept_files()
         outcome.files = [world.content(node) for node in world.file_owners]
         if not outcome.is_running:
-            outcome.named += _decided_bytes(world)  # nothing was moved
+            if self.plan.keep == "all" or self.file in disks.files:
+                raise Violation("Repair", "the cluster neither runs nor can be recovered")
+            outcome.named += _decided_bytes(world)  # compacted bytes are gone from every copy, and nothing was moved
         self._check_law(intact, world, outcome)
         return outcome
 
     def _recover(self, world, outcome):
-        """Do what `votesync recover --yes` does. Return the new cluster, or None if the command would refuse."""
+        """Do what `votesync recover --yes` does. If it refuses, follow the nodes' other advice. Return the next cluster."""
         survivors = [inspect_journal(journal) for journal in world.old_journals()]
         files = world.old_files()
         quorum = count_voters(survivors, range(self.plan.nodes))
         if quorum.is_reached and not find_newer_data(survivors, quorum, files):
-            if any("votesync recover" in refusal for refusal in world.refusals):
+            if any("move the file away" in refusal for refusal in world.refusals):
+                outcome.named.append(world.content())
+                return Aftermath(self.plan, Backup(Backup.of(world).journals, [b""]), self.markers)
+            if world.refusals:
                 raise Violation("Repair", f"recover refuses, although a node says: {world.refusals}")
             return None
         empty = Backup([{}] * self.plan.nodes, [])

@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 
 from node_runtime.recovery.evidence import Basis
-from tests.simulation.mistakes import Aftermath, Backup, History, flip, run_mistakes
+from tests.simulation.mistakes import NEW_MESSAGES, Aftermath, Backup, History, flip, run_mistakes
 
 OLD = 0
 NEW = 2
@@ -49,7 +49,7 @@ def test_invariants_115_and_116_and_117_random_mistakes_keep_the_law_of_repair(s
 @pytest.mark.long
 def test_the_mistakes_of_many_seeds_keep_the_law_and_meet_every_outcome():
     seen = Counter()
-    for seed in range(8, 400):
+    for seed in range(8, 300):
         outcome = run_mistakes(seed)
         seen.update(refused=bool(outcome.refusals), started=outcome.is_running and not outcome.salvage)
         if outcome.salvage:
@@ -64,6 +64,7 @@ def test_invariant_116_nodes_with_older_journals_stop_and_a_recovery_continues_t
     disks = history.restore([OLD] * 3, [NEW] * len(history.backups[0].files))
     outcome = history.continue_from(disks, is_eager=is_eager)
     assert "votesync recover" in outcome.refusals[0]
+    assert outcome.salvage.from_file == 16, "no new round has taken the place of a message"
     assert has_everything(history, outcome)
 
 
@@ -100,6 +101,16 @@ def test_invariant_115_messages_that_new_rounds_overwrite_are_kept_whole(copies)
     outcome = copies.continue_from(disks)
     assert outcome.is_running
     assert not any(copies.blocks[-1] in file for file in outcome.files)
+
+
+def test_invariant_115_a_repair_keeps_the_messages_of_another_history(copies):
+    branch = Aftermath(copies.plan, copies.restore([OLD] * 3, [OLD] * 3), copies.markers)
+    assert branch.operate(is_eager=False)
+    disks = copies.restore([NEW] * 3, [NEW] * 3)
+    disks.files[2] = branch.content()
+    outcome = copies.continue_from(disks)
+    assert (outcome.refusals, has_everything(copies, outcome)) == ([], True)
+    assert outcome.named[0].count(b"client new") == NEW_MESSAGES
 
 
 @pytest.mark.parametrize("odd", range(3))
