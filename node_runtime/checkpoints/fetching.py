@@ -198,8 +198,7 @@ class Fetcher:
             return None
         versions.append((yield from self._read_own_copy(file_range)))
         for guess in guess_originals(versions):
-            is_correct = yield from _matches_hash(file_range, guess)
-            if is_correct:
+            if (yield from _matches_hash(file_range, guess)):
                 return guess
         return None
 

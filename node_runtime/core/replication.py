@@ -541,7 +541,7 @@ def _find_lost_round(core: CoreState, ballot: Ballot) -> int:
     That cannot happen (invariant 12) unless the journals of a majority were restored from an older copy.
     """
     log = core.log
-    if log.round(ballot.prev_index).digest != ballot.prev_digest:
+    if ballot.prev_digest != log.round(ballot.prev_index).digest:
         return ballot.prev_index
     for round_ in ballot.rounds[: log.decided - ballot.prev_index]:
         if log.round(round_.index).digest != round_.digest:

@@ -16,7 +16,7 @@ FILE_TESTS = ("tests/component/node/disk/test_shared_file.py",)
 TESTS = ("tests/simulation/test_recovery.py",)
 
 MUTANTS = (
-    Mutant("the shortest journal is recovered", "110", SURVIVORS, "return max(complete,", "return min(complete,", TESTS),
+    Mutant("the shortest journal is recovered", "110", SURVIVORS, "return max(complete,", "return min(readable,", TESTS),
     Mutant(
         "a recovery drops what only the file has",
         "110",
