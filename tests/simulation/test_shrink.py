@@ -72,7 +72,7 @@ def test_seeds_give_the_same_runs_in_one_and_two_processes():
 
 def test_plans_cover_every_kind_of_fault_and_differ_by_seed():
     plans = [Plan.draw(seed) for seed in range(300)]
-    assert frozenset().union(*(plan.kinds for plan in plans)) == {*KINDS, MEMBERS, "dead", "old_damage", "rollback"}
+    assert frozenset().union(*(plan.kinds for plan in plans)) == {*KINDS, MEMBERS, "dead", "old_damage", "rollback", "timers"}
     assert any(not plan.kinds for plan in plans)
     assert len({plan.to_json() for plan in plans}) == 300
 
