@@ -190,6 +190,7 @@ class AsyncDriver:
             with contextlib.suppress(OSError), contextlib.ExitStack() as cleanup:
                 sock = cleanup.enter_context(socket.socket(family, kind, protocol))
                 sock.setblocking(False)
+                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 async with asyncio.timeout(ADDRESS_TIMEOUT_S if addresses else None):
                     await asyncio.get_running_loop().sock_connect(sock, address)
                 cleanup.pop_all()
