@@ -140,7 +140,7 @@ const run = {
         continue;
       }
       if (known.lines.length > round.lines.length) round.lines = known.lines;
-      if (round.events.length > known.events.length) this.rounds[index] = round;
+      if (round.events.length >= known.events.length) this.rounds[index] = round;
       else known.lines = round.lines;
     }
     if (this.rounds.length > MAX_ROUNDS) {

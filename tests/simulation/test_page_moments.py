@@ -131,6 +131,7 @@ def test_late_logs_give_the_same_moments_and_states_as_prompt_ones(seed, max_del
     late = watch(seed, max_delay)
     assert late.states.moments == prompt.states.moments
     assert late.states == prompt.states
+    assert late.rows == prompt.rows
     assert len(late.wins) == len(set(late.wins)), "an election is played twice"
     if max_delay < MAX_WAIT:
         assert late.wins == prompt.wins

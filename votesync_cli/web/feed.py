@@ -11,6 +11,7 @@ from __future__ import annotations
 import math
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 from votesync_cli.analysis.timeline.builder import Item, PageBuilder
@@ -23,7 +24,7 @@ from votesync_cli.analysis.timeline.page import (
     describe_between_rounds,
 )
 from votesync_cli.votelog.cluster_state import ClusterState, ProcessState
-from votesync_cli.votelog.events import Election, Event, Members, PeerDown, RoundEvent, Start, State, Written
+from votesync_cli.votelog.events import Election, Event, Members, PeerDown, RoundEvent, Start, State, Vote, Written
 from votesync_cli.votelog.recording import ManualAction, Recording, build_recording, clock_offset, find_downtimes
 from votesync_cli.votelog.rounds import RoundTrace
 from votesync_cli.web.custom_feed import MAX_ROWS, ExchangeFeed
@@ -79,6 +80,7 @@ class RoundFeed:
         self._events: deque[Event] = deque(maxlen=MAX_EVENTS)  # the events between the rounds
         self._last_events: dict[int, Event] = {}  # the last event of each node, which dates its crash if it has crashed
         self._round_events: list[RoundEvent] = []  # of the latest rounds
+        self._unwritten_rounds: set[int] = set()  # rounds whose row shows them as only decided
         self._open_rounds: dict[int, float] = {}  # rounds whose row is missing or outdated, with when they last had an event
 
     @property
@@ -106,8 +108,7 @@ class RoundFeed:
         self._last_events[event.node] = event
         if isinstance(event, RoundEvent):
             if is_shown:
-                self._round_events.append(event)
-                self._open_rounds[event.round] = event.read_at
+                self._add_round_event(event)
             return
         is_repeated_pre_vote = _is_pre_vote(event) and _is_pre_vote(previous)
         if isinstance(event, State) or is_repeated_pre_vote:
@@ -176,6 +177,19 @@ class RoundFeed:
             self._base = clock_start
         return clock_offset(clock_start, self._base)
 
+    def _add_round_event(self, event: RoundEvent) -> None:
+        """Open the round of an event, and the earlier rounds about which it tells more than their rows have."""
+        self._round_events.append(event)
+        self._open_rounds[event.round] = event.read_at
+        earlier: set[int] = set()
+        if isinstance(event, Vote):
+            earlier = self.rows.keys() & range(event.first, event.round)[-_REVISED_ROUNDS:]
+        elif isinstance(event, Written):
+            earlier = self._unwritten_rounds
+            self._unwritten_rounds = set()
+        for number in earlier:
+            self._open_rounds.setdefault(number, -math.inf)
+
     def _begin_at(self, t: int) -> int:
         """Return the origin, which is the first time that is passed."""
         if self.origin is None:
@@ -219,7 +233,7 @@ class RoundFeed:
 
     def _make_recording(self, events: Iterable[Event]) -> Recording:
         unique = {id(event): event for event in events}
-        return build_recording(sorted(unique.values(), key=lambda event: event.seq), self._base, range(self.lane_count))
+        return build_recording(sorted(unique.values(), key=attrgetter("node", "seq")), self._base, range(self.lane_count))
 
     def _take_exchange_rows(self, exchanges: ExchangeFeed) -> list[list[Any]]:
         breaks = [moment.start for moment in self.builder.states.moments]
@@ -249,6 +263,7 @@ class RoundFeed:
         if not ready:
             return []
         self._open_rounds = {number: read_at for number, read_at in self._open_rounds.items() if number > max(ready)}
+        self._unwritten_rounds.update(number for number, trace in ready.items() if trace.state == "decided")
         kept = sorted({event.round for event in self._round_events if event.round <= max(ready)})[-_REVISED_ROUNDS:]
         self._round_events = [event for event in self._round_events if event.round >= kept[0]]
         diagram = draw_rounds(recording, ready, self.origin, recording.events[-1].t)

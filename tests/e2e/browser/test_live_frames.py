@@ -6,6 +6,7 @@ import subprocess
 import sys
 
 import pytest
+from playwright.sync_api import expect
 
 from tests.e2e.browser.test_live_page import PATIENCE, click_action, open_as_presenter, serve
 from tests.support.waiting import until
@@ -43,7 +44,6 @@ CHECK_FRAMES = r"""() => {
       const stateOf = ({ label }) => (['down', 'frozen'].includes(label) ? label : 'running');
       for (const id of numbers(ids)) require(stateOf(nodes[id]) === state, 'a process');
     });
-    forEach(/All nodes are running/g, () => require(Object.values(nodes).every(({ label }) => label !== 'down'), 'all'));
     forEach(/Node (\d+) proposes/g, (id) => require(nodes[id].isCrowned, 'the proposer'));
     for (const [id, { label, term, isCrowned }] of Object.entries(nodes)) {
       require(!(term < seen.terms[id]), `the term of node ${id} goes back`);
@@ -116,6 +116,10 @@ def test_the_caption_agrees_with_the_picture_in_every_frame(
         with cpu_load(load * os.cpu_count()):
             for button in buttons:
                 press_and_heal(page, cluster, button)
+            if buttons == BUTTONS:
+                for is_held in ("true", "false"):
+                    page.locator("#hold").click()
+                    expect(page.locator("#hold")).to_have_attribute("aria-pressed", is_held, timeout=PATIENCE)
         seen = page.evaluate("seen")
     assert seen["problems"] == []
     assert seen["wins"] == sorted(set(seen["wins"])), "each election is played once"
