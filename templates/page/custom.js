@@ -1,6 +1,7 @@
 // What the page says about custom nodes that log no votes. Their "rounds" are exchanges: messages that follow each other closely.
 const BURST_US = 20000; // equal messages of one node within this time leave together
 const LEAD_UP_MESSAGES = 24;
+const SILENCE_US = 1e6;
 const QUIET_CAPTION = "The nodes are quiet.";
 const STOPPED_SYMBOLS = { dropped: "✕", held: "‖" };
 const LABEL_COLORS = [1, 3, 2, 6, 7, 0, 5, 4]; // those of the terms
@@ -48,13 +49,19 @@ function listExchangeArrows(exchange) {
   return arrows;
 }
 
-// Return the time from which the messages that lead to a violation at `t` are shown.
-function findLeadUp(t) {
-  const last = indexAfter(run.rounds, t);
-  const exchanges = run.rounds.slice(Math.max(0, last - LEAD_UP_MESSAGES), last);
-  const times = exchanges.flatMap(({ start, arrows }) => arrows.map((arrow) => start + arrow.start));
-  const earlier = times.filter((time) => time <= t).sort((a, b) => a - b);
-  return earlier.slice(-LEAD_UP_MESSAGES)[0] ?? t;
+// Return the start and the end of the time that leads to a violation. If the nodes fell silent long before, it ends there.
+function findLeadUp(violation) {
+  const exchanges = run.rounds
+    .slice(0, indexAfter(run.rounds, violation.start))
+    .filter(({ peerMessages }) => peerMessages.length);
+  const times = exchanges
+    .slice(-LEAD_UP_MESSAGES)
+    .flatMap(({ start, peerMessages }) => peerMessages.map(([offset]) => start + offset))
+    .filter((t) => t <= violation.start)
+    .slice(-LEAD_UP_MESSAGES);
+  if (!times.length) return [0, violation.end];
+  const isSilent = violation.start - times.at(-1) > SILENCE_US;
+  return [times[0], isSilent ? times.at(-1) : violation.end];
 }
 
 const isHold = (step) => "node" in step;

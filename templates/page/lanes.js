@@ -96,8 +96,9 @@ const lanes = {
   },
   showScene(scene) {
     if (data.isCustom && scene.kind === "violation") {
-      const start = findLeadUp(scene.start);
-      this.showRange(start - (scene.end - start) * 0.05, scene.end + Math.max(600, (scene.end - start) * 0.25));
+      const [start, end] = findLeadUp(scene);
+      const padding = Math.max(600, (end - start) * 0.2);
+      this.showRange(start - padding / 2, end + padding);
       return;
     }
     const minimum = scene.kind === "round" || scene.arrows.length ? 600 : MOMENT_PADDING_US;
@@ -267,7 +268,8 @@ const lanes = {
     for (const [t, lane, kind] of round.events) this.drawEvent(kind, round.start + t, lane, 3.5);
   },
   drawExchangeLabels({ arrows, events, start }) {
-    for (const arrow of this.hiddenGroups.has("messages") ? [] : arrows.filter(({ kind }) => kind === "message")) {
+    const shown = this.hiddenGroups.has("messages") ? [] : arrows.filter(({ kind }) => kind === "message");
+    for (const arrow of [...shown.filter(({ fate }) => fate), ...shown.filter(({ fate }) => !fate)]) {
       const [[x1, y1], [x2, y2]] = this.findEnds(arrow, start);
       const isStopped = arrow.fate in STOPPED_SYMBOLS;
       const text = joinSentences(STOPPED_SYMBOLS[arrow.fate], arrow.label, arrow.fate && `(${arrow.fate})`);

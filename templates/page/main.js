@@ -82,7 +82,9 @@ setTheme(prefersDark.matches);
 lanes.resize();
 seekBar.resize();
 if (data.path) $("path").textContent = data.path;
-if (!data.live && !run.rounds.some((round) => round.lines.length)) $("path").textContent = "The file is not in this page";
+if (!data.live && !run.rounds.some((round) => round.lines.length)) {
+  $("path").textContent = data.isCustom ? "No entry is in the file" : "The file is not in this page";
+}
 if (data.notes.length) player.showNotice(data.notes.join(" "));
 if (data.isCustom) {
   document.body.classList.add("custom");

@@ -80,7 +80,7 @@ const player = {
     const isNeeded = (scene) =>
       skipsNothing || scene.kind !== "round" || scene.start >= target || scene.number === this.wantedRound;
     const next = later.find(isNeeded) ?? (isQuiet ? later.at(-1) : undefined);
-    if (next) this.show(next, 0, this.shownTime);
+    if (next) this.show(next, 0, data.isCustom && next.kind === "round" ? next.start : this.shownTime);
     else if (!data.live) this.setPlaying(false);
     return Boolean(next);
   },
@@ -89,6 +89,7 @@ const player = {
   },
   // Return whether a scene can be played without going back in time. One whose log was read very late cannot.
   isAhead(scene) {
+    if (data.isCustom && scene.kind === "round") return true; // it may lie between the steps in which a partition begins
     if (scene.kind === "round") return Math.min(scene.end, run.lastTimeOf(scene)) >= this.shownTime;
     return run.lastTimeOf(scene) >= this.shownTime;
   },

@@ -59,7 +59,7 @@ def _explain(
 ) -> Explanation:
     basis = build_explanation(question, recording, None, file_round, sent)
     missing = list(run.error_notes)
-    if not run.sections:
+    if run.rounds and not run.sections:
         missing.append(NO_SECTIONS_NOTE)
     if sent is None:
         return replace(basis, missing=(*missing, "No history has this message, so when it was sent is unknown."))

@@ -50,7 +50,7 @@ def draw_custom_run(recording: Recording, run: CustomRun, scope: DiagramScope) -
     _add_overlaps(diagram, sections, round_of_section)
     _add_activity(diagram, run, end)
     diagram.notes += [*run.error_notes, *run.notes]
-    if not run.sections:
+    if run.rounds and not run.sections:
         diagram.notes.append(NO_SECTIONS_NOTE)
     return diagram
 
