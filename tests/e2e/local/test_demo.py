@@ -130,7 +130,7 @@ def test_make_demo_keeps_its_result_and_what_was_there(tmp_path):
         assert re.search(r"(?s)of 5: majority.*Killed node.*leads term.*passes \d+ rules", transcript), (
             "vote, election, verdict"
         )
-        assert len(transcript.splitlines()) <= 72, transcript
+        assert transcript[transcript.index("── vote") :].count("\n") <= 66, "about two screens"
         expectations = re.findall("Expect: .*", transcript)
         assert len(expectations) == len(set(expectations))
         assert "removed 10 services" in transcript
