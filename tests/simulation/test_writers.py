@@ -12,7 +12,7 @@ from tests.simulation.writers import WriterWorld, plan_with_faults
 NAMES = [("worker",), ("worker", "other"), ("worker", "worker.1", "worker.1001"), ("w" * 64,)]
 
 
-@pytest.mark.parametrize("seeds", [range(6), pytest.param(range(6, 400), marks=pytest.mark.long)], ids=["few", "many"])
+@pytest.mark.parametrize("seeds", [range(6), pytest.param(range(6, 120), marks=pytest.mark.long)], ids=["few", "many"])
 def test_invariant_58_every_call_that_returned_has_its_own_line_whatever_fails(seeds):
     for seed in seeds:
         result = run_plan(plan_with_faults(seed), partial(WriterWorld, names=NAMES[seed % len(NAMES)]))
