@@ -13,9 +13,10 @@ from node_runtime.checkpoints.scheduler import TaskScheduler
 from node_runtime.checkpoints.task import TaskContext
 from node_runtime.core.answers import Accepted, Answer, Refused
 from node_runtime.core.consensus import Core
+from node_runtime.core.file_repair import may_cut_file
 from node_runtime.core.health import NO_QUORUM, explain_timeout
 from node_runtime.core.reads import LOG_END
-from node_runtime.core.state import CoreState, Leader
+from node_runtime.core.state import Leader
 from node_runtime.core.steps import (
     FILE,
     Compare,
@@ -176,7 +177,7 @@ class Executor:
                 self._driver.enqueue_input(FileShort())
             elif state.is_behind_file:
                 self._driver.enqueue_input(ReadRequested(LOG_END, self._stop_if_behind_file))
-            elif state.has_copy and size > state.log.last.end and _log_covers_copy(state):
+            elif size > state.log.last.end and may_cut_file(state):
                 self._file.truncate(state.log.last.end)
                 self._task_context.report_repair(Damage(FILE, state.log.last.end, size))
         except FileDiskError as error:
@@ -296,14 +297,6 @@ class Executor:
         if repair.truncated_size is not None:  # the file was truncated meanwhile: start again at its new end
             return self._compare_part(Compare(log.find_offset(repair.truncated_size), request.upto, reopen=False))
         return Compared(after, index, repair.changed, self._file.size())
-
-
-def _log_covers_copy(state: CoreState) -> bool:
-    """Return whether the log has every round that this copy can contain.
-
-    That is not so at first on a replacement node, which inherits the copy of its predecessor.
-    """
-    return not state.recovering and (state.is_ready_leader or state.seen_written) and state.upto.written <= state.log.decided
 
 
 def _foreign_data_error(path: str, start: int) -> SharedFileError:

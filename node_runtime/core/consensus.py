@@ -210,7 +210,7 @@ class Core:
             return min(deadlines)
 
         earliest = min(role.deadline + core.election.slack, search_at)
-        if core.has_copy and core.file.state is FileState.UNCHECKED:
+        if core.file.state is FileState.UNCHECKED and core.maintains_file:
             earliest = min(earliest, core.file.compare_at)
         if core.intake.count or core.reads:
             earliest = min(earliest, core.now + core.timing.retry)

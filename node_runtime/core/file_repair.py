@@ -13,8 +13,10 @@ from __future__ import annotations
 
 from node_runtime.core import damage
 from node_runtime.core.election import resign
+from node_runtime.core.rounds import turn_bytes
 from node_runtime.core.state import CoreState, FileState, Leader
 from node_runtime.core.steps import FILE, Compare, Compared, Copied, Copy, Damage, FileSynced
+from node_runtime.protocol.messages import Round
 from node_runtime.protocol.round_codec import file_bytes_of
 
 MIN_RETRY_DELAY = 50_000  # ticks
@@ -166,6 +168,31 @@ def maintain(core: CoreState) -> None:
 
 
 # --- a copy of the file on every node (docs/internals/decisions/0010) ---
+
+
+def describe_file(core: CoreState) -> str:
+    """Return the name of this node's file in messages."""
+    return "its copy of the file" if core.has_copy else "the shared file"
+
+
+def needs_every_report(core: CoreState) -> bool:
+    """Return whether all nodes must hear that a round is written, because each then writes it to its copy."""
+    return core.has_copy
+
+
+def prepare_turn(core: CoreState, round_: Round, start: int) -> bool:
+    """Write what a copy lacks before the turn at offset `start`, since it must not have holes. Return False if that fails."""
+    return not core.has_copy or extend_copy(core, round_.index - 1, turn_bytes(round_, round_.offset, start))
+
+
+def may_cut_file(core: CoreState) -> bool:
+    """Return whether the file is this node's own copy, and the log has every round that it can contain.
+
+    That is not so at first on a replacement node, which inherits the copy of its predecessor.
+    """
+    if not core.has_copy or core.recovering:
+        return False
+    return (core.is_ready_leader or core.seen_written) and core.upto.written <= core.log.decided
 
 
 def update_copy(core: CoreState) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from node_runtime.core.file_repair import describe_file
 from node_runtime.core.members import is_uninvited
 from node_runtime.core.quorum import majority
 from node_runtime.core.state import CoreState, Follower, Leader
@@ -142,11 +143,10 @@ def _explain_stall(core: CoreState) -> Problem:
         return Problem(NO_QUORUM, f"no majority has voted for round {next_round}")
     if core.file_error:
         return _file_problem(core)
-    if core.has_copy and core.upto.written >= next_round:
+    if core.last_in_file < next_round <= core.upto.written:
         return Problem(UNAVAILABLE, f"its copy of the file is behind: has round {next_round - 1} of {decided}")
     return Problem(UNAVAILABLE, f"round {next_round} is decided, but the leader has not written it to the file")
 
 
 def _file_problem(core: CoreState) -> Problem:
-    file = "its copy of the file" if core.has_copy else "the shared file"
-    return Problem(UNAVAILABLE, f"cannot write {file}: {core.file_error}")
+    return Problem(UNAVAILABLE, f"cannot write {describe_file(core)}: {core.file_error}")

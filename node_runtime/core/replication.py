@@ -513,7 +513,7 @@ def on_ballot(core: CoreState, ballot: Ballot) -> Vote:
     if ballot.written > core.upto.written:
         core.upto.written = ballot.written
         core.seen_written = True
-    if not core.has_copy:
+    if not core.maintains_file:
         core.upto.synced = min(ballot.synced, log.decided)
     if appended:
         _trace_vote(core, appended)

@@ -157,7 +157,7 @@ def _finish_round(core: CoreState, leader: Leader, chain: TurnChain) -> None:
     leader.chain = None
     core.upto.written = max(core.upto.written, chain.round)
     core.seen_written = True
-    if chain.is_assisted and not core.has_copy:
+    if chain.is_assisted and not file_repair.needs_every_report(core):
         _announce_written(core, chain)
     proposal = leader.proposals.pop(chain.round, None)
     if proposal is not None:
@@ -327,12 +327,9 @@ def _write_turn(core: CoreState, round_: Round, turns: tuple[Turn, ...], grant: 
     start = turns[grant.turn].start
     end = turns[last_turn].end
 
-    if core.has_copy:
-        # A copy must not have holes, so everything before the turn is written first.
-        earlier_turns = turn_bytes(round_, round_.offset, start)
-        if not file_repair.extend_copy(core, round_.index - 1, earlier_turns):
-            _refuse_turn(core, leader, grant, short=False)
-            return
+    if not file_repair.prepare_turn(core, round_, start):
+        _refuse_turn(core, leader, grant, short=False)
+        return
     is_new_round = core.writer.last_turn[:2] != (grant.term, grant.round)
     if is_new_round:
         core.writer.unlogged = []
@@ -344,8 +341,8 @@ def _write_turn(core: CoreState, round_: Round, turns: tuple[Turn, ...], grant: 
 
 def _refuse_turn(core: CoreState, leader: NodeId, turn: Grant | WriteTurn, *, short: bool) -> None:
     """Tell the leader that this node cannot write a turn. If this node is the leader, check the file instead."""
-    if short and core.has_copy:
-        # The leader cannot repair this node's copy.
+    if short and core.maintains_file:
+        # Nobody else can repair it.
         file_repair.recheck_file(core)
         short = False
     if leader == core.me:
@@ -369,5 +366,5 @@ def _report_written(core: CoreState, leader: NodeId, round_: Round, write: Write
     if leader != core.me:
         core.writer.reported_at = core.now
         core.out.replies.append((leader, written))
-    if is_last and (round_.policy is Policy.WINNER or core.has_copy):
+    if is_last and (round_.policy is Policy.WINNER or file_repair.needs_every_report(core)):
         core.out.replies.extend([(peer, written) for peer in core.peers if peer != leader])
