@@ -9,7 +9,7 @@ import json
 import secrets
 from pathlib import Path
 
-from node_runtime import platform
+from votesync_cli.project.path_text import decode_path, encode_path
 from votesync_cli.project.project_files import write_file
 from votesync_cli.project.services import ComposeProject
 
@@ -21,7 +21,7 @@ def read_cluster_id(project: ComposeProject) -> str | None:
     path = project.directory / _FILE
     try:
         stored = json.loads(path.read_bytes())
-        original = Path(platform.decode_path(stored["directory"])) / _FILE
+        original = Path(decode_path(stored["directory"])) / _FILE
         is_copy = original.exists() and not original.samefile(path)
         return None if is_copy else str(stored["id"])
     except (OSError, ValueError, KeyError, TypeError, AttributeError):  # clients and nodes also work without one
@@ -35,7 +35,7 @@ def record_cluster_id(project: ComposeProject) -> None:
     """
     path = project.directory / _FILE
     cluster_id = read_cluster_id(project)
-    directory = platform.encode_path(project.directory.resolve())
+    directory = encode_path(project.directory.resolve())
     text = json.dumps({"id": cluster_id or secrets.token_hex(8), "directory": directory}) + "\n"
     if cluster_id is None or path.read_bytes() != text.encode():  # a full disk does not stop an `up` that has nothing to do
         write_file(path, text)

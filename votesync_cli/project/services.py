@@ -13,8 +13,8 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any, Literal, get_args
 
-from node_runtime import platform
 from votesync_cli.errors import UsageError
+from votesync_cli.project.path_text import encode_path
 
 Role = Literal["links", "node", "client"]
 OUTPUT_FILE = "output.txt"
@@ -341,7 +341,7 @@ def _without_empty_newer_fields(fields: list[tuple[str, Any]]) -> dict[str, Any]
 
 
 def _resolve_path(path: Path) -> str:
-    return platform.encode_path(path.resolve())
+    return encode_path(path.resolve())
 
 
 def _file_size(path: Path) -> int:

@@ -11,11 +11,11 @@ from dataclasses import dataclass
 from pathlib import PurePath
 from typing import Any
 
-from node_runtime import platform
 from votesync_cli.engines.base import EXITED_STATES, ServiceState
 from votesync_cli.engines.cluster_id import cluster_id_variables
 from votesync_cli.engines.docker import labels
 from votesync_cli.engines.docker.security import security_config
+from votesync_cli.project.path_text import encode_path
 from votesync_cli.project.services import (
     LOG_DRIVER,
     LOG_OPTIONS,
@@ -89,7 +89,7 @@ def engine_path(project: ComposeProject, path: PurePath) -> str:
     """
     if project.converts_windows_paths and path.drive.endswith(":"):
         return "/".join(("", path.drive[0].lower(), *path.parts[1:]))
-    return platform.encode_path(path)
+    return encode_path(path)
 
 
 def _host_config(project: ComposeProject, service: Service, isolation: Isolation) -> dict[str, Any]:

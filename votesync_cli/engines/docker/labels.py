@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from node_runtime import platform
+from votesync_cli.project.path_text import decode_path, encode_path
 from votesync_cli.project.services import ComposeProject, Service
 
 PROJECT = "com.docker.compose.project"
@@ -53,8 +53,8 @@ def container_labels(project: ComposeProject, service: Service, *, compose_hash:
         NUMBER: "1",
         ONEOFF: "False",
         COMPOSE_HASH: compose_hash,
-        WORKING_DIR: platform.encode_path(project.directory.resolve()),
-        CONFIG_FILES: platform.encode_path(project.file.resolve()),
+        WORKING_DIR: encode_path(project.directory.resolve()),
+        CONFIG_FILES: encode_path(project.file.resolve()),
         DEPENDS_ON: ",".join(f"{name}:{condition}:false" for name, condition in service.depends_on.items()),
         IMAGE: image_id,
         VERSION: _COMPOSE,
@@ -82,7 +82,7 @@ def other_directory(project: ComposeProject, labels: Mapping[str, str]) -> Path 
 
     A directory that no longer exists was moved, so its containers belong to the project that now has the name.
     """
-    text = platform.decode_path(labels.get(WORKING_DIR, ""))
+    text = decode_path(labels.get(WORKING_DIR, ""))
     if not text or not Path(text).is_dir():
         return None
     directory = Path(text).resolve()
