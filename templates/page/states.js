@@ -86,7 +86,11 @@ const states = {
     const nodes = {};
     for (const id of members) {
       const node = frame.nodes[id] ?? UNKNOWN_NODE;
-      nodes[id] = { ...node, last: this.roundAt(id, t), timer: node.process === "running" ? this.timeoutShareLeft(id, t) : null };
+      nodes[id] = {
+        ...node,
+        last: this.roundAt(id, t),
+        timer: node.process === "running" ? this.timeoutShareLeft(id, t) : null,
+      };
     }
     return { ...frame, members, nodes, decided: this.roundAt(DECIDED, t) ?? 0 };
   },
