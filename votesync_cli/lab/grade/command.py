@@ -116,6 +116,7 @@ def grade(
         update_card(card)
         with contextlib.suppress(KeyboardInterrupt):  # the card says how many runs are left
             _grade(setup, names, seed, runs, update_card)
+        update_card(card)  # the signal may have come while the file was being written
         return runs.keep(card, runs_directory)
 
 
@@ -179,11 +180,12 @@ def play_all(card: ScoreCard, plan: Sequence[PlannedRun], runs: RunStore, report
         try:
             for number, task in enumerate(as_completed([pool.submit(play, run) for run in plan]), 1):
                 card = replace(card, runs_left=len(plan) - number)
-                if (played := task.result()) is not None:
+                played = task.result()
+                if played is not None:
                     card = replace(card, played=tuple(sorted([*card.played, played], key=_position_on_card)))
+                report(card)
+                if played is not None:
                     print_progress(f"{number:>3} of {len(plan)}  {played.scenario}, seed {played.seed}: {played.outcome}")
-                if played is not None or not card.runs_left:
-                    report(card)
         finally:
             stop.set()
 
