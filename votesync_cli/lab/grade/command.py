@@ -183,9 +183,9 @@ def play_all(card: ScoreCard, plan: Sequence[PlannedRun], runs: RunStore, report
                 played = task.result()
                 if played is not None:
                     card = replace(card, played=tuple(sorted([*card.played, played], key=_position_on_card)))
-                report(card)
-                if played is not None:
+                    report(card)
                     print_progress(f"{number:>3} of {len(plan)}  {played.scenario}, seed {played.seed}: {played.outcome}")
+            report(card)
         finally:
             stop.set()
 

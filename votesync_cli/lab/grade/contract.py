@@ -231,7 +231,7 @@ class _Probe:
         """Look for evidence of why a request got no answer. This ends its connection."""
         if exchange.reply is not None or exchange.fragment or exchange.is_closed:
             return ""
-        from_traffic = self._trial_cluster.explain_waiting()
+        traffic = self._trial_cluster.read_traffic()
         self._connections[exchange.node].finish_sending()
         afterwards = replace(exchange)
         self._read(afterwards, ERROR_GRACE)
@@ -239,7 +239,9 @@ class _Probe:
             return rules.FLUSH_HINT
         if exchange in self._appends and not self._reader.missing([self._messages[exchange.node]]):
             return "The message is in the file, so only the answer is missing."
-        return f"{from_traffic} {rules.SLOW_HINT}".strip()
+        assert traffic is not None  # only custom nodes are checked
+        difference = traffic.name_address_difference(is_local=self._trial_cluster.cluster.is_local)
+        return difference or f"{traffic.explain_waiting()} {rules.SLOW_HINT}".strip()
 
     def _await_answer(self, exchange: Exchange) -> None:
         # Twice the timeout, since a node may listen long before it is ready.

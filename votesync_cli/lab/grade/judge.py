@@ -121,7 +121,8 @@ def _unanswered(trial: Trial, awaited: PhaseOutcome) -> Iterator[FailureReport]:
     is_unwritten = message.answered is not None and not _is_written(trial, message)
     expected = named.EXPECTED[named.NO_LOSS] if is_unwritten else expected_answer(trial, message)
     failure_report = describe_violation(trial, what, [message], expected=expected, until=awaited.until)
-    if message.is_rejected or is_unwritten or describe_failure(trial.outputs, ()):
+    was_overwritten = is_unwritten and any(violation.promise == named.PREFIX for violation in trial.reader_violations)
+    if message.is_rejected or was_overwritten or describe_failure(trial.outputs, ()):
         yield failure_report
         return
     hint = trial.hint or named.WAITING_HINTS[awaited.proves]

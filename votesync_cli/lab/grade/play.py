@@ -23,7 +23,6 @@ from votesync_cli.lab.grade.run_store import RunStore
 from votesync_cli.lab.grade.scenarios import SCENARIOS, Phase
 from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.steering import NoLeader, Steering
-from votesync_cli.lab.grade.traffic import OWN_ADDRESS_NOTE
 from votesync_cli.lab.grade.trial import PhaseOutcome, Trial, TrialMessage, read_all_blocks
 from votesync_cli.lab.grade.trial_cluster import REUSE_ADVICE, TrialCluster
 from votesync_cli.lab.grade.waiting import Deadline, await_clients
@@ -107,7 +106,7 @@ class TrialPlayer:
             messages=tuple(message for message in messages if message.attempts),
             faults=tuple(self._log.faults),
             no_effect=NO_LEADER if self._lacks_leader else self._log.explain_no_effect(traffic),
-            hint=self._trial_cluster.explain_waiting(),
+            hint="" if traffic is None else traffic.explain_waiting(),
             phase_outcomes=tuple(self._awaited),
             reader_violations=tuple(self._reader.violations),
             changes_seen=self._reader.changes_seen,
@@ -246,8 +245,9 @@ def _play_once(setup: GradeSetup, name: str, seed: int, stop: Event, runs: RunSt
 
 def _notes(trial: Trial, trial_cluster: TrialCluster) -> tuple[str, ...]:
     notes = [PORTS_NOTE] if trial_cluster.has_waited_for_ports else []
-    if trial.hint == OWN_ADDRESS_NOTE:
-        notes.append(OWN_ADDRESS_NOTE)
+    traffic = trial_cluster.read_traffic() if trial.peer_messages else None
+    if traffic is not None and (difference := traffic.name_address_difference(is_local=trial_cluster.cluster.is_local)):
+        notes.append(difference)
     has_cut = any(fault.command in ("partition", "cut") for fault in trial.faults)
     if has_cut and trial.peer_messages and trial_cluster.cluster.is_local and sys.platform != "linux":
         notes.append(CONNECT_NOTE)

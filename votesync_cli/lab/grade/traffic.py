@@ -9,11 +9,10 @@ from typing import Any
 
 Link = tuple[int, int]  # from, to
 
-OWN_ADDRESS_NOTE = (
+_OWN_ADDRESS_NOTE = (
     "The nodes send each other their own addresses, but on the local engine each node gets different addresses in PEERS. "
     "Identify nodes by ID, or use --engine docker, where PEERS is the same for all."
 )
-NO_CONTACT_HINT = "No node has sent anything to an address in PEERS."
 LEADER_MESSAGES = 2  # that a node has to send to everybody: a candidate sends one too
 
 
@@ -37,18 +36,20 @@ class Traffic:
         """Whether a fault has done anything to a message or a connection attempt."""
         return any(self.totals[name] for name in ("dropped", "duplicated", "delayed", "held", "blocked"))
 
+    def name_address_difference(self, *, is_local: bool) -> str:
+        """Return a note if the nodes seem to rely on having the same PEERS where they do not have it, or else ""."""
+        return _OWN_ADDRESS_NOTE if is_local and self.totals["names_own_address"] else ""
+
     def explain_no_effect(self) -> str:
         """Say why a fault on the links has disturbed nothing."""
         if self.totals["spared"]:
             return "the nodes' messages do not end with a newline, so the links cannot drop, repeat or reorder single ones"
         return "the fault hit no message between the nodes"
 
-    def explain_waiting(self, *, is_local: bool) -> str:
+    def explain_waiting(self) -> str:
         """Return what the traffic says about why a client gets no answer, or "" if it says nothing."""
-        if is_local and self.totals["names_own_address"]:
-            return OWN_ADDRESS_NOTE
         if not self.messages.total() and not self.totals["connections"]:
-            return NO_CONTACT_HINT
+            return "No node has sent anything to an address in PEERS."
         if not self.messages.total():
             return "The nodes have connected to each other, but sent nothing. Flush each message to another node."
         if self.totals["dropped"]:

@@ -93,11 +93,6 @@ class TrialCluster:
         traffic = self.read_traffic()
         return None if traffic is None else traffic.messages.total()
 
-    def explain_waiting(self) -> str:
-        """Return what the traffic says about why a client gets no answer, or "" if it says nothing."""
-        traffic = self.read_traffic()
-        return "" if traffic is None else traffic.explain_waiting(is_local=self.cluster.is_local)
-
     def exit_codes(self) -> Mapping[int, int]:
         """Return the exit codes of the nodes that have ended by themselves so far."""
         self._refresh_nodes()

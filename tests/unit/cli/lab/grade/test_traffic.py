@@ -29,13 +29,17 @@ def test_messages_that_a_fault_could_not_touch_are_no_disturbance():
         (traffic(0), "No node has sent anything"),
         (traffic(0, connections=1), "connected to each other, but sent nothing"),
         (traffic(dropped=2), "dropped 2"),
-        (traffic(names_own_address=True), "different addresses in PEERS"),
     ],
 )
 def test_a_hint_follows_from_the_traffic(seen, hint):
-    assert hint in seen.explain_waiting(is_local=True)
+    assert hint in seen.explain_waiting()
 
 
 def test_without_evidence_there_is_no_hint():
-    assert not traffic().explain_waiting(is_local=True)
-    assert not traffic(names_own_address=True).explain_waiting(is_local=False)
+    assert not traffic().explain_waiting()
+
+
+def test_different_peers_are_named_only_where_they_differ_and_the_nodes_use_them():
+    assert "different addresses in PEERS" in traffic(names_own_address=True).name_address_difference(is_local=True)
+    assert not traffic(names_own_address=True).name_address_difference(is_local=False)
+    assert not traffic(names_own_address=False).name_address_difference(is_local=True)
