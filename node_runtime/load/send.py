@@ -164,16 +164,19 @@ def _describe_invalid_utf8(line: str) -> dict[str, object]:
 async def input_lines(source: Iterable[str]) -> AsyncIterator[str]:
     """Yield the lines of a blocking file, which a thread reads ahead."""
     loop = asyncio.get_running_loop()
-    queue: asyncio.Queue[str | None] = asyncio.Queue(maxsize=1024)
+    queue: asyncio.Queue[str | None] = asyncio.Queue()
+    room = threading.Semaphore(1024)  # waiting for each line to be taken would leave the rounds nearly empty
 
     def read() -> None:
         with contextlib.suppress(RuntimeError):  # the loop was closed: nobody wants the rest
             for line in source:
-                asyncio.run_coroutine_threadsafe(queue.put(line.rstrip("\r\n")), loop).result()
-            asyncio.run_coroutine_threadsafe(queue.put(None), loop).result()
+                room.acquire()
+                loop.call_soon_threadsafe(queue.put_nowait, line.rstrip("\r\n"))
+            loop.call_soon_threadsafe(queue.put_nowait, None)
 
     threading.Thread(target=read, daemon=True).start()
     while (line := await queue.get()) is not None:
+        room.release()
         yield line
 
 

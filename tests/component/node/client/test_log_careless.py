@@ -77,6 +77,16 @@ def test_a_handler_without_a_cluster_says_so_once(tmp_path, capsys, monkeypatch)
     assert "nowhere" in complaint
 
 
+def test_a_reader_gets_the_true_text_of_a_message_that_was_altered_in_the_file(tmp_path):
+    with Cluster(1, directory=tmp_path / "one") as cluster:
+        address = f"127.0.0.1:{cluster.peers[0].port}"
+        votesync.open(address).append("paid 12.50")
+        with cluster.output.open("r+b") as file:
+            file.seek(file.read().index(b"12.50"))
+            file.write(b"99")
+        assert texts(address) == ["paid 12.50"]
+
+
 def test_a_batch_may_come_from_a_generator_that_uses_the_log(cluster):
     program = "import votesync; log = votesync.open(); log.append_all(log.append('inner').text + '!' for _ in range(1))"
     run_program(f"import signal; signal.alarm(60); {program}", cluster.directory)

@@ -163,6 +163,8 @@ def test_django_loses_nothing_in_a_web_server(cluster, new_texts, tmp_path, serv
         cluster.pause("all")
         try:
             get("last")
+            if server.startswith("uwsgi"):  # it runs no exit hooks in a worker that is still in a request
+                until(lambda: "GET /last" in (tmp_path / "server.log").read_text(), "the end of the request")
             process.terminate()
             with contextlib.suppress(subprocess.TimeoutExpired):  # a server that does not wait for its records ends meanwhile
                 process.wait(1.5)
