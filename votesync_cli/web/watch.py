@@ -72,8 +72,9 @@ class ClusterWatcher(threading.Thread):
 
     def _start_over(self) -> None:
         self.feed = RoundFeed(SharedFileReader(self.project.output).read_messages, [node.id for node in self.project.nodes])
+        run = store.current_run(self.project)
+        self._run_path = run.path if run else None
         if not self._logs_votes:
-            run = store.current_run(self.project)
             since = max(time.time() - PAST_SECONDS, run.started.timestamp() if run else 0)
             self.feed.show_exchanges(since, now_mono(), time.time())
         self.log_filter = LogFilter()
@@ -184,6 +185,9 @@ class ClusterWatcher(threading.Thread):
         run = store.current_run(self.project)
         if run is None:
             return
+        if not self._logs_votes and run.path != self._run_path:  # such nodes do not log that `up --fresh` has replaced them
+            self._start_over()
+            self._hub.reset()
         path = run.path / store.MANUAL_ACTIONS
         stamp = read_file_stamp(path)
         if stamp != self._actions_stamp:

@@ -90,5 +90,10 @@ def test_a_live_page_shows_the_messages_of_an_example_and_what_a_cut_holds(open_
             page.fill("#text", "across the cut")
             page.press("#text", "Enter")
             page.locator("#steps i", has_text="held by a cut").first.wait_for()
+            votesync(tmp_path, "down")
+            votesync(tmp_path, "up", "--fresh", "--engine", "local")
+            votesync(tmp_path, "send", "in a new file")
+            page.locator("#entries button", has_text="in a new file").wait_for()
+            assert "before the page" not in page.inner_text("#entries")
         finally:
             server.terminate()
