@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from node_runtime.core.quorum import majority
 from node_runtime.protocol.config import Tunables
 from votesync_cli.analysis.fault_intervals import FaultInterval
 from votesync_cli.analysis.report.event_rows import SAME_EVENT_US, FaultSpan
@@ -94,7 +93,7 @@ def find_cause(
     lost_peers: set[int] = set()
     for incident, interval in active:
         lost_peers |= _find_lost_peers(interval, previous.node)
-        if lost_peers and node_count - len(lost_peers) < majority(node_count):
+        if lost_peers and 2 * len(lost_peers) >= node_count:
             return incident
     failing_disks = (incident for incident, interval in active if interval.kind == "eio" and interval.node == previous.node)
     return next(failing_disks, None)
