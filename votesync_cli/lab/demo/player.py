@@ -24,12 +24,13 @@ from votesync_cli.views.terminal import colorize, create_console
 
 WIDTH = 78  # columns of narration; short lines are easier to read on a projector
 OUTPUT_TIMEOUT = 60.0  # seconds to wait for a step's expected output
+_COLOR = r"(?:\x1b\[[\d;]*m)*"
 # Lines that are hidden in a demo: suggestions for what to run next, the progress of `up` and `down`, and notes of `tail`.
 HIDDEN_LINES = re.compile(
-    r"(?m)^(\x1b\[[\d;]*m)*(Next:|  votesync |✓|All \d+ clients have finished|Nodes vote on each|The run was recorded).*\n"
+    rf"(?m)^{_COLOR}(Next:|  votesync |✓|Moved \S*\.votesync|The run was recorded"
+    r"|All \d+ clients have finished|Nodes vote on each).*\n"
 )
 # A row of `verify` for a rule that has passed, with its further lines. Those of four rules are always shown.
-_COLOR = r"(?:\x1b\[[\d;]*m)*"
 MINOR_PASSES = re.compile(rf"(?m)(^(?!{_COLOR}(no-loss|no-duplicate|one-writer|majority))\S+ +{_COLOR}PASS.*\n(^ {{8}}.*\n)*)+")
 
 
