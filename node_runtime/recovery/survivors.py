@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 
 from node_runtime.core.log import ORIGIN
 from node_runtime.core.quorum import majority
-from node_runtime.disk.checkpoint_files import BASE, CHECKPOINT, RESTART, CheckpointFile, CheckpointFiles
+from node_runtime.disk.checkpoint_files import BASE, CHECKPOINT, RESTART, RESTART_INDEX, CheckpointFile, CheckpointFiles
 from node_runtime.disk.data_dir import JOURNAL_DIR, WATERMARK_NAME
 from node_runtime.disk.frames import WATERMARK_BYTES, Frame, FrameReader, JournalOwner, decode_watermark
 from node_runtime.disk.replay import JOURNAL_START, JournalScan, TailState
@@ -84,7 +84,8 @@ class OldJournal:
         Raises: NewerFormatError, OSError.
         """
         files = CheckpointFiles(self.storage, self.directory, self.owner.tag)
-        return [file for path in self._list_files(BASE, CHECKPOINT, RESTART) if (file := files.read_and_verify(path))]
+        paths = [path for path in self._list_files(BASE, CHECKPOINT, RESTART) if f"/{RESTART_INDEX}" not in path]
+        return [file for path in paths if (file := files.read_and_verify(path))]
 
     def _scan_frames(self) -> Iterator[Frame]:
         for path in self._list_files("log"):

@@ -34,7 +34,7 @@ def finish(world, messages):
     assert world.truth.last == {"c0": messages}
 
 
-@pytest.mark.parametrize("seed", [*range(6), 132])
+@pytest.mark.parametrize("seed", [*range(6), 21, 132])
 def test_invariants_110_and_111_a_recovery_among_random_faults_keeps_all_promises(seed):
     run_with_recovery(draw_plan(seed))
 
