@@ -5,7 +5,7 @@ SHELL := /bin/sh
 
 # The first Python that is new enough. To use another one: make PYTHON=/path/to/python
 NEW_ENOUGH := import sys; sys.exit(sys.version_info < (3, 11))
-PYTHON ?= $(shell for python in python3 python3.14 python3.13 python3.12 python3.11 python; do \
+PYTHON ?= $(shell for python in python3 python3.15 python3.14 python3.13 python3.12 python3.11 python; do \
   $$python -c '$(NEW_ENOUGH)' 2>/dev/null && { echo $$python; exit; }; done; echo python3)
 VENV := .venv
 BIN := ./$(VENV)/bin
@@ -20,18 +20,21 @@ FUZZES := $(VENV)/.votesync-fuzz
 BENCHES := $(VENV)/.votesync-benches
 
 CHECKS := lint types imports form
-SUITES := unit released scenarios simulation component e2e
+QUICK_SUITES := unit released scenarios
+SLOW_SUITES := simulation component e2e
+SUITES := $(QUICK_SUITES) $(SLOW_SUITES)
 # What `make long` runs. Each is a target with its variables.
 LONG := long-tests crashes sim verdicts 'mutants QUICK=1' 'fuzz SECONDS=10' 'soak SECONDS=600'
 PYTEST := $(BIN)/python -m pytest
 # Tests of real processes mostly wait: four of them keep two cores busy. Quick tests are handed out in piles.
-WORKERS = $(if $(filter component e2e long-tests,$@),--numprocesses 4 --dist loadgroup,--numprocesses 2 --dist worksteal)
+WORKERS = $(if $(filter smoke component e2e long-tests,$@),--numprocesses 4 --dist loadgroup,--numprocesses 2 --dist worksteal)
 
 ENGINE ?= auto
 JOBS ?= 2
 BENCH ?= all
+MARKS ?= not long
 
-.PHONY: help venv demo check $(CHECKS) test $(SUITES) long long-tests crashes sim sim-long verdicts mutants fuzz soak pictures bench clean
+.PHONY: help venv demo check $(CHECKS) test smoke test-rest $(SUITES) long long-tests crashes sim sim-long verdicts mutants fuzz soak pictures bench clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^##@/ { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-12s%s\n", $$1, $$2 }' \
@@ -64,8 +67,11 @@ $(TESTS): $(RUNS) requirements-dev.txt
 
 ##@ For every change
 
-test: $(TESTS) ## Run the checks and all suites; about ten minutes on two cores
-	@$(BIN)/python -m tests.run_all check $(SUITES)
+test: $(TESTS) ## Run the checks, the quick suites and a short real run of each main feature; about three minutes on two cores
+	@$(BIN)/python -m tests.run_all check $(QUICK_SUITES) smoke
+
+test-rest: $(TESTS) ## Run what else a change has to pass before it lands: simulation, component and e2e; about ten minutes
+	@MARKS="not long and not smoke" $(BIN)/python -m tests.run_all $(SLOW_SUITES)
 
 check: $(TESTS) ## Lint, types, directions of imports, form of the code (alone: make lint, types, imports, form)
 	@$(MAKE) -s --jobs 2 --keep-going $(if $(filter output-sync,$(.FEATURES)),--output-sync) $(CHECKS)
@@ -86,11 +92,14 @@ form: $(TESTS)
 unit: ## Run one suite (the others: make released, scenarios, simulation, component, e2e)
 
 $(SUITES): $(TESTS)
-	$(PYTEST) $(if $(filter e2e,$@),tests/hosts tests/windows) tests/$@ -m "not long" $(WORKERS)
+	$(PYTEST) $(if $(filter e2e,$@),tests/hosts tests/windows) tests/$@ -m "$(MARKS)" $(WORKERS)
+
+smoke: $(TESTS) ## Run the tests of the slow suites that are marked as smoke
+	$(PYTEST) $$(grep -rl --include 'test_*.py' mark.smoke tests) -m "smoke and not long" $(WORKERS)
 
 ##@ Before a release
 
-long: $(TESTS) ## Run everything that make test leaves out: the targets below, one after the other; about two hours
+long: $(TESTS) ## Run all that a change need not pass: the targets below, one after the other; about two hours
 	@$(BIN)/python -m tests.run_all $(LONG)
 
 $(SERVERS): $(TESTS) requirements-servers.txt
@@ -142,5 +151,5 @@ bench: $(BENCHES) ## Compare with etcd, PySyncObj, Redis and NATS, and update th
 	$(BIN)/python -m benchmarks $(BENCH)
 
 clean: ## Remove what the other targets created
-	rm -rf $(VENV) .windows .compose .soak .fuzz build dist .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
+	rm -rf $(VENV) .windows .compose .engine .soak .fuzz build dist .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +

@@ -1,4 +1,4 @@
-"""Tests with very many cases: `make test` tries a few of them, `make long` the others."""
+"""Tests with very many cases: every change tries a few of them, `make long` the others."""
 
 import pytest
 

@@ -97,6 +97,7 @@ def press_and_heal(page, cluster, button):
         pytest.param("docker", 5, BUTTONS, 2, id="docker", marks=pytest.mark.long),
     ],
 )
+@pytest.mark.smoke
 def test_the_caption_agrees_with_the_picture_in_every_frame(
     open_page, tmp_path, request, monkeypatch, engine_name, nodes, buttons, load
 ):

@@ -83,6 +83,7 @@ def test_ps_and_status_show_five_nodes_and_five_clients(five):
     assert len({row["leader"] for row in status}) == 1
 
 
+@pytest.mark.smoke
 def test_the_clients_messages_are_in_the_file_and_it_passes_verify(five):
     five.cli("wait", "--timeout", "60")
     data = five.output.read_text()
@@ -100,6 +101,7 @@ def test_sent_lines_are_written_once(five):
         assert data.count(f"message: {text}\n") == 1
 
 
+@pytest.mark.smoke
 def test_tail_shows_the_votes_of_finished_rounds(five):
     rows = five.rows("tail", "--no-follow")
     assert len(rows) > 10
@@ -161,6 +163,7 @@ def test_a_split_log_line_is_joined(five, engine):
     until(there, "the long line is in the log, unsplit")
 
 
+@pytest.mark.smoke
 def test_the_cluster_survives_the_kill_and_return_of_its_leader(five, engine):
     old = five.leader()
     five.cli("kill", str(old))

@@ -1,4 +1,4 @@
-"""Three nodes and the crash points of a run: `make test` tries a few of them, `make crashes` every one."""
+"""Three nodes and the crash points of a run: `make e2e` tries a few of them, `make crashes` every one."""
 
 import shutil
 import subprocess
@@ -76,5 +76,5 @@ def led(strace, tmp_path):
 
 
 def points(counts: dict[str, int], keep: int) -> list[Any]:
-    """(call, number) for each call of each kind; `make test` tries `keep` of them."""
+    """(call, number) for each call of each kind; `make e2e` tries `keep` of them."""
     return mostly_long([(call, number) for call, count in counts.items() for number in range(1, count + 1)], keep)

@@ -11,6 +11,7 @@ from votesync_cli import Cluster
 from votesync_cli.errors import CommandFailed, TimedOut
 
 
+@pytest.mark.smoke
 def test_a_cluster_is_loaded_broken_healed_and_verified(tmp_path):
     with Cluster(nodes=3, directory=tmp_path) as cluster:
         assert cluster.send("hello", node=1)["seq"] == 1
