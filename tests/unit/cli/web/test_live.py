@@ -116,6 +116,8 @@ def test_a_verdict_is_quoted_as_verify_words_it():
     assert describe_verdict(passed) == {"verdict": "PASS", "text": text, "rules": [("PASS", "no-loss", "3")], "quotes": []}
     broken = {"rule": "order", "status": "FAIL", "detail": "", "counterexample": {"what": "its time is less"}}
     assert describe_verdict([broken, {"verdict": "FAIL"}])["text"].startswith("The file violates order")
+    graded = broken | {"rule": "answered"}
+    assert describe_verdict([graded, {"verdict": "FAIL"}])["text"].startswith("The nodes break 1 promise: answered")
     assert describe_verdict([{"verdict": "INCONCLUSIVE", "size": 0}])["verdict"] == "INCONCLUSIVE"
     assert describe_verdict([]) is None
 
