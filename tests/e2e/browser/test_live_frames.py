@@ -8,7 +8,8 @@ import sys
 import pytest
 from playwright.sync_api import expect
 
-from tests.e2e.browser.test_live_page import PATIENCE, click_action, open_as_presenter, serve
+from tests.e2e.browser.test_live_page import PATIENCE, click_action, open_as_presenter, play_lesson, serve
+from tests.e2e.browser.test_timer_controls import choose
 from tests.support.waiting import until
 from votesync_cli import Cluster
 
@@ -89,6 +90,22 @@ def press_and_heal(page, cluster, button):
     page.wait_for_function(is_whole, timeout=PATIENCE)
 
 
+def press_the_other_buttons(page, cluster):
+    """Hold the timers, force a timeout, release the timers, start the clients, and play the first lesson."""
+    click_action(page, "Hold timers")
+    expect(page.locator("#hold")).to_have_attribute("aria-pressed", "true", timeout=PATIENCE)
+    choose(page, next(row["node"] for row in cluster.status() if row.get("role") == "follower"), "Make it time out now")
+    click_action(page, "Hold timers")
+    expect(page.locator("#hold")).to_have_attribute("aria-pressed", "false", timeout=PATIENCE)
+    cluster.kill("client_1")
+    click_action(page, "Start clients")
+    until(lambda: all(row["state"] == "running" for row in cluster.ps()), "the client to run again")
+    page.locator("#orders >> text=Lessons").click()
+    page.locator("#menu button").first.click()
+    page.evaluate("votesync.player.speed = 20")
+    play_lesson(page)
+
+
 @pytest.mark.parametrize(
     ("engine_name", "nodes", "buttons", "load"),
     [
@@ -118,9 +135,7 @@ def test_the_caption_agrees_with_the_picture_in_every_frame(
             for button in buttons:
                 press_and_heal(page, cluster, button)
             if buttons == BUTTONS:
-                for is_held in ("true", "false"):
-                    page.locator("#hold").click()
-                    expect(page.locator("#hold")).to_have_attribute("aria-pressed", is_held, timeout=PATIENCE)
+                press_the_other_buttons(page, cluster)
         seen = page.evaluate("seen")
     assert seen["problems"] == []
     assert seen["wins"] == sorted(set(seen["wins"])), "each election is played once"

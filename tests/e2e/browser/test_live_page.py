@@ -96,6 +96,20 @@ def expect_status(page, cluster):
     until(agree, "the page to show what `status` says")
 
 
+def play_lesson(page, after_step=lambda: None):
+    """Do every step of the lesson that is open."""
+    lesson = page.locator("#lesson")
+    is_last = False
+    while not is_last:
+        lesson.get_by_role("button", name="Do it").click()
+        page.wait_for_selector("#lesson:is([data-state=done], [data-state=failed])", timeout=PATIENCE)
+        assert lesson.get_attribute("data-state") == "done", lesson.inner_text()
+        after_step()
+        is_last = lesson.get_by_role("button", name="Finish").is_visible()
+        lesson.get_by_role("button", name="Finish" if is_last else "Next step").click()
+    expect(lesson).to_be_hidden()
+
+
 def click_action(page, text):
     with page.expect_response("**/act") as order:
         page.locator("#orders").get_by_text(text).click()
@@ -216,17 +230,12 @@ def test_each_step_of_a_lesson_comes_true_on_three_nodes(page, cluster, name):
     page.evaluate("votesync.player.speed = 20")
     page.locator("#orders >> text=Lessons").click()
     page.locator("#menu").get_by_text(SCENARIOS[name].summary).click()
-    lesson = page.locator("#lesson")
-    is_last = False
-    while not is_last:
-        lesson.get_by_role("button", name="Do it").click()
-        page.wait_for_selector("#lesson:is([data-state=done], [data-state=failed])", timeout=PATIENCE)
-        assert lesson.get_attribute("data-state") == "done", lesson.inner_text()
-        assert "five" not in lesson.locator("p").inner_text()
+
+    def check_step():
+        assert "five" not in page.inner_text("#lesson p")
         expect_status(page, cluster)
-        is_last = lesson.get_by_role("button", name="Finish").is_visible()
-        lesson.get_by_role("button", name="Finish" if is_last else "Next step").click()
-    expect(lesson).to_be_hidden()
+
+    play_lesson(page, check_step)
 
 
 @pytest.mark.long
