@@ -1,4 +1,4 @@
-"""Mutants of health, of finding and repairing damage, and of restart points."""
+"""Mutants of finding and repairing damage."""
 
 from __future__ import annotations
 
