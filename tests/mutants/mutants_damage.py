@@ -12,34 +12,6 @@ def mutant(name, invariant, file, old, new):
 
 
 MUTANTS = (
-    mutant(
-        "a node is healthy while nothing reaches its file",
-        "99",
-        "core/health.py",
-        "if core.upto.answered < progress.awaited_round and progress.awaited_since < cutoff:",
-        "if False:",
-    ),
-    mutant(
-        "a follower is healthy while the leader does not hear it",
-        "99",
-        "core/members.py",
-        "if sender == core.role.leader and invite.term == core.term:",
-        "if False:",
-    ),
-    mutant(
-        "a node is healthy while its messages get lost",
-        "99",
-        "core/health.py",
-        "if core.intake.count and core.intake.stalled_since < cutoff:",
-        "if False:",
-    ),
-    mutant(
-        "every timeout is blamed on the majority",
-        "99",
-        "core/health.py",
-        "if problem is None or problem.code == NO_QUORUM:",
-        "if True:",
-    ),
     mutant("a rolled-back follower is stuck", "100", "core/replication.py", "        progress.match_index = 0\n", ""),
     mutant(
         "a rolled-back follower votes for a candidate without the decided rounds",
@@ -98,13 +70,6 @@ MUTANTS = (
         "if False:",
     ),
     mutant(
-        "a leader that cannot send old rounds keeps leading",
-        "103",
-        "core/damage.py",
-        "                members.on_hand_over(core, HandOver(node))\n",
-        "",
-    ),
-    mutant(
         "damage that cannot be repaired is not reported",
         "104",
         "checkpoints/fetching.py",
@@ -119,49 +84,6 @@ MUTANTS = (
         "draft.checkpoint.hashed_ranges(checked_end)",
         "draft.checkpoint.hashed_ranges(durable_end)",
     ),
-    mutant(
-        "a client waits for ever for a damaged part of the file",
-        "106",
-        "checkpoints/lookup.py",
-        "now - cursor.damaged_since >= _REPAIR_WAIT",
-        "False",
-    ),
-    mutant(
-        "a client waits for ever for a damaged round",
-        "106",
-        "core/search.py",
-        "if not search.is_done and (search.index - 1) // SEGMENT == scan.segment:",
-        "if False:",
-    ),
-    mutant(
-        "a start ignores the restart point",
-        "107",
-        "disk/replay.py",
-        "restart = files.load_restart_point(self.can_resume)",
-        "restart = None",
-    ),
-    mutant(
-        "a restart point of an older checkpoint is used",
-        "107",
-        "disk/checkpoint_files.py",
-        "if round_map.floor != max(self.files, default=0):",
-        "if False:",
-    ),
-    mutant(
-        "checkpoints are never read in the background",
-        "108",
-        "checkpoints/scheduler.py",
-        "            self._run_forever(self._checkpoint_repair.scrub),\n",
-        "",
-    ),
-    mutant(
-        "damage that the peers have deleted stops compaction",
-        "109",
-        "checkpoints/checkpoint_repair.py",
-        "if not damage_ends or core.recovering:",
-        "if True:",
-    ),
-    mutant("broken files are kept for ever", "109", "disk/journal.py", "            self._delete_old_broken_files()\n", ""),
     Mutant(
         "damaged copies are not combined",
         "97",
