@@ -81,15 +81,18 @@ class SwarmEngine(Engine):
     def discard_remote_data(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
         """Erase the files of existing services, and forget the volumes of all. They get new volumes, perhaps on other hosts.
 
-        Nodes that are named are former members. The next node with the same id joins the existing cluster.
+        Nodes that are named are former members. The next node with the same id joins the existing cluster. A node is erased
+        only after its output file has been copied to this machine.
         """
         for name in names or ():
             self.manager.add_marker(
                 project, name, labels.MEMBER_REMOVED
             )  # recorded first, because a node with an empty journal must not vote
         existing = [name for name in self.supervisors.list_services(project) if names is None or name in names]
-        cleared, failed = query_in_parallel(existing, lambda name: self._erase_data(project, name))
-        kept = failed.keys() | (placement.remove_placement(self.manager, project, names) - cleared.keys())
+        not_copied = mirror.fetch_outputs(self.supervisors, project, existing)
+        erasable = [name for name in existing if name not in not_copied]
+        cleared, failed = query_in_parallel(erasable, lambda name: self._erase_data(project, name))
+        kept = {*not_copied, *failed} | (placement.remove_placement(self.manager, project, names) - cleared.keys())
         self.manager.remove_markers(project, names)
         if not kept:
             return []

@@ -3,18 +3,26 @@
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import os
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
-from node_runtime.protocol.blocks import SEPARATOR
+from node_runtime.protocol.blocks import KEPT_PREFIX, SEPARATOR
 from votesync_cli.engines.polling import query_in_parallel
 from votesync_cli.engines.swarm.connection import SupervisorConnection
 from votesync_cli.engines.swarm.supervisors import Supervisors
 from votesync_cli.errors import VotesyncError
-from votesync_cli.project.project_files import HISTORY_DIR, replace_atomically, translate_os_errors
+from votesync_cli.progress import print_progress
+from votesync_cli.project.project_files import (
+    HISTORY_DIR,
+    file_starts_with,
+    relative_to_cwd,
+    replace_atomically,
+    translate_os_errors,
+)
 from votesync_cli.project.services import ComposeProject, Service
 
 _JOURNAL = "data/journal/"
@@ -53,6 +61,12 @@ def fetch_all(supervisors: Supervisors, project: ComposeProject) -> Mapping[str,
     return errors | _fetch_matching(supervisors, project, names, lambda file_name: file_name == REMOTE_OUTPUT)
 
 
+def fetch_outputs(supervisors: Supervisors, project: ComposeProject, names: Collection[str]) -> Mapping[str, VotesyncError]:
+    """Copy the output files of the nodes among `names`, and the bytes that their repairs kept. Return the errors by service."""
+    nodes = [node.name for node in project.nodes if node.name in names]
+    return _fetch_matching(supervisors, project, nodes, _is_output)
+
+
 def _fetch_matching(
     supervisors: Supervisors, project: ComposeProject, names: Iterable[str], is_wanted: Callable[[str], bool]
 ) -> dict[str, VotesyncError]:
@@ -63,10 +77,10 @@ def _fetch_matching(
         with supervisors.connect(project, name) as connection:
             return [file for file in remote_files(connection) if is_wanted(file.name)]
 
-    def copy(target: Path) -> None:
+    def copy(target: Path) -> Path | None:
         name, file = longest[target]
         with supervisors.connect(project, name) as connection:
-            fetch_file(connection, file, target)
+            return fetch_file(connection, file, target)
 
     listings, errors = query_in_parallel(names, listing)
     for name, files in listings.items():
@@ -75,7 +89,9 @@ def _fetch_matching(
             target = _local_path(project, project.service(name), file.name)
             if target is not None and (target not in longest or file.size > longest[target][1].size):
                 longest[target] = name, file
-    _, failed = query_in_parallel(longest, copy)
+    kept_files, failed = query_in_parallel(longest, copy)
+    for kept in filter(None, kept_files.values()):
+        _drop_or_report_kept(project, kept)
     return errors | {longest[target][0]: error for target, error in failed.items()}
 
 
@@ -99,6 +115,16 @@ def _drop_deleted(service: Service, files: list[RemoteFile]) -> None:
                 copy.unlink(missing_ok=True)
 
 
+def _drop_or_report_kept(project: ComposeProject, kept: Path) -> None:
+    """Delete a kept file if another node's copy has all of it, as while a new node catches up. Otherwise name it."""
+    for output in project.outputs.values():
+        with contextlib.suppress(OSError):  # a copy that cannot be read proves nothing
+            if file_starts_with(output, kept):
+                kept.unlink()
+                return
+    print_progress(f"warning: A host's file lacks bytes that its copy here had. Kept that copy as {relative_to_cwd(kept)}.")
+
+
 def is_history(name: str) -> bool:
     """Return whether this is the history of a client."""
     return name.startswith(f"shared/{HISTORY_DIR}/") and name.endswith(".jsonl")
@@ -106,6 +132,27 @@ def is_history(name: str) -> bool:
 
 def _is_journal(name: str) -> bool:
     return name.startswith(_JOURNAL) and not name.endswith(".tmp")
+
+
+def _is_output(name: str) -> bool:
+    return name == REMOTE_OUTPUT or name.startswith(f"shared/{KEPT_PREFIX}")
+
+
+def _size_to_fetch(remote: RemoteFile, target: Path) -> int:
+    """Return how many bytes to copy. Since the listing, another command may have copied more of a growing output file."""
+    if remote.name == REMOTE_OUTPUT:
+        with contextlib.suppress(FileNotFoundError):
+            return max(remote.size, target.stat().st_size)
+    return remote.size
+
+
+def _keep_unless_continued(old: Path, new: Path) -> Path | None:
+    """Rename an old copy that the new one does not start with, as it may be the last (invariant 115). Return its new path."""
+    if not old.exists() or file_starts_with(new, old):
+        return None
+    with old.open("rb") as stream:
+        digest = hashlib.file_digest(stream, "sha256").hexdigest()
+    return old.replace(old.with_name(f"{KEPT_PREFIX}0-{digest[:12]}.txt"))
 
 
 def _complete_last_round(connection: SupervisorConnection, out: BinaryIO, size: int) -> int:
@@ -127,19 +174,21 @@ def _complete_last_round(connection: SupervisorConnection, out: BinaryIO, size: 
             return size
 
 
-def fetch_file(connection: SupervisorConnection, remote: RemoteFile, target: Path) -> None:
+def fetch_file(connection: SupervisorConnection, remote: RemoteFile, target: Path) -> Path | None:
     """Copy a file atomically, with holes for zeros. Skip it if the local file has the same size and modification time.
+
+    If that would destroy bytes of an output file, keep the old file under another name, and return its path.
 
     Raises: VotesyncError.
     """
     with translate_os_errors(target), contextlib.suppress(FileNotFoundError):
         local = target.stat()
         if (local.st_size, local.st_mtime_ns) == (remote.size, remote.mtime_ns):
-            return
+            return None
     with replace_atomically(target) as temporary:
         with temporary.open("wb") as out:
             offset = 0
-            while offset < remote.size:
+            while offset < _size_to_fetch(remote, target):
                 reply = connection.ask("read", file=remote.name, timeout=30.0, start=offset)
                 # The supervisor skips holes, so `start` may lie after `offset`. `length` includes the zeros that it strips
                 # from the end of the body.
@@ -152,3 +201,4 @@ def fetch_file(connection: SupervisorConnection, remote: RemoteFile, target: Pat
                 offset = _complete_last_round(connection, out, offset)
             out.truncate(offset)
         os.utime(temporary, ns=(remote.mtime_ns, remote.mtime_ns))
+        return _keep_unless_continued(target, temporary) if remote.name == REMOTE_OUTPUT else None

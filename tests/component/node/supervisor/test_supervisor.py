@@ -14,8 +14,10 @@ from typing import Any, cast
 
 import pytest
 
+from node_runtime.protocol.blocks import SEPARATOR, render_block
 from node_runtime.protocol.config import TLS_VARIABLES
 from node_runtime.supervisor.port import MAX_CONNECTIONS
+from node_runtime.supervisor.service import CHUNK_SIZE
 from node_runtime.tls import client_context
 from tests.support.ports import free_port, free_ports
 from tests.support.projects import generated
@@ -28,6 +30,7 @@ from votesync_cli.engines.swarm.engine import SwarmEngine
 from votesync_cli.engines.swarm.logs import log_copy_path, sync_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
 from votesync_cli.project.certificates import open_authority
+from votesync_cli.project.journals import kept_files_warning
 from votesync_cli.project.services import ComposeProject
 
 TALKER = "import sys, time; print('up', flush=True); sys.stderr.write('here\\n'); time.sleep(1000)"
@@ -316,6 +319,9 @@ class OneService:
     def remove_markers(self, project: ComposeProject, names: list[str]) -> None:
         self.marked -= set(names)
 
+    def hosts(self) -> list[object]:
+        return []
+
     def remove(self, project: ComposeProject, name: str) -> None:
         self.services = []
 
@@ -332,6 +338,64 @@ def _engine(project: ComposeProject, begin: Begin, *command: str) -> tuple[Swarm
     port = begin(*command, START_IF="data/state", CLUSTER="lab", **dict(zip(TLS_VARIABLES, keys, strict=True)))
     manager = OneService(SwarmService("cluster_sync_1", "node", 0, "", "vm1", "127.0.0.1", port, "running"))
     return SwarmEngine(cast(Any, manager)), manager
+
+
+def _rounds(*texts: str) -> bytes:
+    return b"".join(render_block(0, text) + SEPARATOR for text in texts)
+
+
+def _put(path: Path, data: bytes) -> Path:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_bytes(data)
+    return path
+
+
+@pytest.mark.parametrize(("on_host", "is_kept"), [("", True), ("a", True), ("axc", True), ("abc", False)])
+def test_invariant_115_a_local_copy_is_kept_unless_the_hosts_file_continues_it(begin, project, capsys, on_host, is_kept):
+    engine, _ = _engine(project, begin, sys.executable, "-c", TALKER)
+    local = _put(project.outputs[0], _rounds(*"ab"))
+    _put(project.directory / "state/shared/output.txt", _rounds(*on_host))
+    assert engine.fetch_files(project) == []
+    assert local.read_bytes() == _rounds(*on_host)
+    kept = list(local.parent.glob("output-kept-*"))
+    assert [path.read_bytes() for path in kept] == [_rounds(*"ab")] * is_kept
+    printed = capsys.readouterr().err
+    assert all(path.name in printed and path.name in kept_files_warning(project) for path in kept)
+
+
+def test_a_local_copy_is_not_kept_if_another_nodes_copy_has_all_of_it(begin, tmp_path, capsys):
+    project = generated(tmp_path, cluster="lab", nodes=3, copies=True, tls=True)
+    engine, _ = _engine(project, begin, sys.executable, "-c", TALKER)
+    local = _put(project.outputs[0], _rounds(*"ab"))
+    _put(project.outputs[1], _rounds(*"abc"))
+    _put(project.directory / "state/shared/output.txt", _rounds("a"))
+    assert engine.fetch_files(project) == []
+    assert (list(local.parent.iterdir()), local.read_bytes(), capsys.readouterr().err) == ([local], _rounds("a"), "")
+
+
+def test_an_outdated_listing_does_not_cut_a_local_copy(begin, tmp_path):
+    rounds = _rounds(*["x" * 1000] * (CHUNK_SIZE // 1000))
+    _put(tmp_path / "state/shared/output.txt", rounds * 2)
+    local = _put(tmp_path / "copy/output.txt", rounds * 2)
+    with connect_supervisor("127.0.0.1", begin(sys.executable, "-c", TALKER), "toy", None) as link:
+        assert mirror.fetch_file(link, mirror.RemoteFile(mirror.REMOTE_OUTPUT, 1, 0), local) is None
+    assert local.read_bytes() == rounds * 2
+
+
+@pytest.mark.parametrize("can_copy", [True, False])
+def test_invariant_115_a_host_is_erased_only_after_its_files_were_copied(begin, project, can_copy):
+    engine, _ = _engine(project, begin, sys.executable, "-c", TALKER)
+    files = {"output.txt": _rounds("a"), "output-kept-7-0123.txt": b"lost"}
+    on_host = [_put(project.directory / "state/shared" / name, data) for name, data in files.items()]
+    directory = project.outputs[0].parent
+    if not can_copy:
+        _put(directory, b"not a directory")
+    notes = engine.discard_remote_data(project, ["cluster_sync_1"])
+    assert [path.exists() for path in on_host] == [not can_copy] * 2
+    if can_copy:
+        assert (notes, {path.name: path.read_bytes() for path in directory.iterdir()}) == ([], files)
+    else:
+        assert "stays on its host" in notes[0]
 
 
 @pytest.mark.parametrize("has_journal", [False, True])
