@@ -149,8 +149,8 @@ class StateFile:
         if self.members and self.members not in (members, members - {self._node}):
             raise JournalError(
                 f"PEERS lists the nodes {_format_ids(members)}, but this journal belongs to a cluster of the nodes"
-                f" {_format_ids(self.members)}. Addresses may change, members may not: list the same nodes in PEERS, or"
-                " start over with `votesync up --fresh`."
+                f" {_format_ids(self.members)}. Addresses may change, members may not: list the same nodes in PEERS (with"
+                " `up`, set --nodes), or start over with `votesync up --fresh`."
             )
 
     def mark_as_replacement(self) -> None:
@@ -255,4 +255,7 @@ def check_owner(path: str, stored: tuple[bytes, int], expected: tuple[bytes, int
             f" If the journal is from before a recovery, {LOST_JOURNAL_HINT}."
         )
     if stored_node != node:
-        raise JournalError(f"{path} belongs to node {stored_node}, but this is node {node}. Give each node its own DATA_DIR.")
+        raise JournalError(
+            f"{path} belongs to node {stored_node}, but this is node {node}. Give each node its own DATA_DIR."
+            f" If this node's journal is gone, {LOST_JOURNAL_HINT}."
+        )

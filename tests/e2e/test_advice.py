@@ -87,6 +87,19 @@ def ask_for_too_few_nodes(project):
     return "--nodes", "2"
 
 
+def restore_compose_file_of_fewer_nodes(project):
+    compose = project.directory / "compose.yml"
+    old = compose.read_bytes()
+    project.up("--nodes", "4")
+    project.cli("down", "--no-keep")
+    compose.write_bytes(old)
+
+
+def copy_journal_of_another_node(project):
+    remove(project, [1])
+    shutil.copytree(project.data(0), project.data(1), ignore=shutil.ignore_patterns("*.sock"))
+
+
 MISTAKES = {
     "older journals, copies": lambda project: restore(project, 0, 1, 2),
     "older journals": lambda project: restore(project, 0, 1, 2),
@@ -102,6 +115,8 @@ MISTAKES = {
     "journal from before a replacement": restore_replaced_journal,
     "journals from before a recovery": restore_after_recovery,
     "too few nodes for a majority": ask_for_too_few_nodes,
+    "journals of another number of nodes": restore_compose_file_of_fewer_nodes,
+    "journal of another node": copy_journal_of_another_node,
 }
 
 
@@ -140,6 +155,29 @@ def test_invariant_116_the_advice_of_a_refusal_leads_to_a_cluster_with_all_messa
     assert commands
     for command in commands:
         follow_advice(project, command)
+    check_continues(project, messages)
+
+
+@pytest.mark.long
+def test_journals_that_another_project_uses_are_continued_after_its_removal(project):
+    messages = write_twice(project)
+    try:
+        project.up("-p", "other")
+        assert "`votesync down -p other`" in " ".join(project.up(code=1).stderr.split())
+    finally:
+        project.cli("down", "-p", "other")
+    check_continues(project, messages)
+
+
+@pytest.mark.long
+def test_a_number_of_nodes_that_the_journals_refuse_is_not_recorded(project):
+    messages = write_twice(project)
+    record = project.data(0).parent / "members"
+    record.unlink()
+    refusal = " ".join(project.up("--nodes", "4", code=1).stderr.split())
+    assert re.search(r"cluster of the nodes 0, 1, 2\..*set --nodes", refusal)
+    project.up("--nodes", "3")
+    assert record.read_text() == "3 3\n"
     check_continues(project, messages)
 
 

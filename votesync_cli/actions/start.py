@@ -161,7 +161,9 @@ def execute_plan(
         if rollout.project.members_changed:
             can_roll_back = False  # the cluster decides who is a member, and a decision cannot be undone
             _change_members(rollout, phases.leaving, wait=wait)
-        return _start_clients(rollout, phases.clients, wait=wait)
+        nodes = _start_clients(rollout, phases.clients, wait=wait)
+        journals.record_member_count(rollout.project)
+        return nodes
     except VotesyncError:
         if can_roll_back:
             _roll_back(rollout, is_new_project=not before)
@@ -190,7 +192,8 @@ def _prepare_engine(rollout: Rollout) -> None:
     started = time.monotonic()
     rollout.engine.prepare(rollout.project)
     rollout.deadline += time.monotonic() - started  # the time to build an image does not count toward --timeout
-    journals.record_member_count(rollout.project)
+    if not journals.has_lost_member_count(rollout.project):  # otherwise the nodes have to accept the number first
+        journals.record_member_count(rollout.project)
 
 
 def _split_into_phases(rollout: Rollout, steps: Sequence[Operation]) -> _Phases:

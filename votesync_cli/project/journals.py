@@ -77,7 +77,8 @@ def check_journals(project: ComposeProject, *, is_running: bool = False, wait: b
     if members is not None and members != len(project.nodes) and has_journals and not project.members_changed:
         raise CheckFailed(
             f"The journals belong to a cluster of {members} nodes, not {len(project.nodes)}.",
-            f"Use --nodes {members}, or run {down}`votesync up --nodes {len(project.nodes)} --fresh` to start over.",
+            f"Run `votesync up --nodes {members}`, or start over with"
+            f" {down}`votesync up --nodes {len(project.nodes)} --fresh`.",
         )
 
 
@@ -132,6 +133,11 @@ def record_member_count(project: ComposeProject) -> None:
         initial = current
     if _read_member_counts(project.state_dir) != [current, initial]:
         write_file(project.state_dir / "data" / MEMBERS_FILE, f"{current} {initial}\n")
+
+
+def has_lost_member_count(project: ComposeProject) -> bool:
+    """Return whether there are journals, but no record of how many nodes they are for."""
+    return not _read_member_counts(project.state_dir) and not all(map(_is_fresh, project.nodes))
 
 
 def clear_member_count(project: ComposeProject) -> None:
