@@ -1,14 +1,15 @@
 """Decides what the file contained where its sources disagree, and records each disagreement (invariant 117).
 
-A checksum or a hash counts most, then the majority of the copies. A source that has other messages than the salvaged log
-belongs to another history, for example one that began with a restored backup, and has no say in the next round.
+A checksum or a hash counts most, then the majority of the copies, then what the clients recorded as sent. A source that has
+other messages than the salvaged log belongs to another history, for example one that began with a restored backup, and has no
+say in the next round.
 """
 
 from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import NamedTuple
@@ -23,12 +24,15 @@ _MAX_DAMAGED_BYTES = 2  # in a round of plain text; more differences mean other 
 _NOT_TEXT = re.compile(rb"[\x01-\x08\x0b-\x1f]")
 _HEADER = re.compile(rb"^Container \d+ $", re.MULTILINE)
 
+FindSent = Callable[[set[bytes]], set[bytes]]  # returns those of some lines of the file that a client's history has
+
 
 class Basis(StrEnum):
     """Why a version of some bytes was chosen. The values appear in JSON."""
 
     CHECKSUM = "checksum"
     MAJORITY = "majority"
+    HISTORY = "history"
     GUESS = "guess"
 
 
@@ -54,7 +58,8 @@ class Disagreement:
 class Evidence:
     """All sources of the file's bytes. Offsets must not decrease from call to call. Every method may raise OSError."""
 
-    def __init__(self, files: Sequence[OldFile], journals: Sequence[OldJournal]) -> None:
+    def __init__(self, files: Sequence[OldFile], journals: Sequence[OldJournal], find_sent: FindSent | None = None) -> None:
+        self._find_sent = find_sent
         longest_first = sorted(files, key=lambda file: -file.size)
         self._copies = [CopySource(file) for file in longest_first]
         self._proven: list[Source] = [JournalSource(journal.directory, journal.scan_decided_rounds()) for journal in journals]
@@ -90,7 +95,21 @@ class Evidence:
         candidates = [Version(data, Basis.GUESS) for data, _ in Counter(versions).most_common()]
         if voted == first_round(bytes(next(guess_originals(windows[::-1])))):
             candidates.insert(0, Version(voted, Basis.MAJORITY))
-        return max(candidates, key=lambda candidate: _rate_framing(candidate.data))
+        best = max(candidates, key=lambda candidate: _rate_framing(candidate.data))
+        if best.basis is not Basis.GUESS:
+            return best
+        rating = _rate_framing(best.data)
+        return self._choose_sent([data for data, _ in candidates if _rate_framing(data) == rating]) or best
+
+    def _choose_sent(self, versions: Sequence[bytes]) -> Version | None:
+        """Return the only version whose disputed lines are all messages that clients have sent, if there is one."""
+        if self._find_sent is None or len(versions) < 2:
+            return None
+        lines = {data: set(data.split(b"\n")) for data in versions}
+        undisputed = set.intersection(*lines.values())
+        sent = self._find_sent(set.union(*lines.values()) - undisputed)
+        confirmed = [data for data in versions if lines[data] & sent and lines[data] <= undisputed | sent]
+        return Version(confirmed[0], Basis.HISTORY) if len(confirmed) == 1 else None
 
     def contradicts(self, offset: int, expected: bytes) -> bool:
         """Return whether other messages were written in place of an undecided round, and not a damaged version of it."""

@@ -17,6 +17,7 @@ from node_runtime.protocol.checkpoint import Checkpoint, encode_head, seal
 from node_runtime.protocol.config import NodeConfig
 from node_runtime.protocol.messages import ANY_JOURNAL, HardState, Member, Round
 from node_runtime.protocol.round_codec import encode_member_round
+from node_runtime.recovery.evidence import FindSent
 from node_runtime.recovery.old_file import OldFile
 from node_runtime.recovery.salvage import LogSink, Salvage
 from node_runtime.recovery.survivors import Survivor
@@ -92,7 +93,12 @@ class _JournalWriter(LogSink):
 
 
 def rebuild(
-    survivors: Sequence[Survivor], files: Sequence[OldFile], nodes: Sequence[NewNode], storage: Storage, output: str
+    survivors: Sequence[Survivor],
+    files: Sequence[OldFile],
+    nodes: Sequence[NewNode],
+    storage: Storage,
+    output: str,
+    find_sent: FindSent | None = None,
 ) -> RebuildResult:
     """Write the journals of `nodes`, and the matching file to `output`. Everything is durable on return.
 
@@ -102,7 +108,7 @@ def rebuild(
         journals = {node.config.node: stack.enter_context(closing(_create_journal(node))) for node in nodes}
         handle = stack.enter_context(open_file(storage, output, create=True))
         writer = _JournalWriter(list(journals.values()), storage, handle)
-        salvage = Salvage(survivors, files, writer)
+        salvage = Salvage(survivors, files, writer, find_sent)
         salvage.run(nodes[0].config.policy)
         identities = {node: journal.identity for node, journal in journals.items()}
         _replace_members(salvage, nodes, identities)

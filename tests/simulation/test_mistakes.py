@@ -54,7 +54,7 @@ def test_the_mistakes_of_many_seeds_keep_the_law_and_meet_every_outcome():
         seen.update(refused=bool(outcome.refusals), started=outcome.is_running and not outcome.salvage)
         if outcome.salvage:
             seen.update(str(basis) for _, basis in disagreements(outcome))
-    assert all(seen[name] for name in ("refused", "started", *Basis)), seen
+    assert all(seen[name] for name in ("refused", "started", Basis.CHECKSUM, Basis.MAJORITY, Basis.GUESS)), seen
 
 
 @pytest.mark.parametrize("is_eager", [False, True])

@@ -12,6 +12,7 @@ import os
 import shutil
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, replace
+from functools import partial
 from pathlib import Path
 
 from node_runtime import platform
@@ -19,7 +20,7 @@ from node_runtime.recovery.rebuild import NewNode, rebuild
 from node_runtime.recovery.salvage import Salvage
 from node_runtime.recovery.survivors import LOCAL_DISK
 from votesync_cli.actions.draft import draft_compose_file, save_draft
-from votesync_cli.actions.recover_histories import count_lost_acks, write_without_lost_acks
+from votesync_cli.actions.recover_histories import count_lost_acks, find_sent_lines, write_without_lost_acks
 from votesync_cli.actions.recover_survey import Survey, convert_recovery_errors, data_dir_of
 from votesync_cli.actions.remove import remove_cluster
 from votesync_cli.engines import selection
@@ -92,7 +93,8 @@ def prepare_recovery(engine: Engine, project: ComposeProject, survey: Survey) ->
             config = replace(survey.configs[node.id], generation=generation, data_dir=str(data_dir))
             address = f"{node.name}:{config.peer_address.port}"
             nodes.append(NewNode(LOCAL_DISK, config, address, bytes.fromhex(old_keys.get(node.name, ""))))
-        rebuilt = rebuild(survey.survivors, survey.files, nodes, LOCAL_DISK, str(staging.output))
+        find_sent = partial(find_sent_lines, project.shared_dir / HISTORY_DIR)
+        rebuilt = rebuild(survey.survivors, survey.files, nodes, LOCAL_DISK, str(staging.output), find_sent)
         for node in project.nodes:
             if is_remote:  # this machine has copies of the journals, as after any `verify`
                 journal = staging.uploads / node.name / JOURNAL_DIR

@@ -1,19 +1,41 @@
 """Finds acknowledged messages that a recovery loses, and retracts those acknowledgements in the clients' histories.
 
 The history then says that the outcome is unknown. A client of the compose file sends such a message again when it
-starts.
+starts. The histories also tell a damaged message from the one that was sent.
 """
 
 from __future__ import annotations
 
+import contextlib
 import json
+import re
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 from node_runtime.client.history import read_events
+from node_runtime.protocol.blocks import native_block
 
 LastSeq = Callable[[str], int]  # the number of a session's last message in the recovered log
+
+_TIME = re.compile(rb'time"?: ?(\d+)')  # in the file and in a history
+
+
+def find_sent_lines(history: Path, lines: set[bytes]) -> set[bytes]:
+    """Return those of some lines of the file whose session, time and text are in a history in a directory.
+
+    Raises: OSError.
+    """
+    times = set(map(_find_time, lines)) - {None}  # only events with these times are decoded
+    sent = set()
+    for path in history.glob("*.jsonl"):
+        with path.open("rb") as stream:
+            for event in read_events(line for line in stream if b'"invoke"' in line and _find_time(line) in times):
+                match event:
+                    case {"event": "invoke", "session": str(session), "time": int(time), "text": str(text)}:
+                        with contextlib.suppress(UnicodeEncodeError):  # no node accepts such a text
+                            sent.add(native_block(0, session, time, text).splitlines()[1])
+    return sent & lines
 
 
 def count_lost_acks(history: Path, last_seq: LastSeq) -> dict[Path, int]:
@@ -48,6 +70,11 @@ def write_without_lost_acks(source: Path, target: Path, last_seq: LastSeq) -> No
                 output.write(_encode(event | {"complete": False}))
             else:
                 output.write(line)
+
+
+def _find_time(line: bytes) -> bytes | None:
+    match = _TIME.search(line)
+    return match[1] if match else None
 
 
 def _is_lost_ack(event: dict[str, Any], last_seq: LastSeq) -> bool:

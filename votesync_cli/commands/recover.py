@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -14,7 +15,7 @@ from node_runtime.recovery.evidence import Basis, Disagreement
 from node_runtime.recovery.salvage import DiscardingSink, Salvage
 from node_runtime.recovery.survivors import Survivor
 from votesync_cli.actions.recover import RecoveryPlan, install_recovery, old_generation_dir, prepare_recovery, read_plan
-from votesync_cli.actions.recover_histories import count_lost_acks
+from votesync_cli.actions.recover_histories import count_lost_acks, find_sent_lines
 from votesync_cli.actions.recover_survey import Survey, convert_recovery_errors, survey_cluster
 from votesync_cli.actions.remove import stop_all
 from votesync_cli.actions.start import refuse_second_engine
@@ -35,6 +36,7 @@ from votesync_cli.verify.findings import printable_text
 _REASONS = {
     Basis.CHECKSUM: "A checksum confirms the other version.",
     Basis.MAJORITY: "Most copies have the other version.",
+    Basis.HISTORY: "A client's history has the other version.",
     Basis.GUESS: "No checksum and no majority says which version is right: correct the wrong copy first, if you can.",
 }
 
@@ -68,9 +70,10 @@ def recover(global_options: GlobalOptions, yes: YesOption = False) -> CommandRes
 
 def _preview(project: ComposeProject, survey: Survey) -> CommandResult:
     with convert_recovery_errors(project):
-        salvage = Salvage(survey.survivors, survey.files, DiscardingSink())
+        history = project.shared_dir / HISTORY_DIR
+        salvage = Salvage(survey.survivors, survey.files, DiscardingSink(), partial(find_sent_lines, history))
         salvage.run(survey.configs[project.nodes[0].id].policy)
-        lost_acks = sum(count_lost_acks(project.shared_dir / HISTORY_DIR, salvage.log.sessions.last_seq).values())
+        lost_acks = sum(count_lost_acks(history, salvage.log.sessions.last_seq).values())
     alternative = "If the other nodes can come back, wait for them: then nothing is lost."
     if survey.newer:
         alternative = "If you still have the newer journals, put them back."
