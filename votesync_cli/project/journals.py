@@ -77,8 +77,8 @@ def check_journals(project: ComposeProject, *, is_running: bool = False, wait: b
     if members is not None and members != len(project.nodes) and has_journals and not project.members_changed:
         raise CheckFailed(
             f"The journals belong to a cluster of {members} nodes, not {len(project.nodes)}.",
-            f"Run `votesync up --nodes {members}`, or start over with"
-            f" {down}`votesync up --nodes {len(project.nodes)} --fresh`.",
+            f"Run `votesync up --nodes {members}`, or run"
+            f" {down}`votesync up --nodes {len(project.nodes)} --fresh` to start over.",
         )
 
 
