@@ -96,7 +96,13 @@ def project(request, tmp_path):
 
 @pytest.mark.parametrize(
     ("version", "options"),
-    [("229abfe", ""), pytest.param("549f58a", "", marks=long), pytest.param("549f58a", "--copies --tls", marks=long)],
+    [
+        ("ee370d4", ""),
+        pytest.param("ee370d4", "--copies --tls", marks=long),
+        pytest.param("229abfe", "", marks=long),
+        pytest.param("549f58a", "", marks=long),
+        pytest.param("549f58a", "--copies --tls", marks=long),
+    ],
 )
 def test_the_previous_release_is_upgraded_and_can_take_over_again(project, version, options, tmp_path):
     previous = code_of(version, tmp_path / "previous")
@@ -112,7 +118,7 @@ def test_the_previous_release_is_upgraded_and_can_take_over_again(project, versi
 
 
 @long
-@pytest.mark.parametrize("version", ["1274c96", "549f58a", "229abfe"])
+@pytest.mark.parametrize("version", ["1274c96", "549f58a", "229abfe", "ee370d4"])
 def test_every_release_is_upgraded_with_its_leader_last(project, version, tmp_path):
     steady = "--election-min", "4000", "--election-max", "6000"  # so that a busy machine causes no election
     project.start_with(code_of(version, tmp_path / "old"), *steady)
