@@ -25,8 +25,8 @@ NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="An id or a se
 def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutOption = 60.0) -> Said:
     """Replace a node whose journal is lost: the cluster removes it, and a new one joins with an empty journal.
 
-    Clients keep writing meanwhile. What is left of the old journal is kept under .votesync. A healthy node is
-    replaced only while all others are healthy too.
+    Clients keep writing meanwhile. What is left of the old journal is kept under .votesync; on a swarm, only the
+    node's copy of the file is kept. A healthy node is replaced only while all others are healthy too.
 
     Examples:
       votesync replace 2
