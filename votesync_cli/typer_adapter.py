@@ -76,7 +76,7 @@ class VotesyncCommand(TyperCommand):
         sections: dict[str, list[Any]] = {"Arguments": [(name, text) for name, text in self._arguments() if text]}
         for param in self.get_params(ctx):
             if param.param_type_name == "option":
-                title = param.rich_help_panel or "Options"
+                title = getattr(param, "rich_help_panel", None) or "Options"  # with older Typer, --help is a plain Click option
                 is_own = param in self.params
                 sections.setdefault(title if is_own else "Global options", []).append(param.get_help_record(ctx))
         for title in sorted(sections, key=_SECTION_ORDER.index):
