@@ -32,7 +32,9 @@ def printed_commands(page):
 def graded(directory, node, scenario, *words, code):
     """Return the grade of each promise in one run, the counterexamples and breaches of the contract, and the last row."""
     command = ["--json", "grade", *filter(None, [node]), "--scenario", scenario, "--seed", "1", *words]
-    *rows, total = map(json.loads, votesync(directory, *command, code=code).stdout.splitlines())
+    done = votesync(directory, *command, code=code)
+    assert done.stdout, done.stderr
+    *rows, total = map(json.loads, done.stdout.splitlines())
     grades = {row["promise"]: row["grade"] for row in rows if "means" in row}
     stories = {row["promise"]: row["counterexample"] for row in rows if "counterexample" in row}
     if total["contract"]:

@@ -25,6 +25,7 @@ from votesync_cli.lab.grade.contract import ContractResult, check_contract
 from votesync_cli.lab.grade.judge import Grade, PromiseGrade
 from votesync_cli.lab.grade.play import play_scenario
 from votesync_cli.lab.grade.promises import PROMISES
+from votesync_cli.lab.grade.retry import retry_run
 from votesync_cli.lab.grade.run_store import RunStore
 from votesync_cli.lab.grade.scenarios import SCENARIOS, scenarios_up_to
 from votesync_cli.lab.grade.setup import DEFAULT_NODES, DEFAULT_TIMEOUT, GradeSetup
@@ -127,7 +128,7 @@ def _grade(
     checked = ContractResult(setup)
     if setup.command is not None:
         print_progress("Checking the contract …")
-        checked = check_contract(setup, runs)
+        checked = retry_run(lambda: check_contract(setup, runs))
     breaches = tuple(breach.failure_report for breach in checked.breaches)
     if not checked.can_play:
         report(ScoreCard(checked.setup, (_contract_failure_as_run(checked),), breaches, has_started=checked.has_started))

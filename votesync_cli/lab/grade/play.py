@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import sys
 import time
 from collections.abc import Callable
@@ -11,7 +10,6 @@ from threading import Event
 
 from node_runtime.client.history import History, now_mono
 from node_runtime.protocol.blocks import SEPARATOR
-from votesync_cli.errors import EnvironmentFault
 from votesync_cli.lab.grade.card import ScenarioResult
 from votesync_cli.lab.grade.client_group import ClientGroup
 from votesync_cli.lab.grade.clients import JsonClient, TextClient, TrialClient
@@ -19,6 +17,7 @@ from votesync_cli.lab.grade.contract_rules import judge_last_seq
 from votesync_cli.lab.grade.fault_log import FaultLog
 from votesync_cli.lab.grade.judge import judge_trial
 from votesync_cli.lab.grade.reader import FileWatcher
+from votesync_cli.lab.grade.retry import retry_run
 from votesync_cli.lab.grade.run_store import RunStore
 from votesync_cli.lab.grade.scenarios import SCENARIOS, Phase
 from votesync_cli.lab.grade.setup import GradeSetup
@@ -213,10 +212,7 @@ def play_scenario(setup: GradeSetup, name: str, seed: int, stop: Event, runs: Ru
 
     Raises: VotesyncError.
     """
-    for _ in range(2):
-        with contextlib.suppress(EnvironmentFault):  # not the node's fault, such as a port taken while it was down
-            return _play_once(setup, name, seed, stop, runs)
-    return _play_once(setup, name, seed, stop, runs)
+    return retry_run(lambda: _play_once(setup, name, seed, stop, runs))
 
 
 def _play_once(setup: GradeSetup, name: str, seed: int, stop: Event, runs: RunStore | None) -> ScenarioResult:

@@ -1,0 +1,28 @@
+"""A failure of `grade` itself is never a verdict on the node."""
+
+import pytest
+
+from votesync_cli.errors import CommandFailed, EnvironmentFault
+from votesync_cli.lab.grade.retry import retry_run
+
+
+def failing_first(*errors):
+    left = list(errors)
+
+    def run():
+        if left:
+            raise left.pop(0)
+        return "played"
+
+    return run
+
+
+def test_a_run_that_could_not_be_played_is_played_again():
+    run = failing_first(CommandFailed("links does not respond.", "Wait."), EnvironmentFault("The port is taken.", "Free it."))
+    assert retry_run(run) == "played"
+
+
+def test_a_run_that_can_never_be_played_does_not_have_the_exit_code_of_a_broken_promise():
+    with pytest.raises(EnvironmentFault, match=r"no verdict\. links does not respond") as raised:
+        retry_run(failing_first(*[CommandFailed("links does not respond.", "Wait.")] * 3))
+    assert raised.value.exit_code == 4

@@ -1,0 +1,27 @@
+"""Repeats a run that has failed for a reason other than the graded node, such as a port that was taken while it was down."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+from typing import TypeVar
+
+from votesync_cli.errors import CommandFailed, EnvironmentFault
+
+ATTEMPTS = 3
+
+_Result = TypeVar("_Result")
+
+
+def retry_run(run: Callable[[], _Result]) -> _Result:
+    """Return the result of `run`, which starts a new cluster each time.
+
+    Raises: EnvironmentFault, but never CommandFailed, whose exit code would say that the node breaks a promise.
+    """
+    for _ in range(ATTEMPTS - 1):
+        with contextlib.suppress(EnvironmentFault, CommandFailed):
+            return run()
+    try:
+        return run()
+    except CommandFailed as error:
+        raise EnvironmentFault(f"The run could not be played, so there is no verdict. {error.message}", error.hint) from error
