@@ -87,7 +87,8 @@ def _describe_followers(core: CoreState) -> dict[str, list[int | None]]:
         return {}
     undecided = leader.proposals.get(core.log.decided + 1)
     is_stuck = undecided is not None and core.now - undecided.proposed_at >= core.timing.heartbeat
-    lists_all = is_stuck or not core.is_ready_leader
+    is_changing_members = core.log.members_round > core.log.decided  # such a round is not among the proposals
+    lists_all = is_stuck or is_changing_members or not core.is_ready_leader
     decided_earlier = leader.recently_decided[0] if leader.recently_decided else 0
     return {
         str(peer): [_next_index_to_log(core, progress), progress.match_index]

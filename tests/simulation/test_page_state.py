@@ -106,7 +106,8 @@ class PageShowsTheTruth(Checker):
     def _compare_indexes(self, core, shown):
         """Compare a leader's next and match indexes once they have stood still for a while, as in `indexesOf`."""
         truth = {peer: (progress.next_index, progress.match_index) for peer, progress in core.role.peers.items()}
-        facts = (core.term, truth, core.log.last.index, shown.decided, [node.last for node in shown.nodes.values()])
+        logged = shown.nodes[core.me].followers  # it shows a change that came and went between two comparisons
+        facts = (core.term, truth, logged, core.log.last.index, shown.decided, [node.last for node in shown.nodes.values()])
         if self._indexes.get(core.me, (None,))[0] != facts:
             self._indexes[core.me] = (facts, set())
         heartbeats = self._indexes[core.me][1]
@@ -158,7 +159,7 @@ def run_seeds(seeds, *, copies=False, old_logs=False):
 @pytest.mark.parametrize(
     ("seeds", "copies"),
     [
-        pytest.param([3, 5, 10, 19], False, id="faults and changes of members"),
+        pytest.param([3, 5, 10, 19, 125], False, id="faults and changes of members"),
         pytest.param([15, 54], True, id="checkpoints and lost disks"),
         pytest.param(range(100, 140), False, id="many", marks=pytest.mark.long),
         pytest.param(range(100, 130), True, id="many with copies", marks=pytest.mark.long),
