@@ -99,6 +99,24 @@ def test_invariant_72_a_client_is_answered_when_the_copy_of_its_node_has_the_mes
     assert check_health(behind.state) == (True, "")
 
 
+def test_invariant_72_a_client_waits_while_the_copy_of_its_node_is_being_compared():
+    group = group_with_leader()
+    three(group)
+    group.advance(1000)
+    comparing = group.peers[2]
+    comparing.delayed_comparisons = results = []
+    group.files[2].clear()
+    group.submit(2, make_message("late", 1, 900, 2))
+    group.advance(1000)
+    assert group.files[0] == truth(group) != group.files[2]
+    assert len(comparing.acks) == 1
+    comparing.delayed_comparisons = None
+    comparing.feed(*results)
+    group.advance(1000)
+    assert group.files[2] == truth(group)
+    assert len(comparing.acks) == 2
+
+
 def test_invariant_72_a_node_whose_copy_is_far_behind_takes_no_turn_until_it_is_repaired():
     group = group_with_leader()
     group.paused.add(2)
