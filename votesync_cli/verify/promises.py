@@ -41,7 +41,7 @@ RULES = {
     "one-writer": CheckedRule("one-writer", "no two nodes are allowed to write at the same time", _VOTES),
     "majority": CheckedRule("order", "a majority voted for every round", _VOTES),
     "agreement": CheckedRule("order", "all journals and the file have the same rounds", "the nodes' journals (--journals DIR)"),
-    "copies": CheckedRule("prefix", "each copy is a prefix of the longest and has what its node fsynced"),
+    "copies": CheckedRule("prefix", "each copy is a prefix of the longest, with all fsynced bytes"),
 }
 
 
