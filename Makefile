@@ -148,8 +148,9 @@ $(BENCHES): $(RUNS)
 	@touch $@
 
 bench: $(BENCHES) ## Compare with etcd, PySyncObj, Redis and NATS, and update the published figures (BENCH=compare|nodes|…)
-	$(BIN)/python -m benchmarks $(BENCH)
+	@bash tests/support/fetch_unstable.sh .servers etcd-server nats-server
+	PATH="$(CURDIR)/.servers/usr/bin:$(CURDIR)/.servers/usr/sbin:$$PATH" $(BIN)/python -m benchmarks $(BENCH)
 
 clean: ## Remove what the other targets created
-	rm -rf $(VENV) .windows .compose .engine .soak .fuzz build dist .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
+	rm -rf $(VENV) .windows .compose .engine .servers .soak .fuzz build dist .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +

@@ -10,26 +10,7 @@ import traceback
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
-from benchmarks import (
-    bounds,
-    compare,
-    crowd,
-    curves,
-    day,
-    floods,
-    handover,
-    jetstream,
-    machine,
-    readers,
-    report,
-    round_cost,
-    single,
-    start,
-    store,
-    tables,
-    watching,
-    writers,
-)
+from benchmarks import compare, curves, jetstream, machine, report, round_cost, single, start, store, tables, watching, writers
 from benchmarks.procs import BenchmarkError
 from benchmarks.store import Result
 from benchmarks.systems.base import Span
@@ -48,38 +29,27 @@ def curve(name: str) -> Run:
 
 
 RUNS: Mapping[str, Run] = {
-    "compare": lambda o: compare.compare(o.dir, span(o, 5.0), o.repetitions or 3, o.only or ()),
+    "compare": lambda o: compare.compare(o.dir, span(o, 3.0), o.repetitions or 3, o.only or ()),
+    "jetstream": lambda o: jetstream.jetstream(o.dir, o.seconds or 2.0, o.repetitions or 6),
     "writers": lambda o: writers.writers(o.dir, o.lines, o.repetitions or 1),
-    "jetstream": lambda o: jetstream.jetstream(o.dir, o.seconds or 2.0, o.repetitions or 4),
-    "readers": lambda o: readers.measure_readers(o.seconds or 2.0, o.repetitions or 5),
     **{name: curve(name) for name in curves.CURVES},
-    "crowd": lambda o: crowd.crowd(o.dir, span(o, 2.0), o.repetitions or 3),
+    "leader": lambda o: curves.compare_leader_with_all(o.dir, span(o, 2.0), o.repetitions or 3),
     "round-cost": lambda _: {"text": round_cost.all_tables()},
-    "long-log": lambda o: curves.long_log(o.dir, o.messages or 5_000_000),
-    "day": lambda o: day.day(o.dir, o.messages or (day.MESSAGES if o.full else 5_000_000)),
+    "long-log": lambda o: curves.long_log(o.dir, o.messages),
+    "start": lambda o: start.start(o.dir, o.repetitions or 3),
     "verify": lambda o: single.verify(o.dir, o.blocks, o.repetitions or 3),
     "up": lambda o: single.up(o.dir, o.repetitions or 5),
     "failover": lambda o: single.failover(o.dir, o.repetitions or 20),
-    "handover": lambda o: handover.handover(o.repetitions or 20),
-    "idle": lambda o: single.idle(o.dir, o.seconds or 5.0, o.repetitions or 3),
-    "top": lambda o: watching.top(o.seconds or 4.0, o.repetitions or 6),
-    "live": lambda o: watching.live(o.seconds or 10.0, o.repetitions or 8),
-    "frames": lambda o: watching.frames(o.seconds or 5.0, o.repetitions or 5),
-    "catch-up": lambda o: bounds.catch_up(o.dir, full=o.full),
-    "steady": lambda o: bounds.steady(o.dir, o.seconds or (3600.0 if o.full else 15.0)),
-    "many-sessions": lambda o: bounds.many_sessions(o.dir, 10_000_000 if o.full else 300_000),
-    "start": lambda o: start.start(o.dir, o.repetitions or 3),
-    "slow-disk": lambda o: single.slow_disk(o.dir, o.repetitions or (5 if o.full else 1)),
-    "floods": lambda o: floods.floods(o.dir, o.seconds or 1.0, o.repetitions or 2, o.only or ()),
+    "top": lambda o: watching.top(o.seconds or 3.0, o.repetitions or 6),
+    "live": lambda o: watching.live(o.seconds or 3.0, o.repetitions or 6),
 }
-BOUNDS = ("catch-up", "steady", "many-sessions", "slow-disk", "start", "floods")
-GROUPS: Mapping[str, Sequence[str]] = {"all": tuple(RUNS), "bounds": BOUNDS, "report": ()}
+GROUPS: Mapping[str, Sequence[str]] = {"all": tuple(RUNS), "report": ()}
 
 
 def parser() -> argparse.ArgumentParser:
     """The options; those that a benchmark has no use for are not looked at."""
     options = argparse.ArgumentParser(prog="python -m benchmarks", description="Measure votesync, and others beside it.")
-    options.add_argument("name", choices=[*RUNS, *GROUPS], help="what to measure; `all` takes the better part of an hour")
+    options.add_argument("name", choices=[*RUNS, *GROUPS], help="what to measure; `all` takes about half an hour")
     options.add_argument(
         "--dir", type=Path, default=Path(tempfile.gettempdir()), help="where files go: on a disk, not in memory"
     )
@@ -87,15 +57,10 @@ def parser() -> argparse.ArgumentParser:
     options.add_argument("--warm-up", type=float, default=1.0, help="seconds before, which do not count (default: 1)")
     options.add_argument("--repetitions", type=int, help="of each measurement (default: 1 to 20, by benchmark)")
     options.add_argument("--size", type=int, default=16, help="bytes of a message's text (default: 16)")
-    options.add_argument(
-        "--only", action="append", metavar="NAME", help="compare: systems whose names begin so; floods: this one"
-    )
-    options.add_argument("--lines", type=int, default=10_000, help="writers: lines of each of the ten processes")
-    options.add_argument("--messages", type=int, help="long-log, day: how long the log gets")
+    options.add_argument("--only", action="append", metavar="NAME", help="compare: systems whose names begin so")
+    options.add_argument("--lines", type=int, default=3_000, help="writers: lines of each of the ten processes")
+    options.add_argument("--messages", type=int, default=5_000_000, help="long-log: how long the log gets")
     options.add_argument("--blocks", type=int, default=2_000_000, help="verify: blocks of the file")
-    options.add_argument(
-        "--full", action="store_true", help="bounds, day: all of it, which takes hours, instead of a few minutes"
-    )
     options.add_argument("--no-save", action="store_true", help="print the tables only, keep no result")
     return options
 
@@ -116,7 +81,7 @@ def measure(names: Sequence[str], options: argparse.Namespace, runs: Mapping[str
         except BenchmarkError as error:
             store.say(f"benchmarks: {name}: {error}")
             failed.append(name)
-        except Exception:  # noqa: BLE001  # whatever it is, the rest of an hour's work must not be lost to it
+        except Exception:  # noqa: BLE001  # whatever it is, the other benchmarks have to run
             store.say(f"benchmarks: {name}: {traceback.format_exc()}")
             failed.append(name)
         store.say(f"{name} took {time.monotonic() - began:,.0f} s.")

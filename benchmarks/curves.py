@@ -11,12 +11,12 @@ from typing import Any, NamedTuple
 from benchmarks.procs import BenchmarkError
 from benchmarks.ratios import WRITERS
 from benchmarks.stats import short
-from benchmarks.store import Result, say
+from benchmarks.store import Result, fact, say
 from benchmarks.systems.base import CLOSED, MEMBERS, PIPELINED, Mode, Span
 from benchmarks.systems.votesync import BareCluster, formed
 
-NODES = (3, 5, 7, 9, 15)
-SIZES = (16, 64, 256, 1024, 4096, 16384)
+NODES = (3, 5, 9, 15)
+SIZES = (16, 256, 1024, 16384)
 SESSIONS = (5, 100, 1000)
 IN_ALL = CLOSED.clients * PIPELINED.in_flight  # messages under way when pipelined, whatever the number of sessions
 MARKS = (100_000, 1_000_000, 2_000_000, 5_000_000, 10_000_000)
@@ -82,13 +82,29 @@ def _point(point: Point, writer: str, directory: Path, span: Span) -> tuple[dict
         return measured, max(cluster.group.rss())
 
 
+def compare_leader_with_all(directory: Path, span: Span, repetitions: int) -> Result:
+    """Sessions with one message in flight that all use the leader, as the library's do, beside ones that use all nodes."""
+    facts = []
+    with formed(directory, MEMBERS, "turns") as cluster:
+        for count in SESSIONS:
+            mode = Mode("closed", count, 1)
+            at_leader = []
+            at_all = []
+            for _ in range(repetitions):
+                at_leader.append(cluster.load(mode, span, [cluster.leader()])["rate"])
+                at_all.append(cluster.load(mode, span)["rate"])
+            facts.append(fact(f"{count:,} sessions, all at the leader", "msg/s", at_leader))
+            facts.append(fact(f"{count:,} sessions, spread over the five nodes", "msg/s", at_all))
+    return {"facts": facts}
+
+
 def long_log(directory: Path, messages: int, writer: str = "winner") -> Result:
     """Fill a log up to so many messages; at each mark the memory of the nodes, and how long a restart takes."""
     with formed(directory, MEMBERS, writer) as cluster:
-        return {"writer": writer, "points": grow(cluster, [*(mark for mark in MARKS if mark < messages), messages])}
+        return {"writer": writer, "points": _grow(cluster, [*(mark for mark in MARKS if mark < messages), messages])}
 
 
-def grow(cluster: BareCluster, marks: list[int]) -> list[dict[str, Any]]:
+def _grow(cluster: BareCluster, marks: list[int]) -> list[dict[str, Any]]:
     """Write at full speed, and take the cluster's measure at each of these numbers of messages."""
     points: list[dict[str, Any]] = []
     acked, busy = 0, 0.0

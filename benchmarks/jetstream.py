@@ -1,7 +1,8 @@
-"""`import votesync` beside NATS JetStream with nats-py, and beside a plain socket client: three servers each, 64 bytes.
+"""`import votesync` beside NATS JetStream with nats-py, and beside a plain socket client: three servers each.
 
-All clusters run at once, and the clients take turns, so that a slow phase of the machine affects all alike. A client's speed
-depends on whether its server leads, so each repetition moves the clients on to the next server.
+JetStream runs twice: with an fsync before each acknowledgement, as votesync, and with its defaults. All clusters run at once,
+and the clients take turns, so that a slow phase of the machine affects all alike. votesync's clients find the leader. Those of
+NATS stay with their server, so each repetition moves them on to the next one, except in the load that puts them at the leader.
 """
 
 from __future__ import annotations
@@ -30,11 +31,11 @@ import votesync
 from benchmarks.procs import BenchmarkError, answers, free_ports, processes
 from benchmarks.store import Result, say
 from node_runtime.client.places import locate
-from node_runtime.client.writer import home_node_index
 from votesync_cli import Cluster
 
 SERVERS = 3
-TEXT = "x" * 64
+SMALL = "x" * 64
+LARGE = "x" * 1024
 BATCH = 1000
 STREAM = "log"
 START_S = 0.4  # for the clients to connect and warm up, before the time counts
@@ -45,8 +46,9 @@ class Order:
     """What one client process does: it uses server number `server` from `begin` to `end` on the monotonic clock."""
 
     directory: Path
-    nats_ports: list[int]
+    text: str
     server: int
+    port: int  # where a client of NATS or a plain one connects
     stored: int  # messages that a reader may expect
     begin: float
     end: float
@@ -81,24 +83,16 @@ class Meter:
 # --- votesync ---
 
 
-def _open_log(order: Order) -> votesync.Log:
-    """Open the log with a session whose own node is that of the order."""
-    while True:
-        name = f"bench-{os.urandom(4).hex()}"
-        if home_node_index(name, SERVERS) == order.server:
-            return votesync.open(order.directory, session=name)
-
-
 def append_each(order: Order, meter: Meter) -> None:
-    with _open_log(order) as log:
+    with votesync.open(order.directory) as log:
         while meter.add(1):
-            log.append(TEXT)
+            log.append(order.text)
 
 
 def append_batches(order: Order, meter: Meter) -> None:
-    with _open_log(order) as log:
+    with votesync.open(order.directory) as log:
         while meter.add(BATCH):
-            log.append_all([TEXT] * BATCH)
+            log.append_all([order.text] * BATCH)
 
 
 def read_log(order: Order, meter: Meter) -> None:
@@ -113,9 +107,8 @@ def read_log(order: Order, meter: Meter) -> None:
 
 def send_each(order: Order, meter: Meter) -> None:
     """The plain client: no failover, no timeout, no history."""
-    address = locate(order.directory).access.nodes[order.server][1]
-    request = {"op": "append", "session": f"plain-{os.urandom(4).hex()}", "seq": 0, "time": 0, "message": TEXT}
-    with socket.create_connection((address.host, address.port)) as link, link.makefile("rb") as replies:
+    request = {"op": "append", "session": f"plain-{os.urandom(4).hex()}", "seq": 0, "time": 0, "message": order.text}
+    with socket.create_connection(("127.0.0.1", order.port)) as link, link.makefile("rb") as replies:
         while meter.add(1):
             request["seq"] += 1
             request["time"] = time.time_ns() // 1000
@@ -140,22 +133,22 @@ async def _connect(port: int) -> Any:
 
 
 async def publish_each(order: Order, meter: Meter) -> None:
-    payload = TEXT.encode()
-    async with _connect(order.nats_ports[order.server]) as stream:
+    payload = order.text.encode()
+    async with _connect(order.port) as stream:
         while meter.add(1):
             await stream.publish(STREAM, payload)
 
 
 async def publish_batches(order: Order, meter: Meter) -> None:
-    payload = TEXT.encode()
-    async with _connect(order.nats_ports[order.server]) as stream:
+    payload = order.text.encode()
+    async with _connect(order.port) as stream:
         while meter.add(BATCH):
             await asyncio.gather(*[await stream.publish_async(STREAM, payload) for _ in range(BATCH)])
 
 
 async def read_stream(order: Order, meter: Meter) -> None:
     """Read the first messages again and again with an ordered consumer, which sends no acknowledgements."""
-    async with _connect(order.nats_ports[order.server]) as stream:
+    async with _connect(order.port) as stream:
         while True:
             subscription = await stream.subscribe(STREAM, ordered_consumer=True)
             messages = subscription.messages
@@ -171,20 +164,26 @@ async def _create_stream(port: int) -> bool:
     with contextlib.suppress(Error, TimeoutError):  # the servers have not elected a leader yet
         async with _connect(port) as stream, asyncio.timeout(2):
             await stream.add_stream(name=STREAM, subjects=[STREAM], num_replicas=SERVERS, storage="file")
-            await stream.publish(STREAM, TEXT.encode())
+            await stream.publish(STREAM, SMALL.encode())
             return True
     return False
 
 
+async def _find_stream_leader(port: int) -> int:
+    async with _connect(port) as stream:
+        return int((await stream.stream_info(STREAM)).cluster.leader.removeprefix("nats"))
+
+
 @contextlib.contextmanager
-def _nats_cluster(directory: Path) -> Iterator[list[int]]:
-    """Run the servers with their default settings, and one replicated stream; yield the ports for clients."""
+def _nats_cluster(directory: Path, settings: str) -> Iterator[list[int]]:
+    """Run the servers with these settings of JetStream, and one replicated stream; yield the ports for clients."""
     ports = free_ports(2 * SERVERS)
     routes = [f"nats://127.0.0.1:{port}" for port in ports[SERVERS:]]
     with processes(directory) as servers:
         for number, port in enumerate(ports[:SERVERS]):
             name = f"nats{number}"
-            own = ["--name", name, "--addr", "127.0.0.1", "--port", str(port), "--jetstream", "--store_dir", name]
+            (directory / f"{name}.conf").write_text(f"jetstream {{ store_dir: {name}, {settings} }}\n", "utf-8")
+            own = ["--config", f"{name}.conf", "--name", name, "--addr", "127.0.0.1", "--port", str(port)]
             cluster = ["--cluster_name", "bench", "--cluster", routes[number], "--routes", ",".join(routes)]
             servers.start(name, ["nats-server", *own, *cluster])
         servers.wait_until(lambda: all(map(answers, ports)), 30.0, "listening NATS servers")
@@ -204,14 +203,20 @@ class Load:
     title: str
     processes: int
     clients: dict[str, Client]
+    text: str = SMALL
+    at_leader: bool = False  # whether the clients of NATS are connected to the stream's leader
 
 
-_ONE_BY_ONE = {"votesync": append_each, "plain": send_each, "jetstream": publish_each}
+NATS_SETTINGS = {"synced": "sync_interval: always", "default": ""}
+_ONE_BY_ONE = {"votesync": append_each, "synced": publish_each, "default": publish_each}
+_BATCHES = {"votesync": append_batches, "synced": publish_batches, "default": publish_batches}
 LOADS = (
-    Load("one process, one message at a time", 1, _ONE_BY_ONE),
-    Load("ten such processes", 10, _ONE_BY_ONE),
-    Load(f"batches of {BATCH:,}", 1, {"votesync": append_batches, "jetstream": publish_batches}),
-    Load("reading over the network", 1, {"votesync": read_log, "jetstream": read_stream}),
+    Load("one process, one message at a time", 1, _ONE_BY_ONE | {"plain": send_each}),
+    Load("ten such processes", 10, _ONE_BY_ONE | {"plain": send_each}),
+    Load("one process, connected to JetStream's leader by hand", 1, _ONE_BY_ONE, at_leader=True),
+    Load(f"batches of {BATCH:,} messages of 64 bytes", 1, _BATCHES),
+    Load("reading over the network", 1, {"votesync": read_log, "default": read_stream}),
+    Load(f"batches of {BATCH:,} messages of 1 KiB", 1, _BATCHES, LARGE),  # last, so that readers get only small messages
 )
 
 
@@ -234,13 +239,23 @@ def _versions() -> str:
     Raises: BenchmarkError if one is not installed.
     """
     if shutil.which("nats-server") is None:
-        raise BenchmarkError("nats-server is not installed: sudo apt install nats-server")
+        raise BenchmarkError("there is no nats-server here (see benchmarks/README.md)")
     try:
         client = metadata.version("nats-py")
     except metadata.PackageNotFoundError:
         raise BenchmarkError("nats-py is not installed: pip install '.[bench]'") from None
     server = subprocess.run(["nats-server", "--version"], capture_output=True, text=True, check=True).stdout.split()[-1]
     return f"nats-server {server}, nats-py {client}"
+
+
+def _choose_port(name: str, load: Load, server: int, cluster: Cluster, nats_ports: dict[str, list[int]]) -> int:
+    """Return the port to which a client connects, unless it is the library, which chooses its own."""
+    if name not in nats_ports:
+        leader = next(status["node"] for status in cluster.status() if status.get("role") == "leader")
+        return cluster.peers[leader].port
+    if load.at_leader:
+        server = asyncio.run(_find_stream_leader(nats_ports[name][0]))
+    return nats_ports[name][server]
 
 
 def jetstream(directory: Path, seconds: float, repetitions: int) -> Result:
@@ -251,19 +266,23 @@ def jetstream(directory: Path, seconds: float, repetitions: int) -> Result:
     rows = [{"title": load.title, "rates": defaultdict(list), "cpu_us": defaultdict(list)} for load in LOADS]
     with contextlib.ExitStack() as stack:
         home = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="jetstream-", dir=directory)))
-        ports = stack.enter_context(_nats_cluster(home / "nats"))
+        nats_ports = {name: stack.enter_context(_nats_cluster(home / name, text)) for name, text in NATS_SETTINGS.items()}
         cluster = stack.enter_context(Cluster(SERVERS, directory=home / "cluster"))
         stored: dict[str, int] = defaultdict(int)
         for load, row in zip(LOADS, rows, strict=True):
             for repetition in range(repetitions):
                 for name, client in load.clients.items():
-                    begin = time.monotonic() + START_S
                     servers = [(repetition + number) % SERVERS for number in range(load.processes)]
+                    ports = {server: _choose_port(name, load, server, cluster, nats_ports) for server in set(servers)}
                     readable = max(BATCH, stored[name])
-                    orders = [Order(cluster.directory, ports, server, readable, begin, begin + seconds) for server in servers]
+                    begin = time.monotonic() + START_S
+                    orders = [
+                        Order(cluster.directory, load.text, server, ports[server], readable, begin, begin + seconds)
+                        for server in servers
+                    ]
                     meters = _measure(client, orders)
                     count = sum(meter.count for meter in meters)
-                    if load is not LOADS[-1]:
+                    if client not in (read_log, read_stream):
                         stored[name] += count
                     row["rates"][name].append(round(sum(meter.count / meter.seconds for meter in meters), 1))
                     row["cpu_us"][name].append(round(1e6 * sum(meter.cpu for meter in meters) / count, 2))

@@ -11,7 +11,7 @@ from benchmarks import plots, store, tables
 from benchmarks.procs import ROOT, BenchmarkError
 from benchmarks.store import say
 
-HEADLINE_PARTS = ("compare", "writers", "jetstream")
+HEADLINE_PARTS = ("jetstream", "compare", "writers")
 PAGES: Mapping[Path, Sequence[str]] = {
     ROOT / "docs/reference/performance.md": ["machine", *HEADLINE_PARTS],
     ROOT / "benchmarks/README.md": ["machine", *(name for name in tables.RENDERERS if name not in HEADLINE_PARTS)],

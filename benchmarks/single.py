@@ -1,4 +1,4 @@
-"""Single figures of votesync: how fast `verify` reads, how long `up` and a fail-over take, what an idle cluster costs."""
+"""Single figures of votesync: how fast `verify` reads, and how long `up` and a fail-over take."""
 
 from __future__ import annotations
 
@@ -12,11 +12,8 @@ from benchmarks.procs import BenchmarkError, child_environment, python
 from benchmarks.store import Result, fact
 from benchmarks.systems.base import MEMBERS
 from benchmarks.systems.votesync import BareCluster, conversation, formed
-from node_runtime.net import admin_client
 from node_runtime.protocol.blocks import SEPARATOR, native_block
 
-SETTLE_S = 2.0
-SLOW_MS = (50, 200, 1000)
 # Linux counts a parent's memory in the peak of its child, so a small process has to start the command.
 _LAUNCHER = """
 import resource, subprocess, sys, time
@@ -107,25 +104,12 @@ def up(directory: Path, repetitions: int) -> Result:
 
 def failover(directory: Path, repetitions: int) -> Result:
     """The leader is killed (SIGKILL) and at once a message is sent through another node: how long until it is written."""
-    gaps = _gaps(directory, repetitions)
-    return {"facts": [fact("leader killed until the next message is written", "s", gaps)]}
-
-
-def slow_disk(directory: Path, repetitions: int) -> Result:
-    """The same while every fsync takes long."""
-    what = "leader killed until the next message is written, fsyncs of {} ms"
-    return {"facts": [fact(what.format(ms), "s", _gaps(directory, repetitions, ms)) for ms in SLOW_MS]}
-
-
-def _gaps(directory: Path, repetitions: int, fsync_ms: int = 0) -> list[float]:
     gaps = []
-    with formed(directory, MEMBERS, "turns", faults=fsync_ms > 0) as cluster:
-        for config in cluster.configs.values() if fsync_ms else ():
-            admin_client.send_request(config.data_dir, {"op": "fault", "kind": "fsync", "amount": fsync_ms}, 10.0)
+    with formed(directory, MEMBERS, "turns") as cluster:
         for turn in range(repetitions):
             cluster.form()
             gaps.append(_kill_leader(cluster, turn))
-    return gaps
+    return {"facts": [fact("leader killed until the next message is written", "s", gaps)]}
 
 
 def _kill_leader(cluster: BareCluster, turn: int) -> float:
@@ -145,23 +129,3 @@ def _kill_leader(cluster: BareCluster, turn: int) -> float:
     process.wait()
     cluster.start(leader)
     return took
-
-
-# --- idle ---
-
-
-def idle(directory: Path, seconds: float, repetitions: int) -> Result:
-    """Five nodes that nobody talks to: processor time of all, memory of each."""
-    percents, memory = [], []
-    for _ in range(repetitions):
-        with formed(directory, MEMBERS, "turns") as cluster:
-            time.sleep(SETTLE_S)
-            before = cluster.group.cpu()
-            time.sleep(seconds)
-            percents.append(100 * (cluster.group.cpu() - before) / seconds)
-            memory.append(max(cluster.group.rss()) / 1e6)
-    facts = [
-        fact("processor time of five idle nodes", "% of one core", percents),
-        fact("memory of the largest idle node", "MB", memory),
-    ]
-    return {"facts": facts, "notes": [f"Over {seconds:g} s each."]}

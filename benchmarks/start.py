@@ -9,7 +9,7 @@ from benchmarks.systems.base import Mode, Span
 from benchmarks.systems.votesync import prepared
 
 NODES = 3
-ROUNDS = (18_000, 59_000, 120_000)  # the first checkpoint comes at about 125,000
+ROUNDS = (18_000, 120_000)  # the first checkpoint comes at about 125,000
 ONE_AT_A_TIME = Mode("closed", 1, 1)
 
 

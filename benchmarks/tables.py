@@ -24,6 +24,11 @@ def machine_line(result: Result) -> str:
     )
 
 
+def describe_runs(count: int) -> str:
+    """Say what the figures of a table are."""
+    return "each figure is from a single run" if count == 1 else f"medians of {count} runs, with their range"
+
+
 def ratios(result: Result) -> str:
     """Return votesync's rate divided by that of each other system."""
     medians = Medians(result["repetitions"])
@@ -34,7 +39,18 @@ def ratios(result: Result) -> str:
             ratio = comparison.ratio(medians, f"votesync-{writer}")
             cells.append("not measured" if ratio is None else f"{short(ratio)} ×")
         rows.append(cells)
-    return table(("compared with", "clients × in flight", *(f"`{writer}`" for writer in WRITERS)), rows)
+    columns = ("compared with", "clients × in flight", *(f"`{writer}`" for writer in WRITERS))
+    return f"{table(columns, rows)}\n\n{_list_versions(result)}"
+
+
+def _list_versions(result: Result) -> str:
+    """Name the version of each other system that was measured."""
+    versions = {}
+    for about in result["systems"].values():
+        if "version" in about["settings"]:
+            versions[about["title"].partition(",")[0]] = about["settings"]["version"]
+    named = ", ".join(f"{name} {version}" for name, version in versions.items())
+    return f"Ratios of the medians of {len(result['repetitions'])} runs. Versions: {named}."
 
 
 def systems(result: Result) -> str:
@@ -69,8 +85,8 @@ def used_settings(result: Result) -> str:
             lines.append(f"- {about['title']}: {settings}")
     span = result["span"]
     lines.append(
-        f"- {len(result['repetitions'])} repetitions, interleaved; {span['seconds']:g} s each after {span['warm_up']:g} s of"
-        f" warming up; texts of {span['size']} bytes; medians (range)"
+        f"- {describe_runs(len(result['repetitions']))}; the systems take turns; {span['seconds']:g} s each after"
+        f" {span['warm_up']:g} s of warming up; texts of {span['size']} bytes"
     )
     lines += [f"- {one['system']}, repetition {one['repetition']}, failed: {one['why']}" for one in result["failures"]]
     return "\n".join(lines)
@@ -95,20 +111,9 @@ def curve(result: Result) -> str:
         cells.append(short(point["rss_mib"]))
         rows.append(cells)
     shown = [f"{head}: {what}" for head in result["heads"] for what in ("msg/s", "p50 ms", "p99 ms", "CPU µs/msg")]
-    return table([result["grows"], "writer", *shown, "RSS MiB, largest node"], rows)
-
-
-def floods(result: Result) -> str:
-    """What normal clients keep of their rate and their p99."""
-    rows = []
-    for fact in result["facts"]:
-        rows.append([fact["flood"]])
-        for outcome in fact["at"]:
-            kept, (calm, flooded) = outcome["kept"], outcome["p99_us"]
-            rows[-1].append(f"{kept:.0%}")
-            rows[-1].append(f"{calm / 1000:.1f} → {flooded / 1000:.1f}")
-    columns = [f"{where}: {what}" for where in ("one node", "all nodes") for what in ("rate kept", "p99 ms")]
-    return table(["flood", *columns], rows)
+    runs = describe_runs(max(len(point["repetitions"]) for point in result["points"]))
+    columns = [result["grows"], "writer", *shown, "RSS MiB, largest node"]
+    return f"{table(columns, rows)}\n\n{runs.capitalize()}."
 
 
 def facts(result: Result) -> str:
@@ -129,12 +134,6 @@ def long_log(result: Result) -> str:
     return table(columns, rows)
 
 
-def day(result: Result) -> str:
-    """The same for a log that is compacted, and a member that joins it."""
-    joined = f"A new member then fetched the whole file and became a voter in {short(result['join_s'])} s."
-    return f"{long_log(result)}\n\n{joined} Elections in all that time: {result['elections']}."
-
-
 def writers(result: Result) -> str:
     """Ways to write one log: how fast, and what is lost."""
     heads = {
@@ -147,43 +146,33 @@ def writers(result: Result) -> str:
     rows = [[fact["title"], *(spread_text(spread(fact.get(name, []))) for name in heads)] for fact in result["facts"]]
     rows += [[title, "not installed", *["–"] * 4] for title in result["missing"]]
     columns, runs = ["way", *heads.values()], len(result["facts"][0]["rates"])
-    caption = f"{result['writers']} processes × {result['lines']:,} lines; medians (range) of {runs}."
+    caption = f"{result['writers']} processes × {result['lines']:,} lines; {describe_runs(runs)}."
     if result["no_power_cuts"]:
         caption += f" No power was cut: {result['no_power_cuts']}"
     return "\n\n".join([table(columns, rows), caption])
 
 
-def _ratio_cell(ours: list[float], theirs: list[float]) -> str:
-    """Return the median of the ratios of measurements that were taken one after the other."""
-    ratio = median(own / other for own, other in zip(ours, theirs, strict=True))
-    return f"{ratio:.2f} ×"
+def _compare_medians(title: str, ours: list[float], theirs: list[float]) -> list[str]:
+    """Return a row with both figures, and the ratio of the two medians that it shows."""
+    return [title, spread_text(spread(ours)), spread_text(spread(theirs)), f"{median(ours) / median(theirs):.2f} ×"]
 
 
 def jetstream(result: Result) -> str:
-    """The library beside JetStream, and beside a plain socket client."""
-    loads = []
-    for fact in result["facts"]:
-        ours = fact["rates"]["votesync"]
-        theirs = fact["rates"]["jetstream"]
-        ratio = _ratio_cell(ours, theirs)
-        loads.append([fact["title"], spread_text(spread(ours)), spread_text(spread(theirs)), ratio])
+    """The library beside JetStream in both of its modes, and beside a plain socket client."""
+    parts = []
+    for peer, heading in (("synced", "JetStream, `sync_interval: always`"), ("default", "JetStream's default, without fsync")):
+        measured = [fact for fact in result["facts"] if peer in fact["rates"]]
+        rows = [_compare_medians(fact["title"], fact["rates"]["votesync"], fact["rates"][peer]) for fact in measured]
+        parts.append(table(["messages a second", "votesync", heading, "ratio"], rows))
     alone, ten = result["facts"][:2]
-    costs = []
-    for title, figures in (
-        ("processor µs per `append`, one process", alone["cpu_us"]),
-        ("msg/s, ten processes", ten["rates"]),
-    ):
-        cells = [spread_text(spread(figures[name])) for name in ("votesync", "plain")]
-        ratio = _ratio_cell(figures["votesync"], figures["plain"])
-        costs.append([title, *cells, ratio])
-    runs = f"medians (range) of {len(alone['rates']['votesync'])} runs of {result['seconds']:g} s"
-    return "\n\n".join(
-        [
-            table(["load", "votesync msg/s", "JetStream msg/s", "ratio"], loads),
-            table(["cost of the library", "`import votesync`", "plain socket", "ratio"], costs),
-            f"{result['versions']}; {runs}.",
-        ]
-    )
+    costs = [
+        _compare_medians("processor µs per `append`, one process", alone["cpu_us"]["votesync"], alone["cpu_us"]["plain"]),
+        _compare_medians("messages a second, ten processes", ten["rates"]["votesync"], ten["rates"]["plain"]),
+    ]
+    parts.append(table(["cost of the library", "`import votesync`", "plain socket", "ratio"], costs))
+    runs = describe_runs(len(alone["rates"]["votesync"]))
+    parts.append(f"{result['versions']}; {runs}; {result['seconds']:g} s each. A ratio is that of the two medians.")
+    return "\n\n".join(parts)
 
 
 RENDERERS: Mapping[str, Callable[[Result], str]] = {
@@ -191,24 +180,13 @@ RENDERERS: Mapping[str, Callable[[Result], str]] = {
     "writers": writers,
     "jetstream": jetstream,
     "systems": all_systems,
-    "readers": facts,
     "round-cost": lambda result: result["text"],
     "nodes": curve,
     "sizes": curve,
     "sessions": curve,
-    "crowd": facts,
+    "leader": facts,
     "long-log": long_log,
-    "day": day,
-    "verify": facts,
-    "up": facts,
-    "failover": facts,
-    "handover": facts,
-    "idle": facts,
-    "top": facts,
-    "live": facts,
-    "frames": facts,
-    **dict.fromkeys(("catch-up", "steady", "many-sessions", "slow-disk", "start"), facts),
-    "floods": floods,
+    **dict.fromkeys(("start", "verify", "up", "failover", "top", "live"), facts),
 }
 
 

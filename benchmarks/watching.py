@@ -7,7 +7,6 @@ import json
 import os
 import pty
 import random
-import shutil
 import subprocess
 import threading
 import time
@@ -26,15 +25,6 @@ from node_runtime.load.bench_clients import BenchPlan
 from node_runtime.protocol.config import Address
 from votesync_cli import Cluster
 
-_COUNT = """seconds => new Promise(done => {
-  const began = performance.now(); let frames = 0;
-  const next = now => {
-    if (now - began >= 1000 * seconds) return done(1000 * frames / (now - began));
-    frames++;
-    requestAnimationFrame(next);
-  };
-  requestAnimationFrame(next);
-})"""
 SETTLE_S = 3.0  # until `top` has started and shows the votes
 
 
@@ -46,28 +36,6 @@ def top(seconds: float, repetitions: int) -> Result:
 def live(seconds: float, repetitions: int) -> Result:
     """The page of `votesync live` with one viewer, without the browser's own time."""
     return _watched("live", _served, seconds, repetitions)
-
-
-def frames(seconds: float, repetitions: int) -> Result:
-    """How smooth the page is, with nine nodes and clients that write a message a second each.
-
-    Raises: BenchmarkError where there is no browser.
-    """
-    from playwright.sync_api import sync_playwright
-
-    program = shutil.which("chromium") or shutil.which("google-chrome")
-    if program is None:
-        raise BenchmarkError("There is no chromium on this machine (Debian: apt install chromium).")
-    with (
-        Cluster(9, clients=9, rate=1.0, messages=1000) as cluster,
-        _live(cluster.directory) as (_, url),
-        sync_playwright() as player,
-    ):
-        page = player.chromium.launch(executable_path=program).new_page(viewport={"width": 1280, "height": 720})
-        page.goto(url)
-        page.locator("#ring .node").nth(8).wait_for()
-        rates = [float(page.evaluate(_COUNT, seconds)) for _ in range(repetitions)]
-    return {"facts": [fact("frames of the page, nine nodes", "/s", rates)]}
 
 
 def _watched(

@@ -64,7 +64,7 @@ def _takes_puts(port: int) -> bool:
 class _Etcd:
     def missing(self) -> str | None:
         """The program comes with Debian's etcd-server."""
-        return None if shutil.which("etcd") else "there is no etcd here (Debian: sudo apt install etcd-server)"
+        return None if shutil.which("etcd") else "there is no etcd here (see benchmarks/README.md)"
 
     def settings(self) -> Mapping[str, str]:
         """Defaults throughout."""

@@ -98,12 +98,12 @@ class BareCluster:
 
 
 @contextlib.contextmanager
-def formed(directory: Path, nodes: int, writer: str, *, faults: bool = False) -> Iterator[BareCluster]:
+def formed(directory: Path, nodes: int, writer: str) -> Iterator[BareCluster]:
     """A formed cluster in a temporary directory below this one; leaving the context ends it.
 
     Raises: BenchmarkError.
     """
-    with prepared(directory, nodes, writer, faults=faults) as cluster:
+    with prepared(directory, nodes, writer) as cluster:
         for node in cluster.configs:
             cluster.start(node)
         cluster.form()
@@ -111,10 +111,10 @@ def formed(directory: Path, nodes: int, writer: str, *, faults: bool = False) ->
 
 
 @contextlib.contextmanager
-def prepared(directory: Path, nodes: int, writer: str, *, faults: bool = False) -> Iterator[BareCluster]:
+def prepared(directory: Path, nodes: int, writer: str) -> Iterator[BareCluster]:
     """The same, but nothing runs yet."""
     with tempfile.TemporaryDirectory(prefix="votesync-bench-", dir=directory) as place, Processes(Path(place)) as group:
-        configs = _configs(Path(place), nodes, writer, faults=faults)
+        configs = _configs(Path(place), nodes, writer)
         yield BareCluster(group, configs, {node: config.to_env() for node, config in configs.items()})
 
 
@@ -132,7 +132,7 @@ def conversation(port: int) -> Iterator[Any]:
         yield ask
 
 
-def _configs(directory: Path, nodes: int, writer: str, *, faults: bool) -> dict[int, NodeConfig]:
+def _configs(directory: Path, nodes: int, writer: str) -> dict[int, NodeConfig]:
     ports = free_ports(2 * nodes)
     peers = {NodeId(node): Address("127.0.0.1", ports[nodes + node]) for node in range(nodes)}
     configs = {}
@@ -146,7 +146,6 @@ def _configs(directory: Path, nodes: int, writer: str, *, faults: bool) -> dict[
             shared_dir=str(directory / "shared_data"),
             data_dir=str(directory / "data" / f"node{node}"),
             policy=Policy[writer.upper()],
-            faults_allowed=faults,
         )
         configs[int(node)] = config
         Path(config.data_dir).mkdir(parents=True)

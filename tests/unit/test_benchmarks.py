@@ -112,6 +112,18 @@ def test_a_figure_is_shown_with_its_range_and_its_number_of_runs():
     assert "| w | 3.00 (2.00–4.00) | s | 3 |" in tables.facts({"facts": facts})
 
 
+def test_a_ratio_is_that_of_the_two_figures_beside_it():
+    rates = {"votesync": [100.0, 162.0, 900.0], "synced": [102.0, 50.0, 300.0], "plain": [1.0, 1.0, 1.0]}
+    fact = {"title": "one", "rates": rates, "cpu_us": rates}
+    text = tables.jetstream({"facts": [fact, fact], "versions": "v", "seconds": 2})
+    assert "| one | 162 (100–900) | 102 (50.0–300) | 1.59 × |" in text
+
+
+def test_a_single_run_is_not_called_a_median():
+    assert "median" not in tables.describe_runs(1)
+    assert "medians of 3 runs" in tables.describe_runs(3)
+
+
 def test_the_pages_show_the_stored_results():
     for path, names in report.PAGES.items():
         page = path.read_text("utf-8")
@@ -142,7 +154,7 @@ def test_a_benchmark_that_fails_does_not_stop_the_others(capsys):
     runs: dict[str, Run] = {
         "up": broken(BenchmarkError("no port is free")),
         "failover": broken(KeyError("leader")),
-        "idle": lambda _: {"machine": RESULT["machine"], "facts": []},
+        "top": lambda _: {"machine": RESULT["machine"], "facts": []},
     }
     assert measure(list(runs), parser().parse_args(["all", "--no-save"]), runs) == ["up", "failover"]
     output = capsys.readouterr()
