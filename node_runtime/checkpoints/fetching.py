@@ -11,7 +11,7 @@ from node_runtime.checkpoints.task import CHUNK_BYTES, SECOND, Task, TaskContext
 from node_runtime.checkpoints.transfer import Transfers
 from node_runtime.core.steps import FILE, Damage, DamageFound, DamageRepaired, Fetched
 from node_runtime.disk.checkpoint_files import FETCHED_DRAFT, CheckpointFile
-from node_runtime.disk.mending import guess_originals
+from node_runtime.disk.guessing import guess_originals
 from node_runtime.protocol.checkpoint import Checkpoint, HashedRange
 from node_runtime.protocol.messages import FETCH_FILE, NodeId
 from node_runtime.protocol.round_codec import file_bytes_of

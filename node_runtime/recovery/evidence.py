@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import NamedTuple
 
-from node_runtime.disk.mending import guess_originals
+from node_runtime.disk.guessing import guess_originals
 from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.recovery.old_file import OldFile, parse_messages
 from node_runtime.recovery.sources import CopySource, HashSource, JournalSource, Source, first_round

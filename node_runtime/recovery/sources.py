@@ -8,7 +8,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterator, Sequence
 
-from node_runtime.disk.mending import guess_originals
+from node_runtime.disk.guessing import guess_originals
 from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.checkpoint import Checkpoint, HashedRange
 from node_runtime.protocol.codec import MAX_FRAME

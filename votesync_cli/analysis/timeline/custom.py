@@ -78,7 +78,9 @@ def align_with_verdict(diagram: Timeline, verdict: Sequence[Mapping[str, Any]], 
     first = bisect_right(times, violation.start) - MESSAGES_BEFORE_VIOLATION
     last = bisect_right(times, violation.end) + MESSAGES_AFTER_VIOLATION
     if first > 0 or last < len(times):
-        diagram.focus = (times[first] if first > 0 else 0, times[last] if last < len(times) else diagram.end)
+        start = times[first] if first > 0 else 0
+        end = times[last] if last < len(times) else diagram.end
+        diagram.focus = (start, end)
 
 
 def messages_by_content(recording: Recording) -> dict[tuple[str, str, str], SentMessage]:

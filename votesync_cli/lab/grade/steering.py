@@ -111,7 +111,7 @@ class Steering:
             nonlocal before, leaders
             current = self._count_messages()
             leaders = find_broadcasters(current - before, self._nodes, LEADER_MESSAGES)
-            if len(find_broadcasters(current - before, self._nodes, 1)) > 1:  # an election, or its aftermath: count anew
+            if len(find_broadcasters(current - before, self._nodes, 1)) > 1:  # an election, or its aftermath: count again
                 before = current
                 return False
             return bool(leaders)
