@@ -23,7 +23,7 @@ import time
 import uuid
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from json.encoder import encode_basestring
+from json.encoder import encode_basestring, encode_basestring_ascii
 from pathlib import Path
 from typing import Any
 
@@ -94,8 +94,9 @@ class History:
 
     def invoke(self, seq: int, stamp: int, text: str, node: int, mono: int) -> None:
         """Record that a message is about to be sent. Call `flush_before_send` before sending it."""
+        quote = encode_basestring_ascii if text.isascii() else encode_basestring  # the first takes half the time
         self._lines.append(
-            f'{{"event":"invoke","session":"{self.session}","seq":{seq},"time":{stamp},"text":{encode_basestring(text)},'
+            f'{{"event":"invoke","session":"{self.session}","seq":{seq},"time":{stamp},"text":{quote(text)},'
             f'"node":{node},"mono":{mono}}}\n'
         )
         self._must_flush = True

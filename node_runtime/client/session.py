@@ -25,7 +25,7 @@ from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import MAX_SESSION, NodeId
 
-_MAX_BATCH = 4096  # the maximum number of messages per call of `outgoing`
+_MAX_BATCH = 200  # messages per call of `outgoing`: the node works on these while the client encodes the next ones
 
 
 class Message:

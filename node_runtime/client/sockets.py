@@ -220,7 +220,7 @@ class Sockets:
             try:
                 if connection.unsent:
                     connection.send(b"")
-                if link.is_ready and not connection.unsent and (data := outgoing(now)):
+                while link.is_ready and not connection.unsent and (data := outgoing(now)):
                     connection.send(data)
             except OSError:
                 session.drop(link, now)

@@ -63,6 +63,16 @@ def test_a_session_without_a_last_number_continues_after_that_of_the_node():
     assert sent(session) == [(43, "c")]
 
 
+def test_a_large_batch_is_sent_in_parts_without_waiting_for_acknowledgements():
+    session = new_session(window=1000)
+    texts = [str(number) for number in range(1000)]
+    add(session, texts)
+    connect(session)
+    parts = list(iter(lambda: sent(session), []))
+    assert len(parts) > 1
+    assert [pair for part in parts for pair in part] == list(enumerate(texts, 1))
+
+
 def test_only_messages_that_were_never_sent_can_be_withdrawn():
     session = new_session()
     link = connect(session)
