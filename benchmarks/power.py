@@ -56,7 +56,15 @@ class Disk:
         self._mount()
 
     def _mount(self) -> None:
-        _run("mount", "-o", "loop", self._image, self.root)
+        """Mount the image through a new loop device.
+
+        `mount -o loop` would reuse the old device and its stopped file system, if another mount namespace still has them.
+        """
+        device = _run("losetup", "--find", "--show", self._image)
+        try:
+            _run("mount", device, self.root)
+        finally:
+            _run("losetup", "--detach", device)  # takes effect with the last unmount
 
     def _unmount(self) -> None:
         deadline = time.monotonic() + _UNMOUNT_S
@@ -86,9 +94,9 @@ def why_not() -> str | None:
         return str(error)
 
 
-def _run(*command: str | Path) -> None:
+def _run(*command: str | Path) -> str:
     try:
-        subprocess.run(command, capture_output=True, text=True, check=True)
+        return subprocess.run(command, capture_output=True, text=True, check=True).stdout.strip()
     except FileNotFoundError:
         raise BenchmarkError(f"{command[0]} is not installed") from None
     except subprocess.CalledProcessError as error:

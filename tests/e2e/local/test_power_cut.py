@@ -4,6 +4,7 @@ import os
 import re
 import signal
 import socket
+import subprocess
 from contextlib import closing
 
 import pytest
@@ -31,6 +32,16 @@ def test_the_disk_loses_what_was_not_synced(disk):
     (disk.root / "cached").write_text("new")
     disk.cut_power()
     assert [path.read_text() for path in disk.root.iterdir() if path.is_file() and path.stat().st_size] == ["old"]
+
+
+def test_the_disk_comes_back_while_another_mount_namespace_has_it(disk):
+    (disk.root / "synced").write_text("old")
+    disk.sync()
+    with subprocess.Popen(["unshare", "--mount", "cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as other:
+        other.stdin.write(b"ready\n")
+        assert other.stdout.readline() == b"ready\n"
+        disk.cut_power()
+        assert (disk.root / "synced").read_text() == "old"
 
 
 @pytest.mark.parametrize(("file", "first"), [("old.jsonl", 1), ("new.jsonl", 2)])
