@@ -64,11 +64,6 @@ class Candidate:
     pre_votes: VoteTally | None = None
     leader: ClassVar[None] = None
 
-    @property
-    def is_pre_candidate(self) -> bool:
-        """True if it is asking for pre-votes."""
-        return self.pre_votes is not None
-
 
 @dataclass(slots=True)
 class PeerProgress:

@@ -54,7 +54,7 @@ def test_the_node_that_is_made_to_time_out_wins_while_the_old_leader_goes_on():
 def test_a_forced_timeout_does_not_depose_a_leader_that_is_heard():
     group = held_group()
     group.peers[1].feed(ForceTimeout())
-    assert group.peers[1].state.role.is_pre_candidate
+    assert group.peers[1].state.role.pre_votes is not None
     group.advance(5_000)
     assert (group.leaders, terms(group), group.peers[1].state.role.leader) == ([0], [1, 1, 1], 0)
 

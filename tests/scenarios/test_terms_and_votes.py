@@ -40,7 +40,7 @@ def candidate(nodes: int = 3) -> Peer:
     step(peer)
     step(peer, *((voter, VoteReply(0, 1, True, True)) for voter in range(1, nodes)))
     assert isinstance(peer.state.role, Candidate)
-    assert (peer.state.term, peer.state.role.is_pre_candidate) == (1, False)
+    assert (peer.state.term, peer.state.role.pre_votes) == (1, None)
     return peer
 
 
@@ -151,7 +151,7 @@ def test_invariant_04_only_a_yes_of_the_current_term_counts_as_a_vote(reply):
     peer = candidate()
     step(peer, (1, reply), (2, reply))
     assert isinstance(peer.state.role, Candidate)
-    assert not peer.state.role.is_pre_candidate
+    assert peer.state.role.pre_votes is None
 
 
 def test_invariant_04_a_repeated_acknowledgement_counts_once():

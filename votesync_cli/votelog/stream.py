@@ -79,11 +79,6 @@ class VoteStream:
         self._pending: list[_PendingEvent] = []
         self._ready: list[StreamItem] = []
 
-    @property
-    def buffered_rounds(self) -> int:
-        """How many rounds are buffered."""
-        return len(self._rounds)
-
     def add_line(self, line: str | bytes, now: float = 0.0) -> None:
         """Add a line that was read at `now`. Lines that are not events are ignored."""
         event = self._reader.read(line, now)

@@ -150,12 +150,12 @@ def test_memory_is_bounded_if_a_log_never_arrives():
     maker.logs[2].clear()
     stream = VoteStream(range(3), max_buffered=50)
     out: list[StreamItem] = []
-    for _ in range(40):
+    for batches in range(1, 41):
         before = len(maker.merged_events())
         maker.run_overlapping_rounds(5, silent={2})
         feed(stream, maker.merged_events()[before:])
         out += stream.take_ready()
-        assert stream.buffered_rounds <= 50
+        assert len(only_rounds(out)) >= 5 * batches - 50
     assert [view.round for view in only_rounds(out + stream.close())] == list(range(2, 202))
 
 
