@@ -142,6 +142,7 @@ class _Listener:
         self.process = _fork.Process(target=self._work)
 
     def _work(self) -> None:
+        logging.raiseExceptions = False  # after the power cut, each line would print a traceback; it counts as lost anyway
         listener = QueueListener(self.queue, logging.FileHandler(self.path))
         listener.start()
         self._over.wait()
