@@ -72,6 +72,7 @@ class RoundFeed:
         self.end = 0
         self._read_messages = read_messages
         self._base: int | None = None  # when the axis begins, in Unix microseconds
+        self._first_read_at = math.inf  # when the first event was read
         self._shifts: dict[int, int] = {}  # from the clock of each node to the axis
         self._held: list[tuple[float, Item]] = []  # not shown yet, each with the time at which its wait ends
         self._new_items: list[Item] = []  # not passed to the builder yet
@@ -100,6 +101,7 @@ class RoundFeed:
         if isinstance(event, Start) or event.node not in self._shifts:
             self._shifts[event.node] = self._find_shift(event.t, event.ts)
         event.t += self._shifts[event.node]
+        self._first_read_at = min(self._first_read_at, event.read_at)
         self._held.append((event.read_at + (SETTLE_SECONDS if isinstance(event, Written) else MAX_WAIT), event))
         self._new_items.append(event)
         named = (*event.voters, *event.learners) if isinstance(event, State | Members) else ()
@@ -150,7 +152,7 @@ class RoundFeed:
         self._new_items = []
         states = None
         between = None
-        if self.builder.items:
+        if self.builder.items and (self.origin is not None or self._knows_earliest_event(now)):
             self._begin_at(self.builder.items[0].t)
             states = self.builder.advance(self._release(now))
         if states is not None and (states.frames or self._has_event_since(states.since)):
@@ -189,6 +191,14 @@ class RoundFeed:
             self._unwritten_rounds = set()
         for number in earlier:
             self._open_rounds.setdefault(number, -math.inf)
+
+    def _knows_earliest_event(self, now: float) -> bool:
+        """Return whether the page's time can begin. Nothing before that is ever shown, so it waits for the logs.
+
+        An engine may report the processes long before it delivers their logs.
+        """
+        has_all_logs = len(self._last_events) >= self.lane_count
+        return has_all_logs or now >= self._first_read_at + MAX_WAIT
 
     def _begin_at(self, t: int) -> int:
         """Return the origin, which is the first time that is passed."""

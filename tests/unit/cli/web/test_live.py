@@ -164,13 +164,32 @@ def test_each_round_is_told_once_and_only_when_late_votes_have_had_their_time():
     )
 
 
+@pytest.mark.parametrize("first_logs", [[], [4]])
+def test_the_page_has_the_past_of_an_idle_cluster_whose_logs_are_read_after_its_processes(first_logs):
+    feed = Listener(maker := FakeCluster(), nodes=range(5))
+    expected = page_data(maker)["states"]["moments"]
+    feed.record_processes(dict.fromkeys(range(5), "running"), maker.now + 5_000_000, maker.ts + 5, 0.0)
+    feed.take_update(9.0)
+    late_logs = {node: maker.logs[node] for node in range(5) if node not in first_logs}
+    for node in late_logs:
+        maker.logs[node] = []
+    feed.listen(10.0)
+    feed.take_update(10.0)
+    for node, log in late_logs.items():
+        maker.logs[node] = log
+    feed.listen(11.0)
+    feed.take_update(11.0 + MAX_WAIT)
+    assert "election" in [moment.kind for moment in expected]
+    assert feed.builder.states.moments == expected
+
+
 def test_a_round_is_told_again_when_a_vote_on_it_is_read_late():
     feed = Listener(maker := FakeCluster(), nodes=range(5))
     maker.round(0)
     late_log = maker.logs[4]
     maker.logs[4] = []
     feed.listen(0.0)
-    (early,) = feed.take_update(1.0).rows
+    (early,) = feed.take_update(MAX_WAIT).rows
     maker.logs[4] = late_log
     feed.listen(9.0)
     (revised,) = feed.take_update(10.0).rows
