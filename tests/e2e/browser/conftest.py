@@ -6,12 +6,13 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from playwright.sync_api import ConsoleMessage, Page, sync_playwright
+from playwright.sync_api import ConsoleMessage, Page, expect, sync_playwright
 
 from tests.support.run_builders import FakeCluster, sample_run, verdict_rows
 from votesync_cli.app import app
 
 Open = Callable[..., Page]
+TIMEOUT_MS = 60_000  # for a busy machine
 
 
 @pytest.fixture(scope="module")
@@ -20,6 +21,7 @@ def browser():
     program = shutil.which("chromium") or shutil.which("google-chrome")
     if program is None:
         pytest.skip("there is no chromium on this machine (Debian: apt install chromium)")
+    expect.set_options(timeout=TIMEOUT_MS)  # assertions do not take the timeout of the page
     with sync_playwright() as player:
         chromium = player.chromium.launch(executable_path=program)
         yield chromium
@@ -41,7 +43,7 @@ def open_page(browser):
         context = browser.new_context(viewport={"width": width, "height": height}, **options)
         contexts.append(context)
         page = context.new_page()
-        page.set_default_timeout(60_000)  # on a busy machine
+        page.set_default_timeout(TIMEOUT_MS)
         page.on("pageerror", lambda error: errors.append(str(error)))
         page.on("console", lambda message: errors.append(message.text) if is_error(message) else None)
         page.goto(url)
