@@ -26,6 +26,10 @@ def test_a_changed_last_round_fails_although_one_voter_has_no_journal():
     assert (outcome.broken, outcome.counts["FAIL of agreement"] > 0) == ([], True)
 
 
+def test_histories_of_two_boots_in_one_file_do_not_fail_although_a_begin_is_missing():
+    assert check_seeds([1751]).broken == []
+
+
 class Mutant(NamedTuple):
     """A defect of the checker that breaks a law: `old` becomes `new` in a file of `votesync_cli/verify`."""
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import shutil
 import tempfile
@@ -93,19 +94,20 @@ def _copy_directory(original: Path) -> Path:
 def without_line_numbers(run: Run) -> Run:
     """Return the evidence as version 0.2.0 and other people's programs write it.
 
-    A history without numbers cannot show that the `begin` after a reboot is missing, so those with a reboot keep theirs.
+    A history without numbers cannot show that the `begin` after a reboot is missing. So all histories of a session with a
+    reboot keep theirs, since any two of them may end up in one file.
     """
+    rebooted = {_session_of(log) for log in run.histories if any(b"rebooted" in line for line in log)}
 
-    def strip(logs):
-        stripped = []
-        for log in logs:
-            if any(b"rebooted" in line for line in log):
-                stripped.append(log)
-            else:
-                stripped.append([_NUMBER.sub(b"", line) for line in log])
-        return tuple(stripped)
+    def strip(log):
+        return [_NUMBER.sub(b"", line) for line in log]
 
-    return replace(run, histories=strip(run.histories), votes=strip(run.votes))
+    histories = tuple(log if _session_of(log) in rebooted else strip(log) for log in run.histories)
+    return replace(run, histories=histories, votes=tuple(map(strip, run.votes)))
+
+
+def _session_of(history: list[bytes]) -> str:
+    return json.loads(history[0])["session"]
 
 
 def with_text_protocol(recording: Recording, rng: Random) -> Run:
