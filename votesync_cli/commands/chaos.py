@@ -34,6 +34,7 @@ from votesync_cli.project import project_files
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import CommandResult, PagePart, plural
 from votesync_cli.runs import recorder
+from votesync_cli.runs.checking import check_file, read_for_checker
 from votesync_cli.runs.evidence import RunEvidence
 from votesync_cli.verify.verdict import Report
 
@@ -192,7 +193,7 @@ def _run_chaos(
 
 
 def _verify(run_evidence: RunEvidence) -> Report:
-    report = run_evidence.check(run_evidence.read_for_checker(keep_logs=True))
+    report = check_file(run_evidence, read_for_checker(run_evidence, keep_logs=True))
     run_evidence.save_verdict("verify", report.to_json())
     return report
 

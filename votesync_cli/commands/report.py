@@ -26,6 +26,7 @@ from votesync_cli.project import project_files
 from votesync_cli.project.compose.file import template_file
 from votesync_cli.result import CommandResult
 from votesync_cli.runs import store
+from votesync_cli.runs.checking import check_file, read_for_checker
 from votesync_cli.runs.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, RunEvidence, open_run_evidence
 from votesync_cli.runs.locate import find_evidence_source
 from votesync_cli.votelog.recording import Recording
@@ -73,7 +74,7 @@ def report(
 
 def compute_report(run_evidence: RunEvidence) -> RunReport:
     """Read the evidence, check the file, and compute the report. Raises: Inconclusive if there is nothing at all, OSError."""
-    evidence = replace(run_evidence.read_for_checker(keep_logs=True), notes=())  # the report has notes of its own
+    evidence = replace(read_for_checker(run_evidence, keep_logs=True), notes=())  # the report has notes of its own
     histories = evidence.histories
     index = run_evidence.index_votes()
     recording = index.read_outline()
@@ -87,7 +88,7 @@ def compute_report(run_evidence: RunEvidence) -> RunReport:
     file = project_files.relative_to_cwd(run_evidence.file)  # a relative path, since the report is read on other machines
     verdict = None
     with contextlib.suppress(Inconclusive, FileNotFoundError):  # there is no file, and no proof that there was one
-        verdict = replace(run_evidence, file=file).check(evidence, observers=[order.feed])
+        verdict = check_file(replace(run_evidence, file=file), evidence, observers=[order.feed])
     del evidence  # the checker's copy of the votes is large, and no longer needed
     scan = scan_rounds(recording, read_windows(index))
     verdict_rows = verdict.to_json() if verdict else ()

@@ -1,15 +1,14 @@
 """`RunEvidence` says where all the evidence of one run is. Every command that inspects a run gets its evidence from it.
 
-`open_run_evidence` finds the evidence. `RunEvidence.read_for_checker` reads it for `verify`, `RunEvidence.index_votes` for
-display.
+`open_run_evidence` finds the evidence. `RunEvidence.index_votes` reads it for display, and `runs/checking` for the checker,
+which this module does not import.
 """
 
 from __future__ import annotations
 
 import contextlib
 import os
-import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
 from pathlib import Path
@@ -17,23 +16,15 @@ from typing import Any, NamedTuple
 
 from votesync_cli.engines.base import Engine
 from votesync_cli.engines.context import is_remote, open_engine
-from votesync_cli.engines.polling import POLL_INTERVAL
 from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
 from votesync_cli.project.project_files import HISTORY_DIR, relative_to_cwd
-from votesync_cli.project.recovery import recovery_notes
 from votesync_cli.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject
 from votesync_cli.runs import store
 from votesync_cli.runs.extent import file_size, files_in, measure_extent
 from votesync_cli.runs.logs import LINKS_LOG, ClusterLogs, LogFiles, read_file_lines
 from votesync_cli.runs.sharing import unshare_files
-from votesync_cli.verify.check import Evidence, check, check_missing
-from votesync_cli.verify.history import read_histories
-from votesync_cli.verify.reader import BlockBatch
-from votesync_cli.verify.rules_journal import find_journal_dirs
-from votesync_cli.verify.verdict import Report
-from votesync_cli.verify.vote_evidence import VoteIndex, load_votes
 from votesync_cli.votelog.log_index import VoteLogIndex
 from votesync_cli.votelog.recording import ManualAction, find_downtimes, parse_manual_actions
 
@@ -114,7 +105,7 @@ class RunEvidence:
     history_sizes: Mapping[Path, int] | None  # what was acknowledged beyond these need not be in the file
     overrides: EvidenceOverrides
     logs: LogFiles | ClusterLogs = field(default_factory=LogFiles)
-    journals: Sequence[Path] = ()  # the nodes' data directories
+    data_dirs: Sequence[Path] = ()  # of a project's nodes, if any of them has a journal
     earlier_runs: Sequence[store.Run] = ()  # the runs whose vote logs cover the beginning of the file
     copies: Mapping[int, Path] = field(default_factory=dict)
     copy_sizes: Mapping[int, int] = field(default_factory=dict)
@@ -131,8 +122,6 @@ class RunEvidence:
         if self.overrides.votes:
             self.logs = LogFiles.from_paths(self.overrides.votes)
             self.earlier_runs = ()
-        if self.overrides.journals:
-            self.journals = find_journal_dirs(self.overrides.journals)
 
     @classmethod
     def from_file(cls, title: str, file: Path, overrides: EvidenceOverrides = NO_OVERRIDES) -> RunEvidence:
@@ -152,8 +141,7 @@ class RunEvidence:
         file = shared / OUTPUT_FILE
         history = overrides.history or shared / HISTORY_DIR
         logs = LogFiles(LogFiles.from_paths(votes).paths, files_in(directory / store.CLIENTS / LINKS_LOG))
-        journals = find_journal_dirs(directory / store.JOURNALS) if (directory / store.JOURNALS).is_dir() else ()
-        found = cls(directory.resolve().name, file, file_size(file), history, None, overrides, logs, journals, earlier)
+        found = cls(directory.resolve().name, file, file_size(file), history, None, overrides, logs, earlier_runs=earlier)
         found.run = run
         found.directory = directory
         if run:
@@ -183,9 +171,10 @@ class RunEvidence:
         history = overrides.history or project.shared_dir / HISTORY_DIR
         extent = measure_extent(project, engine, history, file, wait_seconds)
         data_dirs = [node.data_dir for node in project.nodes if node.data_dir is not None]
-        journals = data_dirs if any(os.path.exists(path / JOURNAL_DIR) for path in data_dirs) else ()
+        if not any(os.path.exists(path / JOURNAL_DIR) for path in data_dirs):
+            data_dirs = []
         file = file or relative_to_cwd(extent.file)
-        found = cls(project.name, file, extent.size, history, extent.histories, overrides, journals=journals, is_live=True)
+        found = cls(project.name, file, extent.size, history, extent.histories, overrides, data_dirs=data_dirs, is_live=True)
         found.run = store.current_run(project)
         found.problems = list(extent.problems)
         found.copies = project.outputs if project.has_copies else {}
@@ -223,67 +212,20 @@ class RunEvidence:
             raise Inconclusive(f"There is no {self.file} yet.", "It appears with the first message: votesync send hello")
         self.file.stat()
 
-    def check(
-        self,
-        evidence: Evidence,
-        progress: Callable[[int], None] | None = None,
-        observers: Sequence[Callable[[BlockBatch], None]] = (),
-    ) -> Report:
-        """Check the file. One that is missing fails if the evidence proves that it had content. Raises: as `require_file`."""
-        is_expected = self.is_live or evidence.recorded_size is not None  # a run may have been recorded without its file
-        if is_expected and not self.file.exists():
-            report = check_missing(self.file, evidence)
-            if report.failed:
-                return report
-        self.require_file()
-        return check(self.file, evidence, self.size if self.file.is_file() else None, progress, observers)
+    def check(self, *arguments: Any) -> Any:
+        """Call `checking.check_file`."""
+        from votesync_cli.runs import checking
 
-    def read_for_checker(self, *, keep_logs: bool = False) -> Evidence:
-        """Read what the file is checked against.
+        return checking.check_file(self, *arguments)
 
-        With `keep_logs`, the logs of a cluster are kept in memory, so that a later reader gets the same lines.
-        """
-        notes = [*self.problems, *self.notes, *recovery_notes(self.history)]
-        try:
-            votes = self._read_votes(notes, keep_logs)
-        except VotesyncError as error:
-            if self.directory is not None:
-                raise
-            votes = VoteIndex()
-            notes.append(f"No vote logs: {error.message}")
-        paths = files_in(self.history, "*.jsonl")
-        histories = read_histories(paths, self.history_sizes) if paths else None
-        recorded = self.run if self.directory is not None else None
-        return Evidence(
-            histories,
-            votes if votes.event_count else None,
-            self.journals,
-            tuple(notes),
-            self.copies,
-            self.copy_sizes,
-            recorded_size=recorded.size if recorded and recorded.messages is not None else None,
-            is_running=recorded is not None or (isinstance(self.logs, ClusterLogs) and self.logs.is_growing),
-            is_original=self.is_original,
-        )
+    def read_for_checker(self) -> Any:
+        """Call `checking.read_for_checker`."""
+        from votesync_cli.runs import checking
 
-    def _read_votes(self, notes: list[str], keep_logs: bool) -> VoteIndex:
-        """Read the vote logs. A leader logs a round after it is written, so wait briefly for a running cluster."""
-        cluster = self.logs if isinstance(self.logs, ClusterLogs) else None
-        deadline = time.monotonic() + ROUND_END_WAIT_SECONDS
-        while True:
-            if cluster and keep_logs:
-                cluster.take_snapshot()
-            votes = load_votes(chain(self._earlier_lines(), self.logs.lines_by_node()))
-            if cluster and cluster.has_links and not votes.event_count:
-                notes.append(
-                    "These nodes print no vote-log events (docs/reference/vote-log.md), so their votes cannot be checked."
-                )
-                return votes
-            if not (cluster and cluster.is_growing) or votes.written_size >= self.size or time.monotonic() > deadline:
-                return votes
-            time.sleep(POLL_INTERVAL)
+        return checking.read_for_checker(self)
 
-    def _earlier_lines(self) -> Iterable[bytes]:
+    def earlier_lines(self) -> Iterable[bytes]:
+        """Return the vote logs of the earlier runs, one node after the other."""
         return LogFiles.from_paths(*(run.path / store.VOTES for run in self.earlier_runs)).lines_by_node()
 
     def save_verdict(self, command: str, rows: Iterable[dict[str, Any]]) -> None:
@@ -299,7 +241,7 @@ class RunEvidence:
         """Index the vote logs. `earlier` adds those of earlier runs; `since` (Unix seconds) skips older lines."""
         for problem in self.problems:
             print_progress(problem)
-        index = VoteLogIndex(chain(self._earlier_lines() if with_earlier_runs else (), self._vote_lines(since)))
+        index = VoteLogIndex(chain(self.earlier_lines() if with_earlier_runs else (), self._vote_lines(since)))
         outline = index.read_outline()
         if outline.events and not self.overrides.votes:  # other logs may be those of another run
             index.paused = find_downtimes(self.manual_actions(), outline.base, outline.events[-1].t)

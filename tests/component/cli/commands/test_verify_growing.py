@@ -8,6 +8,7 @@ from tests.support.local_projects import node, project
 from tests.support.memory_engine import MemoryEngine
 from tests.support.verify_builders import file_of, good_rounds, write_histories
 from tests.support.waiting import LIMIT
+from votesync_cli.runs.checking import read_for_checker
 from votesync_cli.runs.evidence import RunEvidence
 from votesync_cli.verify.check import check
 
@@ -29,7 +30,7 @@ def copies(tmp_path):
 
 
 def verdicts(case):
-    return {verdict.rule: str(verdict.status) for verdict in check(case.file, case.read_for_checker(), case.size).verdicts}
+    return {verdict.rule: str(verdict.status) for verdict in check(case.file, read_for_checker(case), case.size).verdicts}
 
 
 def write(project, node, rounds):

@@ -27,6 +27,7 @@ from votesync_cli.options import ClusterOptions
 from votesync_cli.project import project_files
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs import gather, recorder, store
+from votesync_cli.runs.checking import read_for_checker
 from votesync_cli.runs.evidence import RunEvidence
 from votesync_cli.runs.gather import CopyBudget
 from votesync_cli.runs.recorder import RunStart
@@ -122,7 +123,7 @@ def test_invariant_71_is_judged_in_a_recorded_run_which_stores_only_a_copy_that_
     run = recorder.record_run(Engine(), made, end=True)
     assert [name for name in files(run) if name.startswith("copies/")] == ["copies/node_2.txt"] * differs
     case = RunEvidence.from_recorded_run(run.path)
-    verdict = check(case.file, case.read_for_checker(), case.size).verdicts[-1]
+    verdict = check(case.file, read_for_checker(case), case.size).verdicts[-1]
     assert (verdict.rule, verdict.detail) == ("copies", "4 copies, behind: node 1, node 2, node 3")
     what = verdict.counterexample.what if verdict.counterexample is not None else ""
     assert what == ("the copy of node 2 differs from the others at byte 10" if differs else "")
