@@ -25,6 +25,7 @@ def build_status(core: CoreState, connected: Mapping[NodeId, bool]) -> dict[str,
     return {
         "node": core.me,
         "role": role_name(core),
+        "pre_candidate": isinstance(core.role, Candidate) and core.role.pre_votes is not None,
         "term": core.term,
         "leader": core.role.leader,
         "voted_for": core.voted_for,

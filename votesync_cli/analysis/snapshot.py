@@ -15,6 +15,7 @@ from votesync_cli.result import CommandResult
 from votesync_cli.votelog.events import ClusterEvent
 from votesync_cli.votelog.faults import FaultRule
 from votesync_cli.votelog.rounds import RoundView, StreamItem, VoteView
+from votesync_cli.votelog.text import describe_role
 
 RATE_WINDOW = 10.0  # seconds over which rates are measured
 HISTORY_SECONDS = 60  # the length of the latency history
@@ -93,6 +94,7 @@ class NodeSnapshot:
     healthy: bool | None
     why: str
     links: Mapping[int, bool]
+    shown_role: str  # for people; `role` is for JSON
 
     def to_json(self) -> dict[str, Any]:
         """Return the node as JSON. `links` and `written` are omitted, because the snapshot has them for the whole cluster."""
@@ -287,4 +289,5 @@ def _build_node_line(node: NodeStatus, link: Mapping[str, Any], meter: RoundMete
         healthy=bool(status.get("healthy")) if status else None,
         why=str(status.get("why") or "") if status else node.problem,
         links={int(peer): bool(link.get("connected")) for peer, link in status.get("peers", {}).items()},
+        shown_role=describe_role(status),
     )

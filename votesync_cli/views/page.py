@@ -17,7 +17,7 @@ from rich.text import Text
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.result import FileContent, PagePart, Quote, Table
 from votesync_cli.views.terminal import UNLIMITED_WIDTH, create_console, print_lines
-from votesync_cli.votelog.text import SPARKLINE_BARS, spell_out_symbols
+from votesync_cli.votelog.text import PRE_CANDIDATE, SPARKLINE_BARS, spell_out_symbols
 
 MAX_BAR_WIDTH = 40  # columns of the longest bar
 MIN_BAR_WIDTH = 6  # the same on a narrow terminal
@@ -25,7 +25,7 @@ MIN_TEXT_WIDTH = 24  # columns that a last column of sentences needs to be reada
 CELL_STYLES = {
     **dict.fromkeys(("healthy", "leader", "ok", "PASS", "decided", "written"), "good"),
     **dict.fromkeys(("unhealthy", "dead", "exited", "unreachable", "recovering", "candidate", "stalled", "replaced"), "bad"),
-    **dict.fromkeys(("MISSING", "FAIL"), "bad"),
+    **dict.fromkeys(("MISSING", "FAIL", PRE_CANDIDATE), "bad"),
     **dict.fromkeys(("-", "absent", "NOT CHECKED"), "dim"),
 }
 

@@ -135,7 +135,7 @@ def _describe_role(node: NodeSnapshot) -> str:
         return node.state
     if node.role == "-":
         return "unreachable"
-    return node.role
+    return node.shown_role
 
 
 def _describe_vote(vote: VoteView | None) -> str:

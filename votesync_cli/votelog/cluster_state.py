@@ -15,6 +15,7 @@ from node_runtime.net.faults.rules import LOCAL_KINDS
 from votesync_cli.votelog import events
 from votesync_cli.votelog.events import Event
 from votesync_cli.votelog.faults import FaultRule
+from votesync_cli.votelog.text import PRE_CANDIDATE
 
 ProcessState = Literal["running", "paused", "down", "unknown"]
 Terms = tuple[tuple[int, int], ...]  # (first round, term) for the newest terms of a log
@@ -42,6 +43,11 @@ class NodeState:
     asks_pre_votes: bool = False  # if it is a candidate
     voted_for: int | None = None
     followers: Mapping[int, tuple[int | None, int]] | None = None
+
+    @property
+    def shown_role(self) -> str | None:
+        """The role as people see it: a candidate that only asks for pre-votes is a pre-candidate."""
+        return PRE_CANDIDATE if self.role == "candidate" and self.asks_pre_votes else self.role
 
     @property
     def is_leader(self) -> bool:

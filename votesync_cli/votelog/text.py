@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import itertools
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, tzinfo
+from typing import Any
 
 MAX_LISTED_NODES = 6  # longer lists are abbreviated to ranges
+PRE_CANDIDATE = "pre-candidate"  # the role of a node that only asks for pre-votes; JSON and logs say "candidate"
 SPARKLINE_BARS = "▁▂▃▄▅▆▇█"
 
 
@@ -76,6 +78,11 @@ def _abbreviate_ranges(ids: Sequence[int]) -> list[str]:
 def format_nodes(nodes: Sequence[int]) -> str:
     """Format node ids as `node 1` or `nodes 0, 1 and 3`."""
     return f"node{'s' if len(nodes) > 1 else ''} {format_list(nodes)}"
+
+
+def describe_role(status: Mapping[str, Any]) -> str:
+    """Return the role in a node's status, as people see it."""
+    return PRE_CANDIDATE if status.get("pre_candidate") else str(status.get("role", "unknown"))
 
 
 def describe_damaged_part(part: str, start: int, end: int) -> str:

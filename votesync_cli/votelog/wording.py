@@ -93,6 +93,8 @@ def describe_event(event: Event, *, several_nodes: bool = False) -> str:
     s = "" if several_nodes else "s"
     if isinstance(event, events.Start) and event.last == 0:
         return "starts with an empty journal"
+    if isinstance(event, events.State) and event.role == "candidate":  # the event is the same for votes and pre-votes
+        return f"is now campaigning; its log ends with round {event.last}"
     if template := _PHRASES.get(type(event)):
         return template.format(e=event, s=s, because=_reason_suffix(getattr(event, "reason", "")))
     match event:

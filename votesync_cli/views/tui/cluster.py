@@ -32,7 +32,7 @@ from votesync_cli.views.tui.reading import DiagramScreen, Keys, Lines, ResultScr
 from votesync_cli.votelog.rounds import RoundView
 
 # Columns of the table of nodes and their widths. On narrow terminals, the last ones are left out.
-NODE_COLUMNS = {"node": 5, "role": 12, "term": 5, "round": 7, "written": 9, "no link": 9, "lag": 5, "vote": 12}
+NODE_COLUMNS = {"node": 5, "role": 13, "term": 5, "round": 7, "written": 9, "no link": 9, "lag": 5, "vote": 12}
 NUMBER_COLUMNS = frozenset({"term", "round", "written", "lag"})
 TIMELINE_ROUNDS = 20
 NAVIGATION_KEYS = (
