@@ -13,7 +13,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import TimeoutOption
 from votesync_cli.project.journals import kept_files_warning
 from votesync_cli.result import CommandResult, Table
-from votesync_cli.votelog.text import describe_damaged_part, format_nodes
+from votesync_cli.votelog.text import describe_damaged_part, describe_role, format_nodes
 
 _NUMBERS = ("term", "leader", "decided", "written", "lag", "queue")
 _UNITS = "DECIDED and LAG count rounds, WRITTEN counts bytes, and QUEUE counts messages."
@@ -66,7 +66,7 @@ def _cells(node: NodeStatus) -> tuple[str, ...]:
         lag = max(0, newest - int(reported["decided"]))
     numbers = (lag if name == "lag" else reported.get(name) for name in _NUMBERS)
     if reported:
-        role = str(reported.get("role", "unknown"))
+        role = describe_role(reported)
     elif node.state == "running":
         role = "unreachable"
     else:
