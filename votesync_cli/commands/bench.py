@@ -14,7 +14,7 @@ from typing import Annotated
 import typer
 
 from votesync_cli.analysis.bench import LoadPlan, build_bench_result, parse_load_report
-from votesync_cli.engines.context import is_remote, open_project, running_nodes
+from votesync_cli.engines.context import is_remote, open_project, running_nodes, warn_of_project_above
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import parse_duration_option
 from votesync_cli.progress import print_progress
@@ -50,6 +50,7 @@ def bench(
       votesync bench --clients 10 --for 5s
     """
     plan = LoadPlan(clients, in_flight, size, for_, history)
+    warn_of_project_above(global_options)
     with open_project(global_options) as (engine, project):
         nodes = running_nodes(engine, project)
         if len(nodes) < len(project.nodes):

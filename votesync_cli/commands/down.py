@@ -9,7 +9,7 @@ import typer
 
 from votesync_cli.actions.remove import remove_cluster
 from votesync_cli.engines import selection
-from votesync_cli.engines.context import compose_sources, open_engine, read_project_or_empty
+from votesync_cli.engines.context import compose_sources, open_engine, read_project_or_empty, warn_of_project_above
 from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.project import journals
@@ -34,6 +34,7 @@ def down(
             f"--volumes would remove the journals of the project in {sources.directory}, above this directory.",
             "Run the command there, or name its compose file with --file.",
         )
+    warn_of_project_above(global_options)
     project = read_project_or_empty(global_options)
     lock = selection.project_lock(project, 10.0) if project.state_dir.is_dir() else contextlib.nullcontext()
     with lock, show_steps(global_options), open_engine(global_options, project) as engine:

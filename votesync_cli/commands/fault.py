@@ -16,7 +16,7 @@ from votesync_cli.actions.faults import heal_faults, start_fault
 from votesync_cli.chaos import inject
 from votesync_cli.chaos.fault_parser import FAULT_KINDS
 from votesync_cli.chaos.inject import FaultDone
-from votesync_cli.engines.context import open_project
+from votesync_cli.engines.context import open_project, warn_of_project_above
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import parse_duration_option
 from votesync_cli.result import CommandResult
@@ -56,6 +56,11 @@ class FaultOptions:
     ] = None
 
 
+def _inject(global_options: GlobalOptions, words: list[str], options: FaultOptions) -> FaultDone:
+    warn_of_project_above(global_options)
+    return start_fault(global_options, words, options.seconds, options.seed)
+
+
 @fault.register()
 def partition(global_options: GlobalOptions, groups: GroupsArgument, options: FaultOptions) -> FaultDone:
     """Split the cluster into groups that cannot reach each other. Nodes that are not named form one more group.
@@ -64,7 +69,7 @@ def partition(global_options: GlobalOptions, groups: GroupsArgument, options: Fa
       votesync fault partition 0,1/2,3,4 --for 10s
       votesync fault partition leader
     """
-    return start_fault(global_options, ["partition", *groups], options.seconds, options.seed)
+    return _inject(global_options, ["partition", *groups], options)
 
 
 @fault.register()
@@ -75,7 +80,7 @@ def cut(global_options: GlobalOptions, link: LinkArgument, options: FaultOptions
       votesync fault cut 1:3
       votesync fault cut leader --for 5s
     """
-    return start_fault(global_options, ["cut", link], options.seconds, options.seed)
+    return _inject(global_options, ["cut", link], options)
 
 
 @fault.register()
@@ -86,7 +91,7 @@ def delay(global_options: GlobalOptions, link: DelayArgument, options: FaultOpti
       votesync fault delay leader 80ms
       votesync fault delay 1:3 80ms±20ms
     """
-    return start_fault(global_options, ["delay", *link], options.seconds, options.seed)
+    return _inject(global_options, ["delay", *link], options)
 
 
 @fault.register()
@@ -97,14 +102,14 @@ def rate(global_options: GlobalOptions, link: RateArgument, options: FaultOption
       votesync fault rate 2 5Mbit
       votesync fault rate 1:3 200kbit --for 30s
     """
-    return start_fault(global_options, ["rate", *link], options.seconds, options.seed)
+    return _inject(global_options, ["rate", *link], options)
 
 
 def _add_random_fault(kind: str, effect: str) -> None:
     """Add a subcommand for a fault that affects a share of the messages."""
 
     def inject_random_fault(global_options: GlobalOptions, options: FaultOptions, link: ShareArgument = None) -> FaultDone:
-        return start_fault(global_options, [kind, *(link or ())], options.seconds, options.seed)
+        return _inject(global_options, [kind, *(link or ())], options)
 
     help_ = f"{effect} a share of the messages. Default: 10% on every link.\n\nExamples:\n  votesync fault {kind} 4 30%"
     inject_random_fault.__doc__ = help_
@@ -129,7 +134,7 @@ def skew(
       votesync fault skew 3 +2s
       votesync fault skew leader -300ms --for 1m
     """
-    return start_fault(global_options, ["skew", nodes, amount], options.seconds, options.seed)
+    return _inject(global_options, ["skew", nodes, amount], options)
 
 
 @fault.register()
@@ -144,7 +149,7 @@ def fsync(
     Examples:
       votesync fault fsync leader 200ms
     """
-    return start_fault(global_options, ["fsync", nodes, delay], options.seconds, options.seed)
+    return _inject(global_options, ["fsync", nodes, delay], options)
 
 
 @fault.register()
@@ -154,7 +159,7 @@ def eio(global_options: GlobalOptions, nodes: TargetsArgument, options: FaultOpt
     Examples:
       votesync fault eio leader --for 1s
     """
-    return start_fault(global_options, ["eio", nodes], options.seconds, options.seed)
+    return _inject(global_options, ["eio", nodes], options)
 
 
 @fault.register()
@@ -164,7 +169,7 @@ def move(global_options: GlobalOptions, nodes: TargetsArgument, options: FaultOp
     Examples:
       votesync fault move 1 --for 5s
     """
-    return start_fault(global_options, ["move", nodes], options.seconds, options.seed)
+    return _inject(global_options, ["move", nodes], options)
 
 
 @fault.register()
@@ -175,7 +180,7 @@ def hold(global_options: GlobalOptions, options: FaultOptions, nodes: TargetsArg
       votesync fault hold
       votesync fault hold 0,1 --for 1m
     """
-    return start_fault(global_options, ["hold", nodes], options.seconds, options.seed)
+    return _inject(global_options, ["hold", nodes], options)
 
 
 @fault.register()
@@ -188,7 +193,7 @@ def timeout(global_options: GlobalOptions, nodes: TargetsArgument) -> FaultDone:
       votesync fault timeout 3
       votesync fault timeout leader
     """
-    return start_fault(global_options, ["timeout", nodes])
+    return _inject(global_options, ["timeout", nodes], FaultOptions())
 
 
 @fault.register("list")
@@ -206,4 +211,5 @@ def heal(global_options: GlobalOptions, kinds: KindsArgument = None) -> FaultDon
       votesync fault heal
       votesync fault heal skew delay
     """
+    warn_of_project_above(global_options)
     return heal_faults(global_options, kinds or ())

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from votesync_cli.actions.services import apply_action
+from votesync_cli.engines.context import warn_of_project_above
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import NodesArgument
 from votesync_cli.result import Said
@@ -18,7 +19,7 @@ def kill(global_options: GlobalOptions, nodes: NodesArgument) -> Iterator[Said]:
       votesync kill 1 2         two nodes at once
       votesync kill majority    nothing is decided until they are back
     """
-    return apply_action(global_options, "kill", nodes)
+    return _apply(global_options, "kill", nodes)
 
 
 def stop(global_options: GlobalOptions, nodes: NodesArgument) -> Iterator[Said]:
@@ -28,7 +29,7 @@ def stop(global_options: GlobalOptions, nodes: NodesArgument) -> Iterator[Said]:
       votesync stop 2
       votesync stop clients    stop the load; the nodes keep running
     """
-    return apply_action(global_options, "stop", nodes)
+    return _apply(global_options, "stop", nodes)
 
 
 def start(global_options: GlobalOptions, nodes: NodesArgument) -> Iterator[Said]:
@@ -39,7 +40,7 @@ def start(global_options: GlobalOptions, nodes: NodesArgument) -> Iterator[Said]
       votesync start all
       votesync start clients    each sends its messages once more
     """
-    return apply_action(global_options, "start", nodes)
+    return _apply(global_options, "start", nodes)
 
 
 def restart(global_options: GlobalOptions, nodes: NodesArgument) -> Iterator[Said]:
@@ -48,7 +49,7 @@ def restart(global_options: GlobalOptions, nodes: NodesArgument) -> Iterator[Sai
     Examples:
       votesync restart leader    the others elect a new leader in the meantime
     """
-    return apply_action(global_options, "restart", nodes)
+    return _apply(global_options, "restart", nodes)
 
 
 def pause(global_options: GlobalOptions, nodes: NodesArgument) -> Iterator[Said]:
@@ -57,7 +58,7 @@ def pause(global_options: GlobalOptions, nodes: NodesArgument) -> Iterator[Said]
     Examples:
       votesync pause writer    its turn passes to the next node after 250 ms
     """
-    return apply_action(global_options, "pause", nodes)
+    return _apply(global_options, "pause", nodes)
 
 
 def unpause(global_options: GlobalOptions, nodes: NodesArgument) -> Iterator[Said]:
@@ -67,4 +68,9 @@ def unpause(global_options: GlobalOptions, nodes: NodesArgument) -> Iterator[Sai
       votesync unpause 2
       votesync unpause all
     """
-    return apply_action(global_options, "unpause", nodes)
+    return _apply(global_options, "unpause", nodes)
+
+
+def _apply(global_options: GlobalOptions, command: str, nodes: Sequence[str]) -> Iterator[Said]:
+    warn_of_project_above(global_options)
+    return apply_action(global_options, command, nodes)

@@ -21,7 +21,7 @@ from votesync_cli.actions.remove import stop_all
 from votesync_cli.actions.start import refuse_second_engine
 from votesync_cli.engines import selection
 from votesync_cli.engines.base import Engine
-from votesync_cli.engines.context import open_engine, project_flags, read_project
+from votesync_cli.engines.context import open_engine, project_flags, read_project, warn_of_project_above
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import pick_attributes
@@ -53,6 +53,8 @@ def recover(global_options: GlobalOptions, yes: YesOption = False) -> CommandRes
       votesync recover          only show what survived
       votesync recover --yes    then run `votesync up`
     """
+    if yes:
+        warn_of_project_above(global_options)
     project = read_project(global_options)
     if project.has_custom_nodes:
         raise UsageError("Only votesync's own nodes can be recovered.", "To start over, run `votesync up --fresh`.")

@@ -10,7 +10,7 @@ import typer
 from votesync_cli.deploy.membership import SETTLE_SECONDS, change_members, wait_until_replaceable
 from votesync_cli.deploy.plan import Operation
 from votesync_cli.engines import selection
-from votesync_cli.engines.context import open_project
+from votesync_cli.engines.context import open_project, warn_of_project_above
 from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import TimeoutOption
@@ -31,6 +31,7 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
     Examples:
       votesync replace 2
     """
+    warn_of_project_above(global_options)
     with open_project(global_options) as (engine, project):
         service = project.find_node(node)
         if project.has_custom_nodes:

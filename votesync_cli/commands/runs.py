@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from votesync_cli import completions
-from votesync_cli.engines.context import compose_sources, open_engine, read_project_or_empty
+from votesync_cli.engines.context import compose_sources, open_engine, read_project_or_empty, warn_of_project_above
 from votesync_cli.errors import CommandFailed, UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import parse_json_lines
@@ -83,6 +83,7 @@ def keep(
     whole: Annotated[bool, typer.Option("--whole", help="Record everything, regardless of size.")] = False,
 ) -> Said:
     """Record the run in progress now, without stopping it."""
+    warn_of_project_above(global_options)
     project = read_project_or_empty(global_options)
     with open_engine(global_options, project) as engine:
         if not any(service.role == "node" for service in engine.observe(project)):
@@ -159,6 +160,7 @@ def prune(
     total = len(store.all_runs(runs_dir))
     candidates = find_prune_candidates(runs_dir, datetime.now(UTC), keep=keep, older_than=age, even_latest=even_latest)
     if yes:
+        warn_of_project_above(global_options)
         remove_runs(candidates, runs_dir)
     return prune_result(candidates, total, done=yes)
 

@@ -12,7 +12,7 @@ from votesync_cli.actions.start import StartResult, refuse_second_engine, start_
 from votesync_cli.deploy.plan import Operation, effective_operations, plan
 from votesync_cli.deploy.readiness import agreed_leader
 from votesync_cli.engines.base import NodeStatus
-from votesync_cli.engines.context import in_current_directory, open_engine, project_flags
+from votesync_cli.engines.context import in_current_directory, open_engine, project_flags, warn_of_project_above
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import ClusterOptions, ForceOption, parse_timeout, starting_option
 from votesync_cli.project.services import OUTPUT_FILE, ComposeProject
@@ -22,6 +22,7 @@ from votesync_cli.views.steps import show_steps
 # Suggested after a cluster was created: a command and its description.
 NEXT_STEPS = (
     ("tail", "watch the votes; Ctrl-C ends only the view"),
+    ("live", "watch them in the browser"),
     ("kill {node}", "break something, in another terminal"),
     ("verify", "check {file}"),
     ("wait", "wait until all clients have finished{duration}"),
@@ -66,6 +67,7 @@ def up(
             refuse_second_engine(project, engine)
             steps = plan(project, engine.observe(project), engine.describe_placement(project))
             return describe_plan(project.name, engine.name, steps)
+    warn_of_project_above(global_options)
     with show_steps(global_options):
         started = start_cluster(
             global_options, cluster, force=force, timeout=timeout, wait=wait, rollback=rollback, fresh=fresh

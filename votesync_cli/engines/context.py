@@ -47,6 +47,16 @@ def in_current_directory(global_options: GlobalOptions) -> GlobalOptions:
     return replace(global_options, file=Path(DEFAULT_FILE))
 
 
+def warn_of_project_above(global_options: GlobalOptions) -> None:
+    """Say so on stderr if the project is in a directory above the current one. Every command that changes a project calls this.
+
+    Raises: UsageError, EnvironmentFault.
+    """
+    sources = compose_sources(global_options)
+    if sources.is_in_parent:
+        print_progress(f"note: Using the project in {sources.directory}, above this directory.")
+
+
 def resolve_project_name(global_options: GlobalOptions) -> str:
     """Return the project's name.
 
