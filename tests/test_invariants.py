@@ -16,7 +16,7 @@ MAX_FILES = 3
 
 def sources() -> list[Path]:
     """Everything that may cite an invariant."""
-    folders = (ROOT / folder for folder in ("node_runtime", "votesync_cli", "tests", "docs"))
+    folders = (ROOT / folder for folder in ("node_runtime", "votesync", "votesync_cli", "tests", "docs"))
     return [path for folder in folders for path in folder.rglob("*") if path.suffix in {".py", ".md"} and path != PAGE]
 
 
@@ -56,9 +56,9 @@ def test_every_cited_invariant_exists():
 
 def test_invariant_56_no_handler_of_the_node_hides_a_bug():
     """A handler that catches everything re-raises it, except in `daemon.main`, and where the client library passes it on."""
-    client = [f"client/{name}.py" for name in ("log_handler", "background", "blocking", "async_driver", "posts")]
-    passes_errors_on = [ROOT / "node_runtime" / name for name in ("daemon.py", *client)]
-    for path in (ROOT / "node_runtime").rglob("*.py"):
+    passes_errors_on = [ROOT / "node_runtime" / f"{name}.py" for name in ("daemon", "client/background", "client/async_driver")]
+    passes_errors_on += [ROOT / "votesync" / f"{name}.py" for name in ("log_handler", "blocking", "posts")]
+    for path in (*(ROOT / "node_runtime").rglob("*.py"), *(ROOT / "votesync").glob("*.py")):
         for handler in (node for node in ast.walk(ast.parse(path.read_text("utf-8"))) if isinstance(node, ast.ExceptHandler)):
             caught = {name.id for name in ast.walk(handler) if isinstance(name, ast.Name)}
             if handler.type is None or caught & {"Exception", "BaseException", "AssertionError"}:

@@ -11,6 +11,25 @@ logging.getLogger().addHandler(votesync.LogHandler())
 
 `open_async` is the same for asyncio. A failed append raises `NotWritten`, or `Unknown` if the message may be in the file.
 The manual is docs/guides/client.md. Only the standard library is needed, and nothing is imported before it is used.
+
+How the parts fit together
+--------------------------
+
+A message is identified by its session and its number. It is sent again under that number until a node acknowledges it, and the
+nodes drop what they already have. So it is written once, or the program is told that it is not, or that nobody knows yet.
+
+A message passes four layers. Those marked * are in `node_runtime.client`, because containers run them too.
+
+    log, log_handler           what a program calls. Each call becomes a `Call`* with a deadline
+    blocking, async_driver*    the drivers. Only they wait: for `sockets`*, in a thread or in an event loop
+    writer*                    the queue of calls. It keeps the history, and finds the cluster through `places`*
+    session*, failover*        numbers, retries and the choice of a node, without any I/O
+
+`votesync send` drives the same writer (`node_runtime.load.send`). `posts` has the futures of messages that nobody waits for,
+and `ending` sends or reports them when the process ends.
+
+Reading is separate, and has the same form: `read_machine` decides without I/O, and `read_blocking` and `read_async` drive it.
+`read_cursor` notices a log that was replaced, `read_file` reads without nodes, and `entries` turns the bytes into entries.
 """
 
 from __future__ import annotations
@@ -18,10 +37,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from node_runtime.client.entries import Entry, LogReplaced
-    from node_runtime.client.log import AsyncLog, Log, NotWritten, Unknown, open, open_async
-    from node_runtime.client.log_handler import LogHandler
     from node_runtime.client.places import NoClusterError
+    from votesync.entries import Entry, LogReplaced
+    from votesync.log import AsyncLog, Log, NotWritten, Unknown, open, open_async
+    from votesync.log_handler import LogHandler
 
 __all__ = [
     "AsyncLog",
@@ -36,8 +55,8 @@ __all__ = [
     "open_async",
 ]
 
-# The module of `node_runtime.client` that defines each name. All other names are in `log`.
-_MODULES = {"Entry": "entries", "LogHandler": "log_handler", "LogReplaced": "entries", "NoClusterError": "places"}
+# The module that has each name. All other names are in `log`.
+_MODULES = {"Entry": "entries", "LogHandler": "log_handler", "LogReplaced": "entries"}
 
 
 def __getattr__(name: str) -> Any:
@@ -46,7 +65,7 @@ def __getattr__(name: str) -> Any:
         raise AttributeError(f"module 'votesync' has no attribute {name!r}")
     from importlib import import_module
 
-    module = import_module(f"node_runtime.client.{_MODULES.get(name, 'log')}")
+    module = import_module(f"votesync.{_MODULES.get(name, 'log')}")
     value = getattr(module, name)
     globals()[name] = value
     return value

@@ -1,1 +1,1 @@
-"""The client library: sessions, their blocking and asyncio drivers, reading, and the history that `verify` checks."""
+"""The part of the client that containers need too: sessions, the writer, and histories. See `votesync/__init__.py`."""

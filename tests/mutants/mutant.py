@@ -8,7 +8,7 @@ from pathlib import Path
 
 @dataclass(frozen=True)
 class Mutant:
-    """Replaces `old`, which occurs exactly once in `file` (below node_runtime/), with `new`. `tests` should catch it."""
+    """Replaces `old`, which occurs exactly once in `file` (relative to node_runtime/), with `new`. `tests` should catch it."""
 
     name: str
     invariant: str

@@ -15,7 +15,7 @@ MUTANTS = (
     Mutant(
         "closing a blocking log drops its posts",
         "118",
-        "client/log.py",
+        "../votesync/log.py",
         "                driver.finish_posts()\n",
         "                pass\n",
         (WRITTEN,),
@@ -23,7 +23,7 @@ MUTANTS = (
     Mutant(
         "closing an async log drops its posts",
         "118",
-        "client/log.py",
+        "../votesync/log.py",
         "            await self._finish_posts()\n",
         "            pass\n",
         (WRITTEN,),
@@ -31,7 +31,7 @@ MUTANTS = (
     Mutant(
         "a post that failed is forgotten",
         "118",
-        "client/ending.py",
+        "../votesync/ending.py",
         "        if _is_acknowledged(call):\n",
         "        if True:\n",
         (COUNTED,),
@@ -47,7 +47,7 @@ MUTANTS = (
     Mutant(
         "a forked child ends without the hooks",
         "118",
-        "client/ending.py",
+        "../votesync/ending.py",
         "            os._exit = _exit_after_hooks\n",
         "            pass\n",
         (f"{ENDINGS}[record-thread in fork]",),
@@ -63,7 +63,7 @@ MUTANTS = (
     Mutant(
         "a reader falls back to a file that nodes have found damaged",
         "113",
-        "client/read_machine.py",
+        "../votesync/read_machine.py",
         "if location.output is not None and self._damage is None:",
         "if location.output is not None:",
         (READ_MACHINE,),

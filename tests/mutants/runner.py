@@ -16,7 +16,7 @@ from pathlib import Path
 from tests.mutants.mutant import Mutant
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-COPIED = ("node_runtime", "votesync_cli", "templates", "tests", "pyproject.toml")
+COPIED = ("node_runtime", "votesync", "votesync_cli", "templates", "tests", "pyproject.toml")
 TEST_SECONDS = 120
 BASELINE_SECONDS = 1200  # all tests in one go, maybe on a busy machine
 HANG = "(hang)"  # in place of the name of a test or a checker

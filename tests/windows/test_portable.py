@@ -35,7 +35,7 @@ def import_all():
         importlib.import_module(module.name)
 
 import_all()  # other packages, which look for themselves what there is
-for name in [name for name in sys.modules if name.partition(".")[0] in {"votesync_cli", "node_runtime"}]:
+for name in [name for name in sys.modules if name.partition(".")[0] in {"votesync_cli", "votesync", "node_runtime"}]:
     del sys.modules[name]
 modules, names = eval(sys.argv[1])
 sys.modules.update(dict.fromkeys(modules))
@@ -67,7 +67,8 @@ def uses(tree):
 
 
 def test_only_a_few_places_use_what_only_posix_has():
-    files = [path.relative_to(ROOT) for package in ("node_runtime", "votesync_cli") for path in (ROOT / package).rglob("*.py")]
+    packages = ("node_runtime", "votesync", "votesync_cli")
+    files = [path.relative_to(ROOT) for package in packages for path in (ROOT / package).rglob("*.py")]
     others = [path for path in files if not any(fnmatch(path.as_posix(), corner) for corner in CORNERS)]
     misplaced = [f"{path}: {use}" for path in others for use in uses(ast.parse((ROOT / path).read_text("utf-8")))]
     assert not misplaced, "ask node_runtime.platform instead:\n" + "\n".join(misplaced)

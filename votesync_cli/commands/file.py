@@ -12,9 +12,9 @@ from typing import Annotated
 
 import typer
 
-from node_runtime.client.entries import Entry, EntryParser, LogReplaced
-from node_runtime.client.read_cursor import Cursor
-from node_runtime.client.read_file import read_chunk
+from votesync.entries import Entry, EntryParser, LogReplaced
+from votesync.read_cursor import Cursor
+from votesync.read_file import read_chunk
 from votesync_cli.engines.base import Engine
 from votesync_cli.engines.context import is_remote, lines_from_chunks, open_engine, read_project
 from votesync_cli.engines.polling import POLL_INTERVAL
@@ -124,7 +124,7 @@ def _print_lines_as_json(chunks: Iterable[bytes]) -> None:
 def _read_from_nodes(access: Path, cursor: Cursor, *, follow: bool) -> Chunks:
     """Yield the file as the nodes of an access file send it."""
     from node_runtime.client.places import ClusterLocation, Locator
-    from node_runtime.client.read_blocking import read_chunks
+    from votesync.read_blocking import read_chunks
     from votesync_cli.actions.access_file import load_access
 
     locator = Locator(access)

@@ -11,11 +11,11 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import votesync
-from node_runtime.client.entries import EntryParser
 from tests.e2e.local.cluster import use_own_ports
 from tests.e2e.local.test_older_versions import NODES, ROOT, mixed  # noqa: F401 - mixed is a fixture
 from tests.released.versions import code_of
 from tests.support.waiting import LIMIT, LOOPS, run, until
+from votesync.entries import EntryParser
 
 FAULTS = [
     ("kill {node}", "start {node}"),

@@ -13,11 +13,11 @@ from pathlib import Path
 import pytest
 
 import votesync
-from node_runtime.client.log_handler import to_single_line
 from node_runtime.protocol.blocks import find_text_problem
 from tests.support.cli import ROOT
 from tests.support.cli import votesync as votesync_in
 from tests.support.waiting import until
+from votesync.log_handler import to_single_line
 from votesync_cli import Cluster
 
 

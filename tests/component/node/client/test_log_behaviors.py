@@ -9,11 +9,12 @@ import threading
 import pytest
 
 import votesync
-from node_runtime.client import background, ending
+from node_runtime.client import background
 from tests.component.node.client.test_client import texts
 from tests.support.gateway_node import FakeNode
 from tests.support.ports import free_port
 from tests.support.waiting import LIMIT, eventually
+from votesync import ending
 
 
 class Async:

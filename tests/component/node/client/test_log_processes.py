@@ -138,7 +138,7 @@ seen = set()
 def handle(*_):
     (log.append if "{outer}" == "log.append" else {outer})("handler")
 def trace(frame, event, _):
-    if "node_runtime" in frame.f_code.co_filename and frame.f_code not in seen:
+    if frame.f_globals["__name__"].startswith(("node_runtime.", "votesync.")) and frame.f_code not in seen:
         seen.add(frame.f_code)
         signal.raise_signal(signal.SIGINT)
 signal.signal(signal.SIGINT, handle)
@@ -164,7 +164,7 @@ for position in itertools.count():
         log.append(f"before {position}")
         calls = itertools.count()
         def trace(frame, event, _):
-            if "node_runtime" in frame.f_code.co_filename and next(calls) == position:
+            if frame.f_globals["__name__"].startswith(("node_runtime.", "votesync.")) and next(calls) == position:
                 raise KeyboardInterrupt
         try:
             sys.settrace(trace)

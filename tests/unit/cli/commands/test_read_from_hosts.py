@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from node_runtime.client.entries import LogReplaced
-from node_runtime.client.read_cursor import Cursor
+from votesync.entries import LogReplaced
+from votesync.read_cursor import Cursor
 from votesync_cli.commands.file import _read_from_hosts
 
 PROJECT = SimpleNamespace(nodes=range(3))

@@ -8,16 +8,16 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node_runtime.client import read_machine as machine
 from node_runtime.client.credentials import NO_CREDENTIALS, Access
-from node_runtime.client.entries import EntryParser, LogReplaced
 from node_runtime.client.places import ClusterLocation
-from node_runtime.client.read_cursor import Cursor
-from node_runtime.client.read_file import read_chunk
 from node_runtime.protocol.blocks import native_block
 from node_runtime.protocol.client_lines import data_line, error_line, ok_line
 from node_runtime.protocol.config import Address
 from tests.support.formats import render_round
+from votesync import read_machine as machine
+from votesync.entries import EntryParser, LogReplaced
+from votesync.read_cursor import Cursor
+from votesync.read_file import read_chunk
 
 DOWN = "down"
 HANGS = "hangs"

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node_runtime.client.records import to_single_line
 from node_runtime.protocol.blocks import find_text_problem
 from node_runtime.protocol.messages import MAX_MESSAGE
+from votesync.records import to_single_line
 
 TEXTS = st.lists(st.sampled_from('a"\\\n\x00\x7f\x85\u2028\ud800é😀 ')).map("".join)
 

@@ -20,10 +20,10 @@ from typing import Generic, TypeVar
 from node_runtime.client import background
 from node_runtime.client.background import IDLE_S, Callbacks, Worker
 from node_runtime.client.calls import Call, Cancel, Close, CloseLater
-from node_runtime.client.ending import Drain, exit_hooks
 from node_runtime.client.sockets import Sockets, wait
 from node_runtime.client.writer import LOGGER, LogSettings, Writer
 from node_runtime.errors import NodeError
+from votesync.ending import Drain, exit_hooks
 
 T = TypeVar("T")
 

@@ -10,8 +10,8 @@ from typing import Any
 
 from node_runtime.client.background import Callbacks
 from node_runtime.client.calls import Append, Closed
-from node_runtime.client.ending import Posts
-from node_runtime.client.entries import Entry
+from votesync.ending import Posts
+from votesync.entries import Entry
 
 GetEntries = Callable[[Append], list[Entry]]  # returns the entries of a finished call, or raises its error
 

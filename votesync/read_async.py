@@ -8,12 +8,12 @@ from contextlib import closing, suppress
 from typing import Any
 from weakref import WeakSet
 
-from node_runtime.client import read_machine as machine
-from node_runtime.client.entries import Entry, EntryParser
 from node_runtime.client.places import Locator
-from node_runtime.client.read_blocking import RECEIVE_SIZE, execute_locally, start_read
-from node_runtime.client.read_cursor import Cursor
 from node_runtime.errors import ClientProtocolError
+from votesync import read_machine as machine
+from votesync.entries import Entry, EntryParser
+from votesync.read_blocking import RECEIVE_SIZE, execute_locally, start_read
+from votesync.read_cursor import Cursor
 
 
 class AsyncReader(AsyncGenerator[Entry, None]):

@@ -16,10 +16,10 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from node_runtime.client.credentials import Access, Credentials
-from node_runtime.client.entries import ReadDenied
 from node_runtime.client.places import ClusterLocation
-from node_runtime.client.read_cursor import Cursor
 from node_runtime.protocol.config import Address
+from votesync.entries import ReadDenied
+from votesync.read_cursor import Cursor
 
 MAX_REPLY = 256 * 1024  # bytes of a line from a node
 NODE_TIMEOUT_S = 3.0  # a node that is silent for this long is given up; nodes send to following readers every second

@@ -9,13 +9,13 @@ from collections.abc import Generator, Iterator
 from contextlib import closing
 from weakref import WeakSet
 
-from node_runtime.client import read_machine as machine
-from node_runtime.client.entries import Entry, EntryParser
 from node_runtime.client.places import Locator
-from node_runtime.client.read_cursor import Cursor
-from node_runtime.client.read_file import find_longest_copy, read_chunk
 from node_runtime.errors import ClientProtocolError
 from node_runtime.protocol.messages import MAX_NODES
+from votesync import read_machine as machine
+from votesync.entries import Entry, EntryParser
+from votesync.read_cursor import Cursor
+from votesync.read_file import find_longest_copy, read_chunk
 
 RECEIVE_SIZE = 64 * 1024
 

@@ -7,7 +7,7 @@ and reads them again whenever it opens a connection or a file.
 
 from __future__ import annotations
 
-from node_runtime.client.entries import Entry, EntryParser, LogReplaced
+from votesync.entries import Entry, EntryParser, LogReplaced
 
 _MIN_REMEMBERED = 512  # bytes; more are kept, so that they begin with a whole line
 _MAX_REMEMBERED = 32 * 1024  # no line that nodes write is this long

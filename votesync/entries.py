@@ -1,0 +1,72 @@
+"""The `Entry` that readers get, the conversion of the file's bytes to entries, and the errors of reading."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
+from typing import NamedTuple
+
+from node_runtime.errors import NodeError
+from node_runtime.protocol.block_parser import find_blocks, split_incomplete_block
+from node_runtime.protocol.blocks import parse_body
+
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+class LogReplaced(NodeError):
+    """The log does not continue what this reader has seen: it was restored, started over or recovered."""
+
+
+class ReadDenied(PermissionError, FileNotFoundError):
+    """The nodes do not let this client read. Programs written for 0.2 expect a `FileNotFoundError` if they cannot read."""
+
+
+class Entry(NamedTuple):
+    """A message in the file. `time` is when it was sent, by its sender's clock; `offset` is the position of its first byte.
+
+    `round` and `seq` (its number in its session) are set only for messages that this client appended. If several were appended
+    together, only the last one has an `offset`. A free-form message of the text protocol has an empty `session` and the time 0.
+    """
+
+    text: str
+    session: str
+    time: datetime
+    node: int
+    offset: int | None
+    round: int | None = None
+    seq: int | None = None
+
+
+def to_datetime(microseconds: float) -> datetime:
+    """Convert Unix microseconds to a datetime. Clients can send any number, so an overflow gives `datetime.max`."""
+    try:
+        return _EPOCH + timedelta(microseconds=microseconds)
+    except OverflowError:
+        return datetime.max.replace(tzinfo=UTC)
+
+
+class EntryParser:
+    """Converts the file's bytes to entries. It takes them in order from offset `position`, in chunks of any size."""
+
+    def __init__(self, position: int = 0) -> None:
+        self._end = position  # the offset after the last byte that was fed
+        self._rest = b""  # the start of an entry that is still incomplete
+
+    def feed(self, chunk: bytes, end: int | None = None) -> Iterator[Entry]:
+        """Return the entries that this chunk completes. `end` is the offset after it, if the caller has skipped bytes."""
+        if end is None:
+            end = self._end + len(chunk)
+        self._end = end
+        data = self._rest + chunk
+        complete, self._rest = split_incomplete_block(data)
+        return _parse_entries(complete, end - len(data))
+
+
+def _parse_entries(data: bytes, offset: int) -> Iterator[Entry]:
+    """Yield the entries in `data`, which consists of whole lines and begins at `offset` of the file."""
+    for start, node, text in find_blocks(data):
+        body = parse_body(text)
+        if body is None:
+            yield Entry(text, "", _EPOCH, node, offset + start)
+        else:
+            yield Entry(body.text, body.session, to_datetime(float(body.time)), node, offset + start)

@@ -1,0 +1,540 @@
+"""`votesync.open` and the logs that it returns: `Log` for threads and `AsyncLog` for asyncio, with the same methods.
+
+An append returns once the message is in the file. If it fails, it raises `NotWritten` (the message is not in the file and never
+will be) or `Unknown` (the outcome is not known yet). Threads may share a `Log`; a forked process gets its own session.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import threading
+import time
+import weakref
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from concurrent.futures import Future
+from functools import lru_cache, partial
+from typing import Any
+
+from node_runtime.client import background
+from node_runtime.client.async_driver import AsyncDriver, run_query_async
+from node_runtime.client.calls import Append, AwaitCalls, Call, Cancel, Closed, Flush
+from node_runtime.client.credentials import AccessError
+from node_runtime.client.places import Locator, NoClusterError, Where
+from node_runtime.client.queries import WrittenQuery
+from node_runtime.client.session import Message
+from node_runtime.client.sockets import run_query
+from node_runtime.client.writer import LOGGER, LogSettings, Writer
+from node_runtime.errors import NodeError
+from votesync.blocking import BlockingDriver, PerProcess
+from votesync.ending import INTERRUPTED, Drain, Posts, exit_hooks
+from votesync.entries import Entry, to_datetime
+from votesync.posts import PostFuture, PostTask
+from votesync.read_async import AsyncReader
+from votesync.read_blocking import read_entries
+from votesync.read_cursor import Cursor
+
+DEFAULT_TIMEOUT_S = 30.0  # seconds
+_NO_LIMIT = 365 * 86400.0  # for `timeout=None`
+_LOOP_STOPPED = "the event loop has stopped; call `await log.close()` before that."
+
+
+class NotWritten(NodeError):
+    """The message is not in the file, and will not be. Sending it again cannot create a duplicate."""
+
+    written: Sequence[Entry] = ()  # the messages of `append_all` before this one
+
+
+class Unknown(NodeError):
+    """The message may be in the file, or may still be written. `log.is_written(error)` checks that later.
+
+    `session` and `seq` identify the message. The log keeps resending it until the log is closed.
+    """
+
+    written: Sequence[Entry] = ()  # the messages of `append_all` before this one
+    _message: Message | None = None  # it gets another session and number if another writer takes these
+
+    def __init__(self, text: str, session: str, seq: int) -> None:
+        super().__init__(text)
+        self.session = session
+        self.seq = seq
+
+
+def open(where: Where = None, *, session: str | None = None, timeout: float = DEFAULT_TIMEOUT_S, history: bool = True) -> Log:
+    """Open the log of a cluster.
+
+    `where` is a project directory, an access file, or addresses (`host:port,host:port`). The default is $VOTESYNC, or else the
+    current directory. `session` is the writer's name in the file; by default it gets a new one. If another writer uses the name
+    too, one of them continues as `<name>.<number>`. `timeout` is the default for each call, in seconds. With `history`, the log
+    records what it sends next to the shared file, if that is on this machine, so that `votesync verify` can check it.
+
+    Raises: NoClusterError, AccessError; ValueError for an invalid session name.
+    """
+    log = Log(where, session=session, timeout=timeout, history=history)
+    log._settings.locator.location()
+    return log
+
+
+def open_async(
+    where: Where = None, *, session: str | None = None, timeout: float = DEFAULT_TIMEOUT_S, history: bool = True
+) -> AsyncLog:
+    """Like `open`, for asyncio: `async with votesync.open_async() as log: await log.append("…")`."""
+    log = AsyncLog(where, session=session, timeout=timeout, history=history)
+    log.locator.location()
+    return log
+
+
+class _AsyncWriter(AsyncDriver):
+    """Drives a writer in one event loop of one process."""
+
+    def __init__(self, settings: LogSettings) -> None:
+        self.writer = Writer(settings)
+        super().__init__(self.writer.session, self.writer.credentials)
+        self.loop = asyncio.get_running_loop()
+        self.pid = os.getpid()
+        self.posts = Posts()
+        self.tasks: set[PostTask] = set()  # of the posts
+        self.session_name = ""  # outlives the event loop
+        self._drain = Drain(self.writer, settings.locator)
+        self._callers = 0
+        self._thread = threading.current_thread()
+        exit_hooks.add(self, order=0)
+
+    def submit(self, call: Call) -> None:
+        """Queue a call."""
+        self.writer.inbox.append(call)
+        if self._lifetime is None:
+            self._start()
+        self._pump_soon()
+
+    async def run(self, call: Call) -> None:
+        """Make a call, and return when it is done."""
+        done = self.loop.create_future()
+        call.on_done = lambda _: None if done.done() else done.set_result(None)
+        self.submit(call)
+        self._callers += 1
+        try:
+            await done
+        finally:
+            self._callers -= 1
+            if not call.is_done and not self.loop.is_closed():
+                self.submit(Cancel(call))
+
+    async def close(self) -> None:
+        """Wait for the posts, report those that are not acknowledged, and end the other calls and the session."""
+        try:
+            await self._finish_posts()
+        finally:
+            await self._stop_and_wait()
+            self.posts.finish()  # those that other tasks have made meanwhile
+        if self.tasks:
+            await asyncio.wait(self.tasks)
+
+    def finish(self) -> None:
+        """At the end of the process, wait for the posts if a daemon thread runs the event loop, and report the rest."""
+        if self._thread is threading.current_thread() or not self._thread.is_alive():
+            self.posts.finish(_LOOP_STOPPED if self.posts.pending else None)
+            return
+        calls = [*self.posts.pending] if self.posts.needs_drain else []
+        deadline = time.monotonic() + background.EXIT_TIMEOUT_S
+        while calls and time.monotonic() < deadline:
+            time.sleep(background.JOB_POLL_S)
+            calls = [call for call in calls if not call.is_done]
+        if calls or exit_hooks.have_run:
+            self.posts.finish("the program ended before the acknowledgement.")
+
+    async def _finish_posts(self) -> None:
+        reason: str | None = INTERRUPTED
+        try:
+            if not self.posts.needs_drain:
+                reason = None
+                return
+            for call in self._drain.plan_calls():
+                await self.run(call)
+            reason = self._drain.failure
+        finally:
+            self.posts.finish(reason)
+
+    async def _close_with_loop(self) -> None:
+        await asyncio.sleep(0)  # other generators are being closed too, and may append
+        deadline = time.monotonic() + background.EXIT_TIMEOUT_S
+        while self._callers and time.monotonic() < deadline:
+            await asyncio.sleep(background.JOB_POLL_S)
+        await self.close()
+
+    def close_soon(self) -> None:
+        """End a session that was not closed. Safe in any thread, in a forked process, and after the event loop has ended."""
+        if self.pid != os.getpid():
+            return
+        with contextlib.suppress(RuntimeError):  # the loop is closed, and the connection with it
+            self.loop.call_soon_threadsafe(self._stop)
+
+    def _stop(self) -> None:
+        self.writer.abort(Closed("the log was closed"))
+        super()._stop()
+
+    def _advance(self, now: float) -> None:
+        writer = self.writer
+        writer.advance(now)
+        self._session = writer.session
+        self._credentials = writer.credentials
+        self.session_name = writer.session.name
+        while writer.log_records:
+            LOGGER.log(*writer.log_records.popleft())
+
+    def _outgoing(self, now: float) -> bytes:
+        return self.writer.outgoing(now)
+
+    def _wake_at(self, now: float) -> float:
+        return self.writer.wake_at(now)
+
+    def _fail(self, error: Exception) -> None:
+        self.writer.abort(NodeError(f"the client stopped: {error!r}"))
+        self._stop()
+
+
+class AsyncLog:
+    """A log for one event loop at a time; see `open`."""
+
+    def __init__(
+        self, where: Where = None, *, session: str | None = None, timeout: float = DEFAULT_TIMEOUT_S, history: bool = True
+    ) -> None:
+        self.timeout = _NO_LIMIT if timeout is None else timeout
+        self.locator = Locator(where)
+        self._settings = LogSettings(self.locator, session, history)
+        self._current: _AsyncWriter | None = None
+        self._followers: weakref.WeakSet[AsyncReader] = weakref.WeakSet()
+        self._finalizer: weakref.finalize[[], AsyncLog] | None = None  # ends the session if the program forgets this log
+
+    def _driver(self) -> _AsyncWriter:
+        """Return the driver for this process and event loop. A connection cannot be used across either."""
+        driver = self._current
+        if driver is not None and driver.pid == os.getpid():
+            if driver.loop is asyncio.get_running_loop():
+                return driver
+            if driver.loop.is_running():
+                raise RuntimeError(
+                    "this log is in use by another event loop; open one log per event loop, or use `votesync.open`"
+                )
+            driver.posts.finish(_LOOP_STOPPED)
+        if self._finalizer is not None:
+            self._finalizer()
+        self._current = _AsyncWriter(self._settings)
+        self._finalizer = weakref.finalize(self, self._current.close_soon)
+        self._finalizer.atexit = False  # other threads may still append
+        return self._current
+
+    @property
+    def session(self) -> str:
+        """The name under which this program writes now; empty before its first message."""
+        driver = self._current
+        if driver is None or driver.pid != os.getpid():
+            return ""
+        return driver.session_name
+
+    async def __aenter__(self) -> AsyncLog:
+        return self
+
+    async def __aexit__(self, failure: type[BaseException] | None, *_: object) -> None:
+        driver = self._driver()
+        try:
+            if failure is None and driver.posts.pending:
+                await driver.run(AwaitCalls())  # each post has its own timeout
+        finally:
+            await self.close()
+
+    async def append(self, text: str, *, timeout: float | None = None) -> Entry:
+        """Append a message, and wait until it is in the file.
+
+        Raises: NotWritten, Unknown.
+        """
+        return (await self.append_all([text], timeout=timeout))[0]
+
+    async def append_all(self, texts: Iterable[str], *, timeout: float | None = None) -> list[Entry]:
+        """Append messages in this order; they are sent without waiting for each other.
+
+        Raises: NotWritten or Unknown for the first one that is not acknowledged; `error.written` has those before it.
+        """
+        call = _append_call(texts, self.timeout if timeout is None else timeout)
+        await self._driver().run(call)
+        return _entries_or_raise(call)
+
+    def post(self, text: str, *, timeout: float | None = None) -> asyncio.Task[Entry]:
+        """Append a message without waiting. Return a task that yields its entry, or raises as `append` does."""
+        driver = self._driver()
+        call = _post_call(text, self.timeout if timeout is None else timeout)
+        task = PostTask(call, driver.posts, _entries_or_raise)
+        driver.tasks.add(task)
+        task.add_done_callback(driver.tasks.discard)
+        driver.posts.add(call, self)
+        driver.submit(call)
+        return task
+
+    async def is_written(self, error: Unknown) -> bool:
+        """Return whether a message whose outcome was unknown is in the file by now. False may still become True later.
+
+        Raises: TimeoutError if no node answers.
+        """
+        access = self.locator.location().access
+        async with asyncio.timeout(self.timeout):
+            return bool(await run_query_async(_written_query(error), access))
+
+    def read(self, *, follow: bool = False, after: int | Entry | None = None) -> AsyncIterator[Entry]:
+        """Iterate over the entries of all writers in log order: all acknowledged so far, and with `follow` also new ones.
+
+        `after` is an entry that was read before, or its offset; only later entries are returned. `close` ends the following.
+
+        Raises: while iterating, LogReplaced, TimeoutError; FileNotFoundError if neither the nodes nor the file may be read.
+        """
+        return AsyncReader(self.locator, self._followers, after=after, follow=follow, timeout=self.timeout)
+
+    async def flush(self, *, timeout: float | None = None) -> None:
+        """Wait until each `post` has its result, and all that was sent is in the file.
+
+        Raises: TimeoutError.
+        """
+        driver = self._driver()
+        call = Flush(time.monotonic() + (self.timeout if timeout is None else timeout))
+        tasks = [*driver.tasks]
+        if driver.writer.is_busy:
+            await driver.run(call)
+        if call.error is not None:
+            raise call.error
+        if tasks:
+            await asyncio.wait(tasks)
+        driver.posts.finish()
+
+    async def close(self) -> None:
+        """Wait up to ten seconds for the posts, say on stderr how many are not acknowledged, and end the session."""
+        while self._followers:
+            self._followers.pop().stop()
+        driver = self._driver()
+        try:
+            await driver.close()
+        finally:
+            driver.session_name = ""
+
+
+class _BlockingWriter(BlockingDriver):
+    """The driver of a `Log` in one process, with its posts."""
+
+    def __init__(self, settings: LogSettings) -> None:
+        super().__init__(settings)
+        self.posts = Posts()
+
+    def finish(self) -> None:
+        """Finish the posts and their callbacks at the end of the process."""
+        self.finish_posts()
+        self.callbacks.wait(background.EXIT_TIMEOUT_S)
+
+    def finish_posts(self) -> None:
+        """Wait for the posts, and report those that are not acknowledged."""
+        reason: str | None = INTERRUPTED
+        try:
+            reason = self.drain() if self.posts.needs_drain else None
+        finally:
+            self.posts.finish(reason)
+
+
+class Log:
+    """A log for programs without asyncio; see `open`. Threads may share it, and it can be pickled for other processes."""
+
+    def __init__(
+        self, where: Where = None, *, session: str | None = None, timeout: float = DEFAULT_TIMEOUT_S, history: bool = True
+    ) -> None:
+        self._settings = LogSettings(Locator(where), session, history)
+        self._timeout = _NO_LIMIT if timeout is None else timeout
+        self._drivers: PerProcess[_BlockingWriter] = PerProcess()
+        self._followers: weakref.WeakSet[Cursor] = weakref.WeakSet()
+        self._key = os.urandom(8).hex()
+        _logs_by_key[self._key] = self
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        settings = self._settings
+        where = settings.locator.where
+        return _received, (self._key, settings.opener_pid, where, settings.session, self._timeout, settings.keeps_history)
+
+    def _new_driver(self) -> _BlockingWriter:
+        driver = self._drivers.create(partial(_BlockingWriter, self._settings))
+        finalizer = weakref.finalize(self, driver.close_soon)
+        finalizer.atexit = False  # other threads may still append
+        exit_hooks.add(driver, order=0)
+        return driver
+
+    @property
+    def session(self) -> str:
+        """The name under which this program writes now; empty before its first message."""
+        driver = self._drivers.get()
+        return "" if driver is None else driver.writer.session.name
+
+    def __enter__(self) -> Log:
+        return self
+
+    def __exit__(self, failure: type[BaseException] | None, *_: object) -> None:
+        driver = self._drivers.get()
+        try:
+            if failure is None and driver is not None and driver.posts.pending and not driver.is_interrupted:
+                driver.run(AwaitCalls())  # each post has its own timeout
+        finally:
+            self.close()
+        if driver is not None:
+            driver.callbacks.wait(self._timeout)
+
+    def append(self, text: str, *, timeout: float | None = None) -> Entry:
+        """Append a message, and wait until it is in the file.
+
+        Raises: NotWritten, Unknown.
+        """
+        return self.append_all([text], timeout=timeout)[0]
+
+    def append_all(self, texts: Iterable[str], *, timeout: float | None = None) -> list[Entry]:
+        """Append messages in this order; they are sent without waiting for each other, which is much faster than `append`.
+
+        Raises: NotWritten or Unknown for the first one that is not acknowledged; `error.written` has those before it.
+        """
+        call = _append_call(texts, self._timeout if timeout is None else timeout)
+        driver = self._drivers.get() or self._new_driver()
+        if driver.is_interrupted:
+            # A signal handler cannot wait for the code that it has interrupted, so it gets a session of its own.
+            spare = BlockingDriver(LogSettings(self._settings.locator, None, self._settings.keeps_history))
+            with contextlib.closing(spare):
+                spare.run(call)
+        else:
+            driver.run(call)
+        return _entries_or_raise(call)
+
+    def post(self, text: str, *, timeout: float | None = None) -> Future[Entry]:
+        """Append a message without waiting. Return a future that yields its entry, or raises as `append` does."""
+        driver = self._drivers.get() or self._new_driver()
+        call = _post_call(text, self._timeout if timeout is None else timeout)
+        post = PostFuture(call, driver.posts, driver.callbacks, _entries_or_raise)
+        try:
+            driver.posts.add(call, self)
+            has_worker = driver.submit(call)
+        except BaseException:  # from a signal handler: the call may not be queued, and the program gets no future
+            driver.posts.note_told(call)
+            raise
+        if not has_worker:
+            driver.finish()
+        return post
+
+    def is_written(self, error: Unknown) -> bool:
+        """Return whether a message whose outcome was unknown is in the file by now. False may still become True later.
+
+        Raises: TimeoutError if no node answers.
+        """
+        return bool(run_query(_written_query(error), self._settings.locator.location().access, self._timeout))
+
+    def read(self, *, follow: bool = False, after: int | Entry | None = None) -> Iterator[Entry]:
+        """Iterate over the entries of all writers in log order: all acknowledged so far, and with `follow` also new ones.
+
+        `after` is an entry that was read before, or its offset; only later entries are returned. `close` ends the following.
+
+        Raises: while iterating, LogReplaced, TimeoutError; FileNotFoundError if neither the nodes nor the file may be read.
+        """
+        return read_entries(self._settings.locator, self._followers, after=after, follow=follow, timeout=self._timeout)
+
+    def flush(self, *, timeout: float | None = None) -> None:
+        """Wait until each `post` has its result, and all that was sent is in the file.
+
+        Raises: TimeoutError.
+        """
+        driver = self._drivers.get()
+        if driver is None:
+            return
+        if driver.is_interrupted:
+            if driver.posts.pending:
+                raise TimeoutError("cannot wait for posts in a signal handler that has interrupted this log")
+            return
+        call = Flush(time.monotonic() + (self._timeout if timeout is None else timeout))
+        if driver.writer.is_busy or driver.posts.pending:
+            driver.run(call)
+        if call.error is not None:
+            raise call.error
+        driver.callbacks.wait(call.deadline - time.monotonic())
+        driver.posts.finish()
+
+    def close(self) -> None:
+        """Wait up to ten seconds for the posts, say on stderr how many are not acknowledged, and end the session."""
+        self._followers.clear()
+        driver = self._drivers.get()
+        if driver is None:
+            return
+        try:
+            if not driver.is_interrupted:  # otherwise the posts stay queued
+                driver.finish_posts()
+        finally:
+            driver.close()
+            driver.posts.finish()  # those that other threads have made meanwhile
+
+
+_logs_by_key: weakref.WeakValueDictionary[str, Log] = weakref.WeakValueDictionary()
+
+
+@lru_cache(maxsize=64)
+def _received(key: str, opener: int, where: str, session: str | None, timeout: float, history: bool) -> Log:
+    """Unpickle a log. A worker process gets the same object with each task, so that it writes in one session."""
+    log = _logs_by_key.get(key) or Log(where, session=session, timeout=timeout, history=history)
+    log._key = key
+    log._settings.opener_pid = opener
+    return log
+
+
+def _append_call(texts: Iterable[str], timeout: float) -> Append:
+    """Make the call for a batch. A generator runs here, in the caller's thread and before the timeout starts."""
+    if isinstance(texts, str):
+        raise TypeError("append_all takes several messages; append takes one")
+    batch = list(texts)
+    for text in batch:
+        if not isinstance(text, str):
+            raise TypeError(f"a message is a str, not {type(text).__name__}")
+    return Append(batch, time.time_ns() // 1000, time.monotonic() + timeout)
+
+
+def _post_call(text: str, timeout: float) -> Append:
+    """Make the call for a post, which gets even a TypeError as its result."""
+    try:
+        return _append_call([text], timeout)
+    except TypeError as error:
+        call = _append_call([], timeout)
+        call.text_error = str(error)
+        call.has_wrong_type = True
+        return call
+
+
+def _written_query(error: Unknown) -> WrittenQuery:
+    message = error._message
+    if message is None:
+        return WrittenQuery(error.session, error.seq, None)
+    return WrittenQuery(message.session, message.seq, message)
+
+
+def _entries_or_raise(call: Append) -> list[Entry]:
+    """Return the entries of a finished call.
+
+    Raises: NotWritten or Unknown for the first message that is not acknowledged; NoClusterError, AccessError.
+    """
+    entries = []
+    sent_at = to_datetime(call.messages[0].time if call.messages else 0)  # all messages of a call have the same time
+    for message in call.messages:
+        if message.node is None:
+            break
+        entries.append(Entry(message.text, message.session, sent_at, message.node, message.offset, message.round, message.seq))
+    if len(entries) == len(call.messages) and call.text_error is None:
+        return entries
+    if call.has_wrong_type:
+        raise TypeError(call.text_error)
+    if isinstance(call.error, NoClusterError | AccessError):
+        raise call.error
+    failure: NotWritten | Unknown
+    if len(entries) == len(call.messages):
+        failure = NotWritten(f"Not written: {call.text_error}.")
+    elif message.seq and not message.is_refused:
+        text = f"Message {message.seq} of {message.session} may or may not be written: {call.error}."
+        failure = Unknown(text, message.session, message.seq)
+        failure._message = message
+    else:
+        failure = NotWritten(f"Not written: {call.error}.")
+    failure.written = entries
+    raise failure

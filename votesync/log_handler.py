@@ -1,0 +1,174 @@
+"""`LogHandler`: a handler for Python's `logging` that writes the records of many processes to the shared file."""
+
+from __future__ import annotations
+
+import logging
+import math
+import time
+import weakref
+from collections.abc import Callable
+from functools import partial
+
+from node_runtime.client.calls import Append, Call, Closed
+from node_runtime.client.places import Locator, Where
+from node_runtime.client.writer import LOGGER, LogSettings
+from votesync.blocking import BlockingDriver, PerProcess
+from votesync.ending import INTERRUPTED, exit_hooks, report_loss
+from votesync.records import to_single_line
+
+__all__ = ["CAPACITY", "LogHandler", "to_single_line"]
+
+CAPACITY = 10_000  # the default limit on records that wait for the cluster
+
+
+class _RecordQueue(BlockingDriver):
+    """The records of one handler in one process.
+
+    It takes no lock, because a signal handler may log in the middle of any method.
+    """
+
+    def __init__(self, settings: LogSettings, capacity: int) -> None:
+        super().__init__(settings)
+        self._capacity = capacity
+        self._queued = 0
+        self._overflowed = 0
+        self._written = 0
+        self._failed = 0
+        self._announced = 0  # dropped records that a line in the file mentions, or will
+        self._reported = (0, 0)  # the counters at the last warning on stderr
+        self._unsent: list[str] = []  # not sent before the handler was closed
+        self._last_error = ""
+
+    @property
+    def dropped(self) -> int:
+        """How many records were dropped."""
+        return self._overflowed + self._failed
+
+    def put(self, text: str) -> None:
+        """Queue a record, or count it as dropped."""
+        has_worker = True
+        while self._unsent:
+            has_worker = self._submit_text(self._unsent.pop(0), self._record_done)
+        if self._queued - self._written - self._failed >= self._capacity:
+            self._overflowed += 1
+        else:
+            self._queued += 1
+            has_worker = self._submit_text(text, self._record_done)
+        if not has_worker:
+            self.finish()
+
+    def finish(self) -> None:
+        """Wait for the records, and report on stderr those that the file neither has nor mentions."""
+        reason: str | None = INTERRUPTED
+        try:
+            reason = self._drain_records()
+        finally:
+            self._report(reason)
+
+    def _drain_records(self) -> str | None:
+        reason = None
+        if self.writer.is_busy:
+            reason = self.drain()
+        if reason is None and self.writer.is_busy and self.dropped:
+            reason = self.drain()  # the line about dropped records was queued during the first one
+        return reason
+
+    def _report(self, reason: str | None) -> None:
+        lost = self.dropped - self._announced
+        if reason is not None:
+            lost += self._queued - self._written - self._failed
+        if lost and self._reported != (self._queued, self._overflowed):
+            self._reported = (self._queued, self._overflowed)
+            report_loss(lost, "log record", reason or self._last_error or "the handler's capacity was exceeded.")
+
+    def _submit_text(self, text: str, on_done: Callable[[Call], None]) -> bool:
+        call = Append([text], time.time_ns() // 1000, math.inf)
+        call.on_done = on_done
+        return self.submit(call)
+
+    def _record_done(self, call: Call) -> None:
+        if call.error is None:
+            missing = self.dropped - self._announced
+            if missing:
+                self._announced += missing
+                self._submit_text(f"votesync: {missing} log records were dropped here", partial(self._notice_done, missing))
+            self._written += 1
+        elif isinstance(call.error, Closed) and not call.messages[0].seq:
+            self._unsent.append(call.messages[0].text)
+        else:
+            self._last_error = f"{call.error}."
+            self._failed += 1
+
+    def _notice_done(self, missing: int, call: Call) -> None:
+        if call.error is not None:
+            self._announced -= missing
+
+
+class LogHandler(logging.Handler):
+    r"""Writes log records to the shared file, those of each process in their order. It never blocks the program.
+
+    `where`, `session` and `history` are those of `votesync.open`. While the cluster is down, up to `capacity` records wait.
+    More are dropped and counted in `dropped`, and a line in the file says how many. Each record is one line: line ends and
+    other control characters are escaped (`\n`).
+    """
+
+    def __init__(
+        self,
+        where: Where = None,
+        *,
+        level: int = logging.NOTSET,
+        capacity: int = CAPACITY,
+        session: str | None = None,
+        history: bool = True,
+    ) -> None:
+        self._settings = LogSettings(Locator(where), session, history)
+        self._capacity = capacity
+        self._queues: PerProcess[_RecordQueue] = PerProcess()
+        self._dropped_offset = 0
+        super().__init__(level)
+
+    @property
+    def dropped(self) -> int:
+        """How many records this process has dropped."""
+        queue = self._queues.get()
+        return self._dropped_offset + (0 if queue is None else queue.dropped)
+
+    @dropped.setter
+    def dropped(self, count: int) -> None:
+        self._dropped_offset += count - self.dropped
+
+    def handle(self, record: logging.LogRecord) -> bool:
+        """Pass a record on, unless it is about this client itself."""
+        return record.name != LOGGER.name and bool(super().handle(record))
+
+    def emit(self, record: logging.LogRecord) -> None:
+        """Queue a record."""
+        try:
+            queue = self._queues.get() or self._new_queue()
+            queue.put(to_single_line(self.format(record)))
+        except Exception:  # noqa: BLE001 - as every handler does: a wrong format must not end the program
+            self.handleError(record)
+
+    def _new_queue(self) -> _RecordQueue:
+        queue = self._queues.create(partial(_RecordQueue, self._settings, self._capacity))
+        finalizer = weakref.finalize(self, queue.close_soon)
+        finalizer.atexit = False
+        exit_hooks.add(queue, order=1)  # after the posts, whose callbacks may log
+        return queue
+
+    def flush(self) -> None:
+        """Wait until the records are in the file, for ten seconds at most; then say on stderr how many are not."""
+        queue = self._queues.get()
+        if queue is not None:
+            queue.finish()
+
+    def close(self) -> None:
+        """Write the remaining records, and end the session.
+
+        A later record begins a new one: `logging.config` closes all handlers, even those that it leaves attached.
+        """
+        queue = self._queues.get()
+        if queue is not None:
+            queue.finish()
+            queue.close()
+        super().close()
