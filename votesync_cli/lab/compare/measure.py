@@ -9,6 +9,7 @@ from votesync_cli.engines.polling import wait_until
 from votesync_cli.lab.cluster import Cluster
 from votesync_cli.lab.compare.results import Contender, Cost
 from votesync_cli.lab.testbed import TemporaryCluster
+from votesync_cli.runs.checking import read_for_checker
 from votesync_cli.runs.evidence import EvidenceOverrides, RunEvidence
 from votesync_cli.verify.check import check
 from votesync_cli.verify.history import Histories
@@ -28,7 +29,7 @@ def measure_cost(contender: Contender, nodes: int, messages: int, engine: str | 
         wait_until(lambda: _count_entries(cluster) >= load.acked, WRITE_TIMEOUT, 0.05)
         sent = _count_peer_messages(cluster) - before
         run_evidence = RunEvidence.from_file("compare", cluster.output, EvidenceOverrides(history=cluster.history))
-        evidence = run_evidence.read_for_checker()
+        evidence = read_for_checker(run_evidence)
         histories = evidence.histories or Histories()
         client_stats = summarize_clients(histories, None)
         reader = OrderReader(histories, client_stats.sends)
