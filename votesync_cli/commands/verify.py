@@ -17,6 +17,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.project.project_files import MARKERS_DIR
 from votesync_cli.result import CommandResult
+from votesync_cli.runs.checking import check_file, read_for_checker
 from votesync_cli.runs.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, RunEvidence, open_run_evidence
 from votesync_cli.runs.locate import find_evidence_source
 from votesync_cli.verify import self_test as selftest
@@ -74,7 +75,7 @@ def verify(
     with open_run_evidence(global_options, subject, overrides, target, ROUND_END_WAIT_SECONDS) as run_evidence:
         if self_test or not (run_evidence.is_live or run_evidence.directory):
             run_evidence.require_file()
-        evidence = run_evidence.read_for_checker()
+        evidence = read_for_checker(run_evidence)
     if self_test:
         return _run_self_test(run_evidence, evidence)
     # A file outside a cluster's shared directory is a copy, which an editor or a mail program may have changed.
@@ -83,7 +84,7 @@ def verify(
         report = _check_copy(global_options, run_evidence.file, evidence)
     else:
         with _show_progress(global_options, run_evidence.size) as progress:
-            report = run_evidence.check(evidence, progress)
+            report = check_file(run_evidence, evidence, progress)
     run_evidence.save_verdict("verify", report.to_json())
     return replace(report, is_strict=strict)
 
