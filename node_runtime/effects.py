@@ -296,7 +296,7 @@ class Executor:
         repair = self._file.repair(start, expected, rewrite=not request.scrub)
         if repair.truncated_size is not None:  # the file was truncated meanwhile: start again at its new end
             return self._compare_part(Compare(log.find_offset(repair.truncated_size), request.upto, reopen=False))
-        return Compared(after, index, repair.changed, self._file.size())
+        return Compared(after, index, repair.changed, self._file.size(), repair.first_changed)
 
 
 def _foreign_data_error(path: str, start: int) -> SharedFileError:

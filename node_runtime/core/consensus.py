@@ -130,7 +130,7 @@ class Core:
             identity=identity,
             log=log,
             upto=Watermarks.at_start(log, synced, copied),
-            file=FileHealth(now + timing.sync_interval),
+            file=FileHealth(now + timing.sync_interval, known_round=min(synced, log.decided)),
             intake=Intake(queue_messages, log, timing.retry, timing.ack_timeout),
             reads=ReadQueue(number=now),
             now=now,

@@ -41,6 +41,7 @@ def advance_repair(core: CoreState) -> None:
 def _start_compare(core: CoreState, after: int, *, reopen: bool) -> None:
     """Have the driver compare and repair the file from round `after + 1` on."""
     core.file.state = FileState.COMPARING
+    core.file.known_round = max(core.file.known_round, core.last_in_file)
     core.out.compare[:] = [Compare(after, _last_writable_round(core), reopen)]
 
 
@@ -69,10 +70,12 @@ def on_compared(core: CoreState, compared: Compared) -> None:
     """Handle the result of a `Compare`: continue with the next rounds, or mark the file as good so that turns can resume."""
     file = core.file
     role = core.role
-    if not core.maintains_file:
-        return
     if compared.after < core.log.base.index:
         return  # the log has been compacted or replaced in the meantime
+    if compared.changed:
+        _log_repair(core, compared)  # even if this node has stopped leading since it ordered the comparison
+    if not core.maintains_file:
+        return
     if core.has_copy and file.state is FileState.GOOD:
         _on_scrubbed(core, compared)
         return
@@ -81,10 +84,8 @@ def on_compared(core: CoreState, compared: Compared) -> None:
 
     end = core.log.round(compared.index).end
     core.upto.synced = min(core.upto.synced, compared.after)  # what has been rewritten is not fsynced yet
-    if compared.changed:
-        core.counters["repairs"] += 1
-    if compared.changed or isinstance(role, Leader):
-        core.trace("repair", start=core.log.round(compared.after).end, end=end, changed=compared.changed)
+    if isinstance(role, Leader) and not compared.changed:
+        core.trace("repair", start=core.log.round(compared.after).end, end=end, changed=0)
     core.upto.copied = compared.index
     last_writable = _last_writable_round(core)
     if compared.index < last_writable:
@@ -110,11 +111,20 @@ def _on_scrubbed(core: CoreState, compared: Compared) -> None:
         has_reached_end = compared.index >= core.upto.copied
         core.file.scrubbed = 0 if has_reached_end else compared.index
         return
-    end = core.log.round(compared.index).end
-    start = core.log.round(compared.after).end
     core.upto.synced = min(core.upto.synced, compared.after)  # what has been rewritten is not fsynced yet
-    damage.record_repair(core, Damage(FILE, start, end))
-    core.trace("repair", start=start, end=end, changed=compared.changed)
+
+
+def _log_repair(core: CoreState, compared: Compared) -> None:
+    """Log and count a comparison that has changed the file. It was damaged, unless only new rounds had to be added."""
+    known_round = max(core.file.known_round, core.last_in_file)
+    if not core.has_copy and not core.seen_written:
+        known_round = core.log.decided  # all nodes were stopped, and their journals do not tell how far they had written
+    end = core.log.round(compared.index).end
+    if core.log.find_offset(compared.first_changed) < known_round:
+        damage.record_repair(core, Damage(FILE, compared.first_changed, end))
+    else:
+        core.counters["repairs"] += 1
+    core.trace("repair", start=core.log.round(compared.after).end, end=end, changed=compared.changed)
 
 
 def on_file_error(core: CoreState, error: str) -> None:

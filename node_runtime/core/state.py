@@ -178,6 +178,7 @@ class FileHealth:
     """The condition of the file that this node maintains: its own copy, or the shared file if it is the leader."""
 
     sync_at: int  # when to fsync it next
+    known_round: int = 0  # the last round that it is known to have had, even if a repair has since set `copied` back
     state: FileState = FileState.UNCHECKED
     compare_at: int = 0  # when to compare it, if it is unchecked
     confirmation: int = 0  # the result of `Leader.request_confirmation` when the file was found to be too long

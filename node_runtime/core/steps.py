@@ -82,13 +82,15 @@ class Copied:
 class Compared:
     """The result of a `Compare`: the file now holds the rounds after `after`, up to round `index`.
 
-    `changed` is roughly the number of bytes that had to be repaired, and `size` is the size of the whole file afterwards.
+    `changed` is roughly the number of bytes that had to be repaired, and `first_changed` the offset of the first of them.
+    `size` is the size of the whole file afterwards.
     """
 
     after: int
     index: int
     changed: int
     size: int
+    first_changed: int = 0
 
 
 @value_class

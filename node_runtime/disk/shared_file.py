@@ -35,7 +35,7 @@ _BLOCK_OR_ROUND_END = re.compile(BLOCK_START + b"|" + ROUND_END)
 
 
 class RepairResult(NamedTuple):
-    """The result of a repair: bytes [start, end) are correct now, and about `changed` of them were wrong.
+    """The result of a repair: bytes [start, end) are correct now, and about `changed` of them were wrong, from `first_changed` on.
 
     If the file ended before the next offset to repair, `truncated_size` is its size. The repair must then restart at or before
     that offset, so that it leaves no hole (invariant 41).
@@ -44,6 +44,7 @@ class RepairResult(NamedTuple):
     start: int
     end: int
     changed: int
+    first_changed: int = 0
     truncated_size: int | None = None
 
 
@@ -180,28 +181,32 @@ class SharedFile:
         """
         position = start
         changed = 0
+        first_changed = 0
         try:
             self._keep_differing_chunks(start, chunks)
             for chunk in chunks:
                 size = self._current_size()
                 if size < position:
-                    return RepairResult(start, position, changed, size)
-                changed += self._repair_chunk(position, chunk, rewrite)
+                    return RepairResult(start, position, changed, first_changed, size)
+                differences = self._repair_chunk(position, chunk, rewrite)
+                if differences and not changed:
+                    first_changed = position + differences[0][0]
+                changed += sum(high - low for low, high in differences)
                 position += len(chunk)
         except OSError as error:
             raise self._fail(error) from error
-        return RepairResult(start, position, changed)
+        return RepairResult(start, position, changed, first_changed)
 
-    def _repair_chunk(self, position: int, expected: bytes, rewrite: bool) -> int:
-        """Make the file contain `expected` at `position`. Return about how many bytes were wrong or missing."""
+    def _repair_chunk(self, position: int, expected: bytes, rewrite: bool) -> list[tuple[int, int]]:
+        """Make the file contain `expected` at `position`. Return the ranges of `expected` that were wrong or missing."""
         actual = self._storage.pread(self._handle, len(expected), position)
         if actual == expected and not rewrite:
-            return 0
+            return []
         differences = _find_differences(actual, expected)
         to_write = [(0, len(expected))] if rewrite else differences
         for start, end in to_write:
             write_all(self._storage, self._handle, expected[start:end], position + start)
-        return sum(end - start for start, end in differences)
+        return differences
 
     def truncate(self, size: int) -> None:
         """Move the bytes after the first `size` to another file. Only allowed for a node's own copy.

@@ -171,10 +171,10 @@ class Peer:
         file = self.file
         after = min(request.after, log.find_offset(len(file)))
         rounds = [log.round(index) for index in range(after + 1, request.upto + 1)]
-        changed = sum(round_.size for round_ in rounds if file[round_.offset : round_.end] != file_bytes_of(round_))
+        wrong = [round_ for round_ in rounds if file[round_.offset : round_.end] != file_bytes_of(round_)]
         for round_ in rounds:
             self.group.write_file(round_.offset, file_bytes_of(round_), self.me)
-        return Compared(after, request.upto, changed, len(file))
+        return Compared(after, request.upto, sum(round_.size for round_ in wrong), len(file), wrong[0].offset if wrong else 0)
 
 
 class Group:

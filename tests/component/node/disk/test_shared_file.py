@@ -100,7 +100,7 @@ def test_invariant_44_a_repair_writes_only_the_differences(bench, size):
 def test_invariant_40_a_repair_leaves_later_bytes_alone(bench):
     bench.put(output(bench), b"abXdef more that this node does not know")
     file = SharedFile.open(bench.mount(), bench.root)
-    assert file.repair(0, [b"abc", b"def"]) == RepairResult(0, 6, 1)
+    assert file.repair(0, [b"abc", b"def"]) == RepairResult(0, 6, 1, first_changed=2)
     assert bench.get(output(bench)) == b"abcdef more that this node does not know"
 
 
