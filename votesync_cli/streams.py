@@ -1,4 +1,8 @@
-"""Configures the standard streams, so that no command fails because the output's encoding lacks a character."""
+"""Configures the standard streams, so that no command fails because of the output's encoding or a closed pipe.
+
+Output that nobody reads any more is dropped, so a command finishes its work and keeps its exit code. A command that only shows
+something can end early with `stop_if_output_is_closed`.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +11,9 @@ import io
 import os
 import select
 import sys
-from typing import TextIO
+from typing import Any
+
+from node_runtime import platform
 
 # Names of codec error handlers.
 ASCII_ERRORS = "votesync.ascii"
@@ -82,20 +88,55 @@ def configure_streams(*, json: bool = False) -> None:
         sys.stdout.reconfigure(encoding=encoding, errors=JSON_ERRORS)
 
 
-def is_pipe_closed(stream: TextIO) -> bool:
-    """Return whether the reading end of this pipe is closed. A write would detect that only when there is output."""
+class OutputClosed(Exception):
+    """Ends a command that only shows something, with exit code 0, because nobody reads its output any more."""
+
+
+class _OutputFile(io.FileIO):
+    """A file or pipe that drops what is written after its reader has gone."""
+
+    is_abandoned = False
+
+    def write(self, data: Any, /) -> int:
+        try:
+            return super().write(data)
+        except OSError as error:
+            if not platform.is_broken_pipe(error):
+                raise
+            self.is_abandoned = True
+            return len(data)
+
+
+_redirected: dict[str, _OutputFile] = {}  # by the name of the stream
+
+
+def tolerate_closed_pipes() -> None:
+    """Replace stdout and stderr, unless they are terminals, with streams that do not fail on a closed pipe."""
+    for name in "stdout", "stderr":
+        old = getattr(sys, name)
+        if old is None or old is not getattr(sys, f"__{name}__") or old.isatty():
+            continue
+        file = _redirected[name] = _OutputFile(old.fileno(), "w", closefd=False)
+        flushes_lines = old.line_buffering or old.write_through  # the latter with PYTHONUNBUFFERED
+        setattr(sys, name, io.TextIOWrapper(io.BufferedWriter(file), old.encoding, old.errors, line_buffering=flushes_lines))
+
+
+def is_output_closed() -> bool:
+    """Return whether the reader of stdout has gone. Except on Windows, this is known even before the next write."""
+    if "stdout" in _redirected and _redirected["stdout"].is_abandoned:
+        return True
     try:
         poll = select.poll()
-        poll.register(stream.fileno(), 0)  # errors and hang-ups are reported even with an empty mask
+        poll.register(sys.stdout.fileno(), 0)  # errors and hang-ups are reported even with an empty mask
         return any(event & (select.POLLERR | select.POLLHUP) for _, event in poll.poll(0))
     except (OSError, ValueError, AttributeError):  # no descriptor, or no poll on this platform: the next write will tell
         return False
 
 
 def stop_if_output_is_closed() -> None:
-    """Stop a command that follows an idle source once the reader of its pipe has exited, as `tail -f` does.
+    """Stop a command that only shows something once the reader of its pipe has exited, as `tail -f` does.
 
-    Raises: BrokenPipeError, which ends every command without a message.
+    Raises: OutputClosed.
     """
-    if is_pipe_closed(sys.stdout):
-        raise BrokenPipeError
+    if is_output_closed():
+        raise OutputClosed

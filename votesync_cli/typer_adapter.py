@@ -23,11 +23,10 @@ from typing import Any
 import typer
 from typer.core import TyperCommand, TyperGroup
 
-from node_runtime import platform
 from votesync_cli.errors import EnvironmentFault, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
-from votesync_cli.streams import configure_streams
+from votesync_cli.streams import OutputClosed, configure_streams
 
 # A command's function returns a `Result`, an iterator of results, or an exit code.
 CommandFunction = Callable[..., Any]
@@ -246,12 +245,10 @@ def _run(function: CommandFunction, global_options: GlobalOptions, own: dict[str
         results: Iterable[Any] = outcome if isinstance(outcome, Iterator) else (outcome,)
         exit_codes = [_print_result(result, global_options) for result in results]
         return next((code for code in exit_codes if code), 0)
-    except OSError as error:
-        if not platform.is_broken_pipe(error):
-            raise
-        # The reader closed the pipe: the interpreter's last flush must not fail too.
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+    except OutputClosed:
         return 0
+    except BrokenPipeError as error:  # of a socket or a child process; Typer would take it for stdout and say nothing
+        return _report_crash(error)
 
 
 def _print_result(result: Any, global_options: GlobalOptions) -> int:

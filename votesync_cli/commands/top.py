@@ -15,6 +15,7 @@ from votesync_cli.engines.node_status import query_node_statuses
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import TimeoutOption
 from votesync_cli.result import CommandResult
+from votesync_cli.streams import stop_if_output_is_closed
 from votesync_cli.votelog.sampling import Sampler
 
 OnceOption = Annotated[bool, typer.Option("--once", help="Show one screen and exit.")]
@@ -44,7 +45,9 @@ def top(global_options: GlobalOptions, once: OnceOption = False, interval: Inter
 
             application.run_app(lambda: cluster.TopApp(controls), global_options)
         elif global_options.json:  # a stream of snapshots
-            yield from controls.follow(RoundMeter(), Sampler())
+            for snapshot in controls.follow(RoundMeter(), Sampler()):
+                yield snapshot
+                stop_if_output_is_closed()
         else:  # a terminal that cannot be redrawn, as with --plain: print only what changes
             from votesync_cli.views.top import print_changes
 

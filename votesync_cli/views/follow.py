@@ -135,6 +135,7 @@ class TailPipeline:
             self.is_empty = False
             self.printed_rounds += sum(1 for item in items if isinstance(item, RoundView))
             self.output.print_items(items)
+            stop_if_output_is_closed()
 
 
 def print_logs_to_end(lines: Iterator[LogLine], pipeline: TailPipeline, written: Callable[[int], int] | None = None) -> int:

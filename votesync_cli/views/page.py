@@ -31,10 +31,7 @@ CELL_STYLES = {
 
 
 def show_result(result: Any, options: GlobalOptions, stream: TextIO | None = None) -> None:
-    """Print a result in the requested form. A result with a `view` attribute names the module of `views` that draws it.
-
-    Raises: BrokenPipeError if the output has been closed.
-    """
+    """Print a result in the requested form. A result with a `view` attribute names the module of `views` that draws it."""
     output = create_console(stream or sys.stdout, color=options.color, plain=options.plain)
     view = import_module(f"votesync_cli.views.{result.view}") if hasattr(result, "view") else None
     if options.plain:

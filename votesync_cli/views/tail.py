@@ -59,10 +59,7 @@ class TailPrinter:
         self._lines_since_header: int | None = None  # None: the next dense line needs a header
 
     def print_items(self, items: Iterable[StreamItem]) -> None:
-        """Print rounds and the events between them.
-
-        Raises: BrokenPipeError.
-        """
+        """Print rounds and the events between them."""
         if isinstance(self._renderer, DenseTable) and self._renderer.width != self._width:
             self._renderer = DenseTable(self._nodes, self._width, self._zone)
             self._lines_since_header = None

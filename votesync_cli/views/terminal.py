@@ -49,10 +49,7 @@ def create_console(stream: TextIO, *, color: bool, plain: bool = False) -> Conso
 
 
 def print_lines(output: Console, lines: Iterable[str]) -> None:
-    """Print lines as they are.
-
-    Raises: BrokenPipeError if the output has been closed.
-    """
+    """Print lines as they are."""
     output.file.write("".join(f"{line}\n" for line in lines))
     output.file.flush()
 

@@ -16,7 +16,6 @@ from tests.support.waiting import LIMIT, until
 from votesync_cli.engines.base import LogLine
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.runs.following import LogReaderThread
-from votesync_cli.streams import is_pipe_closed
 from votesync_cli.views.follow import Backlog, TailPipeline, follow_logs, print_logs_to_end
 from votesync_cli.votelog.rounds import RoundView
 from votesync_cli.votelog.sampling import Sampler
@@ -125,18 +124,10 @@ def test_an_endless_stream_of_lines_does_not_block_the_output():
     until(lambda: list(reader.lines(0.1)), "a look at the lines to end with some")
 
 
-def test_a_closed_pipe_is_detected():
-    reading, writing = os.pipe()
-    with os.fdopen(writing, "w") as stream:
-        assert not is_pipe_closed(stream)
-        os.close(reading)
-        assert is_pipe_closed(stream)
-
-
 FOLLOWER = """
 import json, sys, threading
 from tests.component.cli.views.test_follow import made
-from votesync_cli import typer_adapter
+from votesync_cli import streams, typer_adapter
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.views.follow import JsonOutput, Backlog, TailPipeline, follow_logs
 from votesync_cli.votelog.sampling import Sampler
@@ -150,6 +141,7 @@ def command(common):
     return follow_logs(lines(), TailPipeline(VoteStream(range(3)), Selection(), JsonOutput(), Backlog(None)),
     Sampler(), sample=False)
 
+streams.tolerate_closed_pipes()
 sys.exit(typer_adapter._run(command, GlobalOptions(), {}))
 """
 
