@@ -279,7 +279,8 @@ class Executor:
         if size < log.base.end:  # the journal is compacted, so it cannot supply the missing bytes
             self.tasks.fetcher.mark_suspect(size, log.base.end)
             return FileFailed(
-                f"{self._file.path} lacks bytes {size} to {log.base.end}, which only the other nodes' copies have"
+                f"{self._file.path} lacks bytes {size} to {log.base.end},"
+                " which have to come from another node's copy or from a backup"
             )
         after = max(after, log.base.index)
         previous = log.round_if_intact(after)

@@ -35,10 +35,10 @@ _BLOCK_OR_ROUND_END = re.compile(BLOCK_START + b"|" + ROUND_END)
 
 
 class RepairResult(NamedTuple):
-    """The result of a repair: bytes [start, end) are correct now, and about `changed` of them were wrong, from `first_changed` on.
+    """The result of a repair: bytes [start, end) are correct now, and about `changed` of them were wrong.
 
-    If the file ended before the next offset to repair, `truncated_size` is its size. The repair must then restart at or before
-    that offset, so that it leaves no hole (invariant 41).
+    `first_changed` is the offset of the first of those. If the file ended before the next offset to repair, `truncated_size` is
+    its size. The repair must then restart at or before that offset, so that it leaves no hole (invariant 41).
     """
 
     start: int
