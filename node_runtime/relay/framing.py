@@ -1,16 +1,34 @@
-"""Splits the bytes that one node sends to another into messages, since only whole messages can be dropped or duplicated.
+"""Finds the messages in the bytes that one node sends to another, so that faults can hit whole messages and nothing else.
 
-Messages are lines of text, or the frames of votesync's own nodes. In any other protocol, each read counts as one message, which
-can be delayed but not removed from the stream.
+Messages are the frames of votesync's own nodes, HTTP requests and responses, or lines of text. A stream that shows any sign of
+another protocol is left in one piece from then on: each read counts as one message, which can only be delayed.
 """
 
 from __future__ import annotations
 
+import json
+import re
+from typing import NamedTuple
+
 from node_runtime.protocol.codec import FRAME, MAGIC
+from node_runtime.relay.http_framing import HttpBoundaries, is_http
 
 _TEXT_BYTES = bytes([9, 10, 13, *range(32, 127), *range(128, 256)])
+# Lines that belong to a longer message: empty or indented ones, a length, a header, an XML tag, or a piece of JSON.
+_PART_OF_MESSAGE = re.compile(rb"""[\s<"'}\]]|[*$]?\d+\s*$|[\w-]+: \S+\s*$|.*[{\[(,:\\]\s*$""")
+_FIELD_SEPARATOR = re.compile(rb"[ \t,:;|={]")
 
-Chunk = tuple[bytes, bool]  # the bytes, and whether they are a whole message
+
+class Chunk(NamedTuple):
+    """Bytes of a stream. `is_whole`: they are a message that can be removed or repeated without harm to the others.
+
+    `is_first`: a message begins with them. `is_unfinished`: the rest of that message is known to follow.
+    """
+
+    data: bytes
+    is_whole: bool = False
+    is_first: bool = True
+    is_unfinished: bool = False
 
 
 def is_text(data: bytes) -> bool:
@@ -18,15 +36,37 @@ def is_text(data: bytes) -> bool:
     return not data.translate(None, _TEXT_BYTES)
 
 
+def _classify_line(line: bytes) -> str:
+    """Return "json" or "words" for a line that looks like a whole message, and "" for a part of one."""
+    if line.startswith((b"{", b"[")) and _is_json(line):
+        return "json"
+    is_balanced = line.count(b"{") == line.count(b"}") and line.count(b"[") == line.count(b"]")
+    return "words" if line and is_balanced and not _PART_OF_MESSAGE.match(line) else ""
+
+
+def _is_json(line: bytes) -> bool:
+    try:
+        json.loads(line)
+    except (ValueError, RecursionError):
+        return False
+    return True
+
+
 class MessageSplitter:
-    """Splits one direction of one connection. `count` is the number of messages that have started."""
+    """Splits one direction of one connection."""
 
     def __init__(self) -> None:
-        self.count = 0
-        self._kind = ""  # "text", "frames" or "bytes", once it is known
+        self._kind = ""  # "text", "frames", "http" or "bytes", once it is known
+        self._http = HttpBoundaries()
         self._rest = b""  # the beginning of a message whose end has not arrived
+        self._line_kind = ""  # of the lines so far
         self._has_lines = False
         self._is_mid_line = False  # the beginning of the current line has been passed on already
+
+    @property
+    def is_http(self) -> bool:
+        """Whether the stream is HTTP, whose messages can be told apart, but not removed from their connection."""
+        return self._kind == "http"
 
     def split(self, data: bytes, *, wait: bool) -> list[Chunk]:
         """Return the chunks that can be passed on now. With `wait`, an incomplete line is held until its end arrives."""
@@ -35,14 +75,15 @@ class MessageSplitter:
         data = self._rest + data
         self._rest = b""
         if not self._kind:
-            self._kind = "frames" if data.startswith(MAGIC) else "text"
+            self._kind = _detect_kind(data)
         if self._kind == "frames":
             return self._split_frames(data)
-        if self._kind == "text" and is_text(data):
+        if self._kind == "http":
+            return self._split_http(data)
+        if self._kind == "text" and is_text(data) and self._are_lines_messages(data):
             return self._split_lines(data, wait=wait)
         self._kind = "bytes"
-        self.count += 1
-        return [(data, False)]
+        return [Chunk(data)]
 
     def flush(self) -> bytes:
         """Release and return the incomplete line that was held, if any."""
@@ -54,24 +95,44 @@ class MessageSplitter:
             self._is_mid_line = True
         return rest
 
+    def _are_lines_messages(self, data: bytes) -> bool:
+        """Return whether each complete line looks like a whole message, of the same kind as the lines before."""
+        lines = data.split(b"\n")[:-1]
+        if not self._has_lines and len(lines) > 1 and not _FIELD_SEPARATOR.search(lines[0]):
+            return False  # the name of a message, with its fields on the next lines
+        for line in lines[1:] if self._is_mid_line else lines:
+            kind = _classify_line(line)
+            if not kind or self._line_kind not in ("", kind):
+                return False
+            self._line_kind = kind
+        return True
+
     def _split_lines(self, data: bytes, *, wait: bool) -> list[Chunk]:
         *lines, rest = data.split(b"\n")
-        chunks = [(line + b"\n", True) for line in lines]
+        chunks = [Chunk(line + b"\n", is_whole=True) for line in lines]
         if lines and self._is_mid_line:
-            chunks[0] = (lines[0] + b"\n", False)
-            self.count -= 1  # counted when it began
+            chunks[0] = Chunk(lines[0] + b"\n", is_first=False)
             self._is_mid_line = False
         if lines:
             self._has_lines = True
-        self.count += len(lines)
         if rest and wait and self._has_lines and not self._is_mid_line:
             self._rest = rest
         elif rest:
             continues_line = self._is_mid_line and self._has_lines
-            if not continues_line:
-                self.count += 1
             self._is_mid_line = True
-            chunks.append((rest, False))
+            chunks.append(Chunk(rest, is_first=not continues_line))
+        return chunks
+
+    def _split_http(self, data: bytes) -> list[Chunk]:
+        chunks = []
+        while data:
+            is_first = self._http.is_between_messages
+            length = self._http.consume(data)
+            if length is None:
+                self._kind = "bytes"
+                return [*chunks, Chunk(data)]
+            chunks.append(Chunk(data[:length], is_first=is_first, is_unfinished=not self._http.is_between_messages))
+            data = data[length:]
         return chunks
 
     def _split_frames(self, data: bytes) -> list[Chunk]:
@@ -81,12 +142,17 @@ class MessageSplitter:
             magic, *_, length, _ = FRAME.unpack_from(data, offset)
             if magic != MAGIC:
                 self._kind = "bytes"
-                return [*chunks, (data[offset:], False)]
+                return [*chunks, Chunk(data[offset:])]
             end = offset + FRAME.size + length
             if end > len(data):
                 break
-            chunks.append((data[offset:end], True))
+            chunks.append(Chunk(data[offset:end], is_whole=True))
             offset = end
         self._rest = data[offset:]
-        self.count += len(chunks)
         return chunks
+
+
+def _detect_kind(start: bytes) -> str:
+    if start.startswith(MAGIC):
+        return "frames"
+    return "http" if is_http(start) else "text"

@@ -24,7 +24,7 @@ from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import NodeId
 from node_runtime.relay import sockets
 from node_runtime.relay.datagrams import DatagramLinks
-from node_runtime.relay.framing import MessageSplitter
+from node_runtime.relay.framing import Chunk, MessageSplitter
 from node_runtime.relay.presence import Presence
 from node_runtime.relay.traffic import Message, Route, Traffic, TrafficLog, TrafficMeter
 
@@ -370,10 +370,9 @@ class _Endpoint(asyncio.Protocol):
 
 
 class _Piece(NamedTuple):
-    """Bytes of a stream, whether they are a whole message, and the message that begins with them, if any."""
+    """A chunk of a stream, and the message that begins with it, if any."""
 
-    data: bytes
-    is_whole: bool
+    chunk: Chunk
     message: Message | None
 
 
@@ -393,6 +392,10 @@ class _Stream:
         self._waiting = deque[_Piece]()  # received, but not yet checked against the faults
         self._waiting_bytes = 0
         self._delayed = DelayQueue(self.resume)  # waiting for its delay to pass
+        self._latest_due = 0  # tick at which all that is delayed will have been forwarded
+        self._earliest_due = 0  # tick before which nothing may be forwarded, since it would land inside of another message
+        self._unfinished: Message | None = None  # is recorded when the rest of it has come
+        self._unfinished_delays: list[int] = []
         self._is_blocked = False  # the target node reads too slowly
         self._is_throttled = False  # the link's rate limit is reached
         self._is_ending = False
@@ -401,18 +404,15 @@ class _Stream:
     def push(self, data: bytes) -> None:
         """Count and forward data from the source node."""
         _, target = self._route
-        count_before = self._splitter.count
-        chunks = self._splitter.split(data, wait=self._faults.has_message_faults(target))
-        continued = len(chunks) - (self._splitter.count - count_before)  # the first chunk may continue a message
-        for index, (chunk, is_whole) in enumerate(chunks):
-            self._add_piece(chunk, is_whole=is_whole, begins_message=index >= continued)
+        for chunk in self._splitter.split(data, wait=self._faults.has_message_faults(target)):
+            self._add_chunk(chunk)
         self._relay.meter.traffic[self._route].bytes += len(data)
         self.resume()
 
-    def _add_piece(self, data: bytes, *, is_whole: bool, begins_message: bool) -> None:
-        message = self._relay.meter.count_sent(self._route, data) if begins_message else None
-        self._waiting.append(_Piece(data, is_whole, message))
-        self._waiting_bytes += len(data)
+    def _add_chunk(self, chunk: Chunk) -> None:
+        message = self._relay.meter.count_sent(self._route, chunk.data) if chunk.is_first else None
+        self._waiting.append(_Piece(chunk, message))
+        self._waiting_bytes += len(chunk.data)
         if message is not None and self._is_cut(message.sent):
             self._relay.meter.count_held(message)
 
@@ -427,6 +427,7 @@ class _Stream:
     def drop(self) -> None:
         """Discard all data, because the target has closed."""
         self._relay.streams.discard(self)
+        self._record_unfinished()
         self._waiting.clear()
         self._delayed.clear()
         self._gate.drop()
@@ -468,27 +469,64 @@ class _Stream:
     def _apply_faults(self, now: int) -> None:
         """Decide for each waiting piece whether and when it is forwarded."""
         _, target = self._route
-        meter = self._relay.meter
-        has_message_faults = self._faults.has_message_faults(target)
-        if (self._is_ending or not has_message_faults) and (partial_line := self._splitter.flush()):
-            self._add_piece(partial_line, is_whole=False, begins_message=True)
-        is_throttled = self._relay.limiters[self._route].is_limited()
-        for data, is_whole, message in self._waiting:
-            delays = self._faults.plan_delays(target, now, is_whole=is_whole)
-            for delay in delays:
-                self._delayed.put(now + delay, data)
-            if message is not None:
-                meter.count_forwarded(message, delays, is_throttled=is_throttled)
-                if has_message_faults and not is_whole:
-                    meter.traffic[self._route].spared += 1
-        self._waiting.clear()
+        if (self._is_ending or not self._faults.has_message_faults(target)) and (partial_line := self._splitter.flush()):
+            self._add_chunk(Chunk(partial_line))
         self._waiting_bytes = 0
+        while self._waiting:
+            chunk, message = self._waiting.popleft()
+            delays = self._plan_delays(chunk, now)
+            for delay in delays:
+                self._delay(chunk, now + delay)
+            if message is not None:
+                self._record_unfinished()
+                self._unfinished = message
+                self._unfinished_delays = delays
+            elif self._unfinished is not None:
+                self._unfinished.extend(chunk.data)
+            if not chunk.is_unfinished:
+                self._record_unfinished()
+            if not delays and not chunk.is_whole:
+                self._reset()
+
+    def _plan_delays(self, chunk: Chunk, now: int) -> list[int]:
+        """Return the delay of each copy of a chunk. An HTTP message can be lost or overtaken, but not repeated."""
+        _, target = self._route
+        begins_http = self._splitter.is_http and chunk.is_first
+        delays = self._faults.plan_delays(target, now, is_whole=chunk.is_whole or begins_http)
+        if chunk.is_whole:
+            return delays
+        if chunk.is_first and self._faults.has_message_faults(target):
+            self._relay.meter.traffic[self._route].spared += not begins_http or len(delays) > 1
+        return delays[:1]
+
+    def _delay(self, chunk: Chunk, due: int) -> None:
+        """Forward a chunk at tick `due`, or later if it would otherwise overtake or interrupt what is not a whole message."""
+        if not chunk.is_whole:
+            self._earliest_due = max(due, self._latest_due)
+        due = max(due, self._earliest_due)
+        self._latest_due = max(due, self._latest_due)
+        self._delayed.put(due, chunk.data)
+
+    def _record_unfinished(self) -> None:
+        if self._unfinished is not None:
+            is_throttled = self._relay.limiters[self._route].is_limited()
+            self._relay.meter.count_forwarded(self._unfinished, self._unfinished_delays, is_throttled=is_throttled)
+            self._unfinished = None
+
+    def _reset(self) -> None:
+        """Reset the connection at both ends, which is how a network loses a message that is part of a dialogue."""
+        self.drop()
+        self.reverse.drop()
+        for transport in self._source, self._target:
+            sockets.reset_on_close(transport.get_extra_info("socket"))
+            transport.abort()
 
     def _finish(self) -> None:
         """Forward the EOF. Close the connection if the source is gone or the other direction has ended too."""
         streams = self._relay.streams
         is_first_call = self in streams
         streams.discard(self)
+        self._record_unfinished()
         if self._source.is_closing() or self.reverse not in streams:
             self._target.close()
         elif is_first_call:

@@ -43,7 +43,13 @@ def create_tcp_socket() -> socket.socket:
 
 def reset_connection(sock: socket.socket) -> None:
     """Close a connection so that the other side gets an error."""
-    with sock, contextlib.suppress(OSError):  # some systems refuse this after the other side has reset the connection
+    with sock:
+        reset_on_close(sock)
+
+
+def reset_on_close(sock: socket.socket) -> None:
+    """Make the other side get an error when this socket is closed."""
+    with contextlib.suppress(OSError):  # some systems refuse this after the other side has reset the connection
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _NO_LINGER)
 
 

@@ -17,6 +17,7 @@ from node_runtime.protocol.link_records import MAX_CONTENT
 from node_runtime.protocol.messages import NodeId
 from node_runtime.protocol.votelog import encode
 from node_runtime.relay.framing import is_text
+from node_runtime.relay.http_framing import is_http
 
 MAX_BINARY_CONTENT = 64
 BURST_BYTES = 16 * 1024 * 1024  # may be recorded at any rate
@@ -46,13 +47,19 @@ class Traffic:
 
 @dataclass(slots=True)
 class Message:
-    """A message that the relay has read at tick `sent`."""
+    """A message that the relay has begun to read at tick `sent`. `data` is its start, and `size` its length so far."""
 
     number: int
     route: Route
     data: bytes
+    size: int
     sent: int
     is_held: bool = False
+
+    def extend(self, data: bytes) -> None:
+        """Add bytes that have come later."""
+        self.data = (self.data + data[:MAX_CONTENT])[:MAX_CONTENT]
+        self.size += len(data)
 
 
 class TrafficLog:
@@ -116,7 +123,7 @@ class TrafficMeter:
             self.before_message()
         if not traffic.names_own_address:
             traffic.names_own_address = self._own_addresses[route[0]] in _decompress_start(data)
-        return Message(next(self._numbers), route, data, steady_ticks())
+        return Message(next(self._numbers), route, data[:MAX_CONTENT], len(data), steady_ticks())
 
     def count_held(self, message: Message) -> None:
         """Count a message that a cut holds back."""
@@ -151,10 +158,12 @@ def _describe_message(message: Message, fate: str, delays: Sequence[int]) -> dic
     source, target = message.route
     now = steady_ticks()
     fields: dict[str, Any] = {"message": message.number, "from": source, "to": target, "sent": message.sent}
-    fields |= {"arrives": [now + delay for delay in delays], "size": len(message.data)}
+    fields |= {"arrives": [now + delay for delay in delays], "size": message.size}
     if fate:
         fields["fate"] = fate
-    start = message.data[:MAX_CONTENT]
+    start = message.data
+    if is_http(start) and not is_text(start):
+        start = start.partition(b"\r\n\r\n")[0]
     if is_text(start):
         fields["text"] = start.decode(errors="replace")
     else:

@@ -13,6 +13,7 @@ from votesync_cli.votelog.node_output import escape_for_terminal
 from votesync_cli.votelog.text import format_duration
 
 MAX_LABEL = 20  # characters
+MAX_HTTP_LABEL = 28
 _MAX_CLOCK_DRIFT_US = 50_000
 
 # Patterns, and not a parser: the end of a long message is not recorded, and `str` of a Python dict is common too.
@@ -20,6 +21,8 @@ _TYPE_FIELD = re.compile(
     r"""["'](?:\w*(?:type|tipo)|kind|op|action|cmd|command|method|rpc)["']\s*:\s*["']?([^"',{}\[\]]+)""", re.IGNORECASE
 )
 _ONLY_KEY = re.compile(r"""\{\s*["'](\w+)["']\s*:\s*\{""")  # {"RequestVote": {…}}
+_HTTP_START = re.compile(r"([A-Z]+ [^\s?]+)\S* HTTP/1\.[01]\b|HTTP/1\.[01] (\d{3}[^\r\n]*)")
+_XML_RPC_METHOD = re.compile(r"<methodName>([^<]+)<")
 _FIRST_STRING = re.compile(r"""(?:^\[|:)\s*["']([^"']+)""")
 
 
@@ -109,9 +112,12 @@ class ActivityReader:
 
 
 def label_message(text: str) -> str:
-    """Return the type of a message in JSON, or else its first words."""
-    if text.startswith(("{", "[")):
+    """Return the type of a message in JSON, the method and path or the status of one in HTTP, or else its first words."""
+    if http := _HTTP_START.match(text):
+        text = " ".join([http[1] or http[2], *_XML_RPC_METHOD.findall(text)[:1]])
+    elif text.startswith(("{", "[")):
         match = _TYPE_FIELD.search(text) or _ONLY_KEY.match(text) or _FIRST_STRING.search(text)
         text = match[1] if match else text
     label = escape_for_terminal(" ".join(text.split()[:3]))
-    return label if len(label) <= MAX_LABEL else f"{label[: MAX_LABEL - 1]}…"
+    limit = MAX_HTTP_LABEL if http else MAX_LABEL
+    return label if len(label) <= limit else f"{label[: limit - 1]}…"

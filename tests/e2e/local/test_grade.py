@@ -180,7 +180,7 @@ def test_a_node_is_told_what_keeps_it_from_being_judged(tmp_path):
 def test_loss_is_not_exercised_on_messages_that_cannot_be_dropped(tmp_path):
     grades, _, total = graded(tmp_path, faulty("no-lines"), "loss", code=3)
     assert set(grades.values()) == {"not exercised"}
-    assert total["notes"][0].startswith("Not exercised: loss, because the nodes' messages do not end with a newline")
+    assert total["notes"][0].startswith("Not exercised: loss, because the links cannot apply this fault")
 
 
 @pytest.mark.long

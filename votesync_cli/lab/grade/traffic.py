@@ -43,7 +43,7 @@ class Traffic:
     def explain_no_effect(self) -> str:
         """Say why a fault on the links has disturbed nothing."""
         if self.totals["spared"]:
-            return "the nodes' messages do not end with a newline, so the links cannot drop, repeat or reorder single ones"
+            return "the links cannot apply this fault to single messages of the nodes' protocol (docs/reference/node-contract.md)"
         return "the fault hit no message between the nodes"
 
     def explain_waiting(self) -> str:
@@ -54,6 +54,8 @@ class Traffic:
             return "The nodes have connected to each other, but sent nothing. Flush each message to another node."
         if self.totals["dropped"]:
             return f"The links dropped {self.totals['dropped']} of the nodes' messages: a node may still be waiting for one."
+        if self.totals["duplicated"]:
+            return f"The links delivered {self.totals['duplicated']} messages twice, so a request may have got two replies."
         return ""
 
 

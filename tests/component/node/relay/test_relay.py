@@ -164,6 +164,36 @@ async def test_whole_lines_are_lost_repeated_or_overtaken(kind, amount):
         assert link.relay.traffic[0, 1].messages == len(sent)
 
 
+HTTP_REQUEST = b"POST /vote HTTP/1.1\r\nContent-Length: 8\r\n\r\n<a>\n</a>"
+
+
+@pytest.mark.parametrize("kind", ["dup", "reorder"])
+async def test_http_messages_stay_whole_and_in_order(kind):
+    async with Link() as link, link.node():
+        _, writer = await link.call()
+        link.fault(kind, 0, 1, amount=50)
+        for line in (HTTP_REQUEST * 30).replace(b"POST", b"\0POST").replace(b"\n", b"\n\0").split(b"\0"):
+            writer.write(line)
+            await asyncio.sleep(0)
+        writer.write_eof()
+        await eventually(lambda: link.ends == 1)
+        writer.close()
+        assert link.heard == HTTP_REQUEST * 30
+        assert (link.relay.traffic[0, 1].messages, link.relay.traffic[0, 1].duplicated) == (30, 0)
+
+
+async def test_a_lost_http_message_resets_its_connection():
+    async with Link() as link, link.node():
+        reader, writer = await link.call()
+        link.fault("drop", 1, 0, amount=100)
+        writer.write(HTTP_REQUEST)
+        with pytest.raises(ConnectionResetError):
+            await reader.read()
+        writer.close()
+        assert link.relay.traffic[1, 0].dropped == 1
+        await eventually(lambda: not link.relay.streams)
+
+
 async def test_a_narrow_link_delays_bytes_in_proportion_and_their_end():
     async with Link() as link, link.node():
         _, writer = await link.call()

@@ -19,7 +19,7 @@ def test_the_leader_sends_to_everybody_and_a_follower_only_to_the_leader():
 def test_messages_that_a_fault_could_not_touch_are_no_disturbance():
     assert traffic(dropped=1, spared=4).was_disturbed
     assert not traffic(spared=5).was_disturbed
-    assert "newline" in traffic(spared=5).explain_no_effect()
+    assert "single messages" in traffic(spared=5).explain_no_effect()
     assert "newline" not in traffic(0).explain_no_effect()
 
 
