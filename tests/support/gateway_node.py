@@ -12,13 +12,17 @@ from node_runtime.protocol.blocks import is_same_message, native_block
 from node_runtime.protocol.client_lines import ok_line
 from node_runtime.protocol.config import Address, NodeConfig
 from node_runtime.protocol.messages import Message
+from tests.support.waiting import LIMIT
 
 
 class FakeNode:
-    """Decides each batch of messages as one round if `is_deciding`. Otherwise it queues up to `room` messages."""
+    """Decides each batch of messages as one round if `is_deciding`. Otherwise it queues up to `room` messages.
+
+    A client has `half_line_s` for a handshake or a request. Shorten that only in a test of this deadline.
+    """
 
     def __init__(
-        self, node: int = 0, room: int = 8192, port: int = 0, cluster: str = "test", half_line_s: float = 0.3, **settings: Any
+        self, node: int = 0, room: int = 8192, port: int = 0, cluster: str = "test", half_line_s: float = LIMIT, **settings: Any
     ) -> None:
         self.cluster = cluster
         self.cluster_id = settings.get("cluster_id")

@@ -102,7 +102,7 @@ async def test_invariant_52_garbage_gets_one_error_line_then_the_connection_clos
 
 @pytest.mark.parametrize("data", [b'{"op":', b"clie", b"client/id{2}/timest"])
 async def test_invariant_52_an_incomplete_line_has_a_deadline_but_an_idle_connection_has_none(data):
-    async with FakeNode() as node:
+    async with FakeNode(half_line_s=0.3) as node:
         idle_reader, idle = await connect(node)
         reader, writer = await connect(node)
         writer.write(data)
@@ -115,7 +115,7 @@ async def test_invariant_52_an_incomplete_line_has_a_deadline_but_an_idle_connec
 
 
 async def test_invariant_52_single_bytes_do_not_extend_the_deadline():
-    async with FakeNode() as node:
+    async with FakeNode(half_line_s=0.3) as node:
         reader, writer = await connect(node)
         ended = asyncio.ensure_future(reader.read())
         while not ended.done():
@@ -150,7 +150,7 @@ async def test_invariant_52_the_connection_that_has_been_silent_the_longest_make
 
 async def test_invariant_52_half_lines_together_have_a_budget(monkeypatch):
     monkeypatch.setattr(buffers, "REQUEST_BUFFERS", 200_000)
-    async with FakeNode(half_line_s=LIMIT) as node:
+    async with FakeNode() as node:
         text = "x" * 16_000
         pairs = ",".join(f'[1,"{text}"]' for _ in range(4))
         clients = [await connect(node) for _ in range(30)]
@@ -174,7 +174,7 @@ async def test_invariant_52_half_lines_together_have_a_budget(monkeypatch):
 async def test_invariant_52_a_client_whose_request_the_node_did_not_read_is_not_blamed(monkeypatch):
     monkeypatch.setattr(buffers, "REQUEST_BUFFERS", 0)
     monkeypatch.setattr(gateway, "_OVER_BUDGET_LINE_TIMEOUT_S", LIMIT)
-    async with FakeNode(half_line_s=LIMIT) as node:
+    async with FakeNode() as node:
         (_, stalled), (reader, writer) = await connect(node), await connect(node)
         stalled.write(b'{"op":')
         await eventually(lambda: node.gateway.inboxes.total_bytes)
@@ -246,13 +246,13 @@ async def never_reading(node):
 
 
 async def test_invariant_52_a_client_that_never_reads_is_not_read_either():
-    async with FakeNode(half_line_s=LIMIT) as node, never_reading(node) as connection:
+    async with FakeNode() as node, never_reading(node) as connection:
         assert 0 < connection.unsent_bytes() < MAX_UNREAD
 
 
 async def test_invariant_52_clients_together_may_leave_only_so_much_unread(monkeypatch):
     monkeypatch.setattr(gateway, "REPLIES", 100_000)
-    async with FakeNode(half_line_s=LIMIT) as node, never_reading(node):
+    async with FakeNode() as node, never_reading(node):
         period = node.gateway.period
         await eventually(lambda: node.gateway.period > period)
         assert node.refused == ["slow_reader"]

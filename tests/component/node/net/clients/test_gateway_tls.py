@@ -16,7 +16,7 @@ from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.tls import client_context, load_token
 from tests.support.gateway_node import FakeNode
 from tests.support.peers import each_loop
-from tests.support.waiting import eventually
+from tests.support.waiting import LIMIT, eventually
 from votesync_cli.project.certificates import CertificateAuthority, open_authority
 
 
@@ -25,7 +25,7 @@ def authority(tmp_path_factory):
     return open_authority(tmp_path_factory.mktemp("doors"), "test")
 
 
-def guarded(authority: CertificateAuthority, patience: float = 60.0) -> FakeNode:
+def guarded(authority: CertificateAuthority, patience: float = LIMIT) -> FakeNode:
     """A node that waits so many seconds for the rest of a handshake or of a request."""
     return FakeNode(half_line_s=patience, tls=authority.node_certificate(0), token_file=str(authority.token_file))
 

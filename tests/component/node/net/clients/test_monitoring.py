@@ -15,7 +15,7 @@ from node_runtime.tls import NODE_NAME, load_token
 from tests.scenarios.harness import Group
 from tests.support.cli import ROOT
 from tests.support.gateway_node import FakeNode
-from tests.support.waiting import eventually
+from tests.support.waiting import LIMIT, eventually
 from votesync_cli.project.certificates import open_authority
 
 
@@ -33,7 +33,7 @@ async def say(node: FakeNode, *chunks: bytes) -> str:
 
 def request(port: int, method: str, path: str, headers: Mapping[str, str]) -> tuple[int, str, str]:
     """Status, content type and body, as Python's own client understands them."""
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=LIMIT)
     connection.request(method, path, body=b"x" * 100_000 if method == "POST" else None, headers=dict(headers))
     answer = connection.getresponse()
     return answer.status, answer.headers["Content-Type"], answer.read().decode()
@@ -73,7 +73,7 @@ async def test_requests_are_answered_as_http_wants_it():
     ],
 )
 async def test_each_connection_gets_one_answer(chunks, status):
-    async with FakeNode() as node:
+    async with FakeNode(half_line_s=0.3 if status == 408 else LIMIT) as node:
         answer = await say(node, *chunks)
         assert answer.startswith(f"HTTP/1.1 {status} ")
         assert answer.count("Content-Length") == 1
