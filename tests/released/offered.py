@@ -109,7 +109,7 @@ def list_options():
 
     root = typer.main.get_command(app.app)
     parent = root.context_class(root, **root.context_settings)
-    todo = [("/", root), *((name, app.load_command(name)) for group in app.COMMANDS_BY_TASK.values() for name in group)]
+    todo = [("/", root), *((name, app.load_command(name)) for name in app.COMMANDS)]
     options = {}
     for name, command in todo:  # grows meanwhile
         context = command.context_class(command, parent=parent, **command.context_settings)

@@ -24,6 +24,15 @@ with votesync.open(".", session="job", timeout=120) as log:
     for number in range(60):
         log.append(f"paid {number}: Olá, 世界")
 """
+NEWER_REQUESTS = [  # each list on a connection of its own
+    [{"op": "hello", "session": "lost", "cluster_id": "0" * 32}],
+    [
+        {"op": "hello", "session": "timed", "match_time": True},
+        {"op": "append", "session": "timed", "seq": 1, "time": 1, "message": "same"},
+        {"op": "append", "session": "timed", "seq": 1, "time": 2, "message": "same"},
+    ],
+    [{"op": "hello", "session": "taken", "writer": "first"}],
+]
 
 
 class Version:
@@ -127,6 +136,10 @@ def play_defaults(version):
         send one two --json
         fault delay 1 5ms --for 1s --json
         fault list --json
+        fault hold --json
+        fault timeout leader --json
+        fault heal --json
+        send three --json
         kill leader --json
         start all --json
     """)
@@ -170,6 +183,27 @@ def play_recovered(version):
     version.pack_project()
 
 
+def play_secured(version):
+    """A cluster with TLS and an access file. One of its copies was edited, and has been repaired."""
+    version.enter("secured")
+    version.run("up -d --engine local --nodes 3 --clients 2 --messages 5 --tls --copies --json")
+    version.run("wait --timeout 90 --json")
+    access = version.read_output("-m", "votesync_cli", "access", "--host", "127.0.0.1")
+    (version.project / "access.json").write_text(access, "utf-8")
+    version.run("stop 0 --json")
+    with (version.project / "shared_data/node_0/output.txt").open("a", encoding="utf-8") as file:
+        file.write("a line that no client sent\n")
+    version.run_each("""
+        start 0 --json
+        send --node 0 --no-failover 'after the repair' --json
+        wait --timeout 90 --json
+        status --json
+        verify --json
+        down --json
+    """)
+    version.pack_project()
+
+
 def play_foreign(version):
     """A cluster of custom nodes."""
     version.enter("foreign")
@@ -190,15 +224,16 @@ def play_foreign(version):
     """)
 
 
-PLAYS = (play_compacted, play_defaults, play_recovered, play_foreign)
+PLAYS = (play_compacted, play_defaults, play_recovered, play_secured, play_foreign)
 
 
 def record_conversations(version):
-    """Send a node the requests that were sent to 0.2.0, and return them with its replies."""
+    """Send a node the requests that were sent to 0.2.0 and the newer ones, and return them with its replies."""
     version.enter("talk")
     version.run("up --engine local --nodes 3 --clients 0")
     host, port = version.run("ps --json")[0]["client_address"].rsplit(":", 1)
     conversations = json.loads((HERE / "229abfe/conversations.json").read_text("utf-8"))
+    conversations += [[[json.dumps(request), {}] for request in requests] for requests in NEWER_REQUESTS]
     for conversation in conversations:
         with socket.create_connection((host, int(port)), timeout=180) as connection, connection.makefile("rb") as replies:
             for exchange in conversation:
