@@ -18,60 +18,57 @@ from votesync_cli.engines.selection import ENGINES
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.typer_adapter import CommandApp, VotesyncGroup
 
-# The sections of `votesync --help`. Each command has the module that defines it and its summary.
-COMMANDS_BY_TASK = {
-    "Main commands": {
-        "up": ("commands.up", "Create and start a cluster"),
-        "tail": ("commands.tail", "Show votes as they happen"),
-        "verify": ("commands.verify", "Check that the shared file follows the rules"),
-    },
-    "Manage a cluster": {
-        "down": ("commands.down", "Stop and remove a cluster"),
-        "status": ("commands.status", "Show the role, term and progress of each node"),
-        "ps": ("commands.ps", "List services"),
-        "wait": ("commands.wait", "Wait until all clients have finished"),
-        "replace": ("commands.replace", "Replace a node whose journal is lost"),
-        "recover": ("commands.recover", "Continue the file after losing a majority of the nodes"),
-        "generate": ("commands.generate", "Write compose.yml without starting anything"),
-    },
-    "Write and read messages": {
-        "send": ("commands.send", "Append lines to the shared file"),
-        "file": ("commands.file", "Print the shared file, or its most complete copy"),
-        "access": ("commands.access", "Print what a client on another machine needs"),
-    },
-    "Watch a cluster": {
-        "top": ("commands.top", "Show the whole cluster on one live screen"),
-        "live": ("web.command", "Show the cluster in the browser, and control it"),
-        "who": ("commands.top", "Show which node may write and which ones are waiting"),
-    },
-    "Inject faults": {
-        "kill": ("commands.nodes", "Kill nodes"),
-        "stop": ("commands.nodes", "Stop nodes gracefully"),
-        "start": ("commands.nodes", "Start nodes that were stopped or killed"),
-        "restart": ("commands.nodes", "Restart nodes"),
-        "pause": ("commands.nodes", "Suspend nodes"),
-        "unpause": ("commands.nodes", "Resume paused nodes"),
-        "fault": ("commands.fault", "Inject faults into links and clocks, list them, heal them"),
-        "chaos": ("commands.chaos", "Inject random faults under load, then check the result"),
-    },
-    "Inspect a run": {
-        "explain": ("commands.explain", "Explain how a block got its position in the file"),
-        "timeline": ("commands.timeline", "Draw a run as a space-time diagram"),
-        "report": ("commands.report", "Create a one-page report of a run"),
-        "runs": ("commands.runs", "Manage recorded runs"),
-    },
-    "Teach, grade and measure": {
-        "demo": ("lab.demo.command", "Show a vote, a dead leader or a split brain, step by step"),
-        "grade": ("lab.grade.command", "Grade your own node: show which promises it keeps"),
-        "compare": ("lab.compare.command", "Compare your own nodes with votesync's"),
-        "bench": ("commands.bench", "Measure throughput and latency"),
-    },
-    "Set up this machine": {
-        "doctor": ("commands.doctor", "Check the requirements on this machine"),
-        "completion": ("commands.completion", "Print a shell completion script"),
-    },
+# Each command has the module that defines it, and its summary for `votesync --help` and TAB completion.
+COMMANDS = {
+    "up": ("commands.up", "Create and start a cluster"),
+    "tail": ("commands.tail", "Show votes as they happen"),
+    "verify": ("commands.verify", "Check that the shared file follows the rules"),
+    "down": ("commands.down", "Stop and remove a cluster"),
+    "status": ("commands.status", "Show the role, term and progress of each node"),
+    "ps": ("commands.ps", "List services"),
+    "wait": ("commands.wait", "Wait until all clients have finished"),
+    "replace": ("commands.replace", "Replace a node whose journal is lost"),
+    "recover": ("commands.recover", "Continue the file after losing a majority of the nodes"),
+    "generate": ("commands.generate", "Write compose.yml without starting anything"),
+    "send": ("commands.send", "Append lines to the shared file"),
+    "file": ("commands.file", "Print the shared file, or its most complete copy"),
+    "access": ("commands.access", "Print what a client on another machine needs"),
+    "top": ("commands.top", "Show the whole cluster on one live screen"),
+    "live": ("web.command", "Show the cluster in the browser, and control it"),
+    "who": ("commands.top", "Show which node may write and which ones are waiting"),
+    "kill": ("commands.nodes", "Kill nodes, for example the leader"),
+    "stop": ("commands.nodes", "Stop nodes gracefully"),
+    "start": ("commands.nodes", "Start nodes that were stopped or killed, or the clients"),
+    "restart": ("commands.nodes", "Restart nodes"),
+    "pause": ("commands.nodes", "Suspend nodes"),
+    "unpause": ("commands.nodes", "Resume paused nodes"),
+    "fault": ("commands.fault", "Inject faults into links and clocks, list them, heal them"),
+    "chaos": ("commands.chaos", "Inject random faults under load, then check the result"),
+    "explain": ("commands.explain", "Explain how a block got its position in the file"),
+    "timeline": ("commands.timeline", "Draw a run as a space-time diagram"),
+    "report": ("commands.report", "Create a one-page report of a run"),
+    "runs": ("commands.runs", "Manage recorded runs"),
+    "demo": ("lab.demo.command", "Show a vote, a dead leader or a split brain, step by step"),
+    "grade": ("lab.grade.command", "Grade your own node: show which promises it keeps"),
+    "compare": ("lab.compare.command", "Compare your own nodes with votesync's"),
+    "bench": ("commands.bench", "Measure throughput and latency"),
+    "doctor": ("commands.doctor", "Check the requirements on this machine"),
+    "completion": ("commands.completion", "Print a shell completion script"),
 }
-COMMANDS = {name: entry for commands in COMMANDS_BY_TASK.values() for name, entry in commands.items()}
+
+# The sections of `votesync --help`. It explains the commands that a newcomer needs, and lists the others by name.
+EXPLAINED_COMMANDS = {
+    "Main commands": ("up", "tail", "verify"),
+    "Next steps": ("live", "send", "status", "kill", "start", "down"),
+}
+OTHER_COMMANDS_BY_TASK = {
+    "Watch": ("top", "who", "ps", "wait", "file"),
+    "Inject faults": ("stop", "restart", "pause", "unpause", "fault", "chaos"),
+    "Inspect a run": ("explain", "timeline", "report", "runs"),
+    "Teach and grade": ("demo", "grade", "compare"),
+    "Operate": ("access", "replace", "recover", "bench"),
+    "Set up": ("generate", "doctor", "completion"),
+}
 
 # Words that users may try, and the command to suggest instead.
 SYNONYMS = {
@@ -112,11 +109,13 @@ class RootGroup(VotesyncGroup):
         self.commands = {name: TyperCommand(name, short_help=summary) for name, (_, summary) in COMMANDS.items()}
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
-        """List the commands by task, with all summaries in one column."""
-        width = max(map(len, COMMANDS))
-        for task, commands in COMMANDS_BY_TASK.items():
-            with formatter.section(task):
-                formatter.write_dl([(name.ljust(width), summary) for name, (_, summary) in commands.items()])
+        """List the first commands with their summaries, and the others by task."""
+        width = max(len(name) for names in EXPLAINED_COMMANDS.values() for name in names)
+        for title, names in EXPLAINED_COMMANDS.items():
+            with formatter.section(title):
+                formatter.write_dl([(name.ljust(width), COMMANDS[name][1]) for name in names])
+        with formatter.section("More commands"):
+            formatter.write_dl([(task, ", ".join(names)) for task, names in OTHER_COMMANDS_BY_TASK.items()])
 
     def format_options(self, ctx: Any, formatter: Any) -> None:
         """List the commands first, then the global options."""
@@ -217,7 +216,7 @@ def root(
         bool, typer.Option("--version", callback=_print_version, is_eager=True, help="Show the version.")
     ] = False,
 ) -> None:
-    """Run a Raft cluster whose nodes vote on the order of messages and write them to one shared file.
+    """Run a Raft cluster that votes on the order of messages in one shared file.
 
     `votesync COMMAND --help` shows the options of a command, and examples.
     """

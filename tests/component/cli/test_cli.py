@@ -28,7 +28,7 @@ def test_help_imports_nothing_heavy(words, shown, heavy):
     program = "import sys; from votesync_cli.app import app; app(standalone_mode=False); print(*sys.modules)"
     *lines, loaded = python("-c", program, *words, "--help").stdout.splitlines()
     assert heavy.isdisjoint(loaded.split())
-    assert all(any(line.strip().startswith(start) for line in lines) for start in shown)
+    assert all(any(text in line for line in lines) for text in shown)
 
 
 def test_help_shows_arguments_as_they_are_typed(tmp_path):

@@ -28,14 +28,17 @@ def test_every_command_has_help_with_examples_that_exist(command):
         check_exists(words)
 
 
-def test_the_help_groups_all_commands_by_task_with_the_main_ones_first():
+def test_the_help_explains_the_first_commands_and_names_all_others_in_40_lines():
     help_text = CliRunner().invoke(app, ["--help"], prog_name="votesync").output
-    sections = re.findall(r"(?m)^(\w.*):\n((?:  .*\n)+)", help_text)
-    groups = {title: re.findall(r"(?m)^  ([a-z]+) ", body) for title, body in sections}
-    assert next(iter(groups.items())) == ("Main commands", ["up", "tail", "verify"])
-    assert sorted(name for names in groups.values() for name in names) == sorted(COMMANDS)
-    assert max(map(len, groups.values())) <= 8
-    assert "--engine" in dict(sections)["Global options"]
+    sections = dict(re.findall(r"(?m)^(\w.*):\n((?:  .*\n)+)", help_text))
+    assert list(sections) == ["Main commands", "Next steps", "More commands", "Global options"]
+    main, following = (re.findall(r"(?m)^  ([a-z]+) +\w", sections[title]) for title in ("Main commands", "Next steps"))
+    others = [name for line in sections["More commands"].splitlines() for name in line.rpartition("  ")[2].split(", ")]
+    assert main == ["up", "tail", "verify"]
+    assert sorted([*main, *following, *others]) == sorted(COMMANDS)
+    assert "--engine" in sections["Global options"]
+    assert len(help_text.splitlines()) <= 40
+    assert max(map(len, help_text.splitlines())) <= 80
 
 
 def check_exists(words):
