@@ -37,7 +37,7 @@ CLIENT = (
 )
 # Members that the library's own parts call on each other. They have no underscore, but no page has ever named them.
 UNDOCUMENTED = {"AsyncLog": {"writer", "locator"}, "Client": {"is_connected", "seq_of", "stop", "withdraw"}}
-OURS = ("votesync_cli.", "node_runtime.")
+OURS = ("votesync.", "votesync_cli.", "node_runtime.")
 
 
 def members(owner):
