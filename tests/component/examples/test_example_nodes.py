@@ -194,6 +194,21 @@ def test_one_node_at_a_time_writes_and_each_gets_its_turn(program, count, least,
         assert least <= network.messages / network.entries <= most, f"seed {seed}"
 
 
+@pytest.mark.parametrize("program", SOUND)
+def test_a_message_that_is_sent_again_does_not_wait_for_the_lock_again(program, monkeypatch, tmp_path, capsys):
+    """A client repeats a batch that takes too long. If the repetition took as long, the client would never get an answer."""
+    monkeypatch.chdir(tmp_path)
+    network = Network(program, 3, 0, monkeypatch)
+
+    async def work():
+        await network.play(network.nodes[1].append("c", 1, 100, "text"))
+        await network.play(network.nodes[2].append("c", 1, 100, "text"))
+
+    run(work())
+    assert capsys.readouterr().out.count("ENTER") == 1
+    assert network.nodes[2].last_seq("c") == 1
+
+
 def test_naive_nodes_with_messages_of_one_time_wait_for_each_other(monkeypatch):
     for times, entries in ((100, 101), 2), ((100, 100), 0):
         network = Network("naive", 2, 0, monkeypatch)
