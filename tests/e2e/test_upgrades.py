@@ -160,8 +160,9 @@ def test_the_first_release_refuses_upgraded_journals_and_harms_nothing(project, 
 @long
 def test_a_version_that_cannot_talk_to_the_others_says_so_and_costs_one_node(project, tmp_path):
     future = tmp_path / "future"
-    for folder in PRODUCT:
-        shutil.copytree(ROOT / folder, future / folder)
+    for pattern in PRODUCT:
+        for folder in ROOT.glob(pattern):
+            shutil.copytree(folder, future / folder.name)
     for path in find_files(future, "node_runtime/protocol/*.py"):
         path.write_text(re.sub(r"(?m)^(PROTOCOL|OLDEST)_VERSION = \d+", r"\1_VERSION = 99", path.read_text()))
     project.start_with(ROOT)

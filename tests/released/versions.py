@@ -10,7 +10,7 @@ import pytest
 from tests.support.ports import RESERVED
 
 ROOT = Path(__file__).resolve().parents[2]
-PRODUCT = ("node_runtime", "votesync*", "templates")  # the package `votesync` exists from 0.2.0 on
+PRODUCT = ("node_runtime", "votesync*", "templates")  # patterns, since the package `votesync` exists only from 0.2.0 on
 
 
 def code_of(version, place):
