@@ -1,4 +1,4 @@
-"""README.md is correct: on a clean clone, its commands work in their order, and print what it shows."""
+"""README.md is correct: on a clean clone, its commands work in their order, and do what it says."""
 
 import os
 import re
@@ -8,10 +8,10 @@ import subprocess
 
 import pytest
 
-from tests.e2e.local.tour import ROOT, Shell, form
+from tests.e2e.local.tour import ROOT, Shell
 
 PAGE = (ROOT / "README.md").read_text("utf-8")
-BLOCK = re.compile(r"(?ms)^```(sh|console)\n(.*?)^```")
+BLOCK = re.compile(r"(?ms)^```sh\n(.*?)^```")
 NOWHERE = "unix:///nowhere/docker.sock"
 
 
@@ -25,14 +25,9 @@ def clone(target):
 
 
 def commands():
-    """Every command of the page, and what is shown below it."""
-    pairs = []
-    for kind, text in BLOCK.findall(PAGE):
-        if kind == "sh":
-            pairs += [(line, "") for line in text.splitlines()]
-        else:
-            pairs += [(line, shown) for line, _, shown in (part.partition("\n") for part in text.split("$ ")[1:])]
-    return pairs
+    """Every command of the page, without its comment. `make test` would run this suite inside itself."""
+    lines = [line.partition("#")[0].strip() for block in BLOCK.findall(PAGE) for line in block.splitlines()]
+    return [line for line in lines if line and line != "make test"]
 
 
 def test_no_page_or_example_installs_votesync_by_name():
@@ -53,13 +48,18 @@ def test_the_commands_of_the_readme_work_on_a_clean_clone(tmp_path, request, eng
     shell = Shell(tmp_path)
     try:
         shell.run(f"cd {shlex.quote(str(tmp_path / 'clone'))}; export COMPOSE_PROJECT_NAME={project} {variable}")
-        for command, shown in commands():
+        printed = {}
+        for command in commands():
+            if command.startswith("votesync up"):
+                assert "ended with 3" in shell.run("votesync verify\necho ended with $?"), "the demo's file is not found here"
             watched = f"timeout --signal=INT 20 {command}" if command == "votesync tail" else f"{command}\necho ended with $?"
-            seen = shell.run(watched)
-            assert "ended with 0" in seen or command == "votesync tail", seen
-            expected = shown.replace("lab:", f"{project}:").replace("docker engine", f"{engine_name} engine")
-            missing = set(form(expected)) - {"…"} - set(form(seen))
-            assert not missing, f"{command} printed:\n{seen}"
+            printed[command] = shell.run(watched)
+            assert "ended with 0" in printed[command] or command == "votesync tail", printed[command]
+        assert f"5 nodes and 5 clients on the {engine_name} engine" in printed["votesync up --nodes 5"]
+        assert re.search(r"leads term", printed["votesync tail"]), "the election after the kill"
+        assert "passes 11 rules" in printed["votesync verify"]
+        assert "repair" in printed["votesync verify"].lower()
+        assert "Who leads now?" in (tmp_path / "lab/shared_data/output.txt").read_text("utf-8")
     finally:
         shell.run("votesync down -v")
         shell.close()
