@@ -1,4 +1,4 @@
-"""The checkpoints in a journal's directory, each named after its round (docs/reference/file-formats.md).
+"""The checkpoints in a journal's directory, each named after its round (docs/internals/journal-format.md).
 
 `<round>.checkpoint` is identical on every node. `<round>.index` is specific to this node: it stores where a replay resumes
 after that round, and the journal positions of the rounds since the previous checkpoint. Renaming a checkpoint to `<round>.base`

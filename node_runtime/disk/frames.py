@@ -1,4 +1,4 @@
-"""The journal's format: segment headers, frames and the watermark (docs/reference/file-formats.md).
+"""The journal's format: segment headers, frames and the watermark (docs/internals/journal-format.md).
 
 Integers are little-endian, and frames are aligned to 8 bytes. Each checksum is seeded with the cluster and the node, so a frame
 from another journal is invalid. A length is checked against the rest of the segment before any memory is allocated for it

@@ -1,6 +1,6 @@
 """The format of a checkpoint: everything that a node needs to know about the log up to one decided round.
 
-See docs/reference/file-formats.md.
+See docs/internals/journal-format.md.
 
 A checkpoint consists of a head, the sessions, and a seal (a hash of both). It depends only on the log, so every node writes the
 same bytes (invariant 90).

@@ -1,6 +1,6 @@
 """Encodes and decodes the frames that nodes send each other. `round_codec` handles the rounds inside them.
 
-See docs/reference/protocols.md.
+See docs/internals/node-protocols.md.
 
 Integers are little-endian. Every length is checked before memory is allocated (invariant 51).
 """

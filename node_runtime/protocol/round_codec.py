@@ -1,4 +1,4 @@
-"""Encodes and decodes rounds. The encoded bytes are what is hashed, sent and stored (docs/reference/protocols.md).
+"""Encodes and decodes rounds. The encoded bytes are what is hashed, sent and stored (docs/internals/node-protocols.md).
 
 A round consists of a header, the sessions, four columns of integers, and the blocks. With columns, a follower can check and
 store a round without a Python loop over its messages. Every length is checked before memory is allocated (invariant 51).

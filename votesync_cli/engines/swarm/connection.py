@@ -1,4 +1,4 @@
-"""The operator's connection to the supervisor of a service on another host (docs/reference/protocols.md, operator port)."""
+"""The operator's connection to the supervisor of a service on another host (docs/internals/node-protocols.md)."""
 
 from __future__ import annotations
 
