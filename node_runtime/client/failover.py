@@ -32,6 +32,7 @@ class HelloReply(NamedTuple):
 
     last_seq: int
     is_in_use: bool = False
+    has_offsets: bool = False  # the node tells the offset of each message of a batch
 
 
 class Link:

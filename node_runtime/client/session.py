@@ -90,6 +90,8 @@ class Session:
 
     `writer` is a random number that identifies this writer. With it, the session chooses its own numbers, name and node: it
     continues at the end of a log that was replaced, leaves a name that another writer uses, and follows the leader.
+
+    With `needs_offsets`, each message learns its offset. A node that cannot tell those of a batch gets one request per message.
     """
 
     def __init__(
@@ -102,6 +104,7 @@ class Session:
         silence_s: float = 3.0,
         patience_s: float = 0.0,
         writer: int | None = None,
+        needs_offsets: bool = False,
     ) -> None:
         self.name = name
         self.window = window
@@ -120,6 +123,7 @@ class Session:
         self._silence_s = silence_s
         self._writer = writer
         self._match_time = writer is not None
+        self._needs_offsets = needs_offsets
         self._is_name_shared = False  # the session is renamed as soon as the outcome of all sent messages is known
         self._displaced: list[Message] = []  # another writer got their numbers; they are sent again after the renaming
         self._cluster: str | None = None
@@ -190,6 +194,8 @@ class Session:
         if not in_flight:
             link.waiting_since = now
             link.deadline = now + self._silence_s
+        if self._needs_offsets and link.hello_reply is not None and not link.hello_reply.has_offsets:
+            return b"".join(append_requests(self.name, seq, [pair])[0] for seq, pair in enumerate(pairs, first))
         return b"".join(append_requests(self.name, first, pairs))
 
     def stop(self, error: NodeError) -> None:
@@ -225,10 +231,8 @@ class Session:
         link.acked_before_hello = self.acked_seq
         claims_name = self._writer is not None and not self._is_name_shared
         writer = str(self._writer) if claims_name else None
-        match_time = self._match_time or None
-        return hello_request(
-            self.name, self._cluster, self._token, cluster_id=self.cluster_id, writer=writer, match_time=match_time
-        )
+        options = {"match_time": self._match_time or None, "offsets": self._needs_offsets or None}
+        return hello_request(self.name, self._cluster, self._token, cluster_id=self.cluster_id, writer=writer, **options)
 
     def drop(self, link: Link, now: float) -> None:
         """Drop a link because its connection has failed or its node cannot serve the session."""
@@ -284,7 +288,7 @@ class Session:
                 return
         if type(reply.get("node")) is int:
             link.node = reply["node"]
-        hello_reply = HelloReply(reply["last_seq"], reply.get("in_use") is True)
+        hello_reply = HelloReply(reply["last_seq"], reply.get("in_use") is True, reply.get("offsets") is True)
         self.failover.note_hello(link, hello_reply, self._read_leader(reply), now)
         self._use_best_link(now)
 
@@ -335,11 +339,13 @@ class Session:
         acked = []
         last = min(seq, link.sent_seq)
         index = reply.get("round")
+        offsets = reply.get("offsets") or [reply.get("offset")]
+        first_with_offset = seq + 1 - len(offsets)
         while self.acked_seq < last:
             message = self.pending[0]
             message.round = index
-            if message.seq == seq:
-                message.offset = reply.get("offset")
+            if message.seq >= first_with_offset:
+                message.offset = offsets[message.seq - first_with_offset]
             if self.history is not None:
                 self.history.ok(message.seq, index, message.offset, int(now * 1e6))
             # No call between these lines: a KeyboardInterrupt must find either all of them done or none.

@@ -191,13 +191,23 @@ def _seq_if_valid(request: dict[str, Any]) -> int | None:
 # --- replies ---
 
 
-def ack_line(session: str, row: MessagePosition, first: int | None = None, *, is_duplicate: bool = False) -> str:
+def ack_line(
+    session: str,
+    row: MessagePosition,
+    first: int | None = None,
+    *,
+    is_duplicate: bool = False,
+    offsets: list[int | None] | None = None,
+) -> str:
     """Return the acknowledgement of the message at `row`, or of all messages from number `first` up to that one.
 
     The round and the offset are those of the last message. `is_duplicate` means that it was in the file already.
+    `offsets` are those of all the messages, for a client that has asked for them.
     """
     seq, index, offset = row
     first_field = "" if first is None else f',"first":{first}'
+    if offsets and index is not None:
+        first_field += f',"offsets":{offsets}'
     duplicate_field = ',"duplicate":true' if is_duplicate else ""
     if index is None:  # its round is no longer in the journal
         return f'{{"ok":true,"session":"{session}","seq":{seq}{first_field},"round":null,"offset":null{duplicate_field}}}\n'

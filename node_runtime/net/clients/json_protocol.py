@@ -35,6 +35,7 @@ _SUBMIT_AT = 1024  # messages after which the node is asked whether it can take 
 _DUPLICATES_PER_REQUEST = 64  # this many duplicates in a batch count as one request of overhead
 _MAX_HELD = 1024  # errors that may wait for earlier replies
 _end_of = itemgetter(1)
+_offset_of = itemgetter(2)
 
 
 class SessionReplies:
@@ -63,11 +64,11 @@ class SessionReplies:
         else:
             self._insert(append.first, append.last)
 
-    def committed(self, rows: list[MessagePosition], *, is_duplicate: bool = False) -> list[str]:
+    def committed(self, rows: list[MessagePosition], *, is_duplicate: bool = False, with_offsets: bool = False) -> list[str]:
         """Return the ack lines for `rows`, followed by the errors that were waiting for them."""
         last = rows[-1][0]
         if self.batches:
-            lines = self._merge_acks(rows, is_duplicate=is_duplicate)
+            lines = self._merge_acks(rows, is_duplicate=is_duplicate, with_offsets=with_offsets)
         else:
             session = self.session
             lines = [ack_line(session, row, is_duplicate=is_duplicate) for row in rows]
@@ -126,7 +127,7 @@ class SessionReplies:
             ready.append(line)
         return ready
 
-    def _merge_acks(self, rows: list[MessagePosition], *, is_duplicate: bool) -> list[str]:
+    def _merge_acks(self, rows: list[MessagePosition], *, is_duplicate: bool, with_offsets: bool) -> list[str]:
         """Return the ack lines for consecutive rows. Rows of the same batch and the same round share one line."""
         lines: list[str] = []
         batches = self.batches
@@ -145,7 +146,8 @@ class SessionReplies:
                 stop = start + 1
                 while rows[stop][1] == round_index:
                     stop += 1
-            lines.append(ack_line(self.session, rows[stop - 1], seq, is_duplicate=is_duplicate))
+            offsets = list(map(_offset_of, rows[start:stop])) if with_offsets else None
+            lines.append(ack_line(self.session, rows[stop - 1], seq, is_duplicate=is_duplicate, offsets=offsets))
             start = stop
         last_seq = rows[-1][0]
         while batches and batches[0][1] <= last_seq:
@@ -179,6 +181,7 @@ class JsonHandler:
         self._has_room = True  # in the node's queue
         self.wait_reason = WaitReason.MORE_INPUT
         self._match_time = False
+        self._with_offsets = False  # the acknowledgement of a batch has the offset of each message
         self._owners = SessionOwners() if owners is None else owners
         self._writer: str | None = None  # the identity that the client gave in `hello`
         self._claimed_session = ""
@@ -242,7 +245,7 @@ class JsonHandler:
         replies = self._sessions.get(session)
         if replies is None or not rows:
             return
-        for line in replies.committed(rows, is_duplicate=is_duplicate):
+        for line in replies.committed(rows, is_duplicate=is_duplicate, with_offsets=self._with_offsets):
             self._sink.reply(line)
         self._forget_if_done(replies)
 
@@ -372,6 +375,8 @@ class JsonHandler:
             raise ClientProtocolError("bad_request", f"writer: must be a string of at most {MAX_SESSION} characters")
         if request.get("match_time") is True:
             self._match_time = True
+        if request.get("offsets") is True:
+            self._with_offsets = True
         is_in_use = writer is not None and not self._claim(session, writer)
         self._pending_hellos += 1
         self._backend.ask_last_seq(session, partial(self._answer_hello, session, is_in_use))
@@ -403,6 +408,8 @@ class JsonHandler:
                 fields["cluster_id"] = self._backend.cluster_id
             if is_in_use:
                 fields["in_use"] = True
+            if self._with_offsets:
+                fields["offsets"] = True
             self._sink.reply(ok_line(fields))
         elif outage := self._backend.outage_reason():
             self._sink.reply(
