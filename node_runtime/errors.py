@@ -40,7 +40,15 @@ class PeerVersionError(PeerProtocolError):
     """This node and a peer have no version of the peer protocol in common."""
 
 
-class ClientProtocolError(NodeError):
+class ClientError(NodeError):
+    """Base class of the errors of `import votesync`."""
+
+
+class Timeout(TimeoutError, ClientError):
+    """The cluster did not answer a client in time."""
+
+
+class ClientProtocolError(ClientError):
     """A client's request was rejected; the reply has `code`, and `retry` says whether to send it again."""
 
     def __init__(self, code: str, text: str, *, seq: int | None = None, retry: bool = False, close: bool = False) -> None:

@@ -26,7 +26,7 @@ A message passes four layers. Those marked * are in `node_runtime.client`, becau
     session*, failover*        numbers, retries and the choice of a node, without any I/O
 
 `votesync send` drives the same writer (`node_runtime.load.send`). `posts` has the futures of messages that nobody waits for,
-and `ending` sends or reports them when the process ends.
+and `ending` sends or reports them when the process ends. `reports` makes sure that the user hears of that.
 
 Reading is separate, and has the same form: `read_machine` decides without I/O, and `read_blocking` and `read_async` drive it.
 `read_cursor` notices a log that was replaced, `read_file` reads without nodes, and `entries` turns the bytes into entries.
@@ -37,26 +37,43 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
+    from node_runtime.client.calls import Closed
+    from node_runtime.client.credentials import AccessError
     from node_runtime.client.places import NoClusterError
-    from votesync.entries import Entry, LogReplaced
+    from node_runtime.errors import ClientError, ClientProtocolError, Timeout
+    from votesync.entries import Entry, LogReplaced, ReadDenied, ReadUnavailable
     from votesync.log import AsyncLog, Log, NotWritten, Unknown, open, open_async
     from votesync.log_handler import LogHandler
 
 __all__ = [
+    "AccessError",
     "AsyncLog",
+    "ClientError",
+    "ClientProtocolError",
+    "Closed",
     "Entry",
     "Log",
     "LogHandler",
     "LogReplaced",
     "NoClusterError",
     "NotWritten",
+    "ReadDenied",
+    "ReadUnavailable",
+    "Timeout",
     "Unknown",
     "open",
     "open_async",
 ]
 
-# The module that has each name. All other names are in `log`.
-_MODULES = {"Entry": "entries", "LogHandler": "log_handler", "LogReplaced": "entries"}
+# The module that has each name. All other names are in `votesync.log`.
+_MODULES = {
+    "ClientProtocolError": "node_runtime.errors",
+    "Entry": "votesync.entries",
+    "LogHandler": "votesync.log_handler",
+    "LogReplaced": "votesync.entries",
+    "ReadDenied": "votesync.entries",
+    "ReadUnavailable": "votesync.entries",
+}
 
 
 def __getattr__(name: str) -> Any:
@@ -65,7 +82,7 @@ def __getattr__(name: str) -> Any:
         raise AttributeError(f"module 'votesync' has no attribute {name!r}")
     from importlib import import_module
 
-    module = import_module(f"votesync.{_MODULES.get(name, 'log')}")
+    module = import_module(_MODULES.get(name, "votesync.log"))
     value = getattr(module, name)
     globals()[name] = value
     return value

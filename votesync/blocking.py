@@ -22,8 +22,9 @@ from node_runtime.client.background import IDLE_S, Callbacks, Worker
 from node_runtime.client.calls import Call, Cancel, Close, CloseLater
 from node_runtime.client.sockets import Sockets, wait
 from node_runtime.client.writer import LOGGER, LogSettings, Writer
-from node_runtime.errors import NodeError
+from node_runtime.errors import ClientError, Timeout
 from votesync.ending import Drain, exit_hooks
+from votesync.reports import log_record
 
 T = TypeVar("T")
 
@@ -159,6 +160,11 @@ class BlockingDriver:
             self.run(call)
         return self._drain.failure
 
+    def finish(self) -> None:
+        """Give up the session's name if the process is about to end, so that no lock file is left of each worker."""
+        if exit_hooks.have_run:
+            self.writer.name_lock.release()
+
     # --- a step ---
 
     def _step(self, call: Call | None = None) -> float:
@@ -205,7 +211,7 @@ class BlockingDriver:
             self._stepping_caller = None
             self._caller_lock.release()
         if self.writer.log_records:
-            self._emit_log_records(LOGGER.log)
+            self._emit_log_records(log_record)
 
     def _wait_for_worker(self, call: Call) -> None:
         done = threading.Lock()
@@ -223,7 +229,7 @@ class BlockingDriver:
             call.is_abandoned = True
             message = call.first_unacknowledged()
             if not call.session or message is None or message.seq:
-                call.finish(TimeoutError("another thread of the program blocks the log"))
+                call.finish(Timeout("another thread of the program blocks the log"))
 
     def _emit_log_records(self, log: Callable[[int, str], object]) -> None:
         with contextlib.suppress(IndexError):
@@ -249,7 +255,7 @@ class BlockingDriver:
             self._work_until_idle(self._wakeup)
         except Exception as error:  # noqa: BLE001 - no descriptors left, or a bug; passed on to the calls (invariant 54)
             with self._step_lock:
-                self.writer.abort(NodeError(f"the client stopped: {error!r}"))
+                self.writer.abort(ClientError(f"the client stopped: {error!r}"))
                 self._sockets.reset(self.writer.session)
         finally:
             self._wakeup = None
@@ -259,7 +265,7 @@ class BlockingDriver:
             seconds = self._step()
             if self.writer.log_records:
                 # Not in this thread: `logging` holds its lock while it flushes the handlers that wait for this thread.
-                self._emit_log_records(lambda level, text: self.callbacks.put(partial(LOGGER.log, level, text)))
+                self._emit_log_records(lambda level, text: self.callbacks.put(partial(log_record, level, text)))
             if not self.writer.is_busy:
                 seconds = min(seconds, self._worker_needed_until - time.monotonic())
                 if time.monotonic() >= self._worker_needed_until or not self.writer.session.name:

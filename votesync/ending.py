@@ -13,29 +13,22 @@ import os
 import sys
 import threading
 import time
+import traceback
 import weakref
 from collections.abc import Callable, Iterator
-from typing import NoReturn, Protocol
+from typing import Protocol
 
 from node_runtime.client import background
 from node_runtime.client.calls import Append, Flush
 from node_runtime.client.places import Locator
 from node_runtime.client.writer import Writer
+from votesync.reports import report_loss
 
 REPORT_AFTER_S = 10.0  # how long a program that keeps posting has to look at a failed post before that is reported
 INTERRUPTED = "the wait was interrupted."
 _NO_NODE_S = 1.0  # how long a drain waits for a cluster that has never accepted a connection
 _GIVEN_UP_S = 5.0  # after a failed drain, others end at once for this long: an exiting program flushes several times
-# These packages end the processes that they fork with `os._exit`, which runs no `atexit` function.
-_FORKING_PACKAGES = frozenset({"multiprocessing", "socketserver", "billiard", "rq"})
-
-
-def report_loss(count: int, noun: str, reason: str) -> None:
-    """Say on stderr how many messages are not acknowledged. Not through `logging`, whose only handler may have failed."""
-    if sys.stderr is not None:
-        ending = "" if count == 1 else "s"
-        sys.stderr.write(f"votesync: {count} {noun}{ending} may be lost: {reason}\n")
-        sys.stderr.flush()
+_FORKED_WITHOUT_EXEC = 0x40  # PF_FORKNOEXEC, among the flags of a process on Linux
 
 
 class Drain:
@@ -102,6 +95,7 @@ class Posts:
         """Note a new post."""
         if time.monotonic() >= self._report_at:
             self.finish()
+        exit_hooks.cover_forked_child()
         self.pending[call] = log
         self._unreported[call] = True
 
@@ -145,6 +139,7 @@ class ExitHooks:
     def __init__(self) -> None:
         self.have_run = False  # nothing waits for later messages
         self._added: weakref.WeakKeyDictionary[Finishable, tuple[int, int]] = weakref.WeakKeyDictionary()
+        self._main_pid = None if _is_child_that_skips_atexit() else os.getpid()  # every other process is a forked one
         atexit.register(_AtExit(self))
 
     @property
@@ -155,12 +150,15 @@ class ExitHooks:
     def add(self, unfinished: Finishable, order: int) -> None:
         """Register an object to be finished when the current process exits. Lower `order` comes first."""
         self._added[unfinished] = (os.getpid(), order)
-        if not _FORKING_PACKAGES.isdisjoint(sys.modules):
-            os._exit = _exit_after_hooks
         # Celery terminates a pool process as soon as that has sent this signal.
         signal = getattr(sys.modules.get("celery.signals"), "worker_process_shutdown", None)
         if signal is not None:
             signal.connect(self._run, weak=False, dispatch_uid="votesync")
+
+    def cover_forked_child(self) -> None:
+        """Call this for each message that nobody waits for: a forked child ends with `os._exit`, which skips `atexit`."""
+        if os.getpid() != self._main_pid and not isinstance(os._exit, _ExitAfterHooks):
+            os._exit = _ExitAfterHooks(os._exit)  # type: ignore[assignment]  # it returns only if the wrapped function does
 
     def _run(self, **_: object) -> None:
         added = sorted(self._added.copy().items(), key=lambda item: item[1])
@@ -192,16 +190,38 @@ class _AtExit:
             self._hooks._run_last()
 
 
-exit_hooks = ExitHooks()
-_exit_now = os._exit
+class _ExitAfterHooks:
+    """Stands in for `os._exit` in a forked child: runs the hooks, and then calls the function that it has replaced."""
 
+    def __init__(self, wrapped: Callable[[int], object]) -> None:
+        self.__wrapped__ = wrapped
 
-def _exit_after_hooks(status: int) -> NoReturn:
-    """Stand in for `os._exit`. Only a call by one of `_FORKING_PACKAGES` runs the hooks; the program's own exits at once."""
-    try:
-        caller = str(sys._getframe(1).f_globals.get("__name__"))
-        # `multiprocessing.process` calls only the program's target, which may be `os._exit` itself.
-        if caller.partition(".")[0] in _FORKING_PACKAGES and caller != "multiprocessing.process":
+    def __call__(self, status: int) -> object:
+        try:
             exit_hooks._run_last()
-    finally:
-        _exit_now(status)
+        finally:
+            exit_hooks.have_run = False  # the process continues if the function is a mock
+            result = self.__wrapped__(status)
+        return result
+
+
+def _is_child_that_skips_atexit() -> bool:
+    """Return whether this process was forked before it imported this module, or is known to end like a forked one."""
+    # RQ's `SpawnWorker` and billiard's "spawn" start a new interpreter, and still end it with `os._exit`.
+    if "--billiard-fork" in sys.orig_argv or ("-c" in sys.orig_argv and "RQ_JOB_ID" in os.environ):
+        return True
+    try:
+        with open("/proc/self/stat", "rb") as status:
+            flags = status.read().rpartition(b")")[2].split()[6]
+    except OSError:
+        return _has_forking_caller()
+    return bool(int(flags) & _FORKED_WITHOUT_EXEC)
+
+
+def _has_forking_caller() -> bool:
+    """Return whether a running function calls both `fork` and `_exit`, as the one at the base of a forked child does."""
+    frames = (frame for top in sys._current_frames().values() for frame, _ in traceback.walk_stack(top))
+    return any({"fork", "_exit"} <= set(frame.f_code.co_names) for frame in frames)
+
+
+exit_hooks = ExitHooks()

@@ -6,26 +6,31 @@ from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 
-from node_runtime.errors import NodeError
+from node_runtime.errors import ClientError
 from node_runtime.protocol.block_parser import find_blocks, split_incomplete_block
 from node_runtime.protocol.blocks import parse_body
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
-class LogReplaced(NodeError):
+class LogReplaced(ClientError):
     """The log does not continue what this reader has seen: it was restored, started over or recovered."""
 
 
-class ReadDenied(PermissionError, FileNotFoundError):
-    """The nodes do not let this client read. Programs written for 0.2 expect a `FileNotFoundError` if they cannot read."""
+class ReadUnavailable(FileNotFoundError, ClientError):
+    """The file is not on this machine, and the nodes do not send it."""
+
+
+class ReadDenied(PermissionError, ReadUnavailable):
+    """The nodes do not let this client read."""
 
 
 class Entry(NamedTuple):
     """A message in the file. `time` is when it was sent, by its sender's clock; `offset` is the position of its first byte.
 
-    `round` and `seq` (its number in its session) are set only for messages that this client appended. If several were appended
-    together, only the last one has an `offset`. A free-form message of the text protocol has an empty `session` and the time 0.
+    `round` and `seq` (its number in its session) are set only for messages that this client appended. A free-form message of
+    the text protocol has an empty `session` and the time 0. `offset` is None only if an acknowledgement was lost, and the nodes
+    had deleted that round from their journals before the message was sent again.
     """
 
     text: str

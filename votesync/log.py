@@ -25,8 +25,8 @@ from node_runtime.client.places import Locator, NoClusterError, Where
 from node_runtime.client.queries import WrittenQuery
 from node_runtime.client.session import Message
 from node_runtime.client.sockets import run_query
-from node_runtime.client.writer import LOGGER, LogSettings, Writer
-from node_runtime.errors import NodeError
+from node_runtime.client.writer import LogSettings, Writer
+from node_runtime.errors import ClientError, Timeout
 from votesync.blocking import BlockingDriver, PerProcess
 from votesync.ending import INTERRUPTED, Drain, Posts, exit_hooks
 from votesync.entries import Entry, to_datetime
@@ -34,19 +34,20 @@ from votesync.posts import PostFuture, PostTask
 from votesync.read_async import AsyncReader
 from votesync.read_blocking import read_entries
 from votesync.read_cursor import Cursor
+from votesync.reports import log_record
 
 DEFAULT_TIMEOUT_S = 30.0  # seconds
 _NO_LIMIT = 365 * 86400.0  # for `timeout=None`
 _LOOP_STOPPED = "the event loop has stopped; call `await log.close()` before that."
 
 
-class NotWritten(NodeError):
+class NotWritten(ClientError):
     """The message is not in the file, and will not be. Sending it again cannot create a duplicate."""
 
     written: Sequence[Entry] = ()  # the messages of `append_all` before this one
 
 
-class Unknown(NodeError):
+class Unknown(ClientError):
     """The message may be in the file, or may still be written. `log.is_written(error)` checks that later.
 
     `session` and `seq` identify the message. The log keeps resending it until the log is closed.
@@ -181,7 +182,7 @@ class _AsyncWriter(AsyncDriver):
         self._credentials = writer.credentials
         self.session_name = writer.session.name
         while writer.log_records:
-            LOGGER.log(*writer.log_records.popleft())
+            log_record(*writer.log_records.popleft())
 
     def _outgoing(self, now: float) -> bytes:
         return self.writer.outgoing(now)
@@ -190,7 +191,7 @@ class _AsyncWriter(AsyncDriver):
         return self.writer.wake_at(now)
 
     def _fail(self, error: Exception) -> None:
-        self.writer.abort(NodeError(f"the client stopped: {error!r}"))
+        self.writer.abort(ClientError(f"the client stopped: {error!r}"))
         self._stop()
 
 
@@ -274,25 +275,28 @@ class AsyncLog:
     async def is_written(self, error: Unknown) -> bool:
         """Return whether a message whose outcome was unknown is in the file by now. False may still become True later.
 
-        Raises: TimeoutError if no node answers.
+        Raises: Timeout if no node answers.
         """
         access = self.locator.location().access
-        async with asyncio.timeout(self.timeout):
-            return bool(await run_query_async(_written_query(error), access))
+        try:
+            async with asyncio.timeout(self.timeout):
+                return bool(await run_query_async(_written_query(error), access))
+        except TimeoutError:
+            raise Timeout(f"no node answered within {self.timeout} s") from None
 
     def read(self, *, follow: bool = False, after: int | Entry | None = None) -> AsyncIterator[Entry]:
         """Iterate over the entries of all writers in log order: all acknowledged so far, and with `follow` also new ones.
 
         `after` is an entry that was read before, or its offset; only later entries are returned. `close` ends the following.
 
-        Raises: while iterating, LogReplaced, TimeoutError; FileNotFoundError if neither the nodes nor the file may be read.
+        Raises: while iterating, LogReplaced, Timeout; ReadUnavailable if neither the nodes nor the file may be read.
         """
         return AsyncReader(self.locator, self._followers, after=after, follow=follow, timeout=self.timeout)
 
     async def flush(self, *, timeout: float | None = None) -> None:
         """Wait until each `post` has its result, and all that was sent is in the file.
 
-        Raises: TimeoutError.
+        Raises: Timeout.
         """
         driver = self._driver()
         call = Flush(time.monotonic() + (self.timeout if timeout is None else timeout))
@@ -327,6 +331,7 @@ class _BlockingWriter(BlockingDriver):
         """Finish the posts and their callbacks at the end of the process."""
         self.finish_posts()
         self.callbacks.wait(background.EXIT_TIMEOUT_S)
+        super().finish()
 
     def finish_posts(self) -> None:
         """Wait for the posts, and report those that are not acknowledged."""
@@ -422,7 +427,7 @@ class Log:
     def is_written(self, error: Unknown) -> bool:
         """Return whether a message whose outcome was unknown is in the file by now. False may still become True later.
 
-        Raises: TimeoutError if no node answers.
+        Raises: Timeout if no node answers.
         """
         return bool(run_query(_written_query(error), self._settings.locator.location().access, self._timeout))
 
@@ -431,21 +436,21 @@ class Log:
 
         `after` is an entry that was read before, or its offset; only later entries are returned. `close` ends the following.
 
-        Raises: while iterating, LogReplaced, TimeoutError; FileNotFoundError if neither the nodes nor the file may be read.
+        Raises: while iterating, LogReplaced, Timeout; ReadUnavailable if neither the nodes nor the file may be read.
         """
         return read_entries(self._settings.locator, self._followers, after=after, follow=follow, timeout=self._timeout)
 
     def flush(self, *, timeout: float | None = None) -> None:
         """Wait until each `post` has its result, and all that was sent is in the file.
 
-        Raises: TimeoutError.
+        Raises: Timeout.
         """
         driver = self._drivers.get()
         if driver is None:
             return
         if driver.is_interrupted:
             if driver.posts.pending:
-                raise TimeoutError("cannot wait for posts in a signal handler that has interrupted this log")
+                raise Timeout("cannot wait for posts in a signal handler that has interrupted this log")
             return
         call = Flush(time.monotonic() + (self._timeout if timeout is None else timeout))
         if driver.writer.is_busy or driver.posts.pending:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import math
+import threading
 import time
 import weakref
 from collections.abc import Callable
@@ -13,8 +14,9 @@ from node_runtime.client.calls import Append, Call, Closed
 from node_runtime.client.places import Locator, Where
 from node_runtime.client.writer import LOGGER, LogSettings
 from votesync.blocking import BlockingDriver, PerProcess
-from votesync.ending import INTERRUPTED, exit_hooks, report_loss
+from votesync.ending import INTERRUPTED, exit_hooks
 from votesync.records import to_single_line
+from votesync.reports import ClusterHandler, report_loss, reporting_threads
 
 __all__ = ["CAPACITY", "LogHandler", "to_single_line"]
 
@@ -46,6 +48,7 @@ class _RecordQueue(BlockingDriver):
 
     def put(self, text: str) -> None:
         """Queue a record, or count it as dropped."""
+        exit_hooks.cover_forked_child()
         has_worker = True
         while self._unsent:
             has_worker = self._submit_text(self._unsent.pop(0), self._record_done)
@@ -64,6 +67,7 @@ class _RecordQueue(BlockingDriver):
             reason = self._drain_records()
         finally:
             self._report(reason)
+            super().finish()
 
     def _drain_records(self) -> str | None:
         reason = None
@@ -104,7 +108,7 @@ class _RecordQueue(BlockingDriver):
             self._announced -= missing
 
 
-class LogHandler(logging.Handler):
+class LogHandler(ClusterHandler):
     r"""Writes log records to the shared file, those of each process in their order. It never blocks the program.
 
     `where`, `session` and `history` are those of `votesync.open`. While the cluster is down, up to `capacity` records wait.
@@ -139,7 +143,9 @@ class LogHandler(logging.Handler):
 
     def handle(self, record: logging.LogRecord) -> bool:
         """Pass a record on, unless it is about this client itself."""
-        return record.name != LOGGER.name and bool(super().handle(record))
+        if record.name == LOGGER.name or threading.get_ident() in reporting_threads:
+            return False
+        return bool(super().handle(record))
 
     def emit(self, record: logging.LogRecord) -> None:
         """Queue a record."""

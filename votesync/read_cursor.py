@@ -92,7 +92,7 @@ def _offset_of(after: int | Entry | None) -> int:
         return 0
     offset = after.offset if isinstance(after, Entry) else after
     if offset is None:
-        raise ValueError("after: this entry has no offset; of the entries of append_all, use the last one")
+        raise ValueError("after: the nodes no longer knew the offset of this entry")
     if not isinstance(offset, int) or isinstance(offset, bool):
         raise TypeError(f"after: must be an entry or its offset, not {type(offset).__name__}")
     if offset < 0:

@@ -17,9 +17,11 @@ from typing import Any, TypeVar
 
 from node_runtime.client.credentials import Access, Credentials
 from node_runtime.client.places import ClusterLocation
+from node_runtime.errors import Timeout
 from node_runtime.protocol.config import Address
-from votesync.entries import ReadDenied
+from votesync.entries import ReadDenied, ReadUnavailable
 from votesync.read_cursor import Cursor
+from votesync.reports import log_record
 
 MAX_REPLY = 256 * 1024  # bytes of a line from a node
 NODE_TIMEOUT_S = 3.0  # a node that is silent for this long is given up; nodes send to following readers every second
@@ -32,8 +34,6 @@ _REPAIR_S = 5.0  # running nodes repair a file that was truncated within this ti
 _PAUSES_S = (0.02, 0.05, 0.1, 0.2, 0.5)  # after all nodes have failed once, twice, …
 _MIN_LOCATE_PAUSE_S = 1.0  # between two searches for the cluster, each of which may start a process
 _MAX_LOCATE_PAUSE_S = 15.0
-
-logger = logging.getLogger("votesync.log")
 
 
 @dataclass(frozen=True, slots=True)
@@ -316,7 +316,7 @@ class Read:
 
     def _refusal_error(self, refusal: NodeFailed) -> Exception:
         if refusal.cause is FailureCause.TOO_OLD:
-            return FileNotFoundError(
+            return ReadUnavailable(
                 "The file is not on this machine, and the nodes are too old to send it. Upgrade them with `votesync up`."
             )
         if refusal.cause is FailureCause.OTHER_CLUSTER and self._cursor.position:
@@ -330,10 +330,10 @@ class Read:
         """
         reason = self._damage or next((failure for failure in failures if failure.cause in _PASSING), failures[0])
         if self._seconds_without_progress() >= self._time_limit():
-            raise TimeoutError(f"No node served the read within {self._timeout:g} s ({reason}).")
+            raise Timeout(f"No node served the read within {self._timeout:g} s ({reason}).")
         if self._follow and not self._has_warned and self._seconds_without_progress() >= min(NODE_TIMEOUT_S, self._timeout):
             self._has_warned = True
-            logger.warning("votesync: no node serves the read (%s); still trying", reason)
+            log_record(logging.WARNING, f"no node serves the read ({reason}); still trying")
         if any(failure.cause is FailureCause.SILENT for failure in failures):  # links may be slow, as in `live`
             self._patience = min(2 * self._patience, _MAX_PATIENCE_S)
         pause = _PAUSES_S[min(self._failed_passes, len(_PAUSES_S) - 1)]

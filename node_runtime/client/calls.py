@@ -6,6 +6,7 @@ import math
 from collections.abc import Callable, Sequence
 
 from node_runtime.client.session import Message
+from node_runtime.errors import ClientError
 from node_runtime.protocol.blocks import find_text_problem
 
 
@@ -83,5 +84,5 @@ class Cancel(Call):
         self.call = call
 
 
-class Closed(Exception):
+class Closed(ClientError):
     """The error of a call whose log was closed."""

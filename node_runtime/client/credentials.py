@@ -8,13 +8,13 @@ import ssl
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from node_runtime.errors import ClientProtocolError, ConfigError, NodeError
+from node_runtime.errors import ClientError, ClientProtocolError, ConfigError
 from node_runtime.protocol.config import Address, parse_peers
 from node_runtime.protocol.messages import NodeId
 from node_runtime.tls import TlsError, client_context, load_token, peer_identity
 
 
-class AccessError(NodeError):
+class AccessError(ClientError):
     """An access file cannot be used."""
 
     exit_code = 2

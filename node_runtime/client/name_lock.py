@@ -34,10 +34,10 @@ class NameLock:
 
     def release(self) -> None:
         """Remove the lock file. Closing it would not be enough, because forked processes keep it open."""
-        if self._held is None:
+        held, self._held = self._held, None  # in one step: the end of a process may release it in another thread
+        if held is None:
             return
-        path, descriptor = self._held
-        self._held = None
+        path, descriptor = held
         with contextlib.suppress(OSError):  # `up --fresh` may have moved it away
             if os.path.samestat(os.fstat(descriptor), path.stat()):
                 platform.remove_lock_file(path, is_held=True)

@@ -13,8 +13,9 @@ from typing import NamedTuple
 
 from node_runtime import platform
 from node_runtime.client.credentials import NO_CREDENTIALS, Access, parse_access, read_access
-from node_runtime.errors import ConfigError, NodeError
-from node_runtime.protocol.config import parse_peers
+from node_runtime.client.history import shared_dir
+from node_runtime.errors import ClientError, ConfigError, NodeError
+from node_runtime.protocol.config import HISTORY_DIR, parse_peers
 
 CLUSTER_ENV_VAR = "VOTESYNC"
 _CLI_TIMEOUT_S = 30.0
@@ -23,7 +24,7 @@ _ADDRESS = re.compile(r"[^/\\,\s]+:\d{1,5}\Z")
 Where = str | os.PathLike[str] | None
 
 
-class NoClusterError(NodeError):
+class NoClusterError(ClientError):
     """No cluster was found at the given location."""
 
 
@@ -125,8 +126,7 @@ def _read_local_engine_state(path: Path) -> ClusterLocation | None:
         access = parse_access({**identity, "nodes": addresses, "authority": None})
     except (OSError, ValueError, KeyError, TypeError, AttributeError, NodeError):
         return None  # it is being written, or of another version
-    shared_dir = Path(shared_dirs.pop())
-    return ClusterLocation(access, shared_dir / "output.txt", shared_dir / "history")
+    return ClusterLocation(access, Path(shared_dirs.pop(), "output.txt"), Path(str(shared_dir(nodes[0])), HISTORY_DIR))
 
 
 def _find_python() -> str:

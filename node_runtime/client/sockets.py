@@ -18,7 +18,7 @@ from node_runtime.client.failover import ADDRESS_TIMEOUT_S, CONNECT_TIMEOUT_S, L
 from node_runtime.client.lookups import Lookups
 from node_runtime.client.queries import Query
 from node_runtime.client.session import Session
-from node_runtime.errors import ClientProtocolError
+from node_runtime.errors import ClientProtocolError, Timeout
 
 _READ_BYTES = 16 * 1024
 _NO_SIGPIPE = getattr(socket, "MSG_NOSIGNAL", 0)  # the program may have restored the default action, which ends it
@@ -275,7 +275,7 @@ def _continue_opening(session: Session, link: Link, connection: _Connection) -> 
 def run_query(session: Query, access: Access, timeout: float) -> int:
     """Return the answer to a query, from the first node that has one.
 
-    Raises: TimeoutError; ClientProtocolError if a node rejects the credentials.
+    Raises: Timeout; ClientProtocolError if a node rejects the credentials.
     """
     session.set_cluster(access.nodes, access.cluster, access.credentials.token, access.credentials.cluster_id)
     sockets = Sockets()
@@ -291,6 +291,6 @@ def run_query(session: Query, access: Access, timeout: float) -> int:
                 raise session.error
             if session.answer is not None:
                 return session.answer
-        raise TimeoutError(f"no node answered within {timeout} s")
+        raise Timeout(f"no node answered within {timeout} s")
     finally:
         sockets.reset(session)

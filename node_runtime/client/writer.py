@@ -24,6 +24,7 @@ from node_runtime.client.history import History
 from node_runtime.client.name_lock import NameLock
 from node_runtime.client.places import Locator
 from node_runtime.client.session import Event, NodeConnected, Renamed, Session
+from node_runtime.errors import Timeout
 from node_runtime.protocol.blocks import is_session
 from node_runtime.protocol.messages import MAX_SESSION
 
@@ -76,7 +77,7 @@ class Writer:
         self._running: deque[Call] = deque()  # their messages are in the session
         self._deadlines: list[tuple[float, int, Call]] = []  # a heap
         self._history: History | None = None
-        self._name_lock = NameLock()
+        self.name_lock = NameLock()
         self._acked_before_history = 0
         self._has_linked = False  # a node has accepted the current session
         self._flushed_acks = 0
@@ -240,7 +241,7 @@ class Writer:
             if not call.is_done:
                 if now < deadline:
                     break
-                self._end_early(call, TimeoutError(self.explain_delay()))
+                self._end_early(call, Timeout(self.explain_delay()))
             heapq.heappop(self._deadlines)
         while self._running and self._running[0].is_done:
             self._running.popleft()
@@ -256,8 +257,8 @@ class Writer:
         self._end_session()
         last_seq = None if self._settings.session else 0  # a name that the program chose may have been used before
         writer = int.from_bytes(os.urandom(5))
-        self.session = Session(self._settings.session_name(), last_seq, window=WINDOW, writer=writer)
-        if self.session.name == self._settings.session and not self._lock_name():
+        self.session = Session(self._settings.session_name(), last_seq, window=WINDOW, writer=writer, needs_offsets=True)
+        if self._settings.session and not self._lock_name():
             self.session.rename()
         self._use_cluster()
 
@@ -267,14 +268,14 @@ class Writer:
         if not self._settings.keeps_history or directory is None:
             return True
         try:
-            return self._name_lock.acquire(directory / f"{self.session.name}.lock")
+            return self.name_lock.acquire(directory / f"{self.session.name}.lock")
         except OSError as error:  # the nodes keep writers apart too
             self.log_records.append((logging.INFO, f"cannot lock the session's name: {error}"))
             return True
 
     def _end_session(self) -> None:
         self._end_history(self.session.record_unknown(time.monotonic()))
-        self._name_lock.release()
+        self.name_lock.release()
         self.session = Session("", 0)
         self._flushed_acks = 0
         self._search_at = math.inf
@@ -293,7 +294,7 @@ class Writer:
             event = session.events[0]
             if isinstance(event, Renamed):
                 self._end_history(unknown=0)
-                self._name_lock.release()
+                self.name_lock.release()
             elif isinstance(event, NodeConnected):
                 self._locator.remember_cluster_id(session.cluster_id)
                 self._search_at = math.inf

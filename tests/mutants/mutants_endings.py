@@ -48,8 +48,8 @@ MUTANTS = (
         "a forked child ends without the hooks",
         "118",
         "../votesync/ending.py",
-        "            os._exit = _exit_after_hooks\n",
-        "            pass\n",
+        "        if os.getpid() != self._main_pid and not isinstance(os._exit, _ExitAfterHooks):\n",
+        "        if False:\n",
         (f"{ENDINGS}[record-thread in fork]",),
     ),
     Mutant(

@@ -5,6 +5,7 @@ import contextlib
 import gc
 import signal
 import threading
+from itertools import accumulate
 
 import pytest
 
@@ -65,6 +66,10 @@ class Blocking:
             threading.Timer(0.1, signal.pthread_kill, [threading.get_ident(), signal.SIGUSR1]).start()
             self.log.append(text)
         signal.signal(signal.SIGUSR1, previous)
+
+
+def offsets(node):
+    return [*accumulate((len(message.block) for message in node.file), initial=0)][:-1]
 
 
 ENDINGS = {
@@ -190,6 +195,28 @@ async def test_a_message_with_an_unknown_outcome_is_written_once_and_can_be_aske
         assert await user.call("is_written", failure.value)
         assert texts(node) == ["first", "second"]
         await user.call("close")
+
+
+async def test_every_entry_has_the_offset_at_which_a_reader_finds_it(connect):
+    async with FakeNode() as node:
+        user = connect(node.address.port)
+        posts = [user.log.post("é" * length) for length in range(300)]
+        batch = await user.call("append_all", ["a", "bb", "ccc"])
+        entries = [*[await user.result_of(post) for post in posts], *batch]
+        assert [entry.offset for entry in entries] == offsets(node)
+        assert (await user.next_of(user.log.read(after=batch[1].offset))).text == "ccc"
+        await user.call("close")
+
+
+async def test_every_error_of_the_cluster_has_one_base_class(connect):
+    user = connect(free_port(), timeout=0.05)
+    user.log.post("a", timeout=1)
+    for failure in (user.call("flush"), user.call("is_written", votesync.Unknown("", "s", 1)), user.next_of(user.log.read())):
+        with pytest.raises(votesync.Timeout) as error:
+            await failure
+        assert isinstance(error.value, votesync.ClientError)
+        assert isinstance(error.value, TimeoutError)
+    await user.call("close")
 
 
 async def test_a_failed_batch_says_which_messages_are_written(connect):

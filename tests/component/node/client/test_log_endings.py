@@ -74,6 +74,7 @@ ENDINGS = {
     "child.start()\nchild.join()",
     "thread in spawn": "multiprocessing.get_context('spawn').Process(target=work_after_main).start()",
     "process pool": "with futures.ProcessPoolExecutor(1) as pool:\n    pool.submit(work, int)",
+    "own fork": "child = os.fork()\nif not child:\n    work(lambda: os._exit(0))\nos.waitpid(child, 0)",
     "forking server": "server = socketserver.ForkingTCPServer(('127.0.0.1', 0), lambda *_: work(int))\n"
     "with server, socket.create_connection(server.server_address):\n    server.handle_request()",
 }
@@ -85,11 +86,13 @@ SHORT = [
     ("async post", "return"),
     ("async post in with", "exception"),
     ("record", "thread in fork"),
+    ("post", "own fork"),
 ]
 CASES = [
     pytest.param(writer, ending, marks=[] if (writer, ending) in SHORT else [pytest.mark.long])
     for writer in WRITERS
     for ending in ENDINGS
+    if not (writer.startswith("async") and ending == "own fork")  # the event loop cannot run during `os._exit`
 ]
 
 
@@ -171,5 +174,5 @@ def test_posts_in_a_loop_that_is_stopped_for_good_are_counted(tmp_path):
     assert line.startswith(f"votesync: {COUNT} posted messages may be lost: the event loop has stopped")
 
 
-def test_the_programs_own_os_exit_does_not_wait(tmp_path):
+def test_os_exit_does_not_wait_in_a_process_that_was_not_forked(tmp_path):
     assert run(tmp_path, WRITERS["post"], "work(lambda: os._exit(0))", f"127.0.0.1:{free_port()}") == []

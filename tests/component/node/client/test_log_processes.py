@@ -103,19 +103,6 @@ os._exit(0)
     assert run(program) == [str(number) for number in range(200)]
 
 
-def test_a_job_of_rq_writes_its_last_records(run):
-    """RQ ends the process of each job with `os._exit`."""
-    program = """
-import sys
-sys.modules["rq"] = sys
-logging.getLogger().addHandler(votesync.LogHandler())
-for number in range(200):
-    logging.warning(number)
-exec("import os; os._exit(0)", {"__name__": "rq.worker.base"})
-"""
-    assert run(program) == [str(number) for number in range(200)]
-
-
 def test_what_comes_after_the_exit_hooks_is_written(run):
     program = """
 import atexit
