@@ -38,7 +38,9 @@ MessagesOption = Annotated[bool, typer.Option("--messages", help="Print only the
 SessionOption = Annotated[str | None, typer.Option("--session", metavar="NAME", help="Only messages of this session.")]
 SinceOption = Annotated[
     str | None,
-    typer.Option("--since", metavar="TIME", help="Only messages sent since this time: 90s, 10m, 2h, or 2026-01-31T12:00:00."),
+    typer.Option(
+        "--since", metavar="TIME", help="Only messages sent since this time: 90s, 10m, 16:59, or 2026-01-31T12:00:00."
+    ),
 ]
 AfterOption = Annotated[
     int | None,
@@ -97,8 +99,7 @@ def _flush_between(chunks: Chunks) -> Chunks:
         if chunk:
             yield chunk
             sys.stdout.flush()
-        else:
-            stop_if_output_is_closed()
+        stop_if_output_is_closed()
 
 
 def _print_messages(chunks: Iterable[bytes], cursor: Cursor, session: str | None, earliest: float, *, as_json: bool) -> None:
