@@ -53,6 +53,24 @@ def ack(seq):
     return {"ok": True, "session": "s", "seq": seq, "round": 7, "offset": 99}
 
 
+def test_the_messages_of_a_batch_learn_their_offsets_from_the_acknowledgement():
+    session = new_session(needs_offsets=True)
+    messages = add(session, "abc")
+    link = connect(session, offsets=True)
+    assert len(session.outgoing(0.0).splitlines()) == 1
+    session.receive(link, {**ack(2), "first": 1, "offsets": [10, 99]}, 0.0)
+    session.receive(link, {**ack(3), "first": 3, "offset": 500, "offsets": [500]}, 0.0)
+    assert [message.offset for message in messages] == [10, 99, 500]
+
+
+def test_a_node_that_tells_only_the_last_offset_of_a_batch_gets_single_messages():
+    session = new_session(needs_offsets=True)
+    add(session, "abc")
+    connect(session)
+    requests = map(json.loads, session.outgoing(0.0).splitlines())
+    assert [(request["seq"], request["message"]) for request in requests] == [(1, "a"), (2, "b"), (3, "c")]
+
+
 def test_a_session_without_a_last_number_continues_after_that_of_the_node():
     session = new_session(None, window=2)
     add(session, "abc")
