@@ -9,7 +9,7 @@ import re
 import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields
-from itertools import permutations
+from itertools import dropwhile, permutations, takewhile
 from typing import Any, Literal
 
 from node_runtime.errors import ConfigError
@@ -31,6 +31,7 @@ _NODE_SERVICE = re.compile(r"cluster_sync_([0-9]{1,9})\Z")
 _NODE_NUMBER = re.compile(r"[0-9]{1,9}\Z")
 _ADDRESS = re.compile(r"\d{1,3}(\.\d{1,3}){3}\Z")
 _VARIABLE = re.compile(r"[A-Z]+(?:_[A-Z]+)+")  # a node's, such as ELECTION_MIN_MS
+_ASSIGNMENT = re.compile(r"[A-Za-z_][A-Za-z0-9_]*=")
 _IMAGE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/:@-]*\Z")
 
 
@@ -108,6 +109,7 @@ class ClusterSpec(Tunables):
         "json", "--node-protocol", "What a node of your own speaks to clients: JSON Lines, or the original assignment's text"
     )
     node_dir: str = "."
+    private_dirs: bool = False  # whether each node of your own runs in a copy of `node_dir`, which the caller has made
     probe: bool = True  # whether the links send requests to nodes of your own, to see if they are healthy
     first: int | None = None  # how many nodes the cluster started with, if that differs from `nodes`
     generation: int = 0  # how often `votesync recover` has rebuilt the cluster
@@ -133,7 +135,7 @@ class ClusterSpec(Tunables):
                 "--keep recent requires that each node has its own copy of the file.", "Add --copies, or use --keep all."
             )
         if self.node is not None and not self.node_command:
-            raise UsageError("--node is empty.", 'Name the command that starts a node: --node "python my_node.py".')
+            raise UsageError("--node has no command.", 'Name the command that starts a node: --node "python my_node.py".')
         for option, image in (("--base-image", self.base_image), ("--node-image", self.node_image or self.base_image)):
             if not _IMAGE.match(image):
                 raise UsageError(f"{option} {image!r} is not a valid image name.", "Use a name such as python:3.12-slim.")
@@ -253,6 +255,15 @@ class ClusterSpec(Tunables):
 
         Raises: UsageError.
         """
+        return list(dropwhile(_ASSIGNMENT.match, self._split_node_command()))
+
+    @property
+    def node_variables(self) -> dict[str, str]:
+        """The variables in front of that command, as in `PYTHONPATH=lib python node.py`. Raises: UsageError."""
+        assignments = (word.partition("=") for word in takewhile(_ASSIGNMENT.match, self._split_node_command()))
+        return {name: value for name, _, value in assignments}
+
+    def _split_node_command(self) -> list[str]:
         try:
             return shlex.split(self.node or "")
         except ValueError as error:
@@ -262,7 +273,8 @@ class ClusterSpec(Tunables):
         """Return the environment of a custom node, which reaches the other nodes through the `links` proxy."""
         builtin = self.node_environment(node)
         shared = {name: builtin[name] for name in ("ID", "CLUSTER", "BIND", "PORT", "CLUSTER_PORT", "SHARED_DIR", "DATA_DIR")}
-        return shared | {"PEERS": format_peers(self.custom_peers)}
+        private = {"TMPDIR": builtin["DATA_DIR"]} if self.private_dirs else {}
+        return private | self.node_variables | shared | {"PEERS": format_peers(self.custom_peers)}
 
     @property
     def custom_peers(self) -> dict[int, Address]:

@@ -69,10 +69,12 @@ def template_file(name: str = "compose.yml.j2") -> Path:
 def _renderer() -> Callable[..., str]:
     """Compile the template, once: compiling is slower than rendering, and programs start many clusters in a row."""
     import jinja2  # here, since only `generate` and `up` need it, and `--help` must be quick
+    from jinja2.utils import htmlsafe_json_dumps
 
     environment = jinja2.Environment(
         undefined=jinja2.StrictUndefined, trim_blocks=True, lstrip_blocks=True, keep_trailing_newline=True
     )
+    environment.filters["literal"] = lambda value: htmlsafe_json_dumps(_escape_dollars(value))
     return environment.from_string(template_file().read_text(encoding="utf-8")).render
 
 
@@ -99,8 +101,8 @@ def render(spec: ClusterSpec, *, is_exposed: bool = False, is_compacted: bool = 
         spec=spec,
         log_driver=LOG_DRIVER,
         log_options=LOG_OPTIONS,
-        settings={name: _escape_dollars(value) for name, value in settings.items()},
-        node_command=[_escape_dollars(word) for word in spec.node_command],
+        settings=settings,
+        node_command=spec.node_command,
         node_environment={name: value for name, value in environments[0].items() if name not in per_node},
         client_environment={name: value for name, value in spec.client_environment(0).items() if name != "ID"},
         links=spec.links_environment() if spec.has_custom_nodes else None,
@@ -118,7 +120,9 @@ def _escape_as_one_character(pair: re.Match[str]) -> str:
 
 
 def _escape_dollars(value: object) -> object:
-    """Escape `$` in a string, which compose would read as the start of a variable."""
+    """Escape `$` in strings, which compose would read as the start of a variable."""
+    if isinstance(value, list):
+        return list(map(_escape_dollars, value))
     return value.replace("$", "$$") if isinstance(value, str) else value
 
 

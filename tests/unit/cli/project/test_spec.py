@@ -110,10 +110,10 @@ def test_options_override_stored_settings_which_override_defaults():
     assert (spec.nodes, spec.messages, spec.rate, spec.uid, spec.gid) == (7, 3, 0.0, 1, 2)
     again = build_spec(spec.settings(), {}, cluster="c", image="i", uid=1, gid=2)
     assert again == spec
-    of_own_nodes = {"node", "node_image", "node_dir", "node_protocol", "probe"}
+    of_own_nodes = {"node", "node_image", "node_dir", "node_protocol", "probe", "private_dirs"}
     assert set(spec.settings()) == set(SETTINGS) - UNUSED - of_own_nodes, "what is not used is left out"
     other = build_spec(spec.settings(), {"node": "python my_node.py"}, cluster="c", image="i", uid=1, gid=2)
-    assert set(other.settings()) == set(SETTINGS) - UNUSED - {"node_protocol", "probe"}
+    assert set(other.settings()) == set(SETTINGS) - UNUSED - {"node_protocol", "probe", "private_dirs"}
 
 
 @pytest.mark.parametrize(
