@@ -102,11 +102,17 @@ class Cluster:
 
     def up(self) -> Said:
         """Start the cluster, or the parts of it that are down, and wait until it is ready."""
-        is_new = self._guard is None
+        return self._start_cluster()
+
+    def _prepare_directory(self) -> None:
         self.directory.mkdir(parents=True, exist_ok=True)
-        self._guard = self._guard or self._start_guard()
+
+    def _start_cluster(self, **arguments: Any) -> Said:
+        is_new = self._guard is None
         try:
-            started: Said = self._call(up, self._options)
+            self._prepare_directory()
+            self._guard = self._guard or self._start_guard()
+            started: Said = self._call(up, self._options, **arguments)
         except BaseException:
             if is_new:  # `up` has rolled its changes back
                 self._remove_temporary_directory()
@@ -122,6 +128,8 @@ class Cluster:
         """
         if keep is None:
             keep = not self._is_temporary
+        for load in self._loads:  # or else its clients would find the next cluster that gets these ports
+            load.stop()
         self._call(down, keep=keep)
         if not keep:
             self._remove_temporary_directory()

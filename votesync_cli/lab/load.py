@@ -47,8 +47,13 @@ class Load:
             if kind is None:
                 self.finish()
         finally:
+            self.stop()
+
+    def stop(self) -> None:
+        """Stop the clients without waiting for acknowledgements."""
+        if self._thread.is_alive():
             self._signal_and_join(self._stop, _STOP_TIMEOUT)
-            self.is_over = True
+        self.is_over = True
 
     @property
     def acked(self) -> int:

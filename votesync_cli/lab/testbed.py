@@ -2,44 +2,108 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import random
+import socket
 from collections.abc import Iterable, Iterator, Mapping
+from functools import partial
+from pathlib import Path, PurePosixPath
 from typing import Any
 
 from node_runtime import platform
 from node_runtime.protocol.config import Address
 from votesync_cli.actions.services import apply_action
-from votesync_cli.commands.up import up
 from votesync_cli.engines.context import open_project
 from votesync_cli.engines.local.ports import is_port_free
+from votesync_cli.errors import EnvironmentFault
 from votesync_cli.lab.cluster import Cluster, Node
+from votesync_cli.lab.work_dirs import copy_folder, link_surroundings
+from votesync_cli.project.project_files import make_directory, translate_os_errors
 from votesync_cli.project.spec import LINKS_SERVICE, LOOPBACK, node_service_name
+from votesync_cli.runs.printed import read_printed_records
+from votesync_cli.votelog.activity import ActivityReader, PrintedLine
 
 _MAX_LINE = 1 << 20  # bytes
+_PORT_BLOCK = 100
+_ORIGINAL = PurePosixPath("/original")  # where a container sees the folder that it has a copy of
 
 
-def _find_free_ports(count: int) -> int:
-    """Return the first of `count` consecutive free ports."""
-    candidates = range(20_000, 32_000, 100)
-    shuffled = random.sample(candidates, len(candidates))  # so that clusters that start at the same time do not collide
-    return next(port for port in shuffled if all(map(is_port_free, range(port, port + count))))
+def _reserve_ports(count: int) -> tuple[int, socket.socket]:
+    """Return the first of `count` consecutive free ports, and a socket that keeps other temporary clusters from taking them.
+
+    The port of a container that was killed is free, but clients still try it, and must not reach the nodes of another cluster.
+    """
+    candidates = range(20_000, 32_000, _PORT_BLOCK)
+    for first in random.sample(candidates, len(candidates)):
+        reservation = socket.socket()
+        with contextlib.suppress(OSError):
+            reservation.bind((LOOPBACK, first + _PORT_BLOCK - 1))
+            if all(map(is_port_free, range(first, first + count))):
+                return first, reservation
+        reservation.close()
+    raise EnvironmentFault(f"There are no {count} free ports in a row.", "Stop the programs that use those from 20000 up.")
 
 
 class TemporaryCluster(Cluster):
-    """A cluster whose nodes this process can reach, at addresses that stay the same after a restart."""
+    """A cluster whose nodes this process can reach, at addresses that stay the same after a restart.
+
+    Each custom node runs in a copy of the current directory. `has_whole_copies` is False if that was too large.
+    """
 
     def __init__(self, nodes: int, command: str | None, engine: str | None) -> None:
         self.is_local = platform.IS_POSIX and engine != "docker"
+        self.has_whole_copies = True
         self._published: dict[int, Address] = {}
+        self._reservation: socket.socket | None = None
         if self.is_local:
             super().__init__(nodes, command)
+        else:
+            first_port, self._reservation = _reserve_ports(nodes)
+            self._published = {node: Address(LOOPBACK, first_port + node) for node in range(nodes)}
+            super().__init__(nodes, command and command.replace(os.sep, "/"), engine="docker", publish=first_port)
+        self._work = self.directory / "work"  # the compose template names it too
+        if command is not None:
+            self._options["private_dirs"] = True
+
+    def _prepare_directory(self) -> None:
+        """Make the nodes' working directories. Raises: EnvironmentFault."""
+        super()._prepare_directory()
+        if "node" not in self._options or self._work.exists():
             return
-        first_port = _find_free_ports(nodes)
-        self._published = {node: Address(LOOPBACK, first_port + node) for node in range(nodes)}
-        if command:
-            command = command.replace(os.sep, "/")
-        super().__init__(nodes, command, engine="docker", publish=first_port)
+        source = Path.cwd()
+        with translate_os_errors(source):
+            make_directory(self._work)
+            self._work.chmod(0o700)  # the original may be in a directory that other users cannot enter
+            for node in range(self._options["nodes"]):
+                work_dir = self._work / str(node)
+                if self.is_local:
+                    copy = link_surroundings(source, self._work / f"above_{node}")
+                    self.has_whole_copies = copy_folder(source, copy, source)
+                    work_dir.symlink_to(copy)
+                else:
+                    self.has_whole_copies = copy_folder(source, work_dir, _ORIGINAL)
+
+    def close(self, *, keep: bool | None = None) -> None:
+        """Remove the cluster, and whatever its nodes have left running."""
+        super().close(keep=keep)
+        self._release_resources()
+
+    def _remove_temporary_directory(self) -> None:
+        self._release_resources()
+        super()._remove_temporary_directory()
+
+    def _release_resources(self) -> None:
+        if self._reservation is not None:
+            self._reservation.close()
+        if self.is_local and self._work.exists():
+            from votesync_cli.engines.local.strays import kill_processes_in  # the local engine does not exist on Windows
+
+            kill_processes_in(self._work)
+
+    def _shorten_paths(self, node: int, text: str) -> str:
+        """Return what a node has printed, with paths that are relative to its working directory."""
+        return text.replace(f"{(self._work / str(node)).resolve()}/", "") if self.is_local else text
 
     @property
     def peers(self) -> dict[int, Address]:
@@ -52,14 +116,7 @@ class TemporaryCluster(Cluster):
         Raises: VotesyncError.
         """
         self._options["probe"] = False
-        self.directory.mkdir(parents=True, exist_ok=True)
-        self._guard = self._start_guard()
-        try:
-            self._call(up, self._options, wait=False)
-        except BaseException:
-            self._remove_temporary_directory()
-            self._release_guard()
-            raise
+        self._start_cluster(wait=False)
 
     def start(self, *which: Node) -> list[int]:
         """Start nodes without waiting for them. If one exits at once, that is for the caller to notice and to judge."""
@@ -75,7 +132,16 @@ class TemporaryCluster(Cluster):
         """Yield each node with what it has printed, in parts of many whole lines. Raises: VotesyncError."""
         with open_project(self._global_options) as (engine, project):
             for node in project.nodes:
-                yield node.id, _decode_whole_lines(engine.raw_log(project, node_service_name(node.id)))
+                parts = _decode_whole_lines(engine.raw_log(project, node_service_name(node.id)))
+                yield node.id, map(partial(self._shorten_paths, node.id), parts)
+
+    def read_printed_lines(self) -> list[PrintedLine]:
+        """Return what custom nodes have printed, with Unix times. Raises: VotesyncError."""
+        with open_project(self._global_options) as (engine, project):
+            records = engine.raw_log(project, LINKS_SERVICE) if self.is_local else read_printed_records(engine, project)
+            lines = (line for part in _decode_whole_lines(records) for line in part.split("\n") if '"printed":' in line)
+            printed = [item for item in map(ActivityReader().read, lines) if isinstance(item, PrintedLine)]
+        return [line._replace(text=self._shorten_paths(line.node, line.text)) for line in printed]
 
 
 def _decode_whole_lines(chunks: Iterable[bytes]) -> Iterator[str]:

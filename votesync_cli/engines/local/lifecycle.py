@@ -39,6 +39,7 @@ from votesync_cli.engines.local.processes import (
     signal_children,
 )
 from votesync_cli.engines.local.state import LocalState, ServiceRecord, save_state
+from votesync_cli.engines.local.strays import list_session
 from votesync_cli.engines.polling import poll_for, wait_until
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 
@@ -179,7 +180,11 @@ class Lifecycle:
         if record is not None and "node_runtime" in record.command:
             return []
         marker = make_marker(self.state.directory, name, record.spawn if record is not None else "")
-        return find_children(marker, self.inspect(name).main)
+        current = self.inspect(name)
+        children = find_children(marker, current.main)
+        own_pids = [process.pid for process in (current.supervisor, current.main) if process is not None]
+        in_session = list_session(own_pids[0]) if own_pids else []
+        return children + [process for process in in_session if process not in children and process.pid not in own_pids]
 
     def _kill_children(self, name: str, known: Sequence[psutil.Process] = ()) -> None:
         """Kill the other processes of a service's program, and any that they start meanwhile."""

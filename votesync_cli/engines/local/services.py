@@ -11,6 +11,7 @@ import os
 import shutil
 import subprocess
 import sys
+import tempfile
 from collections.abc import Callable, Mapping, Sequence
 
 from node_runtime import platform
@@ -28,6 +29,7 @@ _SECRET_PATH_VARIABLES = (*TLS_VARIABLES, "CLIENT_TOKEN_FILE")
 # interpreters do not start without the library paths.
 _INHERITED_VARIABLES = ("PATH", "HOME", "USER", "LOGNAME", "LANG", "LC_ALL", "LC_CTYPE", "TZ", "TMPDIR")
 _LIBRARY_VARIABLES = ("LD_LIBRARY_PATH", "DYLD_LIBRARY_PATH", "PYTHONUSERBASE")
+_MAX_TMPDIR = 70  # bytes; programs put UNIX sockets there, whose whole path may have about 100
 
 
 def _listening_ports(service: Service) -> list[int]:
@@ -115,6 +117,11 @@ def local_environment(project: ComposeProject, service: Service, ports: Mapping[
     for name in _SECRET_PATH_VARIABLES:
         if name in service.environment:
             mounted[name] = service.host_path(service.environment[name])
+    temporary = service.host_path(service.environment.get("TMPDIR", ""))
+    if temporary is not None and len(os.fsencode(temporary)) <= _MAX_TMPDIR:
+        mounted["TMPDIR"] = temporary
+    elif temporary is not None:
+        variables["TMPDIR"] = tempfile.gettempdir()
     variables |= {variable: str(path) for variable, path in mounted.items() if path is not None}
     variables["PYTHONUNBUFFERED"] = "1"
     if not service.is_custom_node:
