@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import re
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import groupby
 
 from node_runtime.protocol import votelog
 from votesync_cli.votelog.sections import is_section_marker
@@ -26,8 +27,17 @@ _UNCAUGHT = re.compile(
     "|was never retrieved|Unhandled exception|panic(?::|ked at)"
 )
 _TRACEBACK = "Traceback (most recent call last):"
-# Scenarios kill nodes and close connections, so correct nodes print these too.
-_CONNECTION_ERRORS = ("BrokenPipeError", "ConnectionResetError", "ConnectionRefusedError", "ConnectionAbortedError")
+_LIBRARY_FRAME = re.compile(r"/lib(?:64)?/python|\\Lib\\|-packages/|<frozen |node:|node_modules/|at (?:java|jdk|sun)\.")
+# Empty lines, and what Python's servers print for each request and around a traceback.
+_ROUTINE_LINE = re.compile(r'^(?:\s*|-{40})$|^Exception (?:in thread|occurred during)|^During handling| HTTP/1\.[01]" \d{3}')
+# Scenarios kill nodes and close connections, and no node has a keyboard, so correct nodes print these too.
+_HARMLESS_ERRORS = (
+    "BrokenPipeError",
+    "ConnectionResetError",
+    "ConnectionRefusedError",
+    "ConnectionAbortedError",
+    "EOFError: EOF when reading a line",
+)
 
 QuotedLine = tuple[str, str]  # a label, and the text
 
@@ -41,9 +51,9 @@ class PrintedError:
     is_uncaught: bool = False
 
     @property
-    def is_connection_error(self) -> bool:
-        """Whether it says no more than that the other end of a connection is gone."""
-        return self.message.startswith(_CONNECTION_ERRORS)
+    def is_harmless(self) -> bool:
+        """Whether it says no more than that the other end of a connection is gone, or that there is no keyboard."""
+        return self.message.startswith(_HARMLESS_ERRORS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +78,7 @@ class NodeOutput:
         if errors and self.exit_code is not None:
             return errors[max(errors)]
         uncaught = [error for error in errors.values() if error.is_uncaught]
-        unusual = [error for error in uncaught if not error.is_connection_error]
+        unusual = [error for error in uncaught if not error.is_harmless]
         recent = [error for index, error in errors.items() if index >= len(self.lines) - LAST_LINES]
         return next(iter(unusual or recent or uncaught), None)
 
@@ -78,23 +88,17 @@ class NodeOutput:
         while start > 0 and self.lines[start - 1].startswith(" "):
             start -= 1
         if start > 0 and self.lines[start - 1].endswith(_TRACEBACK):
-            stack = self.lines[start : index + 1]
-            if len(stack) < ERROR_LINES:
-                return (_TRACEBACK, *stack)
-            kept = ERROR_LINES - 2  # two lines are needed for the heading and the ellipsis
-            return (_TRACEBACK, "  …", *stack[-kept:])
-        # Include up to six lines below the error. If that makes too many, drop lines from the top.
-        return self.lines[start : index + ERROR_LINES // 2][-ERROR_LINES:]
+            return (_TRACEBACK, *_shorten_stack(self.lines[start:index], ERROR_LINES - 2), self.lines[index])
+        end = index + 1
+        while end < len(self.lines) and self.lines[end].startswith((" ", "\t")):
+            end += 1
+        above = self.lines[start:index][-ERROR_LINES // 2 :]
+        below = self.lines[index + 1 : max(end, index + ERROR_LINES // 2)]
+        return (*above, self.lines[index], *_shorten_stack(below, ERROR_LINES // 2 - 1, is_innermost_last=False))
 
     def last_lines(self) -> tuple[str, ...]:
-        """Return the last lines, without those that are meant for votesync."""
-        lines: list[str] = []
-        for line in reversed(self.lines):
-            if line.strip() and not is_section_marker(line) and votelog.decode(line) is None:
-                lines.insert(0, line)
-            if len(lines) == LAST_LINES:
-                break
-        return tuple(lines)
+        """Return the last lines that the program itself has printed for people."""
+        return tuple(self.lines[index] for index in list_own_lines(self.lines)[-LAST_LINES:])
 
     def describe_failure(self, node: int) -> str:
         """Return a clause about a node that exited or had an unusual uncaught error, and "" for any other node."""
@@ -102,9 +106,40 @@ class NodeOutput:
         if self.exit_code is not None:
             reason = f" after {error.message}" if error is not None else ""
             return f"node {node} exited with code {self.exit_code}{reason}"
-        if error is not None and error.is_uncaught and not error.is_connection_error:
+        if error is not None and error.is_uncaught and not error.is_harmless:
             return f"node {node} printed {error.message}"
         return ""
+
+
+def _shorten_stack(lines: Sequence[str], limit: int, *, is_innermost_last: bool = True) -> list[str]:
+    """Shorten a stack trace to about `limit` lines. Frames of libraries go first, and among equals the outer ones."""
+    if len(lines) <= limit:
+        return list(lines)
+    ranks = []
+    is_library = False
+    for index, line in enumerate(lines):
+        if not is_innermost_last or line.lstrip().startswith('File "'):  # Python adds lines of source code to each frame
+            is_library = _LIBRARY_FRAME.search(line) is not None
+        ranks.append((is_library, -index if is_innermost_last else index))
+    kept = sorted(range(len(lines)), key=ranks.__getitem__)[: limit - 1]
+    shortened: list[str] = []
+    for is_kept, group in groupby(range(len(lines)), kept.__contains__):
+        shortened += [lines[index] for index in group] if is_kept else ["  …"]
+    return shortened
+
+
+def list_own_lines(lines: Sequence[str]) -> list[int]:
+    """Return the indices of the lines that are neither meant for votesync, nor part of a traceback or of a log of requests."""
+    own = []
+    is_in_traceback = False
+    for index, line in enumerate(lines):
+        if line.endswith(_TRACEBACK):
+            is_in_traceback = True
+        elif is_in_traceback:
+            is_in_traceback = line.startswith(" ")
+        elif not (_ROUTINE_LINE.search(line) or is_section_marker(line)) and votelog.decode(line) is None:
+            own.append(index)
+    return own
 
 
 def excerpt_output(parts: Iterable[str]) -> tuple[str, ...]:

@@ -9,7 +9,7 @@ from itertools import count
 from time import time_ns
 
 from node_runtime.protocol.messages import MAX_MESSAGE
-from votesync_cli.lab.grade.clients import JsonClient, TrialClient
+from votesync_cli.lab.grade.clients import Attempt, JsonClient, TrialClient
 from votesync_cli.lab.grade.scenarios import Phase
 from votesync_cli.lab.grade.trial import TrialMessage
 
@@ -114,7 +114,7 @@ class ClientGroup:
             yield client.new_message(_message_time(self._phase.behavior, index, number), text)
 
     def _send_to_two_nodes(self, client: TrialClient, message: TrialMessage, second: int) -> bool:
-        tasks = [self._pool.submit(client.deliver, message, self.halt, node) for node in (client.nodes[0], second)]
+        tasks = [self._pool.submit(client.deliver_through, node, message, self.halt) for node in (client.nodes[0], second)]
         outcomes = [task.result() for task in tasks]
         return all(outcomes)
 
@@ -159,14 +159,16 @@ class ClientGroup:
         if index > 0 or not isinstance(client, JsonClient):
             return self._send_normally(index, client)
         message = client.new_message(time_ns() // 1000)
-        is_acknowledged = client.try_node(client.nodes[0], message, self.halt, pause=self._others_done)
-        return None if is_acknowledged else message
+        attempt = client.try_node(client.nodes[0], message, self.halt, pause=self._others_done)
+        if attempt is Attempt.ACKNOWLEDGED or (attempt is Attempt.REFUSED and client.deliver(message, self.halt)):
+            return None
+        return message
 
     def _send_again(self, index: int, client: TrialClient) -> TrialMessage | None:
         """Send each acknowledged message again, to the home node and to the next one."""
         for message in [message for message in client.messages if message.answered is not None]:
             for node in client.nodes[:2]:
-                if not client.deliver(message, self.halt, only=node):
+                if not client.deliver_through(node, message, self.halt):
                     return message
                 self._count_answer(index)
         return None

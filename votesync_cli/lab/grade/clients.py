@@ -9,6 +9,8 @@ import threading
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
+from contextlib import closing
+from enum import Enum, auto
 
 from node_runtime.client.history import History, now_mono
 from node_runtime.protocol.blocks import native_body
@@ -17,13 +19,21 @@ from node_runtime.protocol.config import Address
 from node_runtime.protocol.text_lines import COMMITTED, SLEEP, split_reply, text_request
 from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.lab.grade.connection import TICK, NodeConnection
-from votesync_cli.lab.grade.contract_rules import is_acknowledgement, last_seq_of
+from votesync_cli.lab.grade.contract_rules import asks_for_retry, is_acknowledgement, last_seq_of
 from votesync_cli.lab.grade.reader import FileWatcher
 from votesync_cli.lab.grade.trial import Reply, TrialMessage, WrongLastSeq
 from votesync_cli.votelog.node_output import escape_for_terminal
 
 RETRY_DELAY = 0.02  # seconds before a client retries after an immediate failure
 SLEEP_DELAY = 0.05  # seconds that it waits after `sleep`
+
+
+class Attempt(Enum):
+    """How sending a message to a node once has ended."""
+
+    ACKNOWLEDGED = auto()
+    REFUSED = auto()  # with any other answer
+    UNANSWERED = auto()
 
 
 class TrialClient(ABC):
@@ -60,6 +70,10 @@ class TrialClient(ABC):
 
         With `only`, send it to that node and no other.
         """
+
+    def deliver_through(self, node: int, message: TrialMessage, halt: threading.Event) -> bool:
+        """Like `deliver`, but begin at this node, and leave it only if it says so. Two threads may do that at two nodes."""
+        return self.deliver(message, halt, only=node)
 
     def close_ended_connections(self) -> None:
         """Close the connections to nodes that have died."""
@@ -105,19 +119,22 @@ class TrialClient(ABC):
         if not any((known.node, known.text) == (node, what) for known in message.silences):
             message.silences.append(Reply(now_mono(), node, what))
 
-    def _record_connection_error(self, message: TrialMessage, node: int) -> None:
-        was_open = self._connections[node].is_open
-        self._record_silence(message, node, "closed the connection" if was_open else "refused the connection")
-        self._connections[node].close()
+    def _record_connection_error(self, message: TrialMessage, node: int, connection: NodeConnection) -> None:
+        self._record_silence(message, node, "closed the connection" if connection.is_open else "refused the connection")
+        connection.close()
 
 
 class JsonClient(TrialClient):
-    """Speaks JSON Lines. With `failover_after`, it tries the next node after an error or that many seconds of silence."""
+    """Speaks JSON Lines. It tries the next node if one tells it to retry, as a follower of Raft may.
+
+    With `failover_after`, it also does so after an error, or that many seconds of silence.
+    """
 
     def __init__(
         self, addresses: Mapping[int, Address], history: History, reader: FileWatcher, failover_after: float | None
     ) -> None:
         super().__init__({node: NodeConnection(address) for node, address in addresses.items()}, history, reader)
+        self._addresses = addresses
         self._failover_after = failover_after
 
     def connect(self, halt: threading.Event) -> bool:
@@ -138,12 +155,28 @@ class JsonClient(TrialClient):
         while not halt.is_set() and not message.is_rejected:
             node = self.nodes[self._current] if only is None else only
             began = time.monotonic()
-            if self.try_node(node, message, halt, silence):
+            attempt = self.try_node(node, message, halt, silence)
+            if attempt is Attempt.ACKNOWLEDGED:
                 return True
-            if silence is not None:
+            if only is None and (silence is not None or attempt is Attempt.REFUSED):
                 self._current = (self._current + 1) % len(self.nodes)
-                if time.monotonic() - began > silence:
-                    silence *= 1.5  # back off, so that a slow node gets enough time eventually
+            if silence is not None and time.monotonic() - began > silence:
+                silence *= 1.5  # back off, so that a slow node gets enough time eventually
+            halt.wait(RETRY_DELAY)
+        return False
+
+    def deliver_through(self, node: int, message: TrialMessage, halt: threading.Event) -> bool:
+        current = node
+        while not halt.is_set() and not message.is_rejected:
+            if current == node:
+                attempt = self.try_node(node, message, halt)
+            else:  # the other thread may be using this client's connection to that node
+                with closing(NodeConnection(self._addresses[current])) as connection:
+                    attempt = self.try_node(current, message, halt, connection=connection)
+            if attempt is Attempt.ACKNOWLEDGED:
+                return True
+            if attempt is Attempt.REFUSED:
+                current = self.nodes[(self.nodes.index(current) + 1) % len(self.nodes)]
             halt.wait(RETRY_DELAY)
         return False
 
@@ -160,68 +193,80 @@ class JsonClient(TrialClient):
         halt: threading.Event,
         silence: float | None = None,
         pause: threading.Event | None = None,
-    ) -> bool:
-        """Send a message to a node once. Return whether it was acknowledged, within `silence` seconds if given.
+        *,
+        connection: NodeConnection | None = None,
+    ) -> Attempt:
+        """Send a message to a node once, and wait for the answer, at most `silence` seconds if given.
 
         With `pause`, only the start of the line is sent, and the rest when that event is set.
         """
-        connection = self._connections[node]
+        connection = connection or self._connections[node]
         until = None if silence is None else time.monotonic() + silence
+        attempt = None
         try:
-            if connection.is_open or self._greet(node, message, until, halt):
-                self._send(node, message, halt, pause)
+            if not connection.is_open:
+                attempt = self._greet(node, connection, message, until, halt)
+            if attempt is None:
+                self._record_sent(message, node)
+                _send_message(connection, message, halt, pause)
                 while (line := connection.read_reply(until, halt)) is not None:
-                    outcome = self._judge_reply(message, node, line)
-                    if outcome is not None:
-                        return outcome
+                    if (attempt := self._judge_reply(message, node, line)) is not None:
+                        return attempt
         except OSError:
-            self._record_connection_error(message, node)
+            self._record_connection_error(message, node, connection)
         if connection.unread:
             self._record_reply(message, node, connection.unread, " without a newline")
         connection.close()
-        return False
+        return attempt or Attempt.UNANSWERED
 
-    def _send(self, node: int, message: TrialMessage, halt: threading.Event, pause: threading.Event | None) -> None:
-        (request,) = append_requests(message.session, message.seq, [(message.time, message.text)])
-        self._record_sent(message, node)
-        if pause is not None:
-            self._connections[node].send(request[:20])
-            request = request[20:]
-            while not pause.wait(TICK) and not halt.is_set():
-                pass
-        self._connections[node].send(request)
-
-    def _greet(self, node: int, message: TrialMessage, until: float | None, halt: threading.Event) -> bool:
-        """Send `hello` and check `last_seq`. Return whether the node is ready. Raises: OSError."""
+    def _greet(
+        self, node: int, connection: NodeConnection, message: TrialMessage, until: float | None, halt: threading.Event
+    ) -> Attempt | None:
+        """Send `hello` and check `last_seq`. Return None if the node is ready for the message. Raises: OSError."""
         acknowledged = [earlier for earlier in self.messages if earlier.answered is not None]
         min_last_seq = 0
         if acknowledged and not self._reader.missing([acknowledged[-1]]):
             min_last_seq = acknowledged[-1].seq
-        self._connections[node].send(hello_request(message.session))
-        line = self._connections[node].read_reply(until, halt)
+        connection.send(hello_request(message.session))
+        line = connection.read_reply(until, halt)
         if line is None:
             self._record_silence(message, node, "did not answer `hello`")
-            return False
+            return Attempt.UNANSWERED
         last_seq = last_seq_of(line)
         if last_seq is None:
-            self._record_reply(message, node, line, " to `hello`")
-            message.is_rejected = parse_json_object(line).get("retry") is not True
-            return False
+            return self._record_refusal(message, node, line, " to `hello`")
         if last_seq < min_last_seq:
             self.wrong_last_seqs.append(WrongLastSeq(node, message.session, line, min_last_seq))
-        return True
+        return None
 
-    def _judge_reply(self, message: TrialMessage, node: int, line: bytes) -> bool | None:
-        """Return True for the acknowledgement, False for another answer, and None for a late one to an earlier message."""
+    def _judge_reply(self, message: TrialMessage, node: int, line: bytes) -> Attempt | None:
+        """Return what a reply means for a message, or None if it is a late one to an earlier message."""
         reply = parse_json_object(line)
         if is_acknowledgement(reply, message.session, message.seq):
             self._record_acknowledged(message, node)
-            return True
-        self._record_reply(message, node, line)
+            return Attempt.ACKNOWLEDGED
         if any(is_acknowledgement(reply, message.session, earlier) for earlier in range(1, message.seq)):
+            self._record_reply(message, node, line)
             return None
-        message.is_rejected = reply.get("retry") is not True
-        return False
+        return self._record_refusal(message, node, line)
+
+    def _record_refusal(self, message: TrialMessage, node: int, line: bytes, suffix: str = "") -> Attempt:
+        self._record_reply(message, node, line, suffix)
+        if not asks_for_retry(line):
+            message.is_rejected = True
+        return Attempt.REFUSED
+
+
+def _send_message(
+    connection: NodeConnection, message: TrialMessage, halt: threading.Event, pause: threading.Event | None
+) -> None:
+    (request,) = append_requests(message.session, message.seq, [(message.time, message.text)])
+    if pause is not None:
+        connection.send(request[:20])
+        request = request[20:]
+        while not pause.wait(TICK) and not halt.is_set():
+            pass
+    connection.send(request)
 
 
 class TextClient(TrialClient):
@@ -249,7 +294,7 @@ class TextClient(TrialClient):
             try:
                 reply = self._exchange(node, message, halt)
             except OSError:
-                self._record_connection_error(message, node)
+                self._record_connection_error(message, node, self._connection)
                 message.is_abandoned = self._awaited is message
                 halt.wait(SLEEP_DELAY)
                 continue

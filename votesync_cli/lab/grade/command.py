@@ -126,9 +126,10 @@ def _grade(
 ) -> None:
     """Check the contract and play the scenarios. Call `report` with the card so far after each step."""
     checked = ContractResult(setup)
+    notes: list[str] = []
     if setup.command is not None:
         print_progress("Checking the contract …")
-        checked = retry_run(lambda: check_contract(setup, runs))
+        checked = retry_run(lambda: check_contract(setup, runs), "The check of the contract", notes)
     breaches = tuple(breach.failure_report for breach in checked.breaches)
     if not checked.can_play:
         report(ScoreCard(checked.setup, (_contract_failure_as_run(checked),), breaches, has_started=checked.has_started))
@@ -139,7 +140,7 @@ def _grade(
     if not plan:
         reason = "The text protocol cannot express" if setup.command else "Only a node of your own can play"
         raise Inconclusive(f"{reason} the scenario {names[0]}.", "Choose another one with --scenario.")
-    play_all(ScoreCard(checked.setup, (), breaches, checked.notes, runs_left=len(plan)), plan, runs, report)
+    play_all(ScoreCard(checked.setup, (), breaches, (*notes, *checked.notes), runs_left=len(plan)), plan, runs, report)
 
 
 def _contract_failure_as_run(checked: ContractResult) -> ScenarioResult:

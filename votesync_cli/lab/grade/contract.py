@@ -31,6 +31,7 @@ from votesync_cli.progress import print_progress
 STEP = 0.3  # seconds to wait for one node before looking at the others
 ERROR_GRACE = 1.0  # seconds to keep waiting after a node has exited or sent half an answer
 FIRST_TIME = 368186  # the timestamp of the first message
+LARGE_FOLDER_NOTE = "This directory is too large to be copied for each node, so all runs have shared some of its files."
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +81,7 @@ def check_contract(setup: GradeSetup, runs: RunStore) -> ContractResult:
 
 def _check_text(setup: GradeSetup, runs: RunStore) -> ContractResult | None:
     """Check the contract in the text protocol, on a cluster that has seen no JSON. Return None if the nodes do not speak it."""
+    print_progress("No answer in JSON so far. Trying the text protocol on a second cluster …")
     with _open_probe(replace(setup, protocol="text")) as probe:
         try:
             probe.connect()
@@ -116,7 +118,9 @@ class _Probe:
         self._never_set = threading.Event()
         self._reader = FileWatcher(trial_cluster.output)
         split = split_reply if setup.protocol == "text" else split_line
+        # Each node has a client, which has its number. After a redirect, the client is connected to another node.
         self._connections = {node: NodeConnection(address, split) for node, address in trial_cluster.addresses.items()}
+        self._node_of_client = {node: node for node in trial_cluster.addresses}
         self._messages = {node: TrialMessage(f"c{node}", 1, FIRST_TIME + node, "1") for node in trial_cluster.addresses}
         self._has_started = False
         self._appends: list[Exchange] = []
@@ -132,16 +136,16 @@ class _Probe:
         for append in self._appends:
             self._write_history(append)
         self._trial_cluster.output.touch()
-        if breach.node is not None and self._appends:
-            message = self._messages[breach.node]
+        if breach.client is not None and self._appends:
+            message = self._messages[breach.client]
             failure_report = replace(breach.failure_report, moment=message.began, subject=f"{message.session}:{message.seq}")
             breach = replace(breach, failure_report=failure_report)
         run = runs.record(self._trial_cluster.cluster, None, {breach.promise: breach.failure_report})
         return ContractResult(self.setup, (breach,), run=run, messages=len(self._appends), has_started=self._has_started)
 
     def _write_history(self, append: Exchange) -> None:
-        message = self._messages[append.node]
-        history = History(self._trial_cluster.cluster.history / f"client_{append.node}.jsonl", message.session)
+        message = self._messages[append.client]
+        history = History(self._trial_cluster.cluster.history / f"client_{append.client}.jsonl", message.session)
         history.begin(1, 1, exclusive=True)
         history.invoke(message.seq, message.time, message.text, append.node, message.began)
         if self._is_as_expected(append):
@@ -194,8 +198,9 @@ class _Probe:
         return Exchange(node, "`append`", request, {"ok": True, "session": message.session, "seq": message.seq})
 
     def _send(self, exchange: Exchange) -> Exchange:
+        exchange.node = self._node_of_client[exchange.client]
         try:
-            self._connections[exchange.node].send(exchange.request)
+            self._connections[exchange.client].send(exchange.request)
         except OSError:
             exchange.is_closed = True
         return exchange
@@ -204,7 +209,7 @@ class _Probe:
         """Wait up to `seconds` for the answer. Return whether the exchange is over."""
         if exchange.reply is not None or exchange.is_closed:
             return True
-        connection = self._connections[exchange.node]
+        connection = self._connections[exchange.client]
         began = time.monotonic()
         try:
             exchange.reply = connection.read_reply(began + seconds, self._never_set)
@@ -232,12 +237,12 @@ class _Probe:
         if exchange.reply is not None or exchange.fragment or exchange.is_closed:
             return ""
         traffic = self._trial_cluster.read_traffic()
-        self._connections[exchange.node].finish_sending()
+        self._connections[exchange.client].finish_sending()
         afterwards = replace(exchange)
         self._read(afterwards, ERROR_GRACE)
         if afterwards.reply or afterwards.fragment:
             return rules.FLUSH_HINT
-        if exchange in self._appends and not self._reader.missing([self._messages[exchange.node]]):
+        if exchange in self._appends and not self._reader.missing([self._messages[exchange.client]]):
             return "The message is in the file, so only the answer is missing."
         assert traffic is not None  # only custom nodes are checked
         difference = traffic.name_address_difference(is_local=self._trial_cluster.cluster.is_local)
@@ -249,16 +254,33 @@ class _Probe:
         has_announced = False
         while not deadline.has_passed():
             if self._read(exchange, STEP):
-                if not _asks_for_retry(exchange.reply) or deadline.has_passed(after=STEP):
+                if not rules.asks_for_retry(exchange.reply) or deadline.has_passed(after=STEP):
                     return
                 time.sleep(STEP / 3)
-                exchange.reply = None
-                self._send(exchange)
+                if self.setup.protocol == "text" or self._move_to_next_node(exchange):
+                    exchange.reply = None
+                    self._send(exchange)
             elif exchange.fragment or self._trial_cluster.exit_codes():
                 deadline.shorten(ERROR_GRACE)
             elif exchange.seconds > 3 and not has_announced:
                 has_announced = True
                 print_progress(f"Waiting for node {exchange.node} to answer {exchange.name} …")
+
+    def _move_to_next_node(self, exchange: Exchange) -> bool:
+        """Connect the client of a request to the next node, which may be the leader. Return whether it can be sent there."""
+        client = exchange.client
+        self._reconnect(client, (self._node_of_client[client] + 1) % self.setup.nodes)
+        if exchange not in self._appends:
+            return True
+        greeting = self._send(Exchange(client, "`hello`", hello_request(self._messages[client].session), {}))
+        self._wait(lambda: self._read(greeting, STEP), self.setup.timeout)
+        return greeting.reply is not None and rules.last_seq_of(greeting.reply) is not None
+
+    def _reconnect(self, client: int, node: int) -> None:
+        if self._node_of_client[client] != node:
+            self._connections[client].close()
+            self._connections[client] = NodeConnection(self._trial_cluster.addresses[node])
+            self._node_of_client[client] = node
 
     def _is_as_expected(self, exchange: Exchange) -> bool:
         if exchange.reply is None or isinstance(exchange.expected, bytes):
@@ -281,7 +303,7 @@ class _Probe:
         startup = time.monotonic() - self._started
         self._wait(lambda: self._reader.read().endswith(SEPARATOR), self.setup.timeout / 5)
         breaches = [rules.judge_framing(self._reader.read())]
-        notes: list[str] = []
+        notes = [] if self._trial_cluster.cluster.has_whole_copies else [LARGE_FOLDER_NOTE]
         if self.setup.protocol == "json":
             self._check_last_seq()
             breaches += [rules.judge_last_seq(wrong) for wrong in self._wrong_last_seqs[:1]]
@@ -299,14 +321,17 @@ class _Probe:
             if self.setup.protocol == "json" or is_malformed or self._trial_cluster.exit_codes():
                 deadline.shorten(self.setup.timeout / 3 + self.setup.nodes * ERROR_GRACE)
             if deadline.has_passed():
-                node = messages.index(missing[0])
-                raise _Unplayable(rules.judge_missing_block(missing[0], node, file, self._trial_cluster.outputs()))
+                append = self._appends[messages.index(missing[0])]
+                breach = rules.judge_missing_block(missing[0], append.node, file, self._trial_cluster.outputs())
+                raise _Unplayable(replace(breach, client=append.client))
             time.sleep(STEP / 3)
 
     def _check_last_seq(self) -> None:
         """Ask every node about the session that wrote through node 0."""
         session = self._messages[0].session
         expected = {"ok": True, "session": session, "last_seq": 1}
+        for node in self._messages:
+            self._reconnect(node, node)
         self.require_answers(
             [self._send(Exchange(node, "`hello`", hello_request(session), expected)) for node in self._messages]
         )
@@ -325,7 +350,3 @@ class _Probe:
         for _ in poll_for(float("inf"), 0.02):
             if condition() or deadline.has_passed():
                 return
-
-
-def _asks_for_retry(reply: bytes | None) -> bool:
-    return reply is not None and (reply == SLEEP or parse_json_object(reply).get("retry") is True)

@@ -13,6 +13,7 @@ from typing import Any
 from node_runtime.protocol.block_parser import BODY_PREFIX, BODY_START, HEADER_PREFIX
 from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.client_lines import hello_request
+from node_runtime.protocol.text_lines import SLEEP
 from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.lab.grade.failure_report import FailureReport
 from votesync_cli.lab.grade.promises import ANSWERED, NO_LOSS, ORDER
@@ -26,6 +27,11 @@ FLUSH_HINT = "The answer came only when the connection was closed. Read one line
 _HEADER = re.compile(HEADER_PREFIX + rb"\d+ ?")
 _TYPE_NAMES = {bool: "true", int: "a whole number, without quotes", str: "a string"}
 _KEEP_RUNNING = "A node has to keep running: wait for its threads, and accept clients in a loop."
+_REFUSAL_HINT = (
+    "A node has to accept `hello` and `append`. If it is not the leader, it passes the message on, "
+    'or adds "retry":true to its refusal, which makes the client ask the next node.'
+)
+_VARIABLES_HINT = 'Your environment variables are not passed on. Put them into the command: "PYTHONPATH=lib python node.py".'
 # Maps a part of a node's output to a hint about its probable cause.
 _ERROR_HINTS = {
     "Address already in use": "Listen on the ports in PORT and CLUSTER_PORT: they differ for each node and each run.",
@@ -34,7 +40,11 @@ _ERROR_HINTS = {
     "gaierror": "Take the nodes' addresses from PEERS. Host names such as cluster_sync_1 exist only with --engine docker.",
     "ConnectionRefusedError": "All nodes start at the same time, so try again if another one refuses the connection.",
     "can't open file": "Check the command: it runs in the current directory.",
-    "not found": "Check the command: it runs in the current directory.",
+    "not found": "Check the command: it runs in the current directory. For `cd` or `&&`, use sh -c '…'.",
+    "ModuleNotFoundError": f"{_VARIABLES_HINT} With --engine docker, a package has to be in the image or in this directory.",
+    "<frozen os>": _VARIABLES_HINT,  # in the traceback of os.environ["NAME"]
+    "Read-only file system": "Write only to the working directory, DATA_DIR and SHARED_DIR.",
+    "EOF when reading a line": "Nodes have no keyboard: their standard input is empty.",
     "Extra data": "One recv() may return two messages, more often so behind the links. End each with a newline.",
     "IndexError": "If it needs a certain number of nodes, use --nodes.",
 }
@@ -45,22 +55,22 @@ class Breach:
     """A violation of the contract.
 
     `promise` names the promise that it breaks, which ends the grading before any scenario; it is empty if grading can go on.
-    `node` is the one whose answer or message was wrong.
+    `client` is the number of the client whose answer or message was wrong.
     """
 
     failure_report: FailureReport
     promise: str = ""
-    node: int | None = None
+    client: int | None = None
 
 
 @dataclass(slots=True)
 class Exchange:
-    """A request to a node, the `expected` answer, and what came instead.
+    """A request of a `client`, the `expected` answer, and what came instead. `node` is the one that was asked last.
 
     `reply` is None if no whole answer came; then `fragment` is what did, and `is_closed` whether the connection ended.
     """
 
-    node: int
+    client: int
     name: str
     request: bytes
     expected: Mapping[str, Any] | bytes
@@ -68,6 +78,12 @@ class Exchange:
     fragment: bytes = b""
     is_closed: bool = False
     seconds: float = 0.0
+    node: int = 0
+
+
+def asks_for_retry(reply: bytes | None) -> bool:
+    """Return whether a reply tells the client to send its request again, in either protocol."""
+    return reply is not None and (reply == SLEEP or parse_json_object(reply).get("retry") is True)
 
 
 def last_seq_of(line: bytes) -> int | None:
@@ -85,7 +101,11 @@ def is_acknowledgement(reply: Mapping[str, Any], session: str, seq: int) -> bool
 def judge_exchange(exchange: Exchange, outputs: Mapping[int, NodeOutput], silence_hint: str = "") -> Breach:
     """Describe an exchange that did not get the expected answer. `silence_hint` is what is known about a lack of any."""
     answered = "nothing"
-    if exchange.reply is not None:
+    if exchange.reply is not None and asks_for_retry(exchange.reply):
+        answered = _printable_line(exchange.reply)
+        what = f"the nodes kept answering {exchange.name} with a request to try again"
+        hint = f"Some node has to accept it: check that they elect a leader, or get their lock. {SLOW_HINT}"
+    elif exchange.reply is not None:
         answered = _printable_line(exchange.reply)
         what = f"node {exchange.node} answered {exchange.name} in the wrong format"
         hint = _hint_for_reply(exchange.reply, exchange.expected)
@@ -99,12 +119,14 @@ def judge_exchange(exchange: Exchange, outputs: Mapping[int, NodeOutput], silenc
     else:
         what = f"node {exchange.node} did not answer {exchange.name} within {exchange.seconds:.0f} s"
         hint = silence_hint or SLOW_HINT
-    if exchange.reply is None and (failure := describe_failure(outputs, [exchange.node])):
+    has_visible_cause = bool(exchange.fragment) or hint == FLUSH_HINT
+    if exchange.reply is None and not has_visible_cause and (failure := describe_failure(outputs, [exchange.node])):
         what += f"; {failure}"
         hint = _KEEP_RUNNING if _has_returned(outputs[exchange.node]) else _hint_for_error(failure)
+        hint = hint or silence_hint.removesuffix(SLOW_HINT).strip()
     expected = exchange.expected if isinstance(exchange.expected, bytes) else _encode_json(exchange.expected)
     lines = [("sent", _printable_line(exchange.request)), ("answered", answered), ("expected", _printable_line(expected))]
-    return Breach(FailureReport(what, (*lines, *quote_output(outputs, [exchange.node])), hint), ANSWERED, exchange.node)
+    return Breach(FailureReport(what, (*lines, *quote_output(outputs, [exchange.node])), hint), ANSWERED, exchange.client)
 
 
 def _hint_for_reply(line: bytes, expected: Mapping[str, Any] | bytes) -> str:
@@ -118,7 +140,7 @@ def _hint_for_reply(line: bytes, expected: Mapping[str, Any] | bytes) -> str:
     if not reply:
         return "Answer with one JSON object on one line, and send nothing else to clients."
     if reply.get("ok") is False:
-        return "A node has to accept both `hello` and `append`."
+        return _REFUSAL_HINT
     return " ".join(filter(None, (_hint_for_field(name, reply, value) for name, value in expected.items())))
 
 
@@ -190,10 +212,10 @@ def judge_missing_block(message: TrialMessage, node: int, file: bytes, outputs: 
         hint = "Append to output.txt in the directory SHARED_DIR, and flush or close the file before you answer."
     if failure := describe_failure(outputs, [node]):
         what += f"; {failure}"
-        hint = _hint_for_error(failure)
+        hint = _hint_for_error(failure) or hint
     lines = (*expected, *_quote_file(file, 0), *quote_output(outputs, [node]))
     # If something was written, the file is malformed, which counts against the order. An empty file has lost the message.
-    return Breach(FailureReport(what, lines, hint), ORDER if file else NO_LOSS, node)
+    return Breach(FailureReport(what, lines, hint), ORDER if file else NO_LOSS)
 
 
 def _hint_for_file(message: TrialMessage, file: bytes) -> str:

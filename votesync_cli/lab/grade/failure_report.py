@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
@@ -12,13 +13,23 @@ from node_runtime.protocol.blocks import parse_body
 from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.lab.grade.trial import Trial, TrialMessage
 from votesync_cli.verify.verdict import Place
-from votesync_cli.votelog.node_output import QuotedLine, describe_failure, quote_output
+from votesync_cli.votelog.node_output import (
+    NodeOutput,
+    QuotedLine,
+    describe_failure,
+    escape_for_terminal,
+    list_own_lines,
+    quote_output,
+)
 from votesync_cli.votelog.sections import Overlap
 
 TEXT_LENGTH = 40  # characters of a message that are shown
 LINE_LENGTH = 160  # and of a line of the file
 MAX_SENT = 4
 MAX_REPLIES = 2
+LINES_BEFORE = 4  # that a node printed before a violation
+LINES_AFTER = 1
+PRINT_DELAY = 500_000  # microseconds after a violation in which an error may still be about it
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,26 +65,33 @@ def describe_violation(
     *,
     expected: str,
     until: int | None = None,
+    moment: int | None = None,
 ) -> FailureReport:
-    """Describe what happened to these messages in order of time, and quote their blocks and `places` from the file."""
+    """Describe what happened to these messages in order of time, and quote their blocks and `places` from the file.
+
+    `until` is when the clients stopped waiting for an answer. `moment` is when it went wrong, if the messages do not show that.
+    """
     steps = [step for message in messages for step in _steps_of(message)]
-    start = min((step.moment for step in steps), default=0)
-    end = until or max((step.moment for step in steps), default=2**63)
+    start = min((step.moment for step in steps), default=moment or 0)
+    end = until or max((step.moment for step in steps), default=moment or 2**63)
     in_file = [place for place in trial.blocks if any(_is_about(place, message) for message in messages)]
     missing = [message for message in messages if not any(_is_about(place, message) for place in in_file)]
     shown = sorted({*in_file, *(place for place in places if not place.source)}, key=lambda place: place.line)
     nodes = [node for message in messages for _, node in message.attempts]
+    moment = moment or max(
+        (max(message.answered or 0, message.sent[-1][0]) for message in messages if message.sent), default=None
+    )
+    failure, output = _describe_output(trial, nodes or list(trial.outputs), moment, is_waiting=until is not None)
     lines = (
         *_timed_lines(trial, [*steps, *_fault_steps(trial, start, end)]),
         *_numbered_lines(shown),
         *(("file", f"no block for message {message.seq} of client {message.session}") for message in missing),
         ("expected", expected),
-        *quote_output(trial.outputs, nodes or trial.outputs),
+        *output,
     )
     subjects = [f"{message.session}:{message.seq}" for message in messages if message.sent]
     subjects += [str(place.line) for place in shown if place in trial.blocks]
-    moment = max((message.answered or message.sent[-1][0] for message in messages if message.sent), default=None)
-    return FailureReport(_with_failure(trial, what, nodes), lines, "", moment, next(iter(subjects), ""))
+    return FailureReport(what + failure, lines, "", moment, next(iter(subjects), ""))
 
 
 def describe_overlap(trial: Trial, overlap: Overlap, count: int) -> FailureReport:
@@ -84,18 +102,18 @@ def describe_overlap(trial: Trial, overlap: Overlap, count: int) -> FailureRepor
         if section.has_left:
             steps.append(_Step(section.end, "leave", f"node {section.node}"))
     moment = overlap.intruder.start
-    nodes = [section.node for section in overlap]
+    failure, output = _describe_output(trial, [section.node for section in overlap], moment)
     lines = (
         *_timed_lines(trial, [*steps, *_fault_steps(trial, overlap.holder.start, moment)], digits=6),
         ("expected", f"node {overlap.holder.node} leaves before node {overlap.intruder.node} enters"),
-        *quote_output(trial.outputs, nodes),
+        *output,
     )
     what = overlap.text
     if count != 1:
         what += f" (the first of {count:,} overlaps)"
     waiting = (message for message in trial.messages if _is_waiting_at(message, overlap.intruder.node, moment))
     subject = next((f"{message.session}:{message.seq}" for message in waiting), "")
-    return FailureReport(_with_failure(trial, what, nodes), lines, "", moment, subject)
+    return FailureReport(what + failure, lines, "", moment, subject)
 
 
 def _is_waiting_at(message: TrialMessage, node: int, moment: int) -> bool:
@@ -103,9 +121,48 @@ def _is_waiting_at(message: TrialMessage, node: int, moment: int) -> bool:
     return was_sent and (message.answered is None or message.answered >= moment)
 
 
-def _with_failure(trial: Trial, what: str, nodes: Sequence[int]) -> str:
-    failure = describe_failure(trial.outputs, nodes)
-    return f"{what}; {failure}" if failure else what
+def _describe_output(
+    trial: Trial, nodes: Sequence[int], moment: int | None, *, is_waiting: bool = False
+) -> tuple[str, list[QuotedLine]]:
+    """Return a clause about a node that has failed by then, if any, and what `nodes` printed around that moment.
+
+    Any error of the run can explain why a client `is_waiting`. Other violations can only be due to one while the clients sent.
+    """
+    outputs = trial.outputs
+    if moment is not None and trial.printed and not is_waiting:
+        outputs = {node: _select_output(trial, node, moment + PRINT_DELAY) for node in outputs}
+    failure = describe_failure(outputs, nodes)
+    failed = [node for node in dict.fromkeys([*nodes, *outputs]) if node in outputs and outputs[node].describe_failure(node)]
+    quoted: list[QuotedLine] = []
+    for node in dict.fromkeys(nodes):
+        if node not in failed:
+            quoted += _quote_around(trial, node, moment)
+    return failure and f"; {failure}", [*quoted, *quote_output(outputs, failed)]
+
+
+def _select_output(trial: Trial, node: int, until: int) -> NodeOutput:
+    """Return what a node printed from the start of the scenario until a moment, and its exit code if that was all."""
+    start = trial.origin
+    lines = [line for line in trial.printed if line.node == node and line.t >= start]
+    selected = tuple(line.text for line in lines if line.t <= until)
+    return NodeOutput(selected, trial.outputs[node].exit_code if len(selected) == len(lines) else None)
+
+
+def _quote_around(trial: Trial, node: int, moment: int | None) -> list[QuotedLine]:
+    """Quote the lines that a node printed around a moment, with their times. If those are unknown, quote its last lines."""
+    printed = [line for line in trial.printed if line.node == node]
+    if moment is None or not printed:
+        last_lines = trial.outputs.get(node, NodeOutput()).last_lines()
+        return [(f"node {node}", f"at the end  {escape_for_terminal(line)}") for line in last_lines]
+    own = [printed[index] for index in list_own_lines([line.text for line in printed])]
+    position = bisect_right([line.t for line in own], moment)
+    shown = own[max(0, position - LINES_BEFORE) : position + LINES_AFTER]
+    start = trial.origin
+    return [(f"node {node}", f"{_format_moment(line.t - start)}  {escape_for_terminal(line.text)}") for line in shown]
+
+
+def _format_moment(microseconds: int, digits: int = 2) -> str:
+    return f"{microseconds / 1e6:z.{digits}f} s"
 
 
 def expected_answer(trial: Trial, message: TrialMessage) -> str:
@@ -117,7 +174,7 @@ def expected_answer(trial: Trial, message: TrialMessage) -> str:
 
 def _timed_lines(trial: Trial, steps: Iterable[_Step], digits: int = 2) -> list[QuotedLine]:
     start = trial.origin
-    return [(step.kind, f"{(step.moment - start) / 1e6:.{digits}f} s  {step.text}") for step in sorted(steps)]
+    return [(step.kind, f"{_format_moment(step.moment - start, digits)}  {step.text}") for step in sorted(steps)]
 
 
 def _numbered_lines(places: Iterable[Place]) -> Iterator[QuotedLine]:

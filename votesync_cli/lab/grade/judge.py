@@ -93,7 +93,7 @@ def _violations(trial: Trial, promise: str) -> Iterator[FailureReport]:
     for violation in trial.reader_violations:
         if violation.promise == promise and not (trial.protocol == "text" and promise == named.NO_LOSS):
             messages = [message for message in trial.messages if (message.session, message.seq) == violation.message]
-            yield describe_violation(trial, violation.what, messages, expected=named.EXPECTED[promise])
+            yield describe_violation(trial, violation.what, messages, expected=named.EXPECTED[promise], moment=violation.moment)
 
 
 def _with_verdict(failure_report: FailureReport, report: Report | None) -> FailureReport:
@@ -122,8 +122,11 @@ def _unanswered(trial: Trial, awaited: PhaseOutcome) -> Iterator[FailureReport]:
     expected = named.EXPECTED[named.NO_LOSS] if is_unwritten else expected_answer(trial, message)
     failure_report = describe_violation(trial, what, [message], expected=expected, until=awaited.until)
     was_overwritten = is_unwritten and any(violation.promise == named.PREFIX for violation in trial.reader_violations)
-    if message.is_rejected or was_overwritten or describe_failure(trial.outputs, ()):
+    if message.is_rejected or was_overwritten:
         yield failure_report
+        return
+    if describe_failure(trial.outputs, ()):
+        yield replace(failure_report, hint=trial.hint)
         return
     hint = trial.hint or named.WAITING_HINTS[awaited.proves]
     yield replace(failure_report, hint=f"{hint} If the nodes only need more time, use --timeout.")
@@ -192,7 +195,7 @@ def _could_have_failed(trial: Trial, promise: str) -> bool:
     answers = [(message.session, message.answered) for message in trial.messages if message.answered is not None]
     match promise:
         case named.NO_DUPLICATE:
-            return trial.protocol == "json" and any(len(message.sent) > 1 for message in trial.messages)
+            return trial.protocol == "json" and any(len(message.sent) - len(message.replies) > 1 for message in trial.messages)
         case named.REAL_TIME:  # a client sent a message after another client had got an answer
             for session, answered_at in answers:
                 if any(answered_at < message.began and session != message.session for message in trial.messages):

@@ -212,7 +212,9 @@ def play_scenario(setup: GradeSetup, name: str, seed: int, stop: Event, runs: Ru
 
     Raises: VotesyncError.
     """
-    return retry_run(lambda: _play_once(setup, name, seed, stop, runs))
+    notes: list[str] = []
+    played = retry_run(lambda: _play_once(setup, name, seed, stop, runs), f"The run of {name} with seed {seed}", notes)
+    return replace(played, notes=(*notes, *played.notes))
 
 
 def _play_once(setup: GradeSetup, name: str, seed: int, stop: Event, runs: RunStore | None) -> ScenarioResult:
@@ -220,10 +222,13 @@ def _play_once(setup: GradeSetup, name: str, seed: int, stop: Event, runs: RunSt
     trial_cluster = TrialCluster(setup, seed)
     try:
         trial = TrialPlayer(setup, name, seed, trial_cluster, stop).play()
+        findings = judge_trial(trial)
+        if any(finding.counterexample for finding in findings):  # only then is it worth reading the logs once more
+            findings = judge_trial(replace(trial, printed=trial_cluster.read_printed_lines()))
         played = ScenarioResult(
             scenario=name,
             seed=seed,
-            findings=judge_trial(trial),
+            findings=findings,
             seconds=time.monotonic() - began,
             is_stuck=trial.is_stuck or trial.no_effect == NO_LEADER or trial_cluster.has_waited_for_ports,
             messages=len(trial.messages),

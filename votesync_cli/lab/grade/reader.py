@@ -6,6 +6,7 @@ import threading
 from collections.abc import Iterable
 from pathlib import Path
 
+from node_runtime.client.history import now_mono
 from votesync_cli.lab.grade.promises import NO_LOSS, PREFIX
 from votesync_cli.lab.grade.trial import ReaderViolation, TrialMessage
 
@@ -39,7 +40,7 @@ class FileWatcher:
         """Check that a message that has just been acknowledged is already in the file."""
         if self.missing([message]):
             what = f"message {message.seq} of client {message.session} was answered before it was in the file"
-            self.violations.append(ReaderViolation(NO_LOSS, what, (message.session, message.seq)))
+            self.violations.append(ReaderViolation(NO_LOSS, what, (message.session, message.seq), now_mono()))
         self.check_prefix()
 
     def check_prefix(self) -> None:
@@ -54,4 +55,4 @@ class FileWatcher:
             common = next((index for index, byte in enumerate(current) if byte != before[index]), len(current))
             gone = before[common : common + 80].decode(errors="backslashreplace")
             what = f"{len(before) - common} bytes that readers had seen are gone, from byte {common} on: {gone!r}"
-            self.violations.append(ReaderViolation(PREFIX, what))
+            self.violations.append(ReaderViolation(PREFIX, what, moment=now_mono()))

@@ -2,25 +2,28 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Callable
 from typing import TypeVar
 
 from votesync_cli.errors import CommandFailed, EnvironmentFault
+from votesync_cli.progress import print_progress
 
 ATTEMPTS = 3
 
 _Result = TypeVar("_Result")
 
 
-def retry_run(run: Callable[[], _Result]) -> _Result:
-    """Return the result of `run`, which starts a new cluster each time.
+def retry_run(run: Callable[[], _Result], name: str, notes: list[str]) -> _Result:
+    """Return the result of `run`, which starts a new cluster each time. Each repetition is announced, and added to `notes`.
 
     Raises: EnvironmentFault, but never CommandFailed, whose exit code would say that the node breaks a promise.
     """
     for _ in range(ATTEMPTS - 1):
-        with contextlib.suppress(EnvironmentFault, CommandFailed):
+        try:
             return run()
+        except (EnvironmentFault, CommandFailed) as error:
+            notes.append(f"{name} was started again, which does not count against the node. {error.message}")
+            print_progress(notes[-1])
     try:
         return run()
     except CommandFailed as error:

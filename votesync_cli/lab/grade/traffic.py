@@ -43,7 +43,7 @@ class Traffic:
     def explain_no_effect(self) -> str:
         """Say why a fault on the links has disturbed nothing."""
         if self.totals["spared"]:
-            return "the links cannot apply this fault to single messages of the nodes' protocol (docs/reference/node-contract.md)"
+            return "the links cannot apply this fault to single messages of the nodes' protocol"
         return "the fault hit no message between the nodes"
 
     def explain_waiting(self) -> str:

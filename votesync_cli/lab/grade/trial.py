@@ -12,6 +12,7 @@ from votesync_cli.lab.grade.setup import Protocol
 from votesync_cli.verify.findings import locate_block
 from votesync_cli.verify.reader import BlockBatch, read_blocks
 from votesync_cli.verify.verdict import Place, Report
+from votesync_cli.votelog.activity import PrintedLine
 from votesync_cli.votelog.node_output import NodeOutput
 from votesync_cli.votelog.sections import CriticalSection
 
@@ -112,6 +113,7 @@ class ReaderViolation:
     promise: str
     what: str
     message: tuple[str, int] | None = None
+    moment: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,6 +133,7 @@ class Trial:
     problem: str = ""
     hint: str = ""
     outputs: Mapping[int, NodeOutput] = field(default_factory=dict)
+    printed: tuple[PrintedLine, ...] = ()  # the output with its times, as far as they were recorded
     sections: tuple[CriticalSection, ...] = ()
     wrong_last_seqs: tuple[WrongLastSeq, ...] = ()
     peer_messages: int | None = None  # how many the nodes sent each other; None if nobody counted them

@@ -8,9 +8,11 @@ import signal
 import sys
 import time
 from collections.abc import Iterable, Mapping, Sequence
+from operator import attrgetter
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from node_runtime.client.history import now_mono
 from node_runtime.protocol.block_parser import find_blocks
 from node_runtime.protocol.config import Address
 from votesync_cli.engines.polling import poll_for
@@ -19,6 +21,7 @@ from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.traffic import Traffic
 from votesync_cli.lab.testbed import TemporaryCluster
 from votesync_cli.progress import print_progress
+from votesync_cli.votelog.activity import PrintedLine
 from votesync_cli.votelog.node_output import NodeOutput, excerpt_output
 
 LINKS_LIMIT = 60.0  # seconds for the service that holds the links to start
@@ -102,6 +105,12 @@ class TrialCluster:
         """Return an excerpt of what each node has printed so far."""
         codes = self.exit_codes()
         return {node: NodeOutput(excerpt_output(parts), codes.get(node)) for node, parts in self.cluster.read_output()}
+
+    def read_printed_lines(self) -> tuple[PrintedLine, ...]:
+        """Return what custom nodes have printed, in the order of time, on the clock of the clients."""
+        clock_offset = now_mono() - time.time_ns() // 1000
+        lines = self.cluster.read_printed_lines() if self._has_links else []
+        return tuple(sorted((line._replace(t=line.t + clock_offset) for line in lines), key=attrgetter("t")))
 
     def unexpected_ports(self, node: int) -> list[int]:
         """Return the ports on which a local node listens besides PORT and CLUSTER_PORT."""

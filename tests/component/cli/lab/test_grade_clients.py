@@ -16,7 +16,7 @@ class AnsweredLate(JsonClient):
 
     asked = threading.Semaphore(0)
 
-    def deliver(self, draft, halt, only=None):
+    def deliver_through(self, node, draft, halt):
         self.asked.release()
         return not halt.is_set() and halt.wait(LIMIT)
 

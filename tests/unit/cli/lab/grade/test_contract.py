@@ -27,7 +27,7 @@ def append(**came):
         (append(reply=b"OK"), "one JSON object on one line"),
         (append(reply=b"{'ok': True}"), "json.dumps"),
         (append(reply=b"{"), "without indentation"),
-        (append(reply=b'{"ok":false}'), "accept both"),
+        (append(reply=b'{"ok":false}'), 'adds "retry":true'),
         (append(reply=b'{"ok":true,"session":"c0"}'), 'The field "seq" is missing.'),
         (append(reply=b'{"ok":"true","session":"c0","seq":1}'), '"ok" has to be true.'),
         (append(reply=b'{"ok":true,"session":"c0","seq":"1"}'), '"seq" has to be a whole number'),

@@ -152,7 +152,7 @@ def test_a_missing_answer_is_shown_with_the_error_of_another_node(tmp_path):
         replace(make_trial(tmp_path, b"", sent_message("c0", 1, 0.0)), phase_outcomes=awaited, outputs=outputs), named.ANSWERED
     )
     assert shown.what == "message 1 of client c0 got no answer within 10 s; node 2 exited with code 1 after KeyError: 'x'"
-    assert lines_of(shown)[-2:] == ["node 0: waiting for node 2", "node 2: KeyError: 'x'"]
+    assert lines_of(shown)[-2:] == ["node 0: at the end  waiting for node 2", "node 2: KeyError: 'x'"]
 
 
 def test_a_message_that_could_not_even_be_sent_has_no_answer(tmp_path):

@@ -19,10 +19,12 @@ def failing_first(*errors):
 
 def test_a_run_that_could_not_be_played_is_played_again():
     run = failing_first(CommandFailed("links does not respond.", "Wait."), EnvironmentFault("The port is taken.", "Free it."))
-    assert retry_run(run) == "played"
+    notes = []
+    assert retry_run(run, "The run", notes) == "played"
+    assert [note.partition("node. ")[2] for note in notes] == ["links does not respond.", "The port is taken."]
 
 
 def test_a_run_that_can_never_be_played_does_not_have_the_exit_code_of_a_broken_promise():
     with pytest.raises(EnvironmentFault, match=r"no verdict\. links does not respond") as raised:
-        retry_run(failing_first(*[CommandFailed("links does not respond.", "Wait.")] * 3))
+        retry_run(failing_first(*[CommandFailed("links does not respond.", "Wait.")] * 3), "The run", [])
     assert raised.value.exit_code == 4
