@@ -88,6 +88,8 @@ async def append(session: str, seq: int, time: int, text: str) -> None:
     """Write a message, unless it is there: without an answer, a client sends it again, maybe to another node."""
     entry = f"Container {ME} \nMensagem: client {session} time: {time} - message: {text}\n{'#' * 56}\n"
     async with turn:
+        if seq <= last_seq(session):
+            return  # at once: if a repeated batch took as long as the first, the client would give up on it too, for ever
         await lock.acquire()
         print(f"ENTER {now()}", flush=True)  # with these two lines, votesync checks that one node writes at a time
         if seq > last_seq(session):
