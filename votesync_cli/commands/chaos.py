@@ -24,7 +24,14 @@ from votesync_cli.chaos.plan import CHAOS_KINDS, PlannedFault, draw_chaos_plan, 
 from votesync_cli.chaos.results import ChaosResult, find_inconclusive_reasons, timeline_table
 from votesync_cli.chaos.run import ChaosRun
 from votesync_cli.engines.base import Engine, ServiceState
-from votesync_cli.engines.context import compose_file_path, in_current_directory, open_engine, open_project, read_project
+from votesync_cli.engines.context import (
+    compose_file_path,
+    in_current_directory,
+    open_engine,
+    open_project,
+    read_project,
+    warn_of_project_above,
+)
 from votesync_cli.engines.node_status import query_node_statuses
 from votesync_cli.errors import CommandFailed, UsageError
 from votesync_cli.global_options import GlobalOptions
@@ -91,6 +98,7 @@ def chaos(
         return CommandResult((f"Seed {seed}: {plural(len(steps), 'fault')}.", schedule_table(steps)), list(map(asdict, steps)))
     if nodes is not None:
         global_options = in_current_directory(global_options)
+    warn_of_project_above(global_options)
     project = _ensure_cluster(global_options, nodes)
     if not allows_faults(project) and not set(FAULT_KINDS).isdisjoint(fault_kinds):
         raise CommandFailed(
