@@ -11,7 +11,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from votesync_cli.result import plural
+from votesync_cli.result import escape_text, plural
 from votesync_cli.views.rounds import describe_outcome
 from votesync_cli.votelog.blocks import Block
 from votesync_cli.votelog.rounds import RoundView
@@ -25,7 +25,7 @@ CLIENT_COLUMN_FROM = 110  # terminal columns from which the client has a column 
 MAX_MESSAGES = 10  # messages that are listed for one round
 MAX_MESSAGE_LINES = 3
 UNIX_MICROSECONDS = range(10**15, 5 * 10**15)  # timestamps from 2001 to 2128; others are shown as numbers
-TITLE = "Nodes vote on each round, then write its messages in timestamp order."
+TITLE = "Nodes vote on each round. Timestamps are in order within each round."
 
 MessageReader = Callable[[RoundView], Sequence[Block]]
 
@@ -215,5 +215,5 @@ def _format_message(row: MessageRow, *, with_client: bool) -> Text:
 
 
 def _escape(text: str) -> str:
-    """Replace characters that would control the terminal or break the table, such as ESC and tabs, by their escapes."""
-    return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text[: MAX_MESSAGE_LINES * MAX_WIDTH])
+    """Escape as much of a text as the table can show."""
+    return escape_text(text[: MAX_MESSAGE_LINES * MAX_WIDTH])
