@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import sys
 import time
+from collections.abc import Iterator
 
 from rich.console import Group
 from rich.live import Live
@@ -13,14 +14,15 @@ from rich.text import Text
 from votesync_cli.analysis.bench import FileMeter
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.views.page import build_rich_table
-from votesync_cli.views.terminal import create_console
+from votesync_cli.views.terminal import create_console, leave_display, restore_on_signals
 from votesync_cli.votelog.text import sparkline
 
 CHUNK_BYTES = 4 * 1024 * 1024
 
 
-def live_table(project: ComposeProject, seconds: float, *, color: bool) -> Live:
-    """Return a display that reads the new part of the shared file twice a second, in a thread of its own."""
+@contextlib.contextmanager
+def live_table(project: ComposeProject, seconds: float, *, color: bool) -> Iterator[None]:
+    """Show a table inside the block. It reads the new part of the shared file twice a second, in a thread of its own."""
     stderr = create_console(sys.stderr, color=color)
     file = project.output
     meter = FileMeter([node.id for node in project.nodes])
@@ -36,6 +38,8 @@ def live_table(project: ComposeProject, seconds: float, *, color: bool) -> Live:
         rates = Text(sparkline(meter.rates), "yes")
         return Group(build_rich_table(table, stderr.width), rates, Text(f"{summary}  of {seconds:g} s", "dim"))
 
-    return Live(
+    live = Live(
         console=stderr, get_renderable=draw, refresh_per_second=2, transient=True, redirect_stdout=False, redirect_stderr=False
     )
+    with restore_on_signals(sys.stderr, lambda: leave_display(live)), live:
+        yield

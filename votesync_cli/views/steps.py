@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import sys
 import time
 from collections import Counter
@@ -19,7 +20,7 @@ from rich.text import Text
 from node_runtime import platform
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import Phase, Step, is_progress_on_terminal, redirect_steps
-from votesync_cli.views.terminal import create_console
+from votesync_cli.views.terminal import create_console, leave_display, restore_on_signals
 
 MAX_NODE_ROWS = 9  # more nodes share one row, as the clients always do
 _RESERVED_LINES = 6  # lines of the terminal for the other rows and the prompt
@@ -83,7 +84,7 @@ class StepTable:
 
     def _group_into_rows(self) -> Iterator[list[_Entry]]:
         # A copy, since the display draws in a thread of its own.
-        entries = sorted(self._entries.copy().values(), key=lambda entry: entry.step.id or 0)
+        entries = sorted(self._entries.copy().values(), key=_position)
         for kind in _ROW_ORDER:
             of_kind = [entry for entry in entries if entry.step.kind == kind]
             share_a_row = kind == "client" or (kind == "node" and len(of_kind) > self._max_node_rows)
@@ -108,6 +109,12 @@ class StepTable:
             return Text()
         ended = max(entry.ended or self._clock() for entry in entries)
         return Text(f"{ended - min(begun):.1f}s", "dim")
+
+
+def _position(entry: _Entry) -> tuple[float, int, str]:
+    """Return a key that sorts services by id. Those that are being removed have none, and follow by name."""
+    step = entry.step
+    return (math.inf if step.id is None else step.id, len(step.name), step.name)
 
 
 def _describe_subject(entries: Sequence[_Entry]) -> str:
@@ -159,10 +166,10 @@ def show_steps(options: GlobalOptions) -> Iterator[None]:
         if step.kind != "cluster" and console.is_interactive:  # it is not with TTY_INTERACTIVE=0
             live.start()  # not earlier: ssh may ask for a passphrase while the engine is connected
 
-    try:
-        with redirect_steps(add):
+    with restore_on_signals(sys.stderr, lambda: leave_display(live)), redirect_steps(add):
+        try:
             yield
-    finally:
-        live.stop()
+        finally:
+            live.stop()
     table.finish()
     console.print(table)

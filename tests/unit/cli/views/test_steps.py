@@ -76,3 +76,10 @@ def test_a_narrow_terminal_shortens_the_name_and_keeps_the_state():
     assert len(line) <= 60
     assert line.endswith("…  building, step 10 of 12  0.0s")
     assert "[bold]long-" in line
+
+
+def test_clients_that_are_removed_come_after_those_that_stay():
+    display = Display()
+    display.add(*(Step("client", f"client_{number}", "removed", "done") for number in (10, 9)))
+    display.add(*(client(number, "finished", "done") for number in range(8)))
+    assert display.rows() == ["✓ 10 clients client_1 to client_10 8 finished, 2 removed"]

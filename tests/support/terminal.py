@@ -1,0 +1,44 @@
+"""Runs a command on a pseudo-terminal of 80 columns and 24 lines."""
+
+import contextlib
+import os
+import subprocess
+import termios
+
+from tests.support.cli import ROOT
+from tests.support.waiting import until
+
+
+class Terminal:
+    """A command and what it writes. It has a process group of its own, so that it can be suspended."""
+
+    def __init__(self, command, directory):
+        self._main, terminal = os.openpty()
+        termios.tcsetwinsize(terminal, (24, 80))
+        os.set_blocking(self._main, False)
+        inherited = {name: value for name, value in os.environ.items() if name not in {"COLUMNS", "LINES", "TTY_INTERACTIVE"}}
+        environment = inherited | {"PYTHONPATH": str(ROOT), "TERM": "xterm", "NO_COLOR": "1"}
+        streams = dict.fromkeys(("stdin", "stdout", "stderr"), terminal)
+        self.process = subprocess.Popen(command, cwd=directory, env=environment, process_group=0, **streams)
+        os.close(terminal)
+        self._written = b""
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.process.kill()
+        self.process.wait()
+        os.close(self._main)
+
+    def read(self):
+        """Return all that was written so far."""
+        with contextlib.suppress(OSError):  # nothing new, or the command has ended
+            while chunk := os.read(self._main, 65536):
+                self._written += chunk
+        return self._written.decode(errors="replace")
+
+    def wait(self):
+        """Wait until the command has ended, and return its exit code."""
+        until(lambda: self.read() is not None and self.process.poll() is not None, "the end of the command")
+        return self.process.returncode
