@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Collection, Iterable, Iterator
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from inspect import Parameter
 from pathlib import Path
 from typing import Annotated, Any, get_type_hints
@@ -52,6 +52,8 @@ def parse_timeout(text: object) -> float:
 def parse_point_in_time(text: str, now: float) -> float:
     """Parse an age such as `10m`, a Unix time, or a date and time (local if it has no zone). Return Unix seconds.
 
+    A time of day alone, such as `16:59`, is the last such time up to `now`.
+
     Raises: UsageError.
     """
     age = parse_duration(text)
@@ -60,9 +62,14 @@ def parse_point_in_time(text: str, now: float) -> float:
     if re.fullmatch(r"\d{9,11}(\.\d+)?", text):
         return float(text)
     try:
+        if re.fullmatch(r"\d?\d:\d\d(:\d\d(\.\d+)?)?", text):
+            today = datetime.fromtimestamp(now)
+            hour, _, rest = text.partition(":")
+            moment = datetime.fromisoformat(f"{today:%Y-%m-%d}T{hour:0>2}:{rest}")
+            return (moment if moment <= today else moment - timedelta(days=1)).timestamp()
         return datetime.fromisoformat(text).timestamp()
     except ValueError:
-        hint = f"Use an age (90s, 10m, 2h) or a time ({datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ})."
+        hint = f"Use an age (90s, 10m, 2h), a time of day (16:59), or a date and time ({datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ})."
         raise UsageError(f"--since cannot be {text!r}.", hint) from None
 
 

@@ -21,7 +21,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import CommandResult, Result, Table
 from votesync_cli.runs.evidence import RunEvidence
-from votesync_cli.runs.following import VIEWER_NICENESS, VoteLogFollower, start_of_last_rounds
+from votesync_cli.runs.following import VIEWER_NICENESS, ClusterFollower, start_of_last_rounds
 from votesync_cli.votelog.events import LogReader, RoundEvent
 from votesync_cli.votelog.rounds import RoundView
 from votesync_cli.votelog.sampling import Sampler
@@ -61,9 +61,12 @@ def _start_of_history(engine: Engine, project: ComposeProject, seconds: float) -
     return min(recently, start_of_last_rounds(engine, project, DEFAULT_ROUNDS))
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class ClusterControls:
-    """The cluster as `top` sees it. Every action does what the command of that name does, and may raise VotesyncError."""
+    """The cluster as `top` sees it. Every action does what the command of that name does, and may raise VotesyncError.
+
+    While it follows the cluster, `project` changes with the compose file.
+    """
 
     global_options: GlobalOptions
     engine: Engine
@@ -85,17 +88,19 @@ class ClusterControls:
         project = self.project
         stream = VoteStream(node.id for node in project.nodes)
         since = max(_start_of_history(engine, project, HISTORY_SECONDS), start_of_last_rounds(engine, project, HISTORY_ROUNDS))
-        logs = VoteLogFollower(engine, project, sampler, since)
-        while not is_over():
-            deadline = time.monotonic() + self.interval
-            while (left := deadline - time.monotonic()) > 0 and not is_over():
-                for line in logs.lines(min(left, POLL_SECONDS)):
-                    stream.add_line(line, time.monotonic())
-                meter.add_items(stream.take_ready(time.monotonic()), sampler.interval)
-                sampler.update_rate(time.monotonic())
-            nodes = query_node_statuses(engine, project, max(2.0, self.interval))
-            idle_reason = "" if meter.recent_rounds(time.time()) else idle_clients_reason(engine, project)
-            yield build_snapshot(project.name, nodes, meter, time.time(), idle_reason)
+        with ClusterFollower(self.global_options, engine, project, since, sampler.prefilter, sampler.wants_line) as follower:
+            while not is_over():
+                deadline = time.monotonic() + self.interval
+                while (left := deadline - time.monotonic()) > 0 and not is_over():
+                    time.sleep(min(left, POLL_SECONDS))
+                    for line in follower.take_lines():
+                        stream.add_line(line.line, time.monotonic())
+                    meter.add_items(stream.take_ready(time.monotonic()), sampler.interval)
+                    sampler.update_rate(time.monotonic())
+                self.project = project = follower.project
+                nodes = query_node_statuses(engine, project, max(2.0, self.interval))
+                idle_reason = "" if meter.recent_rounds(time.time()) else idle_clients_reason(engine, project)
+                yield build_snapshot(project.name, nodes, meter, time.time(), idle_reason)
 
     def act(self, command: str, nodes: Sequence[int]) -> Iterable[Result]:
         """Run a command on nodes. `cut` cuts the link between two nodes; `partition` isolates the nodes."""

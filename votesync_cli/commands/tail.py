@@ -9,16 +9,18 @@ import time
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
+from itertools import chain
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from node_runtime import platform
 from node_runtime.protocol.link_records import RECORD_START
 from node_runtime.protocol.votelog import decode
 from votesync_cli import completions
 from votesync_cli.engines.base import Engine, LogLine, NodeStatus
-from votesync_cli.engines.context import last_lines, open_engine
+from votesync_cli.engines.context import last_lines, open_engine, project_flags
 from votesync_cli.engines.idle_clients import idle_clients_hint, idle_clients_reason
 from votesync_cli.engines.node_status import ask_node, query_node_statuses
 from votesync_cli.engines.polling import poll_for
@@ -29,10 +31,11 @@ from votesync_cli.progress import print_progress
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.project.spec import parse_node_id
 from votesync_cli.runs.evidence import RunEvidence
-from votesync_cli.runs.following import start_of_last_rounds
+from votesync_cli.runs.following import ClusterFollower, start_of_last_rounds
 from votesync_cli.runs.locate import find_evidence_source
 from votesync_cli.runs.logs import LogFiles
 from votesync_cli.runs.round_messages import ByteReader, read_from_files, read_from_project, read_messages
+from votesync_cli.streams import stop_if_output_is_closed
 from votesync_cli.views.follow import (
     Backlog,
     JsonOutput,
@@ -40,7 +43,7 @@ from votesync_cli.views.follow import (
     TailPipeline,
     follow_logs,
     print_logs_to_end,
-    while_output_is_open,
+    take_batches,
 )
 from votesync_cli.votelog.events import CLUSTER_EVENT_KINDS, ClusterEvent, LogReader
 from votesync_cli.votelog.rounds import ROUND, RoundView
@@ -48,6 +51,9 @@ from votesync_cli.votelog.sampling import Sampler
 from votesync_cli.votelog.stream import Selection, VoteStream
 from votesync_cli.votelog.voters import VoterHistory
 from votesync_cli.votelog.wording import describe_group, group_similar_events
+
+if TYPE_CHECKING:
+    from votesync_cli.views.status_line import StatusLine
 
 DEFAULT_LAST_ROUNDS = 20  # earlier rounds that are shown before following
 WRITE_TIMEOUT = 1.0  # seconds; a healthy cluster writes a round within this time
@@ -72,7 +78,7 @@ EventOption = Annotated[
 ]
 SinceOption = Annotated[
     str | None,
-    typer.Option("--since", metavar="TIME", help="Only events since this time: 90s, 10m, 2h, or 2026-01-31T12:00:00."),
+    typer.Option("--since", metavar="TIME", help="Only events since this time: 90s, 10m, 16:59, or 2026-01-31T12:00:00."),
 ]
 DenseOption = Annotated[
     bool | None,
@@ -136,48 +142,74 @@ def tail(
 def _show_cluster(engine: Engine, project: ComposeProject, display: DisplayOptions) -> int:
     """Print the last rounds of a cluster and, with --follow, new ones as they come. Return the exit code."""
     nodes = query_node_statuses(engine, project, 1.0)
+    global_options = display.global_options
     if project.has_custom_nodes and not _have_vote_logs(engine, project, nodes):
-        lines = engine.logs(project, project.vote_loggers, follow=display.follow, since=display.selection.since)
-        return _print_raw_logs(display.global_options, lines)
-    pipeline = _build_pipeline(display, [node.node for node in nodes], partial(read_from_project, engine, project))
-    if not display.global_options.json:
-        _add_current_voters(pipeline.voters, engine, project, nodes)
+        return _print_raw_logs(engine, project, display)
     start = _find_start(engine, project, display)
-    lines = engine.logs(project, project.vote_loggers, follow=display.follow, since=start)
+    sampler = Sampler()
+    if display.keep is not None:
+        sampler.skip_up_to = max(0, _last_written_round(nodes) - _rounds_to_read(display.keep))
+    follower = ClusterFollower(global_options, engine, project, start, sampler.prefilter, sampler.wants_line)
+
+    def read_file(offset: int, length: int) -> bytes:
+        return read_from_project(engine, follower.project, offset, length)
+
+    pipeline = _build_pipeline(display, [node.node for node in nodes], read_file)
+    if not global_options.json:
+        _add_current_voters(pipeline.voters, engine, project, nodes)
     if not display.follow:
+        lines = engine.logs(project, project.vote_loggers, follow=False, since=start)
         return print_logs_to_end(lines, pipeline, lambda last: _wait_for_written_round(engine, project, last))
-    return _follow_cluster(engine, project, display, nodes, lines, pipeline)
-
-
-def _follow_cluster(
-    engine: Engine,
-    project: ComposeProject,
-    display: DisplayOptions,
-    nodes: Sequence[NodeStatus],
-    lines: Iterator[LogLine],
-    pipeline: TailPipeline,
-) -> int:
-    """Print rounds as their log lines arrive, until the logs end or the user presses Ctrl-C. Return the exit code."""
     for node in nodes:
         if node.state != "running":
             pipeline.stream.mark_silent(node.node)
-    first_round = 0
-    if display.keep is not None:
-        first_round = _last_written_round(nodes) - _rounds_to_read(display.keep)
-    sampler = Sampler(skip_up_to=max(0, first_round))
-    if display.global_options.json:
-        return follow_logs(lines, pipeline, sampler, sample=False)
-    reason = idle_clients_reason(engine, project)
-    if reason:
+    if global_options.json:
+        return follow_logs(follower, pipeline, sampler, sample=False)
+    if reason := idle_clients_reason(engine, project):
         print_progress(f"{reason} These were the last rounds:")
+    with _open_display(global_options, pipeline, engine, follower, nodes) as status_line:
+        follow_logs(
+            follower,
+            pipeline,
+            sampler,
+            sample=True,
+            why_quiet=lambda: idle_clients_hint(engine, follower.project),
+            status_line=status_line,
+        )
+    _explain_end(project)
+    return 0
+
+
+@contextlib.contextmanager
+def _open_display(
+    global_options: GlobalOptions,
+    pipeline: TailPipeline,
+    engine: Engine,
+    follower: ClusterFollower,
+    nodes: Sequence[NodeStatus],
+) -> Iterator[StatusLine | None]:
+    """Add a status line to the output of the pipeline if it goes to a terminal, and complete the output when the block ends."""
+    from votesync_cli.views import terminal  # imported late: --json does not need rich
+    from votesync_cli.views.status_line import StatusLine
+
+    console = terminal.create_console(sys.stdout, color=global_options.color, plain=global_options.plain)
     try:
-        return follow_logs(lines, pipeline, sampler, sample=True, why_quiet=lambda: idle_clients_hint(engine, project))
+        if global_options.can_redraw and console.is_interactive and platform.enable_ansi_escapes(sys.stdout):
+            pipeline.output = status_line = StatusLine(pipeline.output, console, engine, follower, nodes)
+            with terminal.restore_on_signals(sys.stdout, status_line.clear):
+                yield status_line
+        else:
+            yield None
     except KeyboardInterrupt:
         if sys.stdout.isatty():
             sys.stdout.write("\r")  # so that the table's border overwrites the "^C" that the terminal has echoed
         raise
     finally:
         pipeline.output.finish()
+
+
+def _explain_end(project: ComposeProject) -> None:
+    print_progress(f"All nodes have stopped, so this view ends. To start them: votesync up{project_flags(project)}")
 
 
 def _have_vote_logs(engine: Engine, project: ComposeProject, nodes: Sequence[NodeStatus]) -> bool:
@@ -212,12 +244,19 @@ def _add_current_voters(voters: VoterHistory, engine: Engine, project: ComposePr
         voters.add(answer["round"], (member["node"] for member in answer["members"] if member["voter"]))
 
 
-def _print_raw_logs(global_options: GlobalOptions, lines: Iterable[LogLine]) -> int:
+def _print_raw_logs(engine: Engine, project: ComposeProject, display: DisplayOptions) -> int:
     """Print the output of custom nodes unchanged, and events about their links as sentences. Return the exit code."""
+    global_options = display.global_options
+    since = display.selection.since
+    lines: Iterable[LogLine]
+    if display.follow:
+        lines = chain.from_iterable(take_batches(ClusterFollower(global_options, engine, project, since)))
+    else:
+        lines = engine.logs(project, project.vote_loggers, follow=False, since=since)
     reader = LogReader()
     print_progress("These nodes print no vote-log events (docs/reference/vote-log.md). This is what they print:")
     with contextlib.suppress(KeyboardInterrupt):
-        for line in while_output_is_open(iter(lines)):
+        for line in lines:
             if RECORD_START.match(line.line):  # `timeline` shows these
                 continue
             if global_options.json:
@@ -228,6 +267,9 @@ def _print_raw_logs(global_options: GlobalOptions, lines: Iterable[LogLine]) -> 
                 text = f"{line.service} | {message}"
             sys.stdout.write(f"{text}\n")
             sys.stdout.flush()
+            stop_if_output_is_closed()
+        if display.follow and not global_options.json:
+            _explain_end(project)
     return 0
 
 
@@ -297,9 +339,9 @@ def _build_output(display: DisplayOptions, nodes: Sequence[int], voters: VoterHi
     console = terminal.create_console(sys.stdout, color=global_options.color, plain=global_options.plain)
     has_many_nodes = len(nodes) > tail.MAX_TABLE_NODES
     if global_options.plain or display.dense or (display.dense is None and has_many_nodes):
-        return tail.TailPrinter(console, nodes, display.selection.events, plain=global_options.plain)
+        return tail.TailPrinter(console, nodes, display.selection.events, plain=global_options.plain, voters=voters)
     table = round_table.MessageTable(console, voters, partial(read_messages, read_file))
-    output = tail.TailPrinter(console, nodes, display.selection.events, table=table)
+    output = tail.TailPrinter(console, nodes, display.selection.events, table=table, voters=voters)
     if display.dense is False:
         return output
     if display.follow:

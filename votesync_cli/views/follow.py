@@ -1,13 +1,12 @@
 """The pipeline of `tail`: reads the nodes' log lines, orders them, selects from them, and passes them to an output.
 
-A thread reads the lines and drops those that will not be shown. The main thread decodes, orders and prints, at most ten
-times a second. If it cannot keep up, the reader waits. Nodes write to their log and not to its readers, so a slow
-terminal or pipe never slows the cluster.
+A `ClusterFollower` reads the lines in threads, and drops those that will not be shown. The main thread decodes, orders and
+prints, at most ten times a second. If it cannot keep up, the follower waits. Nodes write to their log and not to its readers,
+so a slow terminal or pipe never slows the cluster.
 """
 
 from __future__ import annotations
 
-import contextlib
 import json
 import math
 import sys
@@ -15,17 +14,20 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from node_runtime import platform
 from votesync_cli.engines.base import LogLine
 from votesync_cli.progress import print_progress
-from votesync_cli.runs.following import VIEWER_NICENESS, LogReaderThread
+from votesync_cli.runs.following import VIEWER_NICENESS, ClusterFollower
 from votesync_cli.streams import stop_if_output_is_closed
 from votesync_cli.votelog.rounds import RoundView, StreamItem
 from votesync_cli.votelog.sampling import Sampler
 from votesync_cli.votelog.stream import Selection, VoteStream
 from votesync_cli.votelog.voters import VoterHistory
+
+if TYPE_CHECKING:
+    from votesync_cli.views.status_line import StatusLine
 
 REDRAW_SECONDS = 0.1  # between two updates of the output
 BACKLOG_END_SECONDS = 0.5  # without a line, after which all old lines are assumed to have been read
@@ -171,47 +173,45 @@ def _unwritten_round(item: StreamItem) -> int:
     return 0
 
 
-def while_output_is_open(lines: Iterator[LogLine]) -> Iterator[LogLine]:
-    """Yield the lines until they end. While waiting, end the command if its output has been closed."""
-    reader = LogReaderThread(lines, Sampler())
-    reader.start()
-    with contextlib.suppress(EOFError):
-        while True:
-            yield from reader.lines(REDRAW_SECONDS)
+def take_batches(follower: ClusterFollower) -> Iterator[Iterator[LogLine]]:
+    """Yield the new lines once for each update of the output, until all nodes have exited or the output is closed."""
+    platform.lower_priority(VIEWER_NICENESS)  # nodes on this machine get the processor first
+    with follower:
+        while not follower.has_ended:
+            time.sleep(REDRAW_SECONDS)
+            yield follower.take_lines()
             stop_if_output_is_closed()
 
 
 def follow_logs(
-    lines: Iterator[LogLine],
+    follower: ClusterFollower,
     pipeline: TailPipeline,
     sampler: Sampler,
     *,
     sample: bool,
     why_quiet: Callable[[], str] = lambda: "",
+    status_line: StatusLine | None = None,
 ) -> int:
-    """Print old and new rounds until the logs end or the output is closed, and return the exit code.
+    """Print old and new rounds until all nodes have exited or the output is closed, and return the exit code.
 
-    `idle_clients_reason` returns the reason why no lines arrive, or "" if it is not known.
+    `why_quiet` returns the reason why no lines arrive, or "" if it is not known.
     """
-    platform.lower_priority(VIEWER_NICENESS)  # nodes on this machine get the processor first
-    reader = LogReaderThread(lines, sampler)
-    reader.start()
     last_line_at = time.monotonic()
     last_sampling_note_at = last_line_at
     last_asked_at = 0.0
     rounds_when_explained = -1  # a pause is explained only once, until there are new rounds
-    has_ended = False
-    while not has_ended:
-        try:
-            for line in reader.lines(REDRAW_SECONDS):
-                last_line_at = time.monotonic()
-                pipeline.stream.add_line(line.line, last_line_at)
-        except EOFError:
-            has_ended = True
+    for lines in take_batches(follower):
+        for line in lines:
+            last_line_at = time.monotonic()
+            event = pipeline.stream.add_line(line.line, last_line_at)
+            if event and status_line:
+                status_line.apply(event)
         now = time.monotonic()
-        pipeline.print_selected(pipeline.stream.close() if has_ended else pipeline.stream.take_ready(now))
-        if has_ended or now - last_line_at > BACKLOG_END_SECONDS:
+        pipeline.print_selected(pipeline.stream.take_ready(now))
+        if now - last_line_at > BACKLOG_END_SECONDS:
             pipeline.release_backlog()
+        if pipeline.backlog.is_released:
+            sampler.skip_up_to = 0  # after `up --fresh`, new rounds have low numbers again
         if sample and pipeline.backlog.is_released:
             has_changed = sampler.update_rate(now)
             is_note_due = sampler.interval > 1 and now - last_sampling_note_at > SAMPLING_NOTE_SECONDS
@@ -225,5 +225,8 @@ def follow_logs(
                 rounds_when_explained = pipeline.printed_rounds
                 pipeline.output.finish()
                 print_progress(reason)
-        stop_if_output_is_closed()
+        if status_line and pipeline.backlog.is_released:
+            status_line.update()
+    pipeline.print_selected(pipeline.stream.close())
+    pipeline.release_backlog()
     return 0

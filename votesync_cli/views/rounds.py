@@ -63,7 +63,7 @@ class DenseTable:
 
     def __init__(self, nodes: Sequence[int], width: int = UNLIMITED_WIDTH, zone: tzinfo | None = None) -> None:
         self.width = width
-        self._nodes = nodes
+        self.nodes = nodes
         self._zone = zone
         for layout in LAYOUTS:
             self._layout = layout
@@ -72,7 +72,7 @@ class DenseTable:
                 break
 
     def _build_columns(self, layout: Layout) -> list[RoundColumn]:
-        ids = [str(node) for node in self._nodes]
+        ids = [str(node) for node in self.nodes]
         columns = []
         if layout.time:
             columns.append(RoundColumn("time", 12, lambda view: format_time_of_day(view.ts, self._zone)))
@@ -102,7 +102,7 @@ class DenseTable:
         subtitle = gap.join(name[-cell_width:].ljust(cell_width) for name in ids)
 
         def format_votes(view: RoundView) -> str:
-            cells = (_format_vote(view.votes.get(node, SILENT)) for node in self._nodes)
+            cells = (_format_vote(view.votes.get(node, SILENT)) for node in self.nodes)
             return gap.join(cell[:cell_width].ljust(cell_width) for cell in cells)
 
         return RoundColumn("votes", max(len("votes"), len(subtitle)), format_votes, subtitle)
@@ -154,7 +154,7 @@ class DenseTable:
         form = self._layout.messages
         round_earliest = view.earliest or 0
         cells = []
-        for share in map(view.messages.get, self._nodes):
+        for share in map(view.messages.get, self.nodes):
             if share is None:
                 cells.append("·")
             elif form == "exact":

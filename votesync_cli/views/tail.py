@@ -15,9 +15,11 @@ from votesync_cli.views.page import wrap_line
 from votesync_cli.views.round_table import MIN_WIDTH, TITLE, MessageTable
 from votesync_cli.views.rounds import DenseTable, SentenceRenderer, StyledLine
 from votesync_cli.views.terminal import PIPE_TABLE_WIDTH, UNLIMITED_WIDTH, colorize, print_lines
+from votesync_cli.votelog import events
 from votesync_cli.votelog.events import ClusterEvent
 from votesync_cli.votelog.rounds import RoundView, StreamItem
 from votesync_cli.votelog.sampling import Sampler
+from votesync_cli.votelog.voters import VoterHistory
 from votesync_cli.votelog.wording import similarity_key
 
 MAX_TABLE_NODES = 9  # above this, a round's votes and messages fill the screen
@@ -43,6 +45,7 @@ class TailPrinter:
         *,
         plain: bool = False,
         table: MessageTable | None = None,
+        voters: VoterHistory | None = None,
     ) -> None:
         self.is_dense = table is None
         self._console = console
@@ -50,8 +53,9 @@ class TailPrinter:
         self._requested_kinds = requested_kinds
         self._zone = zone
         self._table = table
+        self._voters = voters or VoterHistory()
         self._renderer: DenseTable | SentenceRenderer = (
-            SentenceRenderer(zone) if plain else DenseTable(nodes, self._width, zone)
+            SentenceRenderer(zone) if plain else DenseTable(list(nodes), self._width, zone)
         )
         self._printed_since_round: set[tuple[Any, ...]] = set()
         self._has_title = False
@@ -60,14 +64,12 @@ class TailPrinter:
 
     def print_items(self, items: Iterable[StreamItem]) -> None:
         """Print rounds and the events between them."""
-        if isinstance(self._renderer, DenseTable) and self._renderer.width != self._width:
-            self._renderer = DenseTable(self._nodes, self._width, self._zone)
-            self._lines_since_header = None
+        self._fit_columns(self._nodes)
         lines = []
         for _, group in groupby(filter(self._is_wanted, items), key=lambda item: isinstance(item, ClusterEvent)):
             members = list(group)
-            if events := [item for item in members if isinstance(item, ClusterEvent)]:
-                lines += self._render_between_rounds(self._renderer.event_lines(events))
+            if cluster_events := [item for item in members if isinstance(item, ClusterEvent)]:
+                lines += self._render_between_rounds(self._renderer.event_lines(cluster_events))
             for view in (item for item in members if isinstance(item, RoundView)):
                 lines += self._render_round(view)
         print_lines(self._console, lines)
@@ -90,13 +92,26 @@ class TailPrinter:
             return PIPE_TABLE_WIDTH
         return self._console.width
 
+    def _fit_columns(self, nodes: Sequence[int]) -> None:
+        """Begin a new dense table if the terminal's width or the nodes have changed."""
+        self._nodes = list(nodes)
+        old = self._renderer
+        if isinstance(old, DenseTable) and (old.width, old.nodes) != (self._width, self._nodes):
+            self._renderer = DenseTable(self._nodes, self._width, self._zone)
+            self._lines_since_header = None
+
     def _is_wanted(self, item: StreamItem) -> bool:
-        """Return whether to print an item: an event is not repeated before the next round."""
+        """Return whether to print an item: an event is not repeated before the next round, unless it is news again."""
         if not isinstance(item, ClusterEvent):
             self._printed_since_round.clear()
             return True
         if item.kind not in self._requested_kinds and item.is_routine:
             return False
+        if isinstance(item, events.Start | events.Fault | events.Heal | events.Repaired):
+            # The state has changed, so what follows is news even if it has happened before.
+            self._printed_since_round = {key for key in self._printed_since_round if key[0] == item.kind}
+        if isinstance(item, events.Start | events.Repair | events.Repaired | events.Kept):
+            return True
         key = (*similarity_key(item), item.node)
         is_repeated = key in self._printed_since_round
         self._printed_since_round.add(key)
@@ -110,6 +125,9 @@ class TailPrinter:
 
     def _render_round(self, view: RoundView) -> list[str]:
         if self._table is None or self.is_dense or self._width < MIN_WIDTH:
+            voters = self._voters.voters_of(view.round) or self._nodes
+            if set(voters) != set(self._nodes):
+                self._fit_columns(voters)
             return [*self._close_table(), *self._render_dense_header(), *self._paint(self._renderer.row(view))]
         title = [] if self._has_title else [TITLE]
         self._has_title = True

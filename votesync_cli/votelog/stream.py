@@ -79,11 +79,12 @@ class VoteStream:
         self._pending: list[_PendingEvent] = []
         self._ready: list[StreamItem] = []
 
-    def add_line(self, line: str | bytes, now: float = 0.0) -> None:
-        """Add a line that was read at `now`. Lines that are not events are ignored."""
+    def add_line(self, line: str | bytes, now: float = 0.0) -> Event | None:
+        """Add a line that was read at `now`, and return its event. Lines that are not events are ignored."""
         event = self._reader.read(line, now)
         if event is not None:
             self._add_event(event)
+        return event
 
     def mark_silent(self, node: int) -> None:
         """Do not wait for a node until it logs something again."""

@@ -20,6 +20,7 @@ from votesync_cli.votelog.faults import merge_cuts
 from votesync_cli.votelog.text import describe_damaged_part, format_duration, format_list, format_nodes
 
 MAX_NAMED_WRITERS = 8  # in the description of a grant
+SAME_REPAIR_SECONDS = 1.0  # events of a node about the same bytes of the file that are this close tell of one repair
 
 # These are combined into one sentence if several nodes log similar ones.
 _COMBINED_TYPES = (
@@ -48,6 +49,9 @@ _KEY_FIELDS = (
     "error",
     "to",
     "ok",
+    "part",
+    "start",
+    "end",
 )
 _NEUTRAL_TYPES = (events.Start, events.Election, events.Repair, events.Members, events.Handover, events.Installed, events.Level)
 
@@ -269,7 +273,7 @@ def similarity_key(item: ClusterEvent) -> tuple[Any, ...]:
 def group_similar_events(items: Iterable[ClusterEvent]) -> list[EventGroup]:
     """Group similar events, in the order of their first occurrence."""
     similar_by_key: dict[tuple[Any, ...], list[ClusterEvent]] = {}
-    for item in _merge_cut_events(list(items)):
+    for item in _merge_cut_events(_merge_file_repairs(list(items))):
         node_key = -1 if isinstance(item, _COMBINED_TYPES) else item.node
         similar_by_key.setdefault((*similarity_key(item), node_key), []).append(item)
     groups = []
@@ -280,6 +284,19 @@ def group_similar_events(items: Iterable[ClusterEvent]) -> list[EventGroup]:
         shown = similar[-1] if isinstance(similar[0], events.Refused) else similar[0]
         groups.append(EventGroup(shown, tuple(sorted(set(nodes))), most_per_node))
     return groups
+
+
+def _merge_file_repairs(items: Sequence[ClusterEvent]) -> list[ClusterEvent]:
+    """Leave out the `damage` and `repair` events that a node logs together with a `repaired` event about the file."""
+    repairs = [item for item in items if isinstance(item, events.Repaired) and item.part == "file"]
+
+    def is_part_of_repair(item: ClusterEvent) -> bool:
+        if not (isinstance(item, events.Repair) or (isinstance(item, events.Damage) and item.part == "file")):
+            return False
+        simultaneous = (other for other in repairs if other.node == item.node and abs(other.ts - item.ts) < SAME_REPAIR_SECONDS)
+        return any(other.start <= item.end and item.start <= other.end for other in simultaneous)
+
+    return [item for item in items if not is_part_of_repair(item)]
 
 
 def _merge_cut_events(items: Sequence[ClusterEvent]) -> Iterator[ClusterEvent]:
@@ -328,7 +345,9 @@ def _build_sentence(event: ClusterEvent, nodes: Sequence[int]) -> str:
         case events.Repair(changed=0):
             return f"{subject} found the file correct up to byte {event.end:,}"
         case events.Repair():
-            return f"{subject} repaired {event.changed:,} bytes of the file, now correct up to byte {event.end:,}"
+            return f"{subject} wrote {event.changed:,} bytes from its log to the file, now correct up to byte {event.end:,}"
+        case events.Repaired(part="file"):
+            return f"{subject} repaired the file: bytes {event.start:,} to {event.end:,} were missing or wrong"
         case events.Refused():
             return f"{subject} {describe_event(event)} ({event.count} so far)"
         case events.Fault():

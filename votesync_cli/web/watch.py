@@ -6,23 +6,28 @@ import contextlib
 import sys
 import threading
 import time
-from collections import defaultdict, deque
-from collections.abc import Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Iterator
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 from node_runtime import platform
 from node_runtime.client.history import now_mono
 from node_runtime.protocol.votelog import decode
-from votesync_cli.engines.base import Engine, LogLine
-from votesync_cli.engines.context import last_lines, read_project
+from votesync_cli.engines.base import Engine
+from votesync_cli.engines.context import last_lines
 from votesync_cli.errors import VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs import store
-from votesync_cli.runs.following import VIEWER_NICENESS, start_of_last_rounds
-from votesync_cli.votelog.cluster_state import ProcessState
+from votesync_cli.runs.following import (
+    OBSERVE_SECONDS,
+    VIEWER_NICENESS,
+    ClusterFollower,
+    observe_processes,
+    read_file_stamp,
+    start_of_last_rounds,
+)
 from votesync_cli.votelog.events import Fault, Heal, LogReader, PeerDown, RoundEvent, Start
 from votesync_cli.votelog.recording import parse_manual_actions
 from votesync_cli.votelog.sampling import mentions_round
@@ -33,21 +38,8 @@ from votesync_cli.web.log_filter import LogFilter, read_state_lines
 
 UPDATE_INTERVAL = 0.25  # seconds between two updates
 LOG_DELAY = MAX_WAIT + 2 * UPDATE_INTERVAL  # seconds until what a node has logged is on the page
-OBSERVE_EVERY = 2.0  # seconds between two checks of the processes, unless a node reports that it has lost another
 PAST_ROUNDS = 200  # the number of earlier rounds that the page starts with
 PAST_SECONDS = 120  # the same for custom nodes that log no votes
-REOPEN_AFTER = 0.5  # seconds after which logs that have ended are opened again
-
-_PROCESSES: dict[str, ProcessState] = {"running": "running", "paused": "paused"}  # by the engine's state; all others are down
-
-
-def read_file_stamp(path: Path) -> tuple[int, int]:
-    """Return the size of a file and the time of its last change; zeros if there is no file."""
-    try:
-        status = path.stat()
-    except OSError:
-        return (0, 0)
-    return (status.st_size, status.st_mtime_ns)
 
 
 class ClusterWatcher(threading.Thread):
@@ -60,9 +52,6 @@ class ClusterWatcher(threading.Thread):
         self._global_options = global_options
         self._engine = engine
         self._hub = hub
-        self._lines: deque[LogLine] = deque()
-        self._followed: set[str] = set()
-        self._compose_stamp = read_file_stamp(project.file)
         self._observe_at = 0.0
         self._problem = ""
         self._logs_votes = not project.has_custom_nodes or any(
@@ -95,9 +84,9 @@ class ClusterWatcher(threading.Thread):
             since = self.feed.began or start_of_last_rounds(self._engine, self.project, PAST_ROUNDS)
             if since:
                 self._read_past(since)
-            self._follow_new_logs(since)
-            while not self.stopped.wait(UPDATE_INTERVAL):
-                self._step()
+            with ClusterFollower(self._global_options, self._engine, self.project, since, self._filter_lines) as follower:
+                while not self.stopped.wait(UPDATE_INTERVAL):
+                    self._step(follower)
         except Exception as error:
             self._hub.publish("problem", f"votesync live no longer follows the cluster: {error}")
             raise
@@ -110,32 +99,13 @@ class ClusterWatcher(threading.Thread):
                     if (event := self._reader.read(line, time.monotonic())) is not None:
                         self.feed.add_event(event, is_shown=False)
 
-    def _follow_new_logs(self, since: float) -> None:
-        names = [name for name in self.project.vote_loggers if name not in self._followed]
-        if names:
-            self._followed.update(names)
-            threading.Thread(target=self._follow_logs, args=(names, since), name="logs", daemon=True).start()
-
-    def _follow_logs(self, names: Sequence[str], since: float) -> None:
-        """Read these logs until the watcher stops. They end when all their nodes are down, and resume when one is started."""
-        while not self.stopped.is_set():
-            with contextlib.suppress(VotesyncError):  # `_observe` reports an engine that does not answer
-                present = [name for name in names if name in self.project.vote_loggers]
-                for line in self._engine.logs(
-                    self.project, present, follow=True, since=since or None, line_filter=self._filter_lines
-                ):
-                    self._lines.append(line)
-                    since = max(since, min(line.ts, time.time()) + 1e-6)
-            self.stopped.wait(REOPEN_AFTER)
-
     def _filter_lines(self, text: bytes) -> bytes:
         """Apply the current filter, which `_start_over` replaces while the logs are being read."""
         return self.log_filter.filter_lines(text)
 
-    def _step(self) -> None:
+    def _step(self, follower: ClusterFollower) -> None:
         now = time.monotonic()
-        self._reread_project()
-        for line in self._take_lines():
+        for line in self._take_lines(follower):
             self._add_line(line, now)
         self.log_filter.measure(now)
         self._read_manual_actions(now)
@@ -146,23 +116,15 @@ class ClusterWatcher(threading.Thread):
         # `now` is from before the logs were read, so that a slow step does not end the wait for lines that it has not read.
         self._publish(self.feed.take_update(now))
 
-    def _reread_project(self) -> None:
-        """Follow the nodes that `up --nodes` has added."""
-        stamp = read_file_stamp(self.project.file)
-        if stamp != self._compose_stamp:
-            self._compose_stamp = stamp
-            with contextlib.suppress(VotesyncError):  # somebody is editing the file; the nodes that run are the same
-                self.project = read_project(self._global_options)
-                self._follow_new_logs(0.0)
-
-    def _take_lines(self) -> Iterator[bytes]:
-        """Yield the needed lines among those that were read. Not every engine applies the sieve itself."""
+    def _take_lines(self, follower: ClusterFollower) -> Iterator[bytes]:
+        """Yield the needed lines among those that were read. Not every engine applies the filter itself."""
         by_service: defaultdict[str, list[str]] = defaultdict(list)
-        for _ in range(len(self._lines)):
-            line = self._lines.popleft()
-            if self.feed.exchanges is not None:
-                self.feed.exchanges.add_line(line)
-            by_service[line.service].append(f"{line.line}\n")
+        with contextlib.suppress(VotesyncError):  # `_observe` reports an engine that does not answer
+            for line in follower.take_lines():
+                if self.feed.exchanges is not None:
+                    self.feed.exchanges.add_line(line)
+                by_service[line.service].append(f"{line.line}\n")
+        self.project = follower.project
         for lines in by_service.values():
             yield from self.log_filter.filter_lines("".join(lines).encode(errors="replace")).splitlines()
 
@@ -197,20 +159,16 @@ class ClusterWatcher(threading.Thread):
             self._observe_at = now
 
     def _observe(self, now: float) -> None:
-        """Ask the engine which nodes are running, because no log shows a `kill -9` or the crash of the last node."""
-        self._observe_at = now + OBSERVE_EVERY
+        """Record which nodes are running."""
+        self._observe_at = now + OBSERVE_SECONDS
         start_mono = now_mono()
         start_wall = time.time()
         try:
-            services = self._engine.observe(self.project)
+            processes = observe_processes(self._engine, self.project, self.feed.state.nodes)
         except VotesyncError as error:
             self._report_problem(error.message)
             return
         self._report_problem("")
-        processes: dict[int, ProcessState] = dict.fromkeys(self.feed.state.nodes, "down")
-        for service in services:
-            if service.role == "node":
-                processes[service.id] = _PROCESSES.get(service.state, "down")
         # Running nodes are dated before the query and the others after it, so that no event in between contradicts them.
         running = {node: process for node, process in processes.items() if process == "running"}
         others = {node: process for node, process in processes.items() if process != "running"}

@@ -83,6 +83,7 @@ class Nodes(Listing):
     def draw(self, snapshot: ClusterSnapshot) -> None:
         """Show the nodes."""
         self.snapshot = snapshot
+        self.selected &= {node.node for node in snapshot.nodes}
         names = list(NODE_COLUMNS)
         while sum(NODE_COLUMNS[name] for name in names) > self.size.width and len(names) > 3:
             names.pop()
@@ -112,8 +113,9 @@ class Rounds(Listing):
     def draw(self, snapshot: ClusterSnapshot) -> None:
         """Show the rounds."""
         width = self.size.width - 2  # for the scrollbar
-        if self._table.width != width:
-            self._table = DenseTable([node.node for node in snapshot.nodes], width)
+        nodes = [node.node for node in snapshot.nodes]
+        if (self._table.width, self._table.nodes) != (width, nodes):
+            self._table = DenseTable(nodes, width)
             self._lines.clear()
         elif self.cursor < len(self.views) - 1:
             return

@@ -11,11 +11,11 @@ import pytest
 
 from node_runtime.protocol.votelog import encode
 from tests.support.cli import ROOT, python
+from tests.support.following import follower_of
 from tests.support.run_builders import FakeCluster, sample_run
 from tests.support.waiting import LIMIT, until
 from votesync_cli.engines.base import LogLine
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.runs.following import LogReaderThread
 from votesync_cli.views.follow import Backlog, TailPipeline, follow_logs, print_logs_to_end
 from votesync_cli.votelog.rounds import RoundView
 from votesync_cli.votelog.sampling import Sampler
@@ -95,13 +95,13 @@ def test_following_shows_rounds_before_the_logs_end():
         early.extend(kept.rounds())
 
     early = []
-    assert follow_logs(lines(), show_to(kept), Sampler(), sample=True) == 0
+    assert follow_logs(follower_of(lines()), show_to(kept), Sampler(), sample=True) == 0
     assert early == [2, 3, 4]
 
 
 def test_the_last_rounds_of_a_finished_run_are_shown():
     kept = Kept()
-    assert follow_logs(iter(made(6)), show_to(kept, keep=2), Sampler(), sample=True) == 0
+    assert follow_logs(follower_of(made(6)), show_to(kept, keep=2), Sampler(), sample=True) == 0
     assert kept.rounds() == [6, 7]
 
 
@@ -111,7 +111,7 @@ def test_an_engine_failure_is_reported():
         raise EnvironmentFault("The engine went away.", "Start it again.")
 
     with pytest.raises(EnvironmentFault, match="went away"):
-        follow_logs(lines(), show_to(Kept()), Sampler(), sample=True)
+        follow_logs(follower_of(lines()), show_to(Kept()), Sampler(), sample=True)
 
 
 def test_an_endless_stream_of_lines_does_not_block_the_output():
@@ -119,14 +119,14 @@ def test_an_endless_stream_of_lines_does_not_block_the_output():
         while True:
             yield from made(1)
 
-    reader = LogReaderThread(lines(), Sampler())
-    reader.start()
-    until(lambda: list(reader.lines(0.1)), "a look at the lines to end with some")
+    with follower_of(lines()) as follower:
+        until(lambda: list(follower.take_lines()), "a look at the lines to end with some")
 
 
 FOLLOWER = """
 import json, sys, threading
 from tests.component.cli.views.test_follow import made
+from tests.support.following import follower_of
 from votesync_cli import streams, typer_adapter
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.views.follow import JsonOutput, Backlog, TailPipeline, follow_logs
@@ -138,7 +138,7 @@ def lines():
     threading.Event().wait()
 
 def command(common):
-    return follow_logs(lines(), TailPipeline(VoteStream(range(3)), Selection(), JsonOutput(), Backlog(None)),
+    return follow_logs(follower_of(lines()), TailPipeline(VoteStream(range(3)), Selection(), JsonOutput(), Backlog(None)),
     Sampler(), sample=False)
 
 streams.tolerate_closed_pipes()
@@ -149,8 +149,8 @@ sys.exit(typer_adapter._run(command, GlobalOptions(), {}))
 PLAIN_FOLLOWER = FOLLOWER.replace(
     "def command(common):\n",
     """def command(common):
-    from votesync_cli.views.follow import while_output_is_open
-    for number, line in enumerate(while_output_is_open(lines())):
+    from votesync_cli.views.follow import take_batches
+    for number, line in enumerate(line for batch in take_batches(follower_of(lines())) for line in batch):
         if number == 0:
             print(line.line, flush=True)
 """,

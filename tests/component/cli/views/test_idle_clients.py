@@ -3,6 +3,7 @@
 import threading
 
 from tests.component.cli.views.test_follow import Kept, made, show_to
+from tests.support.following import follower_of
 from tests.support.memory_engine import MemoryEngine
 from tests.support.projects import generated
 from tests.support.waiting import LIMIT
@@ -47,6 +48,6 @@ def test_the_reason_for_a_silence_is_said_after_each_last_round(capsys):
         return "All have finished."
 
     kept = Kept()
-    assert follow_logs(lines(), show_to(kept), Sampler(), sample=True, why_quiet=why) == 0
+    assert follow_logs(follower_of(lines()), show_to(kept), Sampler(), sample=True, why_quiet=why) == 0
     assert kept.rounds() == [2, 3, 4, 5]
     assert capsys.readouterr().err == "All have finished.\n" * 2

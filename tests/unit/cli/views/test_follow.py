@@ -1,7 +1,7 @@
 """What `tail` prints of the past, and how its table grows."""
 
 import io
-from datetime import UTC
+from datetime import UTC, datetime
 
 import pytest
 
@@ -15,6 +15,7 @@ from votesync_cli.views.tail import TailPrinter
 from votesync_cli.views.terminal import create_console
 from votesync_cli.votelog.events import ClusterEvent
 from votesync_cli.votelog.rounds import RoundView, StreamItem
+from votesync_cli.votelog.voters import VoterHistory
 
 
 def lost(node: int, peer: int = 2) -> ClusterEvent:
@@ -73,6 +74,69 @@ def test_a_table_starts_with_its_legend_and_header():
 def test_a_repeated_event_is_printed_again_only_after_the_next_round():
     text = printed(3, [lost(0)], [lost(0)], [make_round_view(1), lost(0)])
     assert text.count("lost node 2") == 2
+
+
+def repair_events(end, ts=EPOCH):
+    """What a node logs when it restores the first bytes of the file."""
+    damage, repaired = (make_cluster_event(kind, ts=ts, part="file", start=0, end=end) for kind in ("damage", "repaired"))
+    return [damage, repaired, make_cluster_event("repair", ts=ts, start=0, end=end, changed=end)]
+
+
+def test_every_repair_of_the_file_gets_one_line_even_without_a_round_in_between():
+    text = printed(3, repair_events(1272), repair_events(1272, EPOCH + 5), repair_events(10, EPOCH + 9) + repair_events(20))
+    sentences = [line.split("  ")[1] for line in text.splitlines()]
+    assert sentences == [
+        f"node 1 repaired the file: bytes 0 to {end} were missing or wrong" for end in ("1,272", "1,272", 10, 20)
+    ]
+
+
+def test_damage_that_is_not_repaired_is_shown():
+    damage = make_cluster_event("damage", part="file", start=500, end=600)
+    assert "found damage in bytes 500 to 600" in printed(3, [*repair_events(10), damage])
+
+
+def test_a_second_crash_and_a_second_fault_are_shown_without_a_round_in_between():
+    start = make_cluster_event("start", 2, nodes=3, pid=1, last=4)
+    text = printed(3, [lost(0)], [start], [lost(0)], [start])
+    assert (text.count("lost node 2"), text.count("node 2 started")) == (2, 2)
+    fault = make_cluster_event("fault", fault="hold", detail={"kind": "hold", "from": [1]})
+    heal = make_cluster_event("heal", fault="hold")
+    text = printed(3, [fault], [heal], [fault], [heal])
+    assert (text.count("fault injected"), text.count("fault healed")) == (2, 2)
+
+
+def test_dense_lines_have_a_column_for_each_node_that_votes_on_the_round():
+    voters = VoterHistory()
+    for first_round, count in (0, 2), (8, 4), (9, 3):
+        voters.add(first_round, range(count))
+    stream = io.StringIO()
+    output = TailPrinter(create_console(stream, color=False), range(2), frozenset(), UTC, voters=voters)
+    output.print_items([make_round_view(index, n0="yes", n1="yes", n2="yes", n3="yes") for index in (7, 8, 9)])
+    rows = [line for line in stream.getvalue().splitlines() if line[0].isdigit()]
+    assert [row.count("✓") for row in rows] == [2, 4, 3]
+
+
+def test_the_voters_of_a_cluster_do_not_apply_to_a_fresh_one():
+    voters = VoterHistory()
+    voters.add(0, range(3))
+    start = make_cluster_event("start", 0, term=0, nodes=5, pid=1, last=0)
+    start.position_before = start.position_before._replace(cluster=1)
+    voters.observe(start)
+    assert voters.voters_of(2) == (0, 1, 2, 3, 4)
+
+
+@pytest.mark.parametrize(
+    ("text", "meant"),
+    [("16:59", "31T16:59"), ("9:05:07", "31T09:05:07"), ("16:59:02.310", "31T16:59:02.310"), ("23:50", "30T23:50")],
+)
+def test_since_accepts_the_last_such_time_of_day(text, meant):
+    now = datetime.fromisoformat("2026-01-31T17:00").timestamp()
+    assert parse_point_in_time(text, now) == datetime.fromisoformat(f"2026-01-{meant}").timestamp()
+
+
+def test_since_refuses_a_time_that_no_day_has():
+    with pytest.raises(UsageError, match="25:00"):
+        parse_point_in_time("25:00", EPOCH)
 
 
 def test_routine_events_are_printed_only_on_request():

@@ -1,0 +1,16 @@
+"""A `ClusterFollower` whose engine delivers the lines that a test provides."""
+
+from pathlib import Path
+
+from tests.support.local_projects import node, project
+from tests.support.memory_engine import MemoryEngine
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.runs.following import ClusterFollower
+
+
+def follower_of(lines):
+    """Return a follower of a cluster that logs `lines` and then exits."""
+    directory = Path("no-such-directory")
+    engine = MemoryEngine()
+    engine.logs = lambda *_, **__: lines
+    return ClusterFollower(GlobalOptions(file=directory / "compose.yml"), engine, project(directory, node(directory, 0)))
