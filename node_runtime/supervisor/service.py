@@ -1,7 +1,7 @@
 """`python -m node_runtime supervise COMMAND…`: the parent process of a service on another host.
 
 It starts the command and writes its output to a file. For the operator, it does what Docker Swarm cannot do on another host:
-send signals, read the log, transfer files, and run commands next to the service (docs/reference/protocols.md, operator port).
+send signals, read the log, transfer files, and run commands next to the service (docs/internals/node-protocols.md).
 It keeps answering while the service is paused or has exited.
 
 Everything is stored under `STATE_DIR`, the service's only volume: the directories for the journal and the file, and
@@ -106,7 +106,7 @@ class Child:
             if self._process is None or self.state not in {"running", "paused"}:
                 raise RequestRefused("it is not running")
             self._process.send_signal(number)
-            if number == signal.SIGSTOP:
+            if number == signal.SIGSTOP and hasattr(os, "waitid"):  # containers have it, but macOS only since Python 3.13
                 os.waitid(os.P_PID, self._process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
             if number in {signal.SIGSTOP, signal.SIGCONT}:
                 self._is_paused = number == signal.SIGSTOP
