@@ -57,13 +57,19 @@ class _Logins(AuthConfig):
 
 
 def tolerate_failing_helpers(api: Any) -> None:
-    """Make a client continue without a login if a credential helper fails. The SDK has no public way to set its logins."""
-    api._auth_configs = _Logins(dict(api._auth_configs))
+    """Make a client continue without a login if a credential helper fails.
+
+    The SDK has no public way to set its logins. If a later one keeps them elsewhere, it handles them in its own way.
+    """
+    api._auth_configs = _Logins(dict(getattr(api, "_auth_configs", {})))
 
 
 @contextlib.contextmanager
 def without_logins(api: Any) -> Iterator[None]:
-    """Ask no credential helper during the block. For a build, the SDK would ask all of them."""
+    """Ask no credential helper during the block. For a build, the SDK would ask all of them.
+
+    The client must have been passed to `tolerate_failing_helpers`.
+    """
     logins = api._auth_configs
     api._auth_configs = _Logins({})
     try:
