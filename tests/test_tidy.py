@@ -49,7 +49,7 @@ def sources(*folders: str) -> list[Source]:
     return [Source(path) for folder in folders for path in sorted((ROOT / folder).rglob("*.py"))]
 
 
-CODE = sources("node_runtime", "votesync_cli", "benchmarks")
+CODE = sources("node_runtime", "votesync", "votesync_cli", "benchmarks")
 TESTS = sources("tests")
 
 
