@@ -27,7 +27,6 @@ from node_runtime.supervisor.bounded_log import bound_logs_in_background
 
 STDOUT = 1
 STDERR = 2
-OPEN_FILE_LIMIT = 8192  # enough for all clients that a node accepts; the default limit is often 1,024
 # Queued messages are not garbage. Running the collector 70 times less often makes a message a sixth cheaper.
 GC_THRESHOLDS = 50_000, 20, 50
 
@@ -61,7 +60,7 @@ def _write_stderr(text: str) -> None:
 
 def run(config: NodeConfig) -> int:
     """Open the journal and the shared file, then run the event loop until the node stops."""
-    platform.raise_open_file_limit(OPEN_FILE_LIMIT)
+    platform.raise_open_file_limit()
     clock = Clock()
     disks = FaultyDisks()
     core, journal, file = open_node(config, disks.journal, clock.ticks, shared=disks.shared)

@@ -22,6 +22,8 @@ STOP_SIGNALS = tuple(getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SI
 
 EOF_KEYS = "Ctrl-D" if IS_POSIX else "Ctrl-Z and Enter"  # the keys that end input on a terminal
 
+_WANTED_OPEN_FILES = 8192  # enough for all clients that a node accepts; the default is 256 on macOS, and often 1,024 on Linux
+
 DISK_FULL_ERRORS = {errno.ENOSPC, errno.EDQUOT}
 RESOURCE_ERRORS = {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}  # temporary, so worth a retry
 _UNSUPPORTED_ERRORS = {
@@ -208,14 +210,15 @@ def current_user_ids() -> tuple[int, int]:
     return (os.getuid(), os.getgid()) if hasattr(os, "getuid") else (0, 0)
 
 
-def raise_open_file_limit(count: int) -> None:
-    """Raise the soft limit on open files to `count`, or to the hard limit if that is lower."""
+def raise_open_file_limit() -> None:
+    """Raise the soft limit on open files as far as votesync needs it and the system allows. Child processes inherit it."""
     if not IS_POSIX:
         return  # there is no such limit
     import resource
 
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, count)), hard))
+    with contextlib.suppress(OSError, ValueError):  # macOS has a further limit, which `getrlimit` does not show
+        resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, _WANTED_OPEN_FILES)), hard))
 
 
 def open_file_limit() -> int:

@@ -9,7 +9,11 @@ import contextlib
 from collections.abc import Iterable, Iterator
 from difflib import get_close_matches
 
+from node_runtime import platform
 from node_runtime.errors import RECOVER_HINT as RECOVER_HINT  # 0.3.0 offered it in this module
+
+OPEN_FILES_HINT = "Allow more open files: ulimit -n 8192"
+_AIRPLAY_PORTS = (5000, 7000)
 
 
 class VotesyncError(Exception):
@@ -98,6 +102,16 @@ def check_range(option: str, value: float, least: float, most: float) -> None:
     """
     if not least <= value <= most:
         raise UsageError(f"{option} cannot be {value:.16g}.", f"It must be a number from {least:.16g} to {most:.16g}.")
+
+
+def advise_on_taken_port(port: int) -> str:
+    """Return the hint for a port that cannot be published, because another program listens on it."""
+    system = platform.system_name()
+    if system == "macOS" and port in _AIRPLAY_PORTS:
+        return "On a Mac, that is usually AirPlay Receiver. Publish another port, such as --publish 5100."
+    commands = {"macOS": f"lsof -nP -iTCP:{port} -sTCP:LISTEN", "Windows": f"netstat -ano | findstr :{port}"}
+    command = commands.get(system, f"ss -ltnp 'sport = :{port}'")
+    return f"Stop the program that uses it (`{command}` shows it), or publish another port (--publish PORT)."
 
 
 @contextlib.contextmanager

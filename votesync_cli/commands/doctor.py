@@ -12,7 +12,7 @@ from pathlib import Path
 from node_runtime import platform
 from votesync_cli.engines import selection
 from votesync_cli.engines.context import compose_file_path, read_project
-from votesync_cli.engines.local.ports import is_port_free
+from votesync_cli.engines.local.ports import has_wildcard_server, is_port_free
 from votesync_cli.errors import VotesyncError, importing
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.programs import command_output
@@ -135,7 +135,7 @@ def _check_disk(directory: Path) -> Check:
 
 def _check_ports() -> Check:
     ports = [*range(CLIENT_PORT, CLIENT_PORT + PORTS_TO_CHECK), *range(PEER_PORT, PEER_PORT + PORTS_TO_CHECK)]
-    taken = [str(port) for port in ports if not is_port_free(port)]
+    taken = [str(port) for port in ports if not is_port_free(port) or has_wildcard_server(port)]
     if taken:
         detail = f"{', '.join(taken)} are in use on 127.0.0.1; votesync picks others"
     else:

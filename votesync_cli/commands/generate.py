@@ -14,7 +14,7 @@ def generate(global_options: GlobalOptions, cluster: ClusterOptions, force: Forc
 
     Examples:
       votesync generate --nodes 3
-      votesync generate --publish 7000    node 0 on port 7000, node 1 on 7001, …
+      votesync generate --publish 5100    node 0 on port 5100, node 1 on 5101, …
     """
     draft = draft_compose_file(in_current_directory(global_options), cluster, force=force, from_defaults=True)
     save_draft(draft)

@@ -15,7 +15,7 @@ import urllib3.exceptions
 from docker.errors import DockerException
 
 from node_runtime import platform
-from votesync_cli.errors import CommandFailed, EnvironmentFault, VotesyncError
+from votesync_cli.errors import CommandFailed, EnvironmentFault, VotesyncError, advise_on_taken_port
 
 # The end of many hints.
 WITHOUT_DOCKER_HINT = "or run without Docker: --engine local"
@@ -41,7 +41,7 @@ _POSIX_HINTS = _PlatformHints(
     start="sudo systemctl start docker, or open Docker Desktop",
     endpoint="socket",
     join_group="sudo usermod -aG docker $USER",
-    restart="sudo systemctl restart docker",
+    restart="sudo systemctl restart docker, or in Docker Desktop",
 )
 _WINDOWS_HINTS = _PlatformHints(
     start="open Docker Desktop",
@@ -68,7 +68,7 @@ _TRANSLATIONS = (
     _Translation(
         r"(?:Bind for |listen tcp\S* |exposing port TCP )\S*?:(?P<port>\d+)\b.*?(?:already allocated|already in use)",
         "Port {port} is already in use.",
-        "Publish another one (--publish PORT), or none: `send` and `status` do not need it.",
+        "{port_hint} `send` and `status` need no published port.",
     ),
     _Translation(
         r"port is already allocated|address already in use",
@@ -161,6 +161,8 @@ def known_error(text: str, action: str) -> VotesyncError | None:
         match = re.search(translation.pattern, text, re.IGNORECASE | re.DOTALL)
         if match:
             groups = {name: value or "" for name, value in match.groupdict().items()}
+            if "port" in groups:
+                groups["port_hint"] = advise_on_taken_port(int(groups["port"]))
             message = translation.message.format(**groups)
             if translation.error is CommandFailed:
                 message = f"Docker could not {action}: {message[0].lower()}{message[1:]}"

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
+
 import psutil
+
+from votesync_cli.engines.local.processes import suppress_exited
 
 
 def unexpected_ports(pid: int) -> list[int]:
@@ -10,14 +14,13 @@ def unexpected_ports(pid: int) -> list[int]:
 
     The list is empty if the process has ended or the system does not allow the query.
     """
-    try:
+    with suppress_exited(), contextlib.suppress(psutil.Error):
         process = psutil.Process(pid)
         environment = process.environ()
         sockets = []
         for member in (process, *process.children(recursive=True)):
             sockets += member.net_connections("tcp")
-    except psutil.Error:
-        return []
-    expected = {environment.get("PORT"), environment.get("CLUSTER_PORT")}
-    listening = {sock.laddr[1] for sock in sockets if sock.status == psutil.CONN_LISTEN and sock.laddr}
-    return sorted(port for port in listening if str(port) not in expected)
+        expected = {environment.get("PORT"), environment.get("CLUSTER_PORT")}
+        listening = {sock.laddr[1] for sock in sockets if sock.status == psutil.CONN_LISTEN and sock.laddr}
+        return sorted(port for port in listening if str(port) not in expected)
+    return []

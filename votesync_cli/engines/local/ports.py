@@ -17,15 +17,17 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from node_runtime import platform
-from votesync_cli.engines.local.state import load_state
+from votesync_cli.engines.local.state import PortMap, load_state
 from votesync_cli.engines.polling import wait_until
-from votesync_cli.errors import EnvironmentFault
+from votesync_cli.errors import OPEN_FILES_HINT, EnvironmentFault
+from votesync_cli.progress import print_progress
 from votesync_cli.project.spec import LOOPBACK
 
 LAST_PORT = 65535
 _SHARED_LOCK_DIR = Path("/tmp/votesync-ports")  # every user finds it, whatever the TMPDIR
 _GUARD_TIMEOUT = 2.0  # seconds; a program that takes longer to reserve a port is assumed to be suspended
 _MAX_OWNER_BYTES = 8192  # the owner of a reservation is the path of a project
+_FILES_PER_PORT = 5  # the relay has a port's reservation, a TCP and a UDP socket on it, and both ends of a connection
 
 
 class PortReservations:
@@ -33,6 +35,12 @@ class PortReservations:
 
     def __init__(self) -> None:
         self.held: dict[int, int] = {}  # port -> descriptor
+
+    def choose(self, owner: str, port: int, is_published: bool, *, avoid_time_wait: bool) -> bool:
+        """Like `reserve`, for a port that the project does not have yet. One that is not published is shared with nobody."""
+        if not is_published and has_wildcard_server(port):
+            return False
+        return self.reserve(owner, port, is_published, avoid_time_wait=avoid_time_wait)
 
     def reserve(self, owner: str, port: int, is_published: bool = False, *, avoid_time_wait: bool = False) -> bool:
         """Reserve a port for a project. Return False if another program listens on it or another project has reserved it.
@@ -96,6 +104,30 @@ def is_port_free(port: int, *, reuse: bool = True) -> bool:
     return True
 
 
+def has_wildcard_server(port: int) -> bool:
+    """Return whether a server has this port on all addresses, as AirPlay has 5000 and 7000, without `is_port_free` noticing.
+
+    macOS lets a node listen on 127.0.0.1 beside such a server. But while the node is down, its clients reach that server.
+    """
+    if platform.system_name() != "macOS":
+        return False
+    with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            probe.bind(("0.0.0.0", port))  # without listening, which would make the firewall ask the user
+        except OSError:
+            return True
+    return False
+
+
+def check_open_file_limit(ports: PortMap) -> None:
+    """Print a note if services with these ports may run out of open files."""
+    needed = _FILES_PER_PORT * sum(map(len, ports.values()))
+    limit = platform.open_file_limit()
+    if needed > limit:
+        print_progress(f"note: This cluster may need {needed} open files, but the limit is {limit}. {OPEN_FILES_HINT}")
+
+
 def address_rewriter(ports: Mapping[str, Mapping[int, int]]) -> Callable[[str], str]:
     """Return a function that replaces `<service>:<port>` of the compose file with `127.0.0.1:<port>` in a text."""
     if not ports:
@@ -117,6 +149,8 @@ def _open_lock_file(name: str) -> int:
     try:
         return os.open(_private_lock_dir() / name, os.O_RDWR | os.O_CREAT, 0o600)
     except OSError as error:
+        if error.errno == errno.EMFILE:
+            raise EnvironmentFault(f"Cannot reserve ports: {error.strerror}.", OPEN_FILES_HINT) from None
         raise EnvironmentFault(
             f"Cannot reserve ports in {tempfile.gettempdir()}: {error.strerror}.",
             "Set TMPDIR to a directory that you can write to.",

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import contextlib
 import signal
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 import psutil
 
+from node_runtime.platform import RESOURCE_ERRORS
 from votesync_cli.errors import EnvironmentFault
 
 MARKER_VARIABLE = "VOTESYNC_LOCAL"  # directory|service|nonce
@@ -28,17 +29,29 @@ class MarkedProcess(NamedTuple):
     is_stopped: bool
 
 
+@contextlib.contextmanager
+def suppress_exited() -> Iterator[None]:
+    """End the block quietly if a process that it reads has exited, or is exiting.
+
+    For one that is exiting, psutil on macOS may raise SystemError, or an OSError with any number.
+    """
+    try:
+        with contextlib.suppress(psutil.NoSuchProcess, SystemError):  # a zombie counts as NoSuchProcess too
+            yield
+    except OSError as error:
+        if error.errno in RESOURCE_ERRORS:  # a problem of this program, which says nothing about that process
+            raise
+
+
 def inspect_process(pid: int) -> MarkedProcess | None:
     """Return the process with this pid, or None if it has exited or does not belong to a service."""
-    try:
+    with suppress_exited():
         process = psutil.Process(pid)
         marker, is_service = _read_marker(process)
         status = process.status() if marker else psutil.STATUS_DEAD
-    except psutil.NoSuchProcess:  # a zombie counts as that too
-        return None
-    if status in {psutil.STATUS_DEAD, psutil.STATUS_ZOMBIE}:
-        return None
-    return MarkedProcess(pid, marker, is_service, status == psutil.STATUS_STOPPED)
+        if status not in {psutil.STATUS_DEAD, psutil.STATUS_ZOMBIE}:
+            return MarkedProcess(pid, marker, is_service, status == psutil.STATUS_STOPPED)
+    return None
 
 
 def find_marked_processes(prefix: str) -> list[MarkedProcess]:
@@ -53,18 +66,17 @@ def send_signal(target: MarkedProcess, number: signal.Signals) -> bool:
     Raises: EnvironmentFault if it belongs to another user.
     """
     try:
-        process = psutil.Process(target.pid)
-        if _read_marker(process)[0] != target.marker:
-            return False
-        process.send_signal(number)
-    except psutil.NoSuchProcess:
-        return False
+        with suppress_exited():
+            process = psutil.Process(target.pid)
+            if _read_marker(process)[0] == target.marker:
+                process.send_signal(number)
+                return True
     except psutil.AccessDenied:
         raise EnvironmentFault(
             f"Process {target.pid} was started by another user and cannot be signalled.",
             "Run the command as the user who ran `votesync up`.",
         ) from None
-    return True
+    return False
 
 
 def find_children(marker: str, main: MarkedProcess | None) -> list[psutil.Process]:
@@ -75,9 +87,9 @@ def find_children(marker: str, main: MarkedProcess | None) -> list[psutil.Proces
     marked = {process.pid for process in find_marked_processes(marker) if process.is_main}
     started_at = {}
     for pid in marked:
-        with contextlib.suppress(psutil.NoSuchProcess):
+        with suppress_exited():
             for member in (psutil.Process(pid), *list_descendants(pid)):
-                with contextlib.suppress(psutil.NoSuchProcess):
+                with suppress_exited():
                     started_at[member] = (member.create_time(), member.pid)
     children = [process for process in started_at if main is None or process.pid != main.pid]
     return drop_exited(sorted(children, key=started_at.__getitem__))
@@ -85,17 +97,16 @@ def find_children(marker: str, main: MarkedProcess | None) -> list[psutil.Proces
 
 def list_descendants(pid: int) -> list[psutil.Process]:
     """Return the children of a process, and theirs; none if it has exited."""
-    try:
+    with suppress_exited():
         return psutil.Process(pid).children(recursive=True)
-    except psutil.NoSuchProcess:
-        return []
+    return []
 
 
 def drop_exited(processes: Iterable[psutil.Process]) -> list[psutil.Process]:
     """Return those of these processes that have not exited."""
     alive = []
     for process in processes:
-        with contextlib.suppress(psutil.NoSuchProcess):
+        with suppress_exited():
             if process.is_running() and process.status() not in {psutil.STATUS_DEAD, psutil.STATUS_ZOMBIE}:
                 alive.append(process)
     return alive
@@ -104,7 +115,7 @@ def drop_exited(processes: Iterable[psutil.Process]) -> list[psutil.Process]:
 def signal_children(children: Iterable[psutil.Process], number: signal.Signals) -> None:
     """Send a signal to those of these processes that still exist and belong to this user."""
     for process in children:
-        with contextlib.suppress(psutil.NoSuchProcess, psutil.AccessDenied):
+        with suppress_exited(), contextlib.suppress(psutil.AccessDenied):
             process.send_signal(number)
 
 
@@ -120,7 +131,7 @@ def service_of(process: MarkedProcess) -> str:
 
 def _read_marker(process: psutil.Process) -> tuple[str, bool]:
     """Return a process's marker ("" if it is not one of ours), and whether it is the service's main process."""
-    with contextlib.suppress(psutil.AccessDenied):
+    with suppress_exited(), contextlib.suppress(psutil.AccessDenied):  # then the command line decides
         if environment := process.environ():
             return environment.get(MARKER_VARIABLE, ""), MAIN_PROCESS_VARIABLE in environment
     with contextlib.suppress(psutil.AccessDenied):
