@@ -6,7 +6,7 @@ import contextlib
 import os
 import random
 import socket
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import Any
@@ -27,6 +27,8 @@ from votesync_cli.votelog.activity import ActivityReader, PrintedLine
 _MAX_LINE = 1 << 20  # bytes
 _PORT_BLOCK = 100
 _ORIGINAL = PurePosixPath("/original")  # where a container sees the folder that it has a copy of
+
+LinksRequest = Callable[[dict[str, object]], Mapping[str, Any]]
 
 
 def _reserve_ports(count: int) -> tuple[int, socket.socket]:
@@ -125,8 +127,14 @@ class TemporaryCluster(Cluster):
 
     def request_links(self, op: str) -> Mapping[str, Any]:
         """Send a request to the service that holds the links between the nodes. Raises: VotesyncError."""
+        with self.open_links() as request:
+            return request({"op": op})
+
+    @contextlib.contextmanager
+    def open_links(self) -> Iterator[LinksRequest]:
+        """Yield a function that sends requests to the links, without reading the project each time. Raises: VotesyncError."""
         with open_project(self._global_options) as (engine, project):
-            return engine.admin_request(project, LINKS_SERVICE, {"op": op}, 30.0)
+            yield lambda request: engine.admin_request(project, LINKS_SERVICE, request, 30.0)
 
     def read_output(self) -> Iterator[tuple[int, Iterator[str]]]:
         """Yield each node with what it has printed, in parts of many whole lines. Raises: VotesyncError."""

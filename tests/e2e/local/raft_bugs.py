@@ -2,6 +2,7 @@
 
     python -m tests.e2e.local.raft_bugs                     each bug in the scenario that aims at it, and `none`
     python -m tests.e2e.local.raft_bugs --runs 3 --scenario leader-changes forgets-vote
+    python -m tests.e2e.local.raft_bugs --no-op             the same, with leaders that begin with an empty entry
 
 A run counts if it breaks any promise. Its seed is its number; the nodes' own timeouts are random.
 """
@@ -30,7 +31,7 @@ CAUGHT_BY = {
 
 
 def raft_with(bug):
-    return shlex.join(["python", str(PROGRAM), bug])
+    return shlex.join(["python", str(PROGRAM), *bug.split()])
 
 
 def breaks_a_promise(bug, scenario, seed):
@@ -42,13 +43,14 @@ def main():
     parser.add_argument("bugs", nargs="*", default=["none", *CAUGHT_BY])
     parser.add_argument("--runs", type=int, default=20)
     parser.add_argument("--scenario", action="append")
+    parser.add_argument("--no-op", action="store_const", const=" no-op", default="")
     options = parser.parse_args()
     print("| bug | scenario | runs that break a promise |\n| --- | --- | --- |")
     with ThreadPoolExecutor(os.cpu_count()) as pool:
         for bug in options.bugs:
             for scenario in options.scenario or ([CAUGHT_BY[bug]] if bug in CAUGHT_BY else SCENARIOS):
-                caught = sum(pool.map(partial(breaks_a_promise, bug, scenario), range(1, options.runs + 1)))
-                print(f"| {bug} | {scenario} | {caught} of {options.runs} |", flush=True)
+                caught = sum(pool.map(partial(breaks_a_promise, bug + options.no_op, scenario), range(1, options.runs + 1)))
+                print(f"| {bug}{options.no_op} | {scenario} | {caught} of {options.runs} |", flush=True)
 
 
 if __name__ == "__main__":

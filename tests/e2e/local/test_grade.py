@@ -144,6 +144,11 @@ def test_a_classic_bug_of_raft_is_caught(bug):
 
 
 @pytest.mark.long
+def test_a_forgotten_vote_is_caught_if_leaders_begin_with_a_no_op():
+    assert any(breaks_a_promise("forgets-vote no-op", "election-restart", seed) for seed in range(1, 7))
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("nodes", ["3", "5"])
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_a_correct_raft_survives_the_scenarios_about_elections(tmp_path, scenario, nodes):

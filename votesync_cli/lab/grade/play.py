@@ -198,7 +198,7 @@ class TrialPlayer:
                 for client in self._clients.values():
                     client.close_ended_connections()
             self._log.inject(words)
-        if phase.script:
+        if phase.script and not self._lacks_leader:
             clients = {node: client for node, client in self._clients.items() if isinstance(client, JsonClient)}
             steering = Steering(self._setup, self._trial_cluster, self._log, clients, self._reader, self._stop)
             try:

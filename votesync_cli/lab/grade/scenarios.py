@@ -92,6 +92,11 @@ RECOVERY_PHASE = Phase(("heal", "start all"), proves=RECOVERY, faults_first=True
 # Gives a lock time to split, and then gives both halves work to do.
 SPLIT_PHASE = Phase(proves="", messages=60, behavior="stay")
 
+
+def _steer_and_recover(script: str) -> tuple[Phase, Phase]:
+    return Phase(script=script, proves="", messages=0, faults_first=True), RECOVERY_PHASE
+
+
 SCENARIOS = {
     "one-client": Scenario("calm", "One client sends to one node.", (Phase(behavior="alone"),)),
     "all-at-once": Scenario("calm", "Every node has a client, and all send at once.", (Phase(messages=15, stalls=True),)),
@@ -188,12 +193,18 @@ SCENARIOS = {
     "old-entries": Scenario(
         "cruel",
         "Two leaders each get a message while they are cut off, and then take turns with the same followers.",
-        (Phase(), Phase(script="replace_old_entries", proves="", messages=0, faults_first=True), RECOVERY_PHASE),
+        (Phase(), *_steer_and_recover("replace_old_entries")),
     ),
     "election-restart": Scenario(
         "cruel",
         "The nodes that have elected a leader restart; then a node that missed the election asks for their votes.",
-        (Phase(), Phase(script="restart_voters", proves="", messages=0, faults_first=True), RECOVERY_PHASE),
+        (
+            Phase(),
+            *_steer_and_recover("restart_voters"),
+            *_steer_and_recover("restart_voter_behind_cut"),
+            *_steer_and_recover("restart_voter_behind_loss"),
+            Phase(proves=RECOVERY, behavior="again"),  # a node that has missed a message may write it once more
+        ),
     ),
 }
 

@@ -7,19 +7,23 @@ does not come true ends after the timeout. The run may then miss a bug, but no v
 from __future__ import annotations
 
 import threading
+import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
+from votesync_cli.engines.polling import wait_until
 from votesync_cli.lab.grade.clients import JsonClient
 from votesync_cli.lab.grade.fault_log import FaultLog
 from votesync_cli.lab.grade.reader import FileWatcher
 from votesync_cli.lab.grade.setup import GradeSetup
-from votesync_cli.lab.grade.traffic import LEADER_MESSAGES, Link, find_broadcasters
+from votesync_cli.lab.grade.traffic import LEADER_MESSAGES, Link, Traffic, find_broadcasters
 from votesync_cli.lab.grade.trial_cluster import TrialCluster
 from votesync_cli.lab.grade.waiting import Deadline
+from votesync_cli.lab.testbed import LinksRequest
 
 LEADER_CHANGES = 5
 POLL = 0.05  # seconds between two looks at the traffic
+FAST_POLL = 0.005
 HEARTBEATS = 8  # looks with new traffic after which a link carries more than the requests and refusals of failed elections
 FIRST_CUT = 0.15  # seconds; the shortest election timeout in common use
 CUT_GROWTH = 1.4  # less than 2, so that the first cut that is long enough for one election is too short for two
@@ -101,6 +105,59 @@ class Steering:
         self._await_heartbeats([(late, old)])
         self._offer_message(late, self._setup.failover_after)
         self._offer_message(new, self._setup.failover_after)
+
+    def restart_voter_behind_cut(self) -> None:
+        """Like `restart_voters`, but a cut keeps the new leader's first entry from its voter."""
+        self._restart_voter_before_first_entry({"kind": "cut"})
+
+    def restart_voter_behind_loss(self) -> None:
+        """The same with lost messages, for nodes that open a connection for their vote, which a cut would not allow."""
+        self._restart_voter_before_first_entry({"kind": "drop", "amount": 100})
+
+    def _restart_voter_before_first_entry(self, fault: Mapping[str, object]) -> None:
+        """Restart a voter that has not heard from the leader whom it elected, and let another node ask for the same term.
+
+        Most leaders begin with an empty entry. A voter that has it refuses the other node for its older log, whether it has
+        forgotten its vote or not. Each step has to fit into an election timeout, which needs signals to local processes.
+        """
+        cluster = self._trial_cluster.cluster
+        if len(self._nodes) != 3 or not cluster.is_local or self._trial_cluster.has_waited_for_ports:
+            return
+        old, late, new = self._find_leader()
+        self._faults.inject(f"kill {late}")
+        self._faults.inject(f"cut {new}<->{late}")
+        with cluster.open_links() as request:
+            self._trial_cluster.set_frozen(old, is_frozen=True)
+            election_timeout = self._await_vote_request(request, new, old)
+            rule = request({"op": "fault", "node": new, "from": [new], "to": [old], **fault})["fault"]
+            self._trial_cluster.set_frozen(old, is_frozen=False)
+            self._stop.wait(election_timeout / 3)  # long enough to vote, and too short to become a candidate
+            self._trial_cluster.set_frozen(old, is_frozen=True)
+            self._faults.add_link_fault(rule["kind"], f"nothing gets from {new} to {old}, once {new} has asked for its vote")
+            self._faults.inject(f"kill {old}")
+            for client in self._clients.values():
+                client.close_ended_connections()
+            self._trial_cluster.start_staggered([late, old], election_timeout / 4)  # `late` has to time out first
+            self._start(_join([late, old]))
+            self._await_heartbeats([(late, old)])
+            self._offer_message(late, self._setup.failover_after)
+            self._offer_message(new)
+            request({"op": "heal", "node": new, "id": rule["id"]})
+        self._await_heartbeats([(new, old)], 1)
+        self._offer_message(new)
+
+    def _await_vote_request(self, request: LinksRequest, follower: int, leader: int) -> float:
+        """Wait until a follower sends something to its frozen leader. Return how many seconds that took."""
+
+        def count_messages() -> int:
+            return Traffic.parse(request({"op": "traffic"})["links"]).messages[follower, leader]
+
+        began = time.monotonic()
+        self._stop.wait(POLL)  # for the reply to the last heartbeat
+        before = count_messages()
+        wait_until(lambda: self._stop.is_set() or count_messages() > before, self._setup.timeout / 2, FAST_POLL)
+        self._stop.wait(FAST_POLL)  # the request may have several parts
+        return time.monotonic() - began
 
     def _find_leader(self) -> list[int]:
         """Return the nodes, beginning with the only one that keeps sending to everybody. Raises: NoLeader."""

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import re
 import signal
 import sys
 import time
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import chain
 from operator import attrgetter
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -50,7 +52,7 @@ class TrialCluster:
         self._has_links = setup.command is not None
         self._seed = seed
         self._pids: dict[int, int] = {}
-        self._program_pids: list[int] = []  # also those of the programs behind scripts
+        self._program_pids: dict[int, list[int]] = {}  # also those of the programs behind scripts
         self._killed: set[int] = set()
         self._exit_codes: dict[int, int] = {}
         if self._has_links:
@@ -121,7 +123,7 @@ class TrialCluster:
     def lag(self) -> float:
         """Return how many seconds the running nodes have waited for a processor so far, or 0 if the system does not tell."""
         waited = 0
-        for pid in self._program_pids:
+        for pid in chain(*self._program_pids.values()):
             with contextlib.suppress(OSError):  # a process that has just ended
                 waited += sum(map(_waiting_time, Path(f"/proc/{pid}/task").glob("*/schedstat")))
         return waited / 1e9
@@ -143,6 +145,22 @@ class TrialCluster:
                 time.sleep(seconds)
             finally:
                 fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_UNLCK)  # a child that is being started may share the descriptor
+
+    def set_frozen(self, node: int, *, is_frozen: bool) -> None:
+        """Stop or resume a local node at once. The commands `pause` and `unpause` can outlast an election timeout."""
+        assert sys.platform != "win32"
+        for pid in self._program_pids.get(node, ()):
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGSTOP if is_frozen else signal.SIGCONT)
+
+    def start_staggered(self, nodes: Sequence[int], gap: float) -> None:
+        """Start killed nodes `gap` seconds apart, with nothing else in between. One whose ports are blocked stays down."""
+        began = time.monotonic()
+        for position, node in enumerate(nodes):
+            time.sleep(max(0.0, began + position * gap - time.monotonic()))
+            with contextlib.suppress(EnvironmentFault):  # the fault `start` waits for them
+                self.cluster.start(node)
+                self._killed.discard(node)
 
     def _apply_action(self, command: str, selector: str) -> InjectedFault:
         """Act on those nodes that are in the right state: some may have ended by themselves."""
@@ -197,7 +215,7 @@ class TrialCluster:
         """Return the nodes as they are now, and remember their processes and exit codes."""
         nodes = [row for row in self.cluster.ps() if row["role"] == "node"]
         self._pids = {row["id"]: row["pid"] for row in nodes if row["pid"] is not None and row["engine"] == "local"}
-        self._program_pids = [member for pid in self._pids.values() for member in _list_process_tree(pid)]
+        self._program_pids = {node: _list_process_tree(pid) for node, pid in self._pids.items()}
         for row in nodes:
             if row["state"] == "exited" and row["exit_code"] is not None and row["id"] not in self._killed:
                 self._exit_codes[row["id"]] = row["exit_code"]
@@ -217,7 +235,7 @@ class TrialCluster:
         import resource
 
         size = self.output.stat().st_size if self.output.exists() else 0
-        for pid in self._program_pids:
+        for pid in chain(*self._program_pids.values()):
             with contextlib.suppress(ProcessLookupError):
                 _, hard_limit = resource.prlimit(pid, resource.RLIMIT_FSIZE)
                 resource.prlimit(pid, resource.RLIMIT_FSIZE, (size + free_bytes, hard_limit))

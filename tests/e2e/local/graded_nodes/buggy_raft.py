@@ -1,4 +1,4 @@
-"""The Raft of examples/nodes with one classic bug: `python buggy_raft.py forgets-vote`.
+"""The Raft of examples/nodes with one classic bug: `python buggy_raft.py forgets-vote [no-op]`.
 
 Each bug overrides one method, so it does not depend on the text of the example, and fails loudly if that method is gone.
 """
@@ -7,7 +7,7 @@ import asyncio
 import sys
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[4] / "examples" / "nodes"))
+sys.path.append(str(Path(__file__).resolve().parent / "../../../../examples/nodes"))
 
 import raft
 
@@ -54,8 +54,23 @@ BUGS = {
     "ignores-entry-terms": IgnoresEntryTerms,
 }
 
-if __name__ == "__main__":
-    variant = BUGS[sys.argv[1]]
+
+class AppendsNoOp(raft.Raft):
+    """No bug: a new leader begins with an empty entry, as in most implementations."""
+
+    def replicate(self):
+        if self.log[-1].term != self.term:
+            self.log.append(raft.Entry(self.term, "", 0, ""))
+            self.save(len(self.log) - 1)
+        super().replicate()
+
+
+def build_raft(words):
+    variant = BUGS[words[0]]
     for name, value in vars(variant).items():
         assert not callable(value) or hasattr(raft.Raft, name), f"the example has no method {name} any more"
-    asyncio.run(raft.serve(variant()))
+    return type("Variant", (AppendsNoOp, variant), {})() if "no-op" in words else variant()
+
+
+if __name__ == "__main__":
+    asyncio.run(raft.serve(build_raft(sys.argv[1:])))

@@ -1,0 +1,53 @@
+"""The law of `grade`: a correct node passes in whatever style it is written, and a bug is found in every style."""
+
+import json
+import shlex
+import shutil
+import threading
+
+import pytest
+
+from tests.e2e.local.raft_bugs import PROGRAM
+from tests.support.cli import ROOT, votesync
+from votesync_cli.lab.grade.play import play_scenario
+from votesync_cli.lab.grade.setup import GradeSetup
+
+# Each style, and the scenarios whose fault the links cannot apply to it.
+STYLES = {
+    "lines redirect files": [],
+    "indented": ["duplicates", "loss", "reordering"],
+    "pickle files": ["duplicates", "loss", "reordering"],
+    "connections no-op": [],
+    "http redirect": ["duplicates"],
+    "xml-rpc files": ["duplicates"],
+    "udp redirect no-op": [],
+}
+
+pytestmark = pytest.mark.long
+
+
+def hand_in(folder):
+    for path in PROGRAM, PROGRAM.with_name("styled_raft.py"), ROOT / "examples" / "nodes" / "raft.py":
+        shutil.copy(path, folder)
+
+
+@pytest.mark.parametrize("style", STYLES)
+def test_a_correct_node_passes_every_scenario(tmp_path, style):
+    hand_in(tmp_path)
+    done = votesync(
+        tmp_path, "grade", f"python styled_raft.py none {style}", "--seed", "1", "--timeout", "5", "--json", code=None
+    )
+    *rows, total = map(json.loads, done.stdout.splitlines())
+    assert [row for row in rows if "counterexample" in row] == []
+    assert total["outcome"] == "passes"
+    exercised = {row["scenario"] for row in rows if "scenario" in row and row["grade"] == "kept"}
+    assert sorted({"duplicates", "loss", "reordering"} - exercised) == STYLES[style]
+    assert len(list(tmp_path.iterdir())) == 3
+
+
+@pytest.mark.parametrize("style", STYLES)
+def test_a_leader_that_does_not_wait_for_a_majority_fails(tmp_path, monkeypatch, style):
+    hand_in(tmp_path)
+    monkeypatch.chdir(tmp_path)
+    setup = GradeSetup(shlex.join(["python", "styled_raft.py", "acknowledges-early", *style.split()]), timeout=5)
+    assert any(play_scenario(setup, "old-entries", seed, threading.Event()).broken for seed in range(1, 7))
