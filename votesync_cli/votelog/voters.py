@@ -15,7 +15,6 @@ class VoterHistory:
         self._stated: dict[int, tuple[int, ...]] = {}  # reported by a running node
         self._logged: dict[int, tuple[int, ...] | None] = {}
         self._undecided: Members | None = None
-        self._cluster = 0
 
     def add(self, first_round: int, voters: Iterable[int]) -> None:
         """Record what a running node says: `voters` vote from `first_round` on."""
@@ -23,11 +22,6 @@ class VoterHistory:
 
     def observe(self, item: StreamItem) -> None:
         """Learn from the next item of the vote stream."""
-        if isinstance(item, Start) and item.position_before.cluster > self._cluster:  # after `up --fresh`
-            self._cluster = item.position_before.cluster
-            self._stated.clear()
-            self._logged.clear()
-            self._undecided = None
         change = self._undecided
         if isinstance(item, Start) and item.last == 0 and not item.joins and not item.recovering:
             self._logged.setdefault(0, tuple(item.members))
