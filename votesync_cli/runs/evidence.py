@@ -212,18 +212,6 @@ class RunEvidence:
             raise Inconclusive(f"There is no {self.file} yet.", "It appears with the first message: votesync send hello")
         self.file.stat()
 
-    def check(self, *arguments: Any) -> Any:
-        """Call `checking.check_file`."""
-        from votesync_cli.runs import checking
-
-        return checking.check_file(self, *arguments)
-
-    def read_for_checker(self) -> Any:
-        """Call `checking.read_for_checker`."""
-        from votesync_cli.runs import checking
-
-        return checking.read_for_checker(self)
-
     def earlier_lines(self) -> Iterable[bytes]:
         """Return the vote logs of the earlier runs, one node after the other."""
         return LogFiles.from_paths(*(run.path / store.VOTES for run in self.earlier_runs)).lines_by_node()

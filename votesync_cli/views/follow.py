@@ -210,8 +210,6 @@ def follow_logs(
         pipeline.print_selected(pipeline.stream.take_ready(now))
         if now - last_line_at > BACKLOG_END_SECONDS:
             pipeline.release_backlog()
-        if pipeline.backlog.is_released:
-            sampler.skip_up_to = 0  # after `up --fresh`, new rounds have low numbers again
         if sample and pipeline.backlog.is_released:
             has_changed = sampler.update_rate(now)
             is_note_due = sampler.interval > 1 and now - last_sampling_note_at > SAMPLING_NOTE_SECONDS

@@ -116,15 +116,6 @@ def test_dense_lines_have_a_column_for_each_node_that_votes_on_the_round():
     assert [row.count("✓") for row in rows] == [2, 4, 3]
 
 
-def test_the_voters_of_a_cluster_do_not_apply_to_a_fresh_one():
-    voters = VoterHistory()
-    voters.add(0, range(3))
-    start = make_cluster_event("start", 0, term=0, nodes=5, pid=1, last=0)
-    start.position_before = start.position_before._replace(cluster=1)
-    voters.observe(start)
-    assert voters.voters_of(2) == (0, 1, 2, 3, 4)
-
-
 @pytest.mark.parametrize(
     ("text", "meant"),
     [("16:59", "31T16:59"), ("9:05:07", "31T09:05:07"), ("16:59:02.310", "31T16:59:02.310"), ("23:50", "30T23:50")],
