@@ -23,7 +23,7 @@ from typing import Any
 import typer
 from typer.core import TyperCommand, TyperGroup
 
-from votesync_cli.errors import EnvironmentFault, VotesyncError
+from votesync_cli.errors import OPEN_FILES_HINT, EnvironmentFault, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
 from votesync_cli.streams import OutputClosed, configure_streams
@@ -299,6 +299,8 @@ def _explain_os_error(error: OSError) -> EnvironmentFault | None:
     """Return an error with a hint for a common `OSError`, or None if there is nothing helpful to say."""
     if error.errno in {errno.ENOSPC, errno.EDQUOT}:
         return EnvironmentFault(f"Cannot write {error.filename or 'the output'}: {error.strerror}.", "Free some disk space.")
+    if error.errno == errno.EMFILE:
+        return EnvironmentFault(f"{error.strerror}.", OPEN_FILES_HINT)
     if isinstance(error, FileNotFoundError):
         try:
             os.getcwd()

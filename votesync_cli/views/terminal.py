@@ -108,5 +108,6 @@ def leave_display(live: Live) -> str:
     """Return the text that moves the cursor below a live display and shows it. If the display continues, it does so there."""
     if not live.is_started:
         return ""
-    live._live_render._shape = None  # or it would erase as many lines as it had, whatever the shell has printed meanwhile
+    if render := getattr(live, "_live_render", None):  # it has no public name
+        render._shape = None  # or it would erase as many lines as it had, whatever the shell has printed meanwhile
     return f"\n{SHOW_CURSOR}"

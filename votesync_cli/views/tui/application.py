@@ -39,8 +39,11 @@ class Application(App[signal.Signals]):
         self.exit(signal.SIGINT)
 
     def _fatal_error(self) -> None:
-        """End without Textual's traceback, because `run` raises the exception."""
-        self._close_messages_no_wait()
+        """End without Textual's traceback, because `run_app` raises the exception.
+
+        Textual has no public hook for this. If a later version no longer calls it, the traceback is printed as well.
+        """
+        self.panic()
 
 
 def run_app(create_app: Callable[[], Application], options: GlobalOptions) -> None:
@@ -54,7 +57,9 @@ def run_app(create_app: Callable[[], Application], options: GlobalOptions) -> No
         os.environ["NO_COLOR"] = "1"
     app = create_app()
     ended_by = app.run()
-    if (error := app._exception) is not None:
+    if (error := getattr(app, "_exception", None)) is not None:  # it has no public name
         raise error.error if isinstance(error, WorkerFailed) else error
+    if app.return_code:
+        raise RuntimeError("the full-screen view has failed")
     if ended_by is not None:
         signal.raise_signal(ended_by)
