@@ -186,7 +186,7 @@ class Backend:
     def status_line(self) -> str:
         """Return `status` encoded for clients. The result is cached until the next step of the core."""
         if not self.cached_status:
-            self.cached_status = ok_line(self.status())
+            self.cached_status = ok_line({**self.status(), "cluster_id": self.cluster_id})
         return self.cached_status
 
     def metrics(self) -> str:

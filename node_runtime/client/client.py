@@ -47,7 +47,8 @@ class Client(AsyncDriver):
 
     - `window`: the maximum number of unacknowledged messages. Further ones wait in `post`.
     - `nodes`: the ids of the nodes at `addresses`, for nodes that do not tell theirs. The default is their positions.
-    - `last_seq`: the highest sequence number that the session has used. By default the nodes are asked.
+    - `last_seq`: the highest sequence number that the session has used. By default the nodes are asked; if another client then
+      takes the same number, even for the same text, one of them gets the error `conflict`.
     - `invoked`: the highest sequence number that is already in the history.
     - `silence_s`: how long a node may take to answer before the client tries the next one.
     - `patience_s`: how long the client waits for the first node to start.
@@ -74,7 +75,15 @@ class Client(AsyncDriver):
         assert window >= 1
         if not is_session(session):
             raise ClientProtocolError("bad_session", f"session {session!r}: must be 1 to 64 letters, digits or _ . : -")
-        session_state = Session(session, last_seq, window=window, invoked=invoked, silence_s=silence_s, patience_s=patience_s)
+        session_state = Session(
+            session,
+            last_seq,
+            window=window,
+            invoked=invoked,
+            match_time=last_seq is None,
+            silence_s=silence_s,
+            patience_s=patience_s,
+        )
         node_list = [*zip(nodes or range(len(addresses)), addresses, strict=True)]
         session_state.set_cluster(node_list, cluster, credentials.token, credentials.cluster_id)
         session_state.history = history

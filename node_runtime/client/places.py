@@ -8,6 +8,7 @@ import os
 import re
 import subprocess
 import sys
+from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
@@ -39,7 +40,8 @@ class ClusterLocation(NamedTuple):
 class Locator:
     """Caches the location of a cluster, which may change when the cluster is restarted."""
 
-    def __init__(self, where: Where) -> None:
+    def __init__(self, where: Where, find: Callable[[str], ClusterLocation] | None = None) -> None:
+        self._find = find or locate
         self.where = resolve_target(where)
         self.cached_location: ClusterLocation | None = None
         self._cluster_id: str | None = None  # as the nodes have told it
@@ -49,13 +51,13 @@ class Locator:
 
         Raises: NoClusterError, AccessError.
         """
-        self.cached_location = self.cached_location or locate(self.where)
+        self.cached_location = self.cached_location or self._find(self.where)
         return self.cached_location
 
     def refresh(self) -> None:
         """Look the location up again, and keep the old one if that fails."""
         with contextlib.suppress(NodeError):  # a cluster that is down may come back at the same addresses
-            self.cached_location = self._add_cluster_id(locate(self.where))
+            self.cached_location = self._add_cluster_id(self._find(self.where))
 
     def remember_cluster_id(self, cluster_id: str | None) -> None:
         """Accept only this cluster from now on, unless the directory or the access file names one. Addresses never do."""

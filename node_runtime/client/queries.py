@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 from node_runtime.client.failover import CONNECT_TIMEOUT_S, HelloReply, Link
@@ -17,6 +18,23 @@ class Query(Session):
 
     def start_sending(self, link: Link, reply: HelloReply) -> None:
         self.answer = reply.last_seq
+
+
+class IdentityQuery(Query):
+    """Asks whether the first node can be reached and has the expected `cluster_id`. Unlike `hello`, this needs no majority."""
+
+    def __init__(self) -> None:
+        super().__init__("")
+
+    def connected(self, link: Link, now: float) -> bytes:
+        return json.dumps({"op": "status", "token": self._token}).encode() + b"\n"
+
+    def receive(self, link: Link, reply: dict[str, Any], now: float) -> list[Message]:
+        self.answer = self.cluster_id is not None and reply.get("cluster_id") == self.cluster_id
+        return []
+
+    def drop(self, link: Link, now: float) -> None:
+        self.answer = self.answer or False
 
 
 class WrittenQuery(Query):

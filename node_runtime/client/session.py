@@ -88,8 +88,9 @@ class Session:
     Up to `window` messages are in flight. Messages up to `invoked` were sent by an earlier process. If a node does not answer
     within `silence_s`, the next one is tried.
 
-    `writer` is a random number that identifies this writer. With it, the session chooses its own numbers, name and node: it
-    continues at the end of a log that was replaced, leaves a name that another writer uses, and follows the leader.
+    `writer` is a random number that identifies this writer. With it, the session chooses its own numbers and name: it
+    continues at the end of a log that was replaced, and leaves a name that another writer uses. It also moves to the leader,
+    unless `follows_leader` is false. With `writer` or `match_time`, a message with another time is another writer's.
 
     With `needs_offsets`, each message learns its offset. A node that cannot tell those of a batch gets one request per message.
     """
@@ -104,6 +105,8 @@ class Session:
         silence_s: float = 3.0,
         patience_s: float = 0.0,
         writer: int | None = None,
+        follows_leader: bool = True,
+        match_time: bool = False,
         needs_offsets: bool = False,
     ) -> None:
         self.name = name
@@ -122,7 +125,8 @@ class Session:
         self._invoked = invoked  # the highest number that a node may have received
         self._silence_s = silence_s
         self._writer = writer
-        self._match_time = writer is not None
+        self._follows_leader = follows_leader and writer is not None
+        self._match_time = match_time or writer is not None
         self._needs_offsets = needs_offsets
         self._is_name_shared = False  # the session is renamed as soon as the outcome of all sent messages is known
         self._displaced: list[Message] = []  # another writer got their numbers; they are sent again after the renaming
@@ -295,7 +299,7 @@ class Session:
     def _read_leader(self, reply: dict[str, Any]) -> NodeId | None:
         """Return the leader that a reply names, if this session follows the leader."""
         leader = reply.get("leader")
-        return leader if self._writer is not None and type(leader) is int else None
+        return leader if self._follows_leader and type(leader) is int else None
 
     def _use_best_link(self, now: float) -> None:
         link = self.failover.choose_link(now)

@@ -284,9 +284,10 @@ def run_query(session: Query, access: Access, timeout: float) -> int:
         while (now := time.monotonic()) < deadline:
             session.advance(now)
             sockets.send(session, access.credentials, session.outgoing, now)
-            seconds = min(deadline - now, session.failover.wake_at - now, sockets.max_wait_s)
-            wait(sockets.readers, sockets.writers, max(0.0, seconds))
-            sockets.receive(session)
+            if session.answer is None:
+                seconds = min(deadline - now, session.failover.wake_at - now, sockets.max_wait_s)
+                wait(sockets.readers, sockets.writers, max(0.0, seconds))
+                sockets.receive(session)
             if session.error is not None:
                 raise session.error
             if session.answer is not None:

@@ -1,4 +1,4 @@
-"""What `Log`, `AsyncLog` and `LogHandler` share: a queue of calls, the session that serves them, and its history.
+"""What `Log`, `AsyncLog`, `LogHandler` and `send` share: a queue of calls, the session that serves them, and its history.
 
 The writer replaces a session that has ended or whose history is long, and looks for its cluster again when no node answers. It
 opens no connection and never waits: a driver does both.
@@ -47,6 +47,16 @@ class LogSettings:
         self.session = session
         self.keeps_history = keeps_history
         self.opener_pid = os.getpid()
+        self.history_limit: float = MAX_HISTORY_BYTES // 4  # a session ends when its history has this size
+
+    def create_session(self, writer: int) -> Session:
+        """Return a new session for the writer with this identity."""
+        last_seq = None if self.session else 0  # a name that the program chose may have been used before
+        return Session(self.session_name(), last_seq, window=WINDOW, writer=writer, needs_offsets=True)
+
+    def home_node_index(self, session: str, count: int) -> int:
+        """Return the position of the node that a session asks first for the leader. Sessions are spread by name."""
+        return int.from_bytes(session.encode(), "big") % count
 
     def session_name(self) -> str:
         """Return the name for a new session. Only the process that opened the log writes under the given name itself."""
@@ -56,11 +66,12 @@ class LogSettings:
             return self.session
         return f"{self.session}.{os.getpid()}"[-MAX_SESSION:]
 
-    def history_pattern(self) -> str:
-        """Return the pattern of the histories that share a budget: all runs of this program, or all forks of a session."""
+    def prune_histories(self, directory: Path) -> None:
+        """Prune the histories that share a budget: those of all forks of a session, or of all runs of this program."""
         if self.session:
-            return re.sub(r"\.\d+$", "", self.session) + ".[0-9]*.jsonl"
-        return f"{_program_name()}-????????.jsonl"
+            prune_histories(directory, re.sub(r"\.\d+$", "", self.session) + ".[0-9]*.jsonl")
+        else:
+            prune_histories(directory, f"{_program_name()}-????????.jsonl")
 
 
 class Writer:
@@ -181,13 +192,13 @@ class Writer:
             return self._finish_empty(call)
         if len(session.pending) >= WINDOW and session.error is None:
             return False
-        has_long_history = self._history is not None and self._history.size >= MAX_HISTORY_BYTES // 4
+        has_long_history = self._history is not None and self._history.size >= self._settings.history_limit
         if has_long_history and session.pending and session.error is None:
             return False
         if has_long_history or session.error is not None or not session.name:
             if self._locator.cached_location is None:
                 return False
-            self._start_session()
+            self.start_session()
         # In this order: a caller that gives up sets `is_abandoned`, and then looks at `session`.
         call.session = self.session.name
         if call.is_abandoned:
@@ -253,11 +264,10 @@ class Writer:
 
     # --- sessions ---
 
-    def _start_session(self) -> None:
+    def start_session(self) -> None:
+        """End the current session, and begin another one. The first message does that too."""
         self._end_session()
-        last_seq = None if self._settings.session else 0  # a name that the program chose may have been used before
-        writer = int.from_bytes(os.urandom(5))
-        self.session = Session(self._settings.session_name(), last_seq, window=WINDOW, writer=writer, needs_offsets=True)
+        self.session = self._settings.create_session(writer=int.from_bytes(os.urandom(5)))
         if self._settings.session and not self._lock_name():
             self.session.rename()
         self._use_cluster()
@@ -319,11 +329,11 @@ class Writer:
             return
         path = directory / f"{self.session.name}.jsonl"
         try:
-            if path.exists() and path.stat().st_size >= MAX_HISTORY_BYTES // 4:
+            if path.exists() and path.stat().st_size >= self._settings.history_limit:
                 path.unlink()
             self._history = self.session.history = _BestEffortHistory(path, self.session.name, self.log_records)
             self._history.begin(self.session.acked_seq + 1, None)
-            prune_histories(directory, self._settings.history_pattern())
+            self._settings.prune_histories(directory)
         except OSError as error:
             self.log_records.append(_history_warning(error))
 
@@ -332,7 +342,7 @@ class Writer:
     def _use_cluster(self) -> None:
         """Give the session the cluster's current nodes, beginning with its home node."""
         access = self._locator.location().access
-        home = home_node_index(self.session.name, len(access.nodes))
+        home = self._settings.home_node_index(self.session.name, len(access.nodes))
         nodes = [*access.nodes[home:], *access.nodes[:home]]
         self.session.set_cluster(nodes, access.cluster, access.credentials.token, access.credentials.cluster_id)
         self.credentials = access.credentials
@@ -367,11 +377,6 @@ class Writer:
                     call.finish(error)
         elif self.session.name:
             self._use_cluster()
-
-
-def home_node_index(session: str, count: int) -> int:
-    """Return the position of the node that a session asks first for the leader. Sessions are spread by name."""
-    return int.from_bytes(session.encode(), "big") % count
 
 
 def describe_event(session: str, event: Event) -> str:

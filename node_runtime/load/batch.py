@@ -30,7 +30,7 @@ T = TypeVar("T")
 
 CATCH_UP_S = 1.0  # seconds; see `SendSchedule`
 FULL_SPEED = "full-speed"  # the argument with which `votesync wait` ends the default rate of a running client
-_SIGNAL_EXIT_CODES = {signal.SIGTERM: 143, signal.SIGINT: 130}
+SIGNAL_EXIT_CODES = {signal.SIGTERM: 143, signal.SIGINT: 130}
 
 
 @dataclass(slots=True)
@@ -315,10 +315,10 @@ def stop_on_signals(stop: asyncio.Event) -> list[int]:
     loop = asyncio.get_running_loop()
 
     def on_signal(number: signal.Signals) -> None:
-        exit_codes.append(_SIGNAL_EXIT_CODES[number])
+        exit_codes.append(SIGNAL_EXIT_CODES[number])
         stop.set()
 
-    for number in _SIGNAL_EXIT_CODES:
+    for number in SIGNAL_EXIT_CODES:
         loop.add_signal_handler(number, on_signal, number)
     return exit_codes
 

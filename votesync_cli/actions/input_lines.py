@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import codecs
 import sys
+import time
 from collections.abc import Iterator
 
 from node_runtime import platform
+from node_runtime.load.bad_lines import CARRIAGE_RETURN_HINT
 from votesync_cli.errors import UsageError
 from votesync_cli.progress import print_progress
 
-_IDLE_SECONDS = 0.05  # seconds without input after which the lines so far are sent
+_COLLECT_SECONDS = 0.02  # how long a line waits for further ones to be sent with
 _MAX_BATCH_BYTES = 4 << 20  # bytes sent at once
+# UTF-32 comes first, because its mark begins like that of UTF-16.
+_BOMS = {(codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE): "utf-32", (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE): "utf-16"}
 
 
 def read_input_lines(lines: list[str] | None, encoding: str | None) -> Iterator[bytes]:
@@ -39,14 +43,15 @@ def read_line_batches(source: int, encoding: str | None = None) -> Iterator[byte
     """
     rest = b""
     transcoder = None
-    while chunk := _read_available(source):
+    for chunk in _read_chunks(source):
         if transcoder is None:
             transcoder = _Transcoder(chunk, encoding)
         lines, line_feed, rest = (rest + transcoder.to_utf8(chunk)).rpartition(b"\n")
         if line_feed:
             yield lines + line_feed
         elif len(rest) >= _MAX_BATCH_BYTES:
-            raise UsageError("A line of standard input is too long.", "A message takes at most 16 KiB.")
+            hint = CARRIAGE_RETURN_HINT if b"\r" in rest else "A message takes at most 16 KiB."
+            raise UsageError("A line of standard input is too long.", hint)
     if transcoder is not None:
         rest += transcoder.to_utf8(b"", final=True)
     if rest:
@@ -56,14 +61,12 @@ def read_line_batches(source: int, encoding: str | None = None) -> Iterator[byte
 class _Transcoder:
     """Converts input to UTF-8 without a byte order mark.
 
-    Input that is declared as UTF-8 passes unchecked: the client next to the node rejects invalid lines one by one,
-    with their numbers.
+    Input that is declared as UTF-8 passes unchecked: the sender rejects invalid lines one by one, with their numbers.
     """
 
     def __init__(self, start: bytes, encoding: str | None) -> None:
-        """`start` is the first chunk, for detecting UTF-16. Raises: UsageError for an unknown encoding."""
-        is_utf16 = start.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-        self._encoding = encoding or ("utf-16" if is_utf16 else "utf-8")
+        """`start` is the first chunk, for its byte order mark. Raises: UsageError for an unknown encoding."""
+        self._encoding = encoding or next((name for marks, name in _BOMS.items() if start.startswith(marks)), "utf-8")
         try:
             "a".encode(self._encoding)  # rejects codecs that are not for text, such as base64
             is_utf8 = codecs.lookup(self._encoding).name == "utf-8"
@@ -92,11 +95,25 @@ class _Transcoder:
         return data
 
 
-def _read_available(source: int) -> bytes:
-    """Wait for input, then read whatever follows immediately. Return b"" at the end of the input."""
-    chunks = [platform.read_input(source, 1 << 16)]
-    size = len(chunks[0])
-    while chunks[-1] and size < _MAX_BATCH_BYTES and platform.is_readable(source, _IDLE_SECONDS):
-        chunks.append(platform.read_input(source, 1 << 16))
-        size += len(chunks[-1])
-    return b"".join(chunks)
+def _read_chunks(source: int) -> Iterator[bytes]:
+    """Yield each piece of input together with what follows it at once. Ctrl-C is raised after all that was read is yielded."""
+    chunks: list[bytes] = []
+    while b"" not in chunks:  # the end of the input
+        chunks = []
+        try:
+            chunks.append(platform.read_input(source, 1 << 16))
+            size = len(chunks[0])
+            deadline = time.monotonic() + _COLLECT_SECONDS
+            while chunks[-1] and size < _MAX_BATCH_BYTES and _is_readable_by(source, deadline):
+                chunks.append(platform.read_input(source, 1 << 16))
+                size += len(chunks[-1])
+        except KeyboardInterrupt:
+            yield b"".join(chunks)
+            raise
+        if size:
+            yield b"".join(chunks)
+
+
+def _is_readable_by(source: int, deadline: float) -> bool:
+    seconds = deadline - time.monotonic()
+    return seconds > 0 and platform.is_readable(source, seconds)

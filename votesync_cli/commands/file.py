@@ -38,9 +38,7 @@ MessagesOption = Annotated[bool, typer.Option("--messages", help="Print only the
 SessionOption = Annotated[str | None, typer.Option("--session", metavar="NAME", help="Only messages of this session.")]
 SinceOption = Annotated[
     str | None,
-    typer.Option(
-        "--since", metavar="TIME", help="Only messages sent since this time: 90s, 10m, 16:59, or 2026-01-31T12:00:00."
-    ),
+    typer.Option("--since", metavar="TIME", help="Only messages sent since this time: 90s, 10m, 16:59 or 2026-01-31T12:00:00."),
 ]
 AfterOption = Annotated[
     int | None,

@@ -7,7 +7,6 @@ each answer at once.
 from __future__ import annotations
 
 import contextlib
-import secrets
 import signal
 import threading
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -18,11 +17,12 @@ from typing import Annotated, Any
 import typer
 
 from node_runtime.errors import RECOVER_HINT
-from node_runtime.protocol.blocks import SEND_SESSION_PREFIX, is_session
+from node_runtime.load.sender import SendJob, new_session_name
+from node_runtime.protocol.blocks import is_session
 from node_runtime.protocol.messages import MAX_TIME
 from votesync_cli import completions
 from votesync_cli.actions.input_lines import read_input_lines
-from votesync_cli.actions.sending import LineBatch, Route, exec_route, network_route
+from votesync_cli.actions.sending import ProjectRoute, Route, open_access_route
 from votesync_cli.engines.context import open_project
 from votesync_cli.errors import Interrupted, UsageError
 from votesync_cli.global_options import GlobalOptions
@@ -93,53 +93,50 @@ def send(
         raise UsageError(f"--session cannot be {session!r}.", "It must be 1 to 64 letters, digits, _ . : and -.")
     if number is not None and session is None:
         raise UsageError("--number needs --session.", "Lines are numbered within a session.")
+    job = SendJob(session or new_session_name(), number, timeout, is_new=session is None)
     with contextlib.ExitStack() as stack:
         if access is not None:
-            route = network_route(access, node, failover=failover)
+            route = open_access_route(access, node, job, failover=failover)
         else:
             engine, project = stack.enter_context(open_project(global_options))
-            route = exec_route(engine, project, node, failover=failover)
-        yield from send_batches(route, read_input_lines(lines, encoding), session, number, time, timeout)
+            route = ProjectRoute(engine, project, node, job, failover=failover)
+        stack.callback(route.close)
+        yield from send_batches(route, read_input_lines(lines, encoding), job.session, time)
 
 
-def send_batches(
-    route: Route, batches: Iterable[bytes], session: str | None, number: int | None, time: int | None, timeout: float
-) -> Iterator[CommandResult]:
-    """Send the batches one after the other in the same session, in parts, and yield each part's result at once.
+def send_batches(route: Route, batches: Iterable[bytes], session: str, time: int | None) -> Iterator[CommandResult]:
+    """Send the batches one after the other, in parts, and yield each part's result at once. `time` is that of the first line.
 
     Raises: Interrupted after Ctrl-C, with how far the input is written.
     """
-    session_name = session or f"{SEND_SESSION_PREFIX}{secrets.token_hex(6)}"
-    first_seq = number if session else 1
     answered = 0  # lines of the input
     in_flight = 0
     written = 0
     try:
         for data in batches:
-            timestamp = time_ns() // 1000 if time is None else time
+            first_time = time_ns() // 1000 - written if time is None else time
             lines = data.split(b"\n")[:-1]
             for start in range(0, len(lines), MAX_BATCH_LINES):
                 part = lines[start : start + MAX_BATCH_LINES]
                 with _postpone_ctrl_c():
                     in_flight = len(part)
-                    replies = route(LineBatch(b"\n".join(part) + b"\n", session_name, first_seq, timestamp, timeout))
+                    replies = route.send(b"\n".join(part) + b"\n", first_time + written)
                     if len(replies) < len(part) or any(reply.get("retry") for reply in replies):
                         yield summarize_replies(replies, len(lines) - start, answered)
                         return  # a later line could overtake one whose outcome is unknown
-                    numbers = [reply["seq"] for reply in replies if reply.get("ok")]
-                    written += len(numbers)
+                    sessions = [reply["session"] for reply in replies if reply.get("ok")]
+                    session = sessions[-1] if sessions else session  # it changes if another writer has the name
+                    written += len(sessions)
                     answered += len(part)
                     in_flight = 0
                     yield summarize_replies(replies, len(part), answered - len(part))
-                timestamp += len(numbers)
-                first_seq = max(numbers) + 1 if numbers else first_seq
     except KeyboardInterrupt:
-        raise _interrupted_error(session_name, written, answered, in_flight) from None
+        raise _interrupted_error(session, written, answered, in_flight) from None
 
 
 @contextlib.contextmanager
 def _postpone_ctrl_c() -> Iterator[None]:
-    """Raise the KeyboardInterrupt of a first Ctrl-C at the end of the block: a client in a container goes on anyway."""
+    """Raise the KeyboardInterrupt of a first Ctrl-C at the end of the block, when the outcome of its lines is known."""
     is_main_thread = threading.current_thread() is threading.main_thread()
     if not is_main_thread or signal.getsignal(signal.SIGINT) is not signal.default_int_handler:
         yield
@@ -174,6 +171,7 @@ def summarize_replies(replies: Sequence[Mapping[str, Any]], line_count: int, bef
     acks = [{**reply, "line": before + reply["line"]} if "line" in reply else reply for reply in replies]
     written = [f"{_name_message(ack)}: {_describe_position(ack)}" for ack in acks if ack.get("ok")]
     errors = [f"{_name_message(ack)}: {_describe_failure(ack)}" for ack in acks if not ack.get("ok")]
+    errors += dict.fromkeys(ack["hint"] for ack in acks if "hint" in ack)
     if any("byte" in ack for ack in acks):
         errors.append("Name the encoding of the text, for example --encoding cp1252 (Windows) or latin-1.")
     if any(ack.get("code") == "no_quorum" for ack in acks):

@@ -3,6 +3,8 @@
 import json
 import subprocess
 
+import psutil
+
 
 def test_each_typed_line_is_answered_immediately(make_cluster):
     cluster = make_cluster("talk", 1)
@@ -20,3 +22,23 @@ def test_each_typed_line_is_answered_immediately(make_cluster):
     refused = cluster.cli("send", "\x1b[31mred", code=1)
     assert "line 1: not acknowledged (bad_text)" in refused.stderr, "stdout may be redirected"
     assert "not acknowledged" not in refused.stdout
+
+
+def test_a_stream_has_one_connection_and_survives_its_node(make_cluster):
+    cluster = make_cluster("stream", 3)
+    cluster.up("--clients", "0")
+    with cluster.begin("send", "--json", "--node", "1", stdin=subprocess.PIPE, stdout=subprocess.PIPE) as sending:
+        for number in (1, 2):
+            sending.stdin.write(f"{number}\n")
+            sending.stdin.flush()
+            reply = json.loads(sending.stdout.readline())
+            assert (reply["seq"], reply["node"] == 1) == (number, number == 1)
+            if number == 1:
+                assert psutil.Process(sending.pid).net_connections(), "no client is started next to the node for each line"
+                cluster.cli("kill", "1")
+        sending.stdout.close()  # as `head` does
+        sending.stdin.write("".join(f"{number}\n" for number in range(3, 25_001)))
+        sending.stdin.close()
+        assert sending.wait(60) == 0
+    assert cluster.data().count(b" - message: ") == 25_000
+    cluster.cli("verify")

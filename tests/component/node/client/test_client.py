@@ -346,3 +346,11 @@ def test_an_invalid_variable_is_reported(changes, variable):
     env = {"ID": "0", "NODES": "0=127.0.0.1:5000", **changes}
     with pytest.raises(Exception, match=f"^{variable}="):
         LoadConfig.from_env(env)
+
+
+async def test_two_clients_that_ask_for_the_same_number_do_not_both_get_an_ack_for_one_line():
+    async with FakeNode() as node, Client([node.address], "job") as first, Client([node.address], "job") as second:
+        await first.append("same", stamp=1)
+        with pytest.raises(ClientProtocolError, match="has another message"):
+            await second.append("same", stamp=2)
+        assert texts(node) == ["same"]

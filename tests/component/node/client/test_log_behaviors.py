@@ -1,16 +1,21 @@
-"""One table of behaviors for the blocking and the async log, so that the two cannot drift apart."""
+"""One table of behaviors for the blocking log, the async log and `send`, so that they cannot drift apart."""
 
 import asyncio
 import contextlib
 import gc
 import signal
 import threading
+import time
 from itertools import accumulate
 
 import pytest
 
 import votesync
 from node_runtime.client import background
+from node_runtime.client.credentials import NO_CREDENTIALS, Access
+from node_runtime.client.places import ClusterLocation
+from node_runtime.load.sender import Sender, SendJob
+from node_runtime.protocol.config import Address
 from tests.component.node.client.test_client import texts
 from tests.support.gateway_node import FakeNode
 from tests.support.ports import free_port
@@ -18,11 +23,21 @@ from tests.support.waiting import LIMIT, eventually
 from votesync import ending
 
 
-class Async:
+class Library:
+    async def write(self, *texts):
+        """Returns the session, number and offset of each acknowledged text."""
+        try:
+            entries = await self.call("append_all", texts)
+        except (votesync.NotWritten, votesync.Unknown) as error:
+            entries = error.written
+        return [(entry.session, entry.seq, entry.offset) for entry in entries]
+
+
+class Async(Library):
     """The calls that differ between the logs, as coroutines."""
 
-    def __init__(self, port, timeout=LIMIT):
-        self.log = votesync.open_async(f"127.0.0.1:{port}", timeout=timeout)
+    def __init__(self, port, timeout=LIMIT, session=None):
+        self.log = votesync.open_async(f"127.0.0.1:{port}", timeout=timeout, session=session)
 
     async def call(self, method, *arguments, **options):
         return await getattr(self.log, method)(*arguments, **options)
@@ -42,11 +57,11 @@ class Async:
                 await self.log.append(text)
 
 
-class Blocking:
+class Blocking(Library):
     """The same in threads, because the node runs in the event loop."""
 
-    def __init__(self, port, timeout=LIMIT):
-        self.log = votesync.open(f"127.0.0.1:{port}", timeout=timeout)
+    def __init__(self, port, timeout=LIMIT, session=None):
+        self.log = votesync.open(f"127.0.0.1:{port}", timeout=timeout, session=session)
 
     async def call(self, method, *arguments, **options):
         return await asyncio.to_thread(getattr(self.log, method), *arguments, **options)
@@ -68,6 +83,22 @@ class Blocking:
         signal.signal(signal.SIGUSR1, previous)
 
 
+class Send:
+    """`send` offers only what `each_writer` tests."""
+
+    def __init__(self, port, timeout=LIMIT, session="new"):
+        access = Access(None, ((0, Address("127.0.0.1", port)),), NO_CREDENTIALS)
+        self.sender = Sender(SendJob(session, timeout=timeout), ClusterLocation(access))
+
+    async def write(self, *texts):
+        data = "".join(f"{text}\n" for text in texts).encode()
+        replies = await asyncio.to_thread(self.sender.send, data, time.time_ns() // 1000)
+        return [(reply["session"], reply["seq"], reply["offset"]) for reply in replies if reply["ok"]]
+
+    async def call(self, method):
+        getattr(self.sender, method)()
+
+
 def offsets(node):
     return [*accumulate((len(message.block) for message in node.file), initial=0)][:-1]
 
@@ -78,6 +109,7 @@ ENDINGS = {
     "exception in with": lambda user: user.leave_with_block(SystemExit),
 }
 each_ending = pytest.mark.parametrize("end", ENDINGS.values(), ids=ENDINGS)
+each_writer = pytest.mark.parametrize("writer", [Blocking, Async, Send])
 
 
 @pytest.fixture(params=[Blocking, Async])
@@ -91,6 +123,75 @@ def complaints(capsys, connect):
     """Returns the lines that were printed on stderr since the last call."""
     capsys.readouterr()
     return lambda: capsys.readouterr().err.splitlines()
+
+
+# --- all writers ---
+
+
+@each_writer
+async def test_a_long_batch_is_written_in_order_and_each_message_has_its_offset(writer):
+    lines = [str(number) for number in range(1500)]  # more than fit into the window
+    async with FakeNode() as node:
+        user = writer(node.address.port, session="job")
+        acks = await user.write(*lines)
+        assert texts(node) == lines
+        assert acks == [("job", seq, offset) for seq, offset in enumerate(offsets(node), 1)]
+        await user.call("close")
+
+
+@each_writer
+async def test_a_later_run_continues_a_named_session(writer):
+    async with FakeNode() as node:
+        for seq in (1, 2):
+            user = writer(node.address.port, session="job")
+            assert [ack[:2] for ack in await user.write("same")] == [("job", seq)]
+            await user.call("close")
+
+
+@each_writer
+@pytest.mark.parametrize("other", [Blocking, Send])
+async def test_invariant_58_overlapping_writers_of_one_name_and_text_get_a_line_each(writer, other):
+    async with FakeNode() as node:
+        users = [kind(node.address.port, session="job") for kind in (writer, other)]
+        node.is_deciding = False
+        writes = []
+        for user in users:
+            writes.append(asyncio.create_task(user.write("same")))
+            await eventually(lambda: len(node.queue) == len(writes))
+        node.is_deciding = True
+        node.decide()
+        assert [len(acks) for acks in await asyncio.gather(*writes)] == [1, 1]
+        for user in (*users, *users):
+            assert len(await user.write("same")) == 1
+        assert texts(node) == ["same"] * 6
+        for user in users:
+            await user.call("close")
+
+
+@each_writer
+async def test_a_writer_continues_in_a_log_that_was_replaced(writer):
+    port = free_port()
+    user = writer(port, session="job")
+    for text in ("old", "new"):
+        async with FakeNode(port=port) as node:
+            assert await user.write(text) == [("job", 1, 0)]
+            assert texts(node) == [text]
+    await user.call("close")
+
+
+@each_writer
+async def test_a_writer_refuses_another_cluster_at_its_address(writer):
+    port = free_port()
+    async with FakeNode(port=port, cluster_id="first"):
+        user = writer(port, timeout=1, session="job")
+        while not await user.write("here"):  # on a busy machine, the timeout may be too short
+            pass
+    async with FakeNode(port=port, cluster_id="second") as other:
+        assert (await user.write("not there"), other.file) == ([], [])
+    await user.call("close")
+
+
+# --- both logs ---
 
 
 async def test_messages_are_written_in_the_order_of_their_calls(connect):

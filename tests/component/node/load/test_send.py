@@ -1,89 +1,128 @@
-"""`client send`: each input line is written once, with a history if the session is its own."""
+"""`Sender`, `client send` and the routes of `send`: each line is written once, with a history if the session is its own."""
 
 import asyncio
 import contextlib
 import json
-import os
 import subprocess
 import sys
-from collections.abc import AsyncIterator, Sequence
-from dataclasses import replace
 from functools import partial
-from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
-from node_runtime.load.send import SendJob, send_lines
+from node_runtime.client.credentials import NO_CREDENTIALS, Access
+from node_runtime.client.places import ClusterLocation
+from node_runtime.client.queries import IdentityQuery
+from node_runtime.client.sockets import run_query
+from node_runtime.load.sender import Sender, SendJob
+from node_runtime.protocol.config import Address
 from tests.component.node.client.test_client import texts
 from tests.support.gateway_node import FakeNode
-from tests.support.memory_engine import MemoryEngine
-from tests.support.projects import generated
-from tests.support.waiting import LIMIT
-from votesync_cli.actions.sending import LineBatch, network_route, run_client
+from tests.support.ports import free_port
+from tests.support.waiting import LIMIT, eventually
+from votesync_cli.actions.sending import ExecRoute, open_access_route
 from votesync_cli.commands.send import send_batches, summarize_replies
 from votesync_cli.engines.base import ExecResult
 from votesync_cli.errors import CommandFailed, EnvironmentFault
-from votesync_cli.project.services import ComposeProject
 
 
-async def stream(*lines: str) -> AsyncIterator[str]:
-    for line in lines:
-        yield line
+def sender_for(node, job, history=None):
+    return Sender(job, ClusterLocation(Access(None, ((0, node.address),), NO_CREDENTIALS), None, history))
+
+
+async def send(node, job, data, time=500, history=None):
+    with contextlib.closing(sender_for(node, job, history)) as sender:
+        return await asyncio.to_thread(sender.send, data, time)
 
 
 async def test_lines_are_sent_in_order_and_an_invalid_one_is_reported():
     async with FakeNode() as node:
-        replies: list[dict[str, Any]] = []
-        assert not await send_lines(SendJob(((0, node.address),), "new", first=1), stream("a", "b\x00", "c"), replies.append)
+        replies = await send(node, SendJob("new", is_new=True), b"a\nb\x07\nc\n")
         assert texts(node) == ["a", "c"]
-        assert [(reply["line"], "U+0000" in reply["error"]) for reply in replies if not reply["ok"]] == [(2, True)]
-        assert await send_lines(SendJob(((0, node.address),), "s1"), stream("d"), replies.append)
-        assert await send_lines(SendJob(((0, node.address),), "s1"), stream("e"), replies.append)
-        assert (replies[-1]["session"], replies[-1]["seq"]) == ("s1", 2)
+        assert [(reply["line"], "U+0007" in reply["error"]) for reply in replies if not reply["ok"]] == [(2, True)]
+        assert [message.time for message in node.file] == [500, 501]
+        (reply,) = await send(node, SendJob("new"), b"d\n")
+        assert (reply["session"], reply["seq"]) == ("new", 3)
 
 
-async def test_a_line_in_another_encoding_is_refused_with_its_number_and_the_way_out():
+@pytest.mark.parametrize(
+    ("line", "cause", "way_out"),
+    [
+        (b"caf\xe9", "is not UTF-8: it has the byte 0xE9", "--encoding cp1252"),
+        (b"\x1b[31mred", "has colors", "NO_COLOR=1"),
+        (b"one\rtwo", "has a carriage return", r"tr '\r' '\n'"),
+        ("café".encode("utf-16-le"), "has zero bytes (U+0000), as UTF-16", "--encoding utf-16-le"),
+    ],
+)
+async def test_a_bad_line_is_refused_with_its_number_its_cause_and_the_way_out(line, cause, way_out):
     async with FakeNode() as node:
-        replies: list[dict[str, Any]] = []
-        await send_lines(SendJob(((0, node.address),), "new", first=1), stream("a", "caf\udce9"), replies.append)
-        errors = summarize_replies(replies, 2, before=5).errors
-        assert "line 7: not acknowledged (bad_text): is not UTF-8: it has the byte 0xE9" in errors[0]
-        assert "--encoding cp1252" in errors[-2]
+        replies = await send(node, SendJob("new"), b"a\n%s\n%s\n" % (line, line))
+        first, _, hint, _ = summarize_replies(replies, 3, before=5).errors
+        assert f"line 7: not acknowledged (bad_text): {cause}" in first
+        assert way_out in hint
 
 
 async def test_promise_2_lines_resent_with_the_same_numbers_are_written_once():
     async with FakeNode() as node:
-        replies: list[dict[str, Any]] = []
-        for lines in (("a", "b"), ("a", "b", "c")):
-            assert await send_lines(SendJob(((0, node.address),), "s1", first=1, time=500), stream(*lines), replies.append)
+        replies = await send(node, SendJob("s1", first=1), b"a\nb\n")
+        replies += await send(node, SendJob("s1", first=1), b"a\nb\nc\n", time=900)
         assert texts(node) == ["a", "b", "c"]
         assert [reply["seq"] for reply in replies] == [1, 2, 1, 2, 3]
+
+
+async def test_a_repeated_run_that_matches_times_does_not_take_the_line_of_another_writer_for_its_own():
+    async with FakeNode() as node:
+        await send(node, SendJob("job"), b"same\n")
+        (reply,) = await send(node, SendJob("job", first=1, match_time=True), b"same\n", time=900)
+        assert (reply["ok"], "has another message" in reply["error"]) == (False, True)
 
 
 async def test_send_reports_a_missing_ack():
     async with FakeNode() as node:
         node.is_deciding = False
-        replies: list[dict[str, Any]] = []
-        assert not await send_lines(SendJob(((0, node.address),), "new", first=1, timeout=0.3), stream("a"), replies.append)
+        replies = await send(node, SendJob("new", first=1, timeout=0.3), b"a\n")
         assert [(reply["code"], reply["retry"], reply["pending"]) for reply in replies] == [("unknown", True, 1)]
+
+
+async def test_a_sender_stays_at_its_node_although_another_one_leads():
+    async with FakeNode(0) as first, FakeNode(1) as leader:
+        first.known_leader = leader.known_leader = 1
+        access = Access(None, ((0, first.address), (1, leader.address)), NO_CREDENTIALS)
+        for session in "ab":
+            with contextlib.closing(Sender(SendJob(session), ClusterLocation(access))) as sender:
+                await asyncio.to_thread(sender.send, b"x\n", 1)
+        assert (texts(first), texts(leader)) == (["x", "x"], [])
+
+
+async def test_a_sender_may_connect_before_it_has_a_line():
+    async with FakeNode() as node:
+        with contextlib.closing(sender_for(node, SendJob("s", timeout=LIMIT))) as sender:
+            await asyncio.to_thread(sender.connect, LIMIT)
+            node.leader = False  # it accepts no new session
+            sending = asyncio.create_task(asyncio.to_thread(sender.send, b"a\n", 1))
+            await eventually(lambda: texts(node) == ["a"])
+            await sending
 
 
 async def test_sent_lines_have_a_history_too(tmp_path):
     """A session of `send` has a history from its first message on; a second run continues it."""
-
-    receipts: list[dict[str, object]] = []
     async with FakeNode() as node:
-        order = SendJob(((0, node.address),), "send-1", first=1, time=500, shared_dir=str(tmp_path))
-        for lines in (("a", "b"), ("a", "b", "c")):
-            assert await send_lines(order, stream(*lines), receipts.append)
-        assert await send_lines(replace(order, session="named"), stream("x"), receipts.append)
-    [path] = (tmp_path / "history").iterdir()
+        for data in (b"a\nb\n", b"a\nb\nc\n"):
+            await send(node, SendJob("send-1", first=1), data, history=tmp_path)
+        await send(node, SendJob("named", first=1), b"x\n", history=tmp_path)
+    [path] = tmp_path.iterdir()
     events = [json.loads(line) for line in path.read_text().splitlines()]
     assert [event["event"] for event in events][:2] == ["begin", "invoke"]
     assert [(event["seq"], event["text"]) for event in events if event["event"] == "invoke"] == [(1, "a"), (2, "b"), (3, "c")]
     assert [event["seq"] for event in events if event["event"] == "ok"] == [1, 2, 1, 2, 3]
+
+
+async def test_a_history_that_cannot_be_written_is_a_warning(tmp_path, capsys):
+    (tmp_path / "send-1.jsonl").mkdir()
+    async with FakeNode() as node:
+        (reply,) = await send(node, SendJob("send-1", is_new=True), b"a\n", history=tmp_path)
+    assert reply["ok"]
+    assert "votesync: cannot keep a history for `votesync verify`" in capsys.readouterr().err
 
 
 ODD = "a\rb\nc\u2028d\ne\r\nf\n"  # four lines: nothing but a line feed ends one
@@ -95,19 +134,17 @@ async def test_each_line_of_standard_input_has_one_reply():
         client = partial(subprocess.run, [sys.executable, *words], input=ODD.encode(), capture_output=True, check=False)
         sent = await asyncio.to_thread(client)
         assert sorted(json.loads(line)["ok"] for line in sent.stdout.splitlines()) == [False, False, True, True]
-        assert texts(node) == ["e", "f"]
+        assert (texts(node), sent.returncode) == (["e", "f"], 1)
 
 
 async def test_with_access_a_refused_line_does_not_change_the_numbers_of_those_that_follow(tmp_path):
     async with FakeNode() as node:
-        replies: list[dict[str, Any]] = []
-        assert await send_lines(SendJob(((0, node.address),), "job", first=1), stream("a", "b"), replies.append)
+        await send(node, SendJob("job"), b"a\nb\n")
         access = tmp_path / "team.votesync"
         fields = {"cluster": "test", "nodes": {0: str(node.address)}, "authority": None, "token": None}
         access.write_text(json.dumps(fields))
-        batches = iter([b"no\x00\n", ODD.encode()])
-        sent = partial(send_batches, network_route(access, None, failover=True), batches, "job", None, None, timeout=LIMIT)
-        answers = await asyncio.to_thread(lambda: list(sent()))
+        with contextlib.closing(open_access_route(access, None, SendJob("job", timeout=LIMIT), failover=True)) as route:
+            answers = await asyncio.to_thread(list, send_batches(route, [b"no\x00\n", ODD.encode()], "job", None))
         assert [(answer.errors or answer.page)[-1] for answer in answers] == [
             "1 of 1 line was not acknowledged.",
             "2 of 4 lines were not acknowledged.",
@@ -116,50 +153,57 @@ async def test_with_access_a_refused_line_does_not_change_the_numbers_of_those_t
         assert [row["line"] for answer in answers for row in answer.to_json() if not row["ok"]] == [1, 2, 3]
 
 
-class FullDisk(MemoryEngine):
-    """Runs the client where no file may grow."""
+async def test_an_address_counts_as_the_clusters_only_if_its_node_names_the_clusters_id():
+    def ask(address, cluster_id):
+        access = Access(None, ((0, address),), NO_CREDENTIALS._replace(cluster_id=cluster_id))
+        return asyncio.to_thread(run_query, IdentityQuery(), access, LIMIT)
 
-    def __init__(self, shared: Path) -> None:
-        super().__init__()
-        self.shared = shared
-
-    def run_command(
-        self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
-    ) -> ExecResult:
-        limited = (
-            "import resource, sys; from node_runtime.__main__ import main\n"
-            "resource.setrlimit(resource.RLIMIT_FSIZE, (0, resource.getrlimit(resource.RLIMIT_FSIZE)[1]))\n"
-            "sys.exit(main(sys.argv[1:]))"
-        )
-        done = subprocess.run(
-            [sys.executable, "-c", limited, *command[3:]],
-            input=stdin,
-            env={**os.environ, "SHARED_DIR": str(self.shared)},
-            capture_output=True,
-            timeout=LIMIT,
-            check=False,
-        )
-        return ExecResult(done.returncode, done.stdout, done.stderr)
+    async with FakeNode() as node:
+        assert not await ask(node.address, "ours"), "a node without an id may be anybody's"
+        node.status_line = lambda: '{"ok":true,"cluster_id":"ours"}\n'
+        assert [await ask(node.address, name) for name in ("ours", "other")] == [True, False]
+    assert not await ask(Address("127.0.0.1", free_port()), "ours")
 
 
-def test_send_reports_a_history_that_cannot_be_written(tmp_path):
-    project = generated(tmp_path, nodes=1)
-    with pytest.raises(EnvironmentFault) as caught:
-        run_client(FullDisk(tmp_path), project, project.nodes, LineBatch(b"hello\n", "send-1", 1, 500, 5.0))
-    assert caught.value.message == f"Cannot write {tmp_path}/history/send-1.jsonl: File too large."
-    assert "Free some disk space" in caught.value.hint
+def exec_route(project, job, run_on):
+    return ExecRoute(SimpleNamespace(run_command=run_on), project, lambda: project.nodes, job)
 
 
-@pytest.mark.parametrize(("before_dying", "numbers"), [(b'{"ok":true,"seq":7}\n{"ok', [7, 8]), (b"", None)])
+def acks(session, *numbers):
+    return b"".join(b'{"ok":true,"session":"%s","seq":%d}\n' % (session, number) for number in numbers)
+
+
+def test_the_full_disk_of_a_client_of_an_older_release_is_reported(project):
+    failed = ExecResult(4, b'{"event":"failed","error":"File too large","file":"/shared/history/send-1.jsonl"}\n')
+    with pytest.raises(EnvironmentFault, match=r"Cannot write /shared/history/send-1\.jsonl: File too large"):
+        exec_route(project, SendJob("send-1", is_new=True, timeout=5), lambda *_: failed).send(b"hello\n", 500)
+
+
+@pytest.mark.parametrize(("before_dying", "numbers"), [(acks(b"job", 7) + b'{"ok', [7, 8]), (b"", None)])
 def test_a_client_that_dies_runs_again_next_to_another_node_only_if_the_numbers_are_known(project, before_dying, numbers):
     def run_on(project, name, command, stdin, timeout):
         if name == "cluster_sync_1":
             return ExecResult(137, before_dying)
-        assert "--first=7" in command
-        return ExecResult(0, b'{"ok":true,"seq":7}\n{"ok":true,"seq":8}\n')
+        assert command[-2:] == ["--first=7", "--match-time"]
+        return ExecResult(0, acks(b"job", 7, 8))
 
     with contextlib.nullcontext() if numbers else pytest.raises(CommandFailed, match="next to node 0 failed: exit code 137"):
-        replies = run_client(
-            SimpleNamespace(run_command=run_on), project, project.nodes, LineBatch(b"a\nb\n", "job", None, 1, 5.0)
-        )
+        replies = exec_route(project, SendJob("job", timeout=5), run_on).send(b"a\nb\n", 1)
         assert [reply["seq"] for reply in replies] == numbers
+
+
+@pytest.mark.parametrize(
+    ("job", "answer", "options"),
+    [
+        (SendJob("job", is_new=True), acks(b"job", 1), ["--session=job", "--first=2"]),
+        (SendJob("job", first=7), acks(b"job", 7), ["--session=job", "--first=8"]),
+        (SendJob("job"), acks(b"job", 7), ["--session=job"]),
+        (SendJob("job"), acks(b"job.12", 1), ["--session=job.12"]),
+    ],
+)
+def test_the_next_batch_has_numbers_only_if_no_other_writer_can_take_them(project, job, answer, options):
+    commands = []
+    route = exec_route(project, job, lambda _project, _name, command, *_: commands.append(command) or ExecResult(0, answer))
+    route.send(b"a\n", 1)
+    route.send(b"b\n", 2)
+    assert [word for word in commands[1] if word.startswith(("--session", "--first"))] == options

@@ -1,0 +1,27 @@
+"""Explains why `send` cannot append a line, in terms of the file or program that it came from."""
+
+from __future__ import annotations
+
+import re
+
+from node_runtime.protocol.blocks import find_text_problem
+
+CARRIAGE_RETURN_HINT = "Turn the carriage returns into line feeds: tr '\\r' '\\n' < FILE | votesync send"
+_INVALID_BYTE = re.compile("[\udc80-\udcff]")  # as `surrogateescape` decodes it
+
+
+def describe_bad_line(text: str) -> dict[str, object]:
+    """Return the `error` of an invalid line, and a `hint` if its cause is a common one."""
+    if "\x00" in text:
+        hint = "For UTF-16, add --encoding utf-16-le (Windows) or utf-16-be."
+        return {"error": "has zero bytes (U+0000), as UTF-16 and binary files do", "hint": hint}
+    if invalid := _INVALID_BYTE.search(text):
+        byte = ord(invalid[0]) - 0xDC00
+        return {"error": f"is not UTF-8: it has the byte 0x{byte:02X}", "byte": byte}
+    if "\x1b" in text:
+        hint = "Turn off the colors of the program that prints it, for example with NO_COLOR=1 or --color=never."
+        return {"error": "has colors or other codes for a terminal (U+001B)", "hint": hint}
+    if "\r" in text:
+        error = "has a carriage return (U+000D) without a line feed, as old Mac files and progress bars do"
+        return {"error": error, "hint": CARRIAGE_RETURN_HINT}
+    return {"error": f"message: {find_text_problem(text)}"}

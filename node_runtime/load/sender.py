@@ -1,0 +1,186 @@
+"""`Sender` appends lines through the library's writer, for `votesync send`.
+
+A session that `send` has named has a history from its first message on. A session named by the user gets none, because it may
+have messages from elsewhere that are unknown here.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import math
+import os
+import secrets
+import sys
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from node_runtime.client.calls import Call, Closed
+from node_runtime.client.history import read_progress
+from node_runtime.client.places import ClusterLocation, Locator
+from node_runtime.client.session import Message, Session
+from node_runtime.client.sockets import Sockets, wait
+from node_runtime.client.writer import WINDOW, LogSettings, Writer, prune_histories
+from node_runtime.load.bad_lines import describe_bad_line
+from node_runtime.protocol.blocks import SEND_SESSION_PREFIX, find_text_problem
+
+_LONG_HISTORY = 256 * 1024  # bytes
+_PATIENCE_S = 3.0  # how long the first node gets to start
+_SIGNAL_POLL_S = 0.2  # Windows notices Ctrl-C only between two waits
+
+Replies = list[dict[str, Any]]
+
+
+@dataclass(frozen=True, slots=True)
+class SendJob:
+    """In which session to send. Nobody has used the name of one that `is_new`.
+
+    Without `first`, the writer chooses the numbers, and leaves a name that another writer uses. With it, that is the number of
+    the first line, and a second run with the same lines writes none of them twice; with `match_time`, their times have to be
+    the same too. `timeout` is how many seconds may pass without an acknowledgement.
+    """
+
+    session: str
+    first: int | None = None
+    timeout: float = math.inf
+    is_new: bool = False
+    match_time: bool = False
+    window: int = WINDOW
+
+
+def new_session_name() -> str:
+    """Return a name for a session that the user has not named."""
+    return f"{SEND_SESSION_PREFIX}{secrets.token_hex(6)}"
+
+
+class _SendSettings(LogSettings):
+    """What `send` decides differently from a log: it stays in one session, and uses the nodes in the given order."""
+
+    def __init__(self, job: SendJob, locator: Locator) -> None:
+        is_own = job.session.startswith(SEND_SESSION_PREFIX) and (job.is_new or job.first is not None)
+        super().__init__(locator, None, keeps_history=is_own)
+        self.history_limit = math.inf  # a long history drops its older half instead
+        self._job = job
+
+    def create_session(self, writer: int) -> Session:
+        job = self._job
+        options: dict[str, Any] = {"window": job.window, "patience_s": _PATIENCE_S, "needs_offsets": True}
+        if job.first is None:
+            return Session(job.session, 0 if job.is_new else None, writer=writer, follows_leader=False, **options)
+        return Session(job.session, job.first - 1, invoked=self._read_last_invoked(), match_time=job.match_time, **options)
+
+    def home_node_index(self, session: str, count: int) -> int:
+        return 0
+
+    def prune_histories(self, directory: Path) -> None:
+        # Listing thousands of histories would slow down every call. Names are random, so one in 256 short ones does it.
+        name = self._job.session
+        if name.endswith("00") or (directory / f"{name}.jsonl").stat().st_size > _LONG_HISTORY:
+            prune_histories(directory, f"{SEND_SESSION_PREFIX}*.jsonl")
+
+    def _read_last_invoked(self) -> int:
+        """Return the highest number that an earlier run has recorded in this session's history."""
+        directory = self.locator.location().history
+        if not self.keeps_history or directory is None:
+            return 0
+        try:
+            with (directory / f"{self._job.session}.jsonl").open("rb") as lines:
+                # After the last message that was sent, there is only a short line for each one in the window.
+                lines.seek(max(0, lines.seek(0, os.SEEK_END) - _LONG_HISTORY - 256 * WINDOW))
+                return read_progress(lines, self._job.session).invoked
+        except OSError:  # there was no such run, or the writer will warn that it cannot keep a history
+            return 0
+
+
+class Sender:
+    """Drives a writer in the calling thread, and only during its calls. It prints the writer's warnings on stderr."""
+
+    def __init__(
+        self, job: SendJob, location: ClusterLocation, find_again: Callable[[], ClusterLocation] | None = None
+    ) -> None:
+        """`find_again` is called while no node answers, because the nodes may have other addresses by then."""
+        locator = Locator(".", lambda _: find_again() if find_again else location)
+        locator.cached_location = location
+        self._timeout = job.timeout
+        self._settings = _SendSettings(job, locator)
+        self._writer = Writer(self._settings)
+        self._writer.start_session()
+        self._sockets = Sockets()
+
+    def connect(self, timeout: float) -> None:
+        """Wait until a node has accepted the session, for `timeout` seconds at most. `send` connects too."""
+        self._drive(lambda: self._writer.session.is_ready, timeout)
+
+    def send(self, data: bytes, first_time: int) -> Replies:
+        """Append whole lines of UTF-8, one microsecond apart. Return a reply for each one that is written or invalid.
+
+        If there are others, a last reply with `retry` says why. Nothing more may be sent then.
+        """
+        session_name = self._writer.session.name
+        replies: Replies = []
+        messages: list[Message] = []
+        for number, line in enumerate(data.decode(errors="surrogateescape").split("\n")[:-1], 1):
+            text = line.rstrip("\r")
+            if find_text_problem(text) is None:
+                messages.append(Message(text, first_time + len(messages)))
+            else:
+                refusal = {"ok": False, "session": session_name, "line": number, "code": "bad_text", "retry": False}
+                replies.append(refusal | describe_bad_line(text))
+        call = Call()
+        call.messages = messages
+        self._writer.inbox.append(call)
+        self._drive(lambda: call.is_done, self._timeout)
+        replies += (_describe_ack(message) for message in messages if message.node is not None)
+        if call.first_unacknowledged() is not None:
+            replies.append(self._describe_failure(self._writer.session))
+        return replies
+
+    def close(self) -> None:
+        """End the session and its history."""
+        self._sockets.reset(self._writer.session)
+        self._writer.abort(Closed("the sender was closed"))
+        directory = self._settings.locator.location().history
+        if self._settings.keeps_history and directory is not None:
+            with contextlib.suppress(OSError):  # it has no history, or the writer has warned
+                self._settings.prune_histories(directory)
+
+    def _drive(self, is_done: Callable[[], bool], timeout: float) -> None:
+        """Exchange bytes with the nodes until `is_done`, or until nothing was acknowledged for `timeout` seconds."""
+        writer = self._writer
+        sockets = self._sockets
+        acked = None
+        while True:
+            sockets.receive(writer.session)
+            now = time.monotonic()
+            writer.advance(now)
+            self._print_warnings()
+            if acked != writer.session.acked:
+                acked = writer.session.acked
+                deadline = now + timeout
+            if is_done() or now >= deadline:
+                return
+            sockets.send(writer.session, writer.credentials, writer.outgoing, now)
+            seconds = min(writer.wake_at(now) - now, deadline - now, sockets.max_wait_s, _SIGNAL_POLL_S)
+            wait(sockets.readers, sockets.writers, max(0.0, seconds))
+
+    def _print_warnings(self) -> None:
+        while self._writer.log_records:
+            level, text = self._writer.log_records.popleft()
+            if level >= logging.WARNING:
+                print(f"votesync: {text}", file=sys.stderr)  # noqa: T201 - not for the stream of replies
+
+    def _describe_failure(self, session: Session) -> dict[str, Any]:
+        question = "is a majority of the nodes running? If it is gone for good, see `votesync recover`"
+        code, why = session.last_rejection or ("unknown", f"no ack in {self._timeout:g} s; {question}")
+        if session.error is not None:
+            code, why = "unknown", str(session.error)
+        pending = sum(1 for message in session.pending if not message.is_refused)
+        return {"ok": False, "session": session.name, "code": code, "error": why, "retry": True, "pending": pending}
+
+
+def _describe_ack(message: Message) -> dict[str, Any]:
+    position = {"round": message.round, "offset": message.offset, "node": message.node}
+    return {"ok": True, "session": message.session, "seq": message.seq, **position}
