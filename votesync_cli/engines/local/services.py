@@ -19,7 +19,7 @@ from node_runtime.protocol.config import TLS_VARIABLES, Address, format_peers, p
 from votesync_cli.engines.cluster_id import cluster_id_variables
 from votesync_cli.engines.local.ports import LAST_PORT, address_rewriter
 from votesync_cli.engines.local.state import PortMap, ServiceRecord
-from votesync_cli.errors import EnvironmentFault
+from votesync_cli.errors import EnvironmentFault, advise_on_taken_port
 from votesync_cli.project.services import ComposeProject, Service
 from votesync_cli.project.spec import LOOPBACK
 
@@ -69,7 +69,7 @@ def assign_ports(services: Sequence[Service], previous: PortMap, reserve: Callab
         if free is None and published is not None:
             raise EnvironmentFault(
                 f"Port {published} on {LOOPBACK}, which the compose file publishes, is already in use.",
-                f"Stop the program that uses it (`ss -ltnp 'sport = :{published}'` shows it), or publish another port.",
+                advise_on_taken_port(published),
             )
         if free is None:
             raise EnvironmentFault(f"No port on {LOOPBACK} from {port} up is free.", "Stop the programs that use them.")
