@@ -10,7 +10,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 LONGEST_FUNCTION = 60
 LONGEST_MODULE = 800
-LOOKED_AT = (ast.Import, ast.ImportFrom, ast.FunctionDef, ast.AsyncFunctionDef, ast.Call, ast.arg)
+LOOKED_AT = (ast.Import, ast.ImportFrom, ast.FunctionDef, ast.AsyncFunctionDef, ast.Call, ast.arg, ast.ExceptHandler)
 
 
 @dataclass(frozen=True)
@@ -95,7 +95,7 @@ def test_tests_of_the_core_neither_sleep_nor_mock():
             if isinstance(node, ast.arg) and node.arg in {"monkeypatch", "mocker"}:
                 yield f"{node.lineno} {node.arg}"
 
-    quick = (source for source in TESTS if source.name.startswith(("tests/unit/", "tests/simulation/")))
+    quick = (source for source in TESTS if source.name.startswith(("tests/unit/", "tests/scenarios/", "tests/simulation/")))
     none((f"{source.name}:{trick}" for source in quick for trick in tricks(source)), "wait for nothing, replace nothing:")
 
 
@@ -107,8 +107,23 @@ def lines(pattern: str) -> Iterator[tuple[str, str]]:
                 yield f"{source.name}:{number}", line.strip()
 
 
+def find_ignored_exceptions(nodes: Iterable[ast.AST], text: str) -> Iterator[int]:
+    """Yield the line of each `except` that does nothing, unless a comment says why."""
+    for node in nodes:
+        if isinstance(node, ast.ExceptHandler) and all(ast.unparse(each) in {"pass", "..."} for each in node.body):
+            handler = text.splitlines()[node.lineno - 1 : node.end_lineno]
+            if not any("#" in line for line in handler):
+                yield node.lineno
+
+
+def test_an_ignored_exception_is_found():
+    text = "try:\n    f()\nexcept OSError:\n    pass\nexcept KeyError:\n    pass  # why\nexcept ValueError:\n    g()\n"
+    assert list(find_ignored_exceptions(ast.walk(ast.parse(text)), text)) == [3]
+
+
 def test_no_exception_is_silently_ignored():
-    none((f"{at} {line}" for at, line in lines(r"^\s*except.*:\s*pass\b")), "use contextlib.suppress:")
+    found = (f"{source.name}:{line}" for source in CODE for line in find_ignored_exceptions(source.nodes, source.text))
+    none(found, "use contextlib.suppress, or say why in a comment:")
 
 
 def test_exceptions_to_lint_rules_have_reasons():

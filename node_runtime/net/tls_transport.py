@@ -160,7 +160,7 @@ class TlsTransport(asyncio.Protocol):
                 chunks.append(self._tls.read(_READ_SIZE))
                 is_eof = not chunks[-1]
         except ssl.SSLWantReadError:
-            pass
+            pass  # the rest of a record has not arrived yet
         except ssl.SSLError as error:
             self._fail(error)
             return

@@ -2,6 +2,7 @@
 
 import json
 import re
+import subprocess
 
 import pytest
 
@@ -9,7 +10,7 @@ from tests.support.waiting import LIMIT, until
 
 
 def test_messages_counted_by_bench_are_in_the_file(five):
-    figures = json.loads(five.cli("bench", "--for", "0.5", "--clients", "7", "--in-flight", "8", "--json").stdout)
+    figures = json.loads(five.cli("bench", "--for", "2", "--clients", "7", "--in-flight", "8", "--json").stdout)
     assert (figures["clients"], figures["nodes"], figures["unknown"]) == (7, 5, 0)
     written = re.findall(rf"client {figures['name']}\.\d+ time: \d+ - message: \d{{16}}\n".encode(), five.data())
     assert len(written) == figures["acked"] > 0
@@ -20,9 +21,14 @@ def test_messages_counted_by_bench_are_in_the_file(five):
 @pytest.mark.long
 def test_bench_continues_after_a_node_dies_and_reports_it(five):
     before = five.data().count(b": client bench-")
-    process = five.begin("bench", "--for", "3s", "--clients", "5", "--in-flight", "4")
+    process = five.begin("bench", "--for", "8s", "--clients", "5", "--in-flight", "4", "--json", stdout=subprocess.PIPE)
     until(lambda: five.data().count(b": client bench-") > before, "the load has begun")
     five.kill(3)
-    _, stderr = process.communicate(timeout=LIMIT)
-    assert process.returncode == 0, stderr
+    stdout, stderr = process.communicate(timeout=LIMIT)
     five.revive(3)
+    assert process.returncode == 0, stderr
+    figures = json.loads(stdout)
+    assert sum(figures["errors"].values()) >= 1
+    blocks = re.findall(rf"Container (\d) \nMensagem: client {figures['name']}\.(\d) ".encode(), five.data())
+    assert len(blocks) == figures["acked"]
+    assert {node for node, client in blocks if client == b"3"} - {b"3"}, "the client of node 3 went on at another node"

@@ -1,10 +1,12 @@
 """The arguments of `votesync fault`: the resulting requests, and the errors for invalid ones."""
 
+import contextlib
+
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node_runtime.net.faults.rules import KINDS, FaultError, FaultRequest, LinkFaults
+from node_runtime.net.faults.rules import KINDS, FaultRequest, LinkFaults
 from votesync_cli.chaos.fault_parser import EXAMPLES, FAULT_KINDS, Injection, parse_fault, parse_milliseconds
 from votesync_cli.chaos.inject import fault_table
 from votesync_cli.errors import UsageError
@@ -161,17 +163,35 @@ def test_roles_are_resolved_only_if_used():
     assert parse_fault(["drop", "4", "10%"], FIVE, never).requests
 
 
-@given(st.lists(st.text(max_size=12), max_size=4), st.sampled_from(list(FAULT_KINDS)))
-def test_any_accepted_fault_is_valid_for_a_node(words, kind):
-    try:
-        order = parse_fault([kind, *words], FIVE, lambda role: [0])
-    except UsageError:
-        return
-    for request in order.requests:
-        try:
-            FaultRequest.parse(request, FIVE)
-        except FaultError as error:
-            assert "amount" in str(error) or "jitter" in str(error), "only the size of a number is left to the node"  # noqa: PT017 - the one reason allowed
+NODES = st.sampled_from(["0", "4", "1,3", "leader", "cluster_sync_3", "all"])
+LINKS = NODES | st.builds("{}{}{}".format, st.sampled_from(["0", "0,1"]), st.sampled_from([":", "->", "<->"]), st.just("2"))
+PERCENTAGES = st.floats(0.001, 100).map("{:f}%".format)
+DELAYS = st.integers(0, 60_000).map("{}ms".format)
+ARGUMENTS = {
+    "partition": st.tuples(st.sampled_from(["0", "0,1/2", "leader/4", "1/2/3"])),
+    "cut": st.tuples(LINKS),
+    "delay": st.tuples(LINKS, DELAYS | st.builds("{}±{}".format, DELAYS, DELAYS)),
+    "rate": st.tuples(LINKS, st.integers(10, 10_000_000).map("{}kbit".format)),
+    "skew": st.tuples(NODES, st.builds("{}{}s".format, st.sampled_from("+-"), st.integers(1, 86_400))),
+    "fsync": st.tuples(NODES, st.integers(1, 1000).map("{}ms".format)),
+    **dict.fromkeys(("drop", "dup", "reorder"), st.tuples(LINKS, PERCENTAGES)),
+    **dict.fromkeys(("eio", "move", "hold", "timeout"), st.tuples(NODES)),
+}
+
+
+@pytest.mark.parametrize("kind", FAULT_KINDS)
+@settings(max_examples=30)
+@given(data=st.data())
+def test_a_fault_within_the_limits_is_accepted_by_the_command_and_by_a_node(kind, data):
+    order = parse_fault([kind, *data.draw(ARGUMENTS[kind])], FIVE, lambda role: [0])
+    kinds = {FaultRequest.parse(request, FIVE).kind for request in order.requests}
+    assert kinds == {"cut" if kind == "partition" else kind}
+
+
+@given(st.lists(st.text(max_size=12) | LINKS | DELAYS | PERCENTAGES, max_size=4), st.sampled_from(list(FAULT_KINDS)))
+def test_other_words_cause_nothing_but_a_usage_error(words, kind):
+    with contextlib.suppress(UsageError):
+        parse_fault([kind, *words], FIVE, lambda role: [0])
 
 
 @pytest.mark.parametrize(

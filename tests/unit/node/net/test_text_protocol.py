@@ -230,7 +230,7 @@ def test_garbage_gets_one_error_line_and_closes_the_connection(data):
     assert gateway.submitted == []
 
 
-@given(st.binary(max_size=100))
+@given(st.binary(max_size=100) | st.text(max_size=30).map(str.encode))
 def test_any_body_is_one_block_or_rejected(body):
     try:
         _, text = parse_text_message(b"client/id{2}/timestamp{1}/message{" + body + b"}")

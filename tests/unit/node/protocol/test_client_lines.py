@@ -113,16 +113,16 @@ json_values = st.recursive(
     lambda inner: st.lists(inner, max_size=4) | st.dictionaries(st.text(max_size=5), inner, max_size=4),
     max_leaves=10,
 )
-requests = st.fixed_dictionaries(
-    {},
-    optional={
-        "session": st.sampled_from(["c2", "", "a b"]) | json_values,
-        "seq": st.integers(-1, 2**54) | json_values,
-        "time": st.integers(-1, 2**54) | json_values,
-        "message": st.text(st.characters(codec=None), max_size=20) | json_values,
-        "messages": st.lists(st.tuples(st.integers(), st.text(max_size=5)).map(list), max_size=3) | json_values,
-    },
+times = st.integers(0, MAX_TIME)
+valid_requests = st.fixed_dictionaries(
+    {"session": st.just("c2"), "seq": st.integers(1, MAX_SEQ), "time": times, "message": texts},
+    optional={"messages": st.lists(st.tuples(times, texts).map(list), min_size=1, max_size=3)},
 )
+wrong_values = (
+    st.integers(-1, 2**54) | st.lists(st.tuples(st.integers(), st.text(max_size=5)).map(list), max_size=3) | json_values
+)
+changes = st.dictionaries(st.sampled_from(["session", "seq", "time", "message", "messages"]), wrong_values, max_size=2)
+requests = st.builds(dict.__or__, valid_requests, changes)  # from random values alone, hardly any request is accepted
 
 
 @given(requests)
@@ -139,13 +139,14 @@ def test_invariant_38_every_accepted_request_can_be_encoded(request):
         assert 0 <= message.time <= MAX_TIME
 
 
-@given(st.text(st.characters(codec=None), max_size=80))
+@given(st.text(st.characters(codec=None), max_size=80) | json_values.map(json.dumps) | requests.map(json.dumps))
 def test_any_line_is_a_request_or_rejected(line):
     try:
         request = read_request(line)
     except ClientProtocolError:
         return
     assert type(request) is dict
+    assert json.dumps(request) == json.dumps(json.loads(line.lstrip("\ufeff \t\r")))
 
 
 @given(st.lists(st.tuples(st.integers(0, MAX_TIME), texts), min_size=1, max_size=20), st.integers(1, 1000))

@@ -132,10 +132,20 @@ def test_invariant_38_any_bytes_are_a_round_or_a_protocol_error(data):
             read(data)
 
 
-@given(st.integers(1, 8), st.binary(max_size=200))
-def test_invariant_38_any_payload_is_a_message_or_a_protocol_error(kind, payload):
+@st.composite
+def changed_payloads(draw):
+    """The kind and the payload of a real message, with a few other bytes. Random bytes hardly ever have the right length."""
+    message = draw(st.sampled_from(EVERY_KIND))
+    payload = bytearray(codec.encode_frame(TAG, 1, message)[HEADER:])
+    for place in draw(st.lists(st.integers(0, len(payload) - 1), min_size=1, max_size=4)):
+        payload[place] = draw(st.integers(0, 255))
+    return kind_of(message), bytes(payload)
+
+
+@given(st.tuples(st.integers(1, 16), st.binary(max_size=200)) | changed_payloads())
+def test_invariant_38_any_payload_is_a_message_or_a_protocol_error(kind_and_payload):
     try:
-        frame = decode_frame(framed(kind, payload), TAG)
+        frame = decode_frame(framed(*kind_and_payload), TAG)
     except PeerProtocolError:
         return
     assert decode_frame(codec.encode_frame(TAG, 1, frame.message), TAG) == frame
