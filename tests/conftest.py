@@ -6,13 +6,14 @@ import subprocess
 import sys
 
 import pytest
-from hypothesis import settings
+from hypothesis import HealthCheck, settings
 
+from tests.support.waiting import LIMIT
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.progress import redirect_progress
 
-# The time for an example depends on the load of the machine, so it has no deadline.
-settings.register_profile("votesync", deadline=None)
+# The time for an example depends on the load of the machine, so neither running nor generating it has a deadline.
+settings.register_profile("votesync", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("votesync")
 
 os.environ.pop("COLUMNS", None)  # workers have it, and it would be the width of every output
@@ -48,7 +49,7 @@ def engine():
     from votesync_cli.engines.docker.engine import DockerEngine
 
     try:
-        docker = DockerEngine.connect()
+        docker = DockerEngine.connect(LIMIT)
     except EnvironmentFault as error:
         unavailable(error.message)
     yield docker

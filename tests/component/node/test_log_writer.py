@@ -17,7 +17,7 @@ from node_runtime.protocol import votelog
 from node_runtime.protocol.config import Address, NodeConfig
 from node_runtime.startup import open_node
 from tests.support.peers import free_addresses
-from tests.support.waiting import eventually, run
+from tests.support.waiting import LIMIT, eventually, run
 
 LINE = b"x" * 999 + b"\n"
 
@@ -60,10 +60,10 @@ def test_invariant_70_a_pipe_that_is_non_blocking_is_written_as_fast_as_it_is_re
     reader, writer = os.pipe()
     os.set_blocking(writer, False)
     os.set_blocking(reader, False)
-    log = LogWriter(writer, retry_seconds=1.0)
+    log = LogWriter(writer, retry_seconds=2 * LIMIT)
     for _ in range(1000):
         log.write(LINE)
-    deadline = time.monotonic() + 5
+    deadline = time.monotonic() + LIMIT
     while log.buffered and time.monotonic() < deadline:
         with contextlib.suppress(BlockingIOError):
             os.read(reader, 1 << 20)
@@ -105,7 +105,7 @@ def test_what_a_node_prints_never_comes_into_the_shared_file(tmp_path):
     (tmp_path / "output.txt").write_text("of another cluster\n")
     environment = {"ID": "0", "PEERS": "0=127.0.0.1:1", "SHARED_DIR": str(tmp_path), "DATA_DIR": str(tmp_path / "data")}
     command = ["sh", "-c", 'exec "$0" -m node_runtime node 2>&-', sys.executable]
-    assert subprocess.run(command, env=os.environ | environment, timeout=60, check=False).returncode == 1
+    assert subprocess.run(command, env=os.environ | environment, timeout=LIMIT, check=False).returncode == 1
     assert (tmp_path / "output.txt").read_text() == "of another cluster\n"
 
 

@@ -11,7 +11,7 @@ from node_runtime.disk.shared_file import MARKER_DIR, REPLACED_MARKER
 from node_runtime.net import admin_client
 from node_runtime.protocol.config import Address
 from tests.e2e.load.nodes import Nodes
-from tests.support.waiting import until
+from tests.support.waiting import LIMIT, until
 
 
 class Growing(Nodes):
@@ -29,10 +29,10 @@ class Growing(Nodes):
             for node in list(self.running):
                 if self.status(node).get("role") == "leader":
                     path = str(self.directory / f"data{node}")
-                    members = admin_client.send_request(path, {"op": "members"}, 2.0)
+                    members = admin_client.send_request(path, {"op": "members"}, LIMIT)
                     if members["decided"] and done(members):
                         return True
-                    admin_client.send_request(path, request, 2.0)
+                    admin_client.send_request(path, request, LIMIT)
             return False
 
         until(is_done, what)
@@ -52,7 +52,7 @@ class Growing(Nodes):
 
         def is_out(now: dict[str, Any]) -> bool:
             if now["leader"] == node:
-                admin_client.send_request(str(self.directory / f"data{node}"), {"op": "lead", "node": other}, 2.0)
+                admin_client.send_request(str(self.directory / f"data{node}"), {"op": "lead", "node": other}, LIMIT)
             return node not in [member["node"] for member in now["members"]]
 
         self.ask_leader({"op": "members", "remove": node}, is_out, f"node {node} is out")
@@ -111,7 +111,7 @@ def test_leadership_is_handed_over(nodes):
         leader = nodes.leader()
         term = nodes.status(leader)["term"]
         heir = (leader + 1) % 3
-        assert admin_client.send_request(str(nodes.directory / f"data{leader}"), {"op": "lead", "node": heir}, 2.0)["ok"]
+        assert admin_client.send_request(str(nodes.directory / f"data{leader}"), {"op": "lead", "node": heir}, LIMIT)["ok"]
         until(lambda heir=heir: nodes.status(heir).get("role") == "leader", f"node {heir} leads")
         assert nodes.status(heir)["term"] == term + 1, "nobody else had to stand"
         assert nodes.append(leader, f"s{term}", 2)[-1]["ok"]

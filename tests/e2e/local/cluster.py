@@ -59,12 +59,18 @@ class Cluster(Workspace):
         return pid
 
     def status(self, node):
-        """The status of a node; empty if it does not respond."""
-        directory = self.directory / ".votesync" / "data" / f"cluster_sync_{node + 1}"
-        try:
-            return dict(admin_client.send_request(str(directory), {"op": "status"}, 1.0))
-        except (OSError, ValueError):
-            return {}
+        """The status of a node; empty if it is down or paused. One that is only slow is waited for."""
+        name = f"cluster_sync_{node + 1}"
+        directory = self.directory / ".votesync" / "data" / name
+        for timeout in (1.0, LIMIT):
+            try:
+                return dict(admin_client.send_request(str(directory), {"op": "status"}, timeout))
+            except TimeoutError:
+                if self.seen(name).state != "running":
+                    break
+            except (OSError, ValueError):
+                break
+        return {}
 
     def leader(self):
         """The node that leads now."""

@@ -1,6 +1,6 @@
 """`votesync top` on a real cluster: its leader is killed and started again with a key."""
 
-from tests.support.waiting import eventually, run
+from tests.support.waiting import LIMIT, eventually, run
 from votesync_cli.actions.watch import ClusterControls, take_cluster_snapshot
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.views.tui.cluster import Nodes, TopApp
@@ -16,7 +16,7 @@ def test_an_idle_cluster_shows_its_last_rounds(make_cluster):
     cluster = make_cluster("idle", 1)
     cluster.up("--messages", "30")
     cluster.await_clients()
-    snapshot = take_cluster_snapshot(cluster.engine, cluster.project, history_seconds=0, timeout=10)
+    snapshot = take_cluster_snapshot(cluster.engine, cluster.project, history_seconds=0, timeout=LIMIT)
     assert [view.round for view in snapshot.rounds][-1] == cluster.status(0)["decided"]
     assert len(snapshot.rounds) == 20
 

@@ -27,6 +27,7 @@ from tests.support.local_projects import (
 )
 from tests.support.memory_engine import MemoryEngine
 from tests.support.ports import RESERVED, free_port
+from tests.support.waiting import LIMIT
 from votesync_cli.deploy.plan import plan
 from votesync_cli.engines import selection
 from votesync_cli.engines.local import state
@@ -188,6 +189,7 @@ def test_down_accepts_that_a_service_ends_by_itself_while_its_record_is_damaged(
     file_of(waiter).write_text("{", encoding="utf-8")
     local.kill(waiter, "cluster_sync_1")
     local.stop(waiter, "cluster_sync_1")
+    assert local.observe(waiter) == []
 
 
 def test_teardown_alone_stops_leftover_processes(local, waiter):
@@ -284,7 +286,7 @@ def test_the_state_file_is_written_atomically(local, tmp_path):
     with subprocess.Popen([sys.executable, "-c", code, str(file_of(made).parent)]) as reader:
         for one in made.services:
             local.create(made, one)
-        assert reader.wait(20) == 0
+        assert reader.wait(LIMIT) == 0
     assert state.load_state(file_of(made).parent).records.keys() == {one.name for one in made.services}
     remove_all(local, made)
 

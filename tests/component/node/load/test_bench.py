@@ -1,20 +1,32 @@
 """The load generator against a real client port."""
 
 import asyncio
+import itertools
 import json
-import sys
+import time
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from node_runtime.load import bench, bench_history
+from node_runtime.load import bench, bench_clients, bench_history
 from node_runtime.load.bench_clients import BenchPlan
 from node_runtime.load.bench_history import SessionRecord
 from tests.component.examples.test_example_client import verified
 from tests.support.gateway_node import FakeNode
+from tests.support.waiting import eventually
 from votesync_cli.verify.verdict import Status
 
 HISTORY_RULES = {"no-loss", "no-duplicate", "no-invention", "real-time"}
+
+
+@pytest.fixture(autouse=True)
+def counting_clock(monkeypatch):
+    """Each reading of the clock takes a millisecond, so a short benchmark gets as far on a busy machine as on a quiet one."""
+    readings = itertools.count(time.monotonic_ns(), 1_000_000)
+    monkeypatch.setattr(bench_clients, "time", SimpleNamespace(monotonic_ns=readings.__next__, process_time=time.process_time))
+    monkeypatch.setattr(bench_clients, "_RETRY_S", 0)
+    monkeypatch.setattr(bench_clients, "_CHECK_NS", 0)
 
 
 def load(plan: BenchPlan, nodes: list[FakeNode], name: str) -> Any:
@@ -40,13 +52,15 @@ async def test_counted_messages_are_in_the_file(clients, in_flight):
 async def test_a_client_continues_at_the_next_node_and_verify_knows_it(tmp_path):
     async with FakeNode(1) as stays:
         goes = FakeNode(0)
+        goes.is_deciding = False
         await goes.gateway.start()
         stays.last = goes.last  # both nodes know the sessions, as a cluster does
         plan = BenchPlan(1, 4, 16, 1.0, 0.0)
         addresses = [goes.address, stays.address]
         running = asyncio.ensure_future(asyncio.to_thread(bench.run, plan, addresses, "b", nodes=[0, 1], history=tmp_path))
         while len(goes.file) < 20:
-            await asyncio.sleep(0.01)
+            await eventually(lambda: goes.queue)
+            goes.decide()
         await goes.gateway.close()
         report = await running
         assert sum(report["errors"].values()) >= 1
@@ -77,14 +91,11 @@ def test_of_a_benchmark_that_wrote_too_much_the_first_messages_are_checked(tmp_p
     assert "no-loss" in [verdict.rule for verdict in verified(tmp_path, blocks).failed]
 
 
-async def test_the_program_prints_one_json_line():
+async def test_the_program_prints_one_json_line(capsys):
     async with FakeNode(0) as node:
         words = ["--node", str(node.address), "--clients", "2", "--for", "0.2", "--warm-up", "0"]
-        command = [sys.executable, "-m", "node_runtime", "bench", *words]
-        process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
-        out, _ = await asyncio.wait_for(process.communicate(), 30)
-        assert process.returncode == 0
-        report = json.loads(out)
+        assert await asyncio.to_thread(bench.main, words) == 0
+        report = json.loads(capsys.readouterr().out)
         assert report["clients"] == 2
         assert report["acked"] == len(node.file)
 

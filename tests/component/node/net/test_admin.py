@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from node_runtime.net import admin_client
-from node_runtime.net.admin import LINE_SECONDS, MAX_CONNECTIONS, MAX_LINE, AdminServer
+from node_runtime.net.admin import MAX_CONNECTIONS, MAX_LINE, AdminServer
 from node_runtime.net.faults.rules import FaultController, LinkFaults
 from node_runtime.protocol.config import Address, NodeConfig
 from tests.support.peers import each_loop
@@ -58,7 +58,7 @@ def socket_of(directory: Path) -> str:
 class Bench:
     """An admin socket in a directory, asked from another thread as another process would."""
 
-    def __init__(self, directory: Path, driver: Driver | None = None, line_seconds: float = LINE_SECONDS) -> None:
+    def __init__(self, directory: Path, driver: Driver | None = None, line_seconds: float = LIMIT) -> None:
         self.directory = directory
         self.driver = driver or Driver()
         self.admin = AdminServer(config_in(directory), self.driver, line_seconds=line_seconds)
@@ -218,7 +218,7 @@ async def test_invariant_52_an_incomplete_line_has_a_deadline(tmp_path):
 
 
 async def test_invariant_52_idle_connections_are_limited_and_lock_nobody_out(tmp_path):
-    async with Bench(tmp_path, line_seconds=3600) as bench:
+    async with Bench(tmp_path) as bench:
         idle = [await bench.open() for _ in range(3 * MAX_CONNECTIONS)]
         assert (await bench.ask(op="status"))["ok"] is True
         await eventually(lambda: sum(not reader.at_eof() for reader, _ in idle) < MAX_CONNECTIONS)

@@ -21,7 +21,7 @@ from node_runtime.supervisor.service import CHUNK_SIZE
 from node_runtime.tls import client_context
 from tests.support.ports import free_port, free_ports
 from tests.support.projects import generated
-from tests.support.waiting import until
+from tests.support.waiting import LIMIT, until
 from votesync_cli.engines.local.logs import read_chunks
 from votesync_cli.engines.swarm import mirror
 from votesync_cli.engines.swarm.connection import SupervisorConnection, connect_supervisor
@@ -148,8 +148,8 @@ def test_a_node_answers_through_it_and_its_files_can_be_copied(begin, tmp_path):
                 return False
 
         until(is_healthy, "the node is healthy")
-        words = ["client", "send", "--session", "s", "--node", f"0=127.0.0.1:{client}", "--timeout", "30"]
-        sent = link.ask("run", b"hello\n", 60.0, command=words)
+        words = ["client", "send", "--session", "s", "--node", f"0=127.0.0.1:{client}", "--timeout", str(LIMIT)]
+        sent = link.ask("run", b"hello\n", LIMIT, command=words)
         assert (sent.header["code"], json.loads(sent.body)["ok"]) == (0, True), sent
         link.ask("stop")
         for remote in mirror.remote_files(link):

@@ -53,13 +53,12 @@ async def test_a_cut_expires():
     one, two = peers_of(2, FaultyPeer)
     async with one, two:
         await eventually(lambda: one.linked())
-        one.add_fault(steady_ticks(), kind="cut", for_ms=60)
-        number = 0
+        began = steady_ticks()
+        one.add_fault(began, kind="cut", for_ms=60)
         while not two.messages:
-            number += 1
-            one.say(1, vote(number))
+            one.say(1, vote(1))
             await asyncio.sleep(0.005)
-        assert two.heard(0)[0] != vote(1)
+        assert steady_ticks() - began >= 60_000
 
 
 @each_loop
