@@ -68,6 +68,28 @@ drop_stale_pid_file() {
   [[ $(cat "/proc/$pid/comm" 2>/dev/null) == "$program" ]] || rm -f "$file"
 }
 
+# In a container on cgroup v2, all processes are in the topmost cgroup that it
+# sees. A cgroup with processes cannot pass its controllers on, and without them
+# no container with a memory limit starts. So the processes move one level down.
+delegate_cgroup_controllers() {
+  local top=$1 pid controllers
+  # Only a cgroup v2 has this file, and a machine's real root has not.
+  [[ -f $top/cgroup.type ]] || return 0
+  if grep -qw memory "$top/cgroup.subtree_control"; then return; fi
+
+  say "delegating the cgroup controllers to the Docker Engine"
+  mkdir -p "$top/ci" || die "$top cannot be written: start this container with --privileged"
+  read -ra controllers <"$top/cgroup.controllers"
+  for _ in {1..20}; do # again if a process was started meanwhile
+    for pid in $(<"$top/cgroup.procs"); do
+      echo "$pid" 2>/dev/null >"$top/ci/cgroup.procs" || true # it may have ended
+    done
+    if echo "${controllers[*]/#/+}" 2>/dev/null >"$top/cgroup.subtree_control"; then return; fi
+    sleep 0.1
+  done
+  die "the controllers of $top could not be delegated"
+}
+
 start_engine() {
   if engine_answers; then
     say "using the Docker Engine that is running"
@@ -80,6 +102,7 @@ start_engine() {
   if [[ -f /var/run/docker.pid ]]; then
     say "waiting for the Docker Engine that is starting"
   else
+    delegate_cgroup_controllers /sys/fs/cgroup
     say "starting a Docker Engine"
     engine_log=$(mktemp)
     # A session of its own: Ctrl-C reaches the tests first, then engine_cleanup.

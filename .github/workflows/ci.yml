@@ -25,7 +25,7 @@ jobs:
       image: python:${{ matrix.python }}-bookworm
       options: --privileged --init --volume /var/lib/docker
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the tests run the code of released versions
       - run: git config --global --add safe.directory '*'
@@ -39,10 +39,10 @@ jobs:
       matrix:
         python: ["3.11", "3.15"]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
-      - uses: actions/setup-python@v5
+      - uses: actions/setup-python@v7
         with:
           python-version: ${{ matrix.python }}
       - run: make test PYTHON=python
@@ -57,8 +57,8 @@ jobs:
         python: ["3.11", "3.15"]
     steps:
       - run: git config --global core.autocrlf false # the snapshots have Linux line endings
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
         with:
           python-version: ${{ matrix.python }}
       - run: python -m pip install --editable . --requirement requirements-dev.txt
