@@ -58,7 +58,7 @@ def add_violations(
         elif not times:
             diagram.notes.append(f"verify found a violation of {rule} outside this diagram: {text}")
         else:
-            t = times[0] - diagram.origin
+            t = max(times) - diagram.origin
             if 0 <= t <= diagram.end:
                 diagram.violations.append(Violation(rule, t, t, None, text))
     diagram.violations.sort(key=lambda violation: violation.start)
