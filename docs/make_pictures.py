@@ -272,14 +272,14 @@ def watch(page: Page, url: str) -> None:
     page.goto(url)
     page.wait_for_function("() => votesync.run.rounds.length > 2")
     page.get_by_text("Kill the leader").click()
-    page.wait_for_function("() => votesync.run.moments.filter(({ isWon }) => isWon).at(-1).term > votesync.run.rounds[0].term")
+    page.wait_for_function("() => votesync.run.presentState().canDecide && votesync.run.moments.some((m) => m.kind === 'down')")
     page.fill("#text", "Hello, class")
     page.press("#text", "Enter")
     page.wait_for_selector("#entries .mine", timeout=90_000)
     page.wait_for_selector("#proof:not([hidden]):not(.open)", timeout=90_000)
     page.evaluate("""() => {
       const { player, run, animationOf } = votesync;
-      const typed = run.rounds.findIndex(({ lines }) => lines.some((line) => line[3] === "Hello, class"));
+      const typed = run.rounds.findIndex(({ lines }) => lines.some(({ text }) => text === "Hello, class"));
       const round = run.rounds[typed + 1] ?? run.rounds[typed];
       const votes = animationOf(round).arrows.filter(({ kind }) => kind === "vote");
       player.goTo(round, Math.min(...votes.map(({ startMs, endMs }) => (startMs + endMs) / 2)));

@@ -147,7 +147,7 @@ class NodeConfig:
             policy=Policy[_read_choice(env, "WRITER", ("turns", "winner")).upper()],
             faults_allowed=_read_boolean(env, "FAULTS"),
             seed=_read_integer(env, "SEED", 0, 0, 2**63) if "SEED" in env else None,
-            tunables=_read_tunables(env),
+            tunables=read_tunables(env),
             tls=tls_files(env),
             token_file=env.get("CLIENT_TOKEN_FILE") or None,
             has_copy=has_copy,
@@ -336,7 +336,8 @@ def _read_choice(env: Mapping[str, str], name: str, choices: tuple[str, str]) ->
     return text.lower()
 
 
-def _read_tunables(env: Mapping[str, str]) -> Tunables:
+def read_tunables(env: Mapping[str, str]) -> Tunables:
+    """Return the numeric settings in an environment. Raises: ConfigError."""
     values: dict[str, Any] = {}
     for variable, tunable in TUNABLES.items():
         if variable in env:

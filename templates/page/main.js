@@ -1,107 +1,152 @@
-// Connects the buttons and the keys to the player, and starts the page.
+// Starts the page, and passes each picture of the player to the views.
+//
+// Imports run one way: views/ (the DOM) may use control/ (the player and the server), and both may use model/ (the run).
 
-// Return a click handler that first stops following the presenter.
-const asViewerAction = (action) => () => {
-  presenter.stopFollowing();
-  action();
-};
-$("play").onclick = asViewerAction(() => player.togglePlaying());
-$("back").onclick = asViewerAction(() => player.step(-1));
-$("next").onclick = asViewerAction(() => player.step(1));
-$("now").onclick = asViewerAction(() => player.goLive());
-$("speed").onchange = asViewerAction(() => player.setSpeed(Number($("speed").value)));
-$("help").onclick = () => $("guide").showModal();
+import { lesson } from "./control/lesson.js";
+import { notice } from "./control/notice.js";
+import { player } from "./control/player.js";
+import { presenter } from "./control/presenter.js";
+import { server } from "./control/server.js";
+import { listenToServer, verdictReceived } from "./control/stream.js";
+import { welcome } from "./control/welcome.js";
+import { animationOf } from "./model/animation.js";
+import { data, decodeEmbeddedRun, decodeInvitation } from "./model/data.js";
+import { run } from "./model/run.js";
+import { states } from "./model/states.js";
+import { caption } from "./views/caption.js";
+import { closeDetail } from "./views/detail.js";
+import { $, setAttributes, setText } from "./views/dom.js";
+import { filePanel } from "./views/file-panel.js";
+import { footer } from "./views/footer.js";
+import { header, showActions, showShareButton } from "./views/header.js";
+import { setUpKeyboard } from "./views/keyboard.js";
+import { lanes } from "./views/lanes.js";
+import { setUpLanesInput } from "./views/lanes-input.js";
+import { legend } from "./views/legend.js";
+import { logs } from "./views/logs.js";
+import { messageForm } from "./views/message-form.js";
+import { setUpPopups } from "./views/popups.js";
+import { ring } from "./views/ring.js";
+import { setUpRingInput } from "./views/ring-input.js";
+import { seekBar } from "./views/seekbar.js";
+import { stepList } from "./views/step-list.js";
+import { drawRepairs, showVerdict } from "./views/verdict.js";
 
-function showView(name) {
-  player.view = name;
-  document.body.dataset.view = name;
-  presenter.announce();
-  $("ring").style.display = name === "ring" ? "" : "none";
-  $("lanes").hidden = name !== "lanes";
-  $("as-ring").setAttribute("aria-pressed", String(name === "ring"));
-  $("as-lanes").setAttribute("aria-pressed", String(name === "lanes"));
-  onResize();
-  if (name === "lanes" && player.scene) lanes.showScene(player.scene);
+/** @import { Picture } from "./control/player.js" */
+/** @import { Live } from "./model/data.js" */
+
+/** Set the attributes by which the style sheet chooses the layout. */
+function chooseLayout() {
+  const focus = lesson.step?.focus;
+  let mode = welcome.isShown ? "welcome" : "free";
+  let subject = "ring";
+  if (focus) mode = "lesson";
+  if (focus?.text) subject = "file";
+  if (focus?.cells.length) subject = "logs";
+  setAttributes(document.body, { "data-mode": mode, "data-subject": subject });
+  if (document.body.dataset.view === player.view) return;
+  document.body.dataset.view = player.view;
+  resizeStage();
+  if (player.view === "lanes" && player.scene) lanes.showScene(player.scene);
 }
-$("as-ring").onclick = asViewerAction(() => showView("ring"));
-$("as-lanes").onclick = asViewerAction(() => showView("lanes"));
 
-const prefersDark = matchMedia("(prefers-color-scheme: dark)");
-function setTheme(isDark) {
-  document.documentElement.dataset.theme = isDark ? "dark" : "light";
-  readColors();
-  player.requestFrame();
-}
-$("theme").onclick = () => setTheme(document.documentElement.dataset.theme !== "dark");
-prefersDark.addEventListener("change", () => setTheme(prefersDark.matches));
-
-function onResize() {
+function resizeStage() {
   if (player.view === "ring") ring.resize();
   else lanes.resize();
-  seekBar.resize();
-  filePanel.redraw();
+  player.requestFrame();
 }
-new ResizeObserver(onResize).observe($("stage"));
 
-document.addEventListener("keydown", (event) => {
-  if (event.ctrlKey || event.metaKey || event.altKey) return;
-  if (event.target.closest("dialog")) return;
-  if (event.target.closest("input, select, #menu") && event.key !== "Escape") return;
-  const isOnLanes = event.target === lanes.canvas;
-  const actions = {
-    " ": () => player.togglePlaying(),
-    ArrowLeft: () => (isOnLanes ? lanes.pan(-0.15) : player.step(-1)),
-    ArrowRight: () => (isOnLanes ? lanes.pan(0.15) : player.step(1)),
-    "+": () => lanes.zoom(0.5),
-    "-": () => lanes.zoom(2),
-    r: () => showView("ring"),
-    l: () => showView("lanes"),
-    v: () => player.nextViolation(),
-    End: () => player.goLive(),
-    Home: () => player.seek(0),
-    Escape: () => {
-      menu.close();
-      tooltip.hide();
-    },
-  };
-  const action = actions[event.key];
-  if (!action) return;
-  event.preventDefault();
-  if (event.key !== "Escape") presenter.stopFollowing();
-  action();
-});
-// Space always pauses. It must not also press the button that was clicked last, which Firefox does when the key comes up.
-document.addEventListener("keyup", (event) => {
-  if (event.key === " " && !event.target.closest("input, select, dialog, #menu")) event.preventDefault();
-});
+/** @param {Picture} picture */
+function drawPicture(picture) {
+  const { scene, snapshot } = picture;
+  const marks = lesson.findMarks(snapshot);
+  if (player.view === "ring") {
+    ring.draw(picture, marks);
+    if (data.isCustom) stepList.draw(scene, snapshot.started);
+    else logs.draw(snapshot, marks);
+    legend.draw(picture);
+  } else {
+    lanes.draw(scene, snapshot.t);
+  }
+  setText($("about"), data.isCustom ? "Click one to see its content." : snapshot.summary);
+  filePanel.draw(picture, marks);
+  seekBar.draw(snapshot.t);
+  footer.draw(picture);
+  setAttributes(document.body, {
+    "data-ready": "yes",
+    "data-scene": scene.kind,
+    "data-round": scene.kind === "round" ? scene.number : "",
+    "data-ms": Math.round(picture.ms),
+    "data-present": String(picture.isPresent),
+  });
+}
 
-// --- start ---
-document.title = data.title;
-$("title").textContent = data.title;
-setTheme(prefersDark.matches);
-lanes.resize();
-seekBar.resize();
-if (data.path) $("path").textContent = data.path;
-if (!data.live && !run.rounds.some((round) => round.lines.length)) {
-  $("path").textContent = data.isCustom ? "No entry is in the file" : "The file is not in this page";
+/** @param {Picture | null} picture */
+function drawPage(picture) {
+  chooseLayout();
+  if (picture) {
+    notice.expire(picture);
+    lesson.checkProgress(picture);
+    drawPicture(picture);
+  }
+  header.draw(picture);
+  caption.draw(picture);
+  drawRepairs();
+  if (data.live) messageForm.draw();
 }
-if (data.notes.length) player.showNotice(data.notes.join(" "));
-if (data.isCustom) {
-  document.body.classList.add("custom");
-  $("raft").setAttribute("aria-label", "The messages between the nodes");
-  $("raft").querySelector("h2").firstChild.textContent = "Messages ";
-  $("guide").querySelector("h2").textContent = "Your nodes, in slow motion";
+
+function setUpViews() {
+  for (const view of [header, footer, caption, legend, filePanel, messageForm, stepList, seekBar]) view.setUp();
+  setUpPopups();
+  setUpRingInput();
+  setUpLanesInput();
+  setUpKeyboard();
+  $("close-detail").onclick = closeDetail;
+  new ResizeObserver(resizeStage).observe($("stage"));
+  if (data.isCustom) {
+    document.body.classList.add("custom");
+    $("raft").setAttribute("aria-label", "The messages between the nodes");
+    $("raft-title").textContent = "Messages";
+    $("guide-title").textContent = "Your nodes, in slow motion";
+  }
 }
-player.start();
-showVerdict(data.proof);
-if (data.isCustom && run.violations.length) {
-  player.goTo(run.violations[0]);
-  showView("lanes"); // they show what led to it
+
+/** Choose what the page shows first. */
+function showFirstScene() {
+  welcome.begin();
+  player.start();
+  if (data.notes.length) notice.show(data.notes.join(" "));
+  if (data.verdict) showVerdict(data.verdict);
+  if (data.isCustom && run.violations.length) {
+    player.goTo(run.violations[0]);
+    player.setView("lanes"); // they show what led to it
+  }
+  const roundInUrl = /^#round=(\d+)$/.exec(location.hash);
+  const round = roundInUrl && run.findFileRound(Number(roundInUrl[1]));
+  if (round) {
+    welcome.end();
+    player.goTo(round);
+  }
+  player.requestFrame();
 }
-const roundInUrl = /^#round=(\d+)$/.exec(location.hash);
-if (roundInUrl) {
-  const round = run.findFileRound(Number(roundInUrl[1]));
-  if (round) player.goTo(round);
+
+/** @param {Live} live */
+async function connect(live) {
+  const reply = await server.greet();
+  if (server.isPresenter) showActions(live);
+  if (reply?.guests) {
+    showShareButton(decodeInvitation(reply));
+    presenter.isSharing = true;
+  }
+  presenter.follow(!server.isPresenter);
+  player.changed.listen(() => presenter.announce());
+  verdictReceived.listen(showVerdict);
+  listenToServer(live.cursor);
 }
+
+run.update(decodeEmbeddedRun());
+setUpViews();
+player.drawn.listen(drawPage);
+showFirstScene();
 if (data.live) connect(data.live);
-window.votesync = { run, states, player, lanes, ring, animationOf, showVerdict }; // for scripts, and for tests
+Object.assign(window, { votesync: { run, states, player, lanes, ring, notice, animationOf, showVerdict } }); // for tests

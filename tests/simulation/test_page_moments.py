@@ -88,6 +88,11 @@ class Viewer:
             if node["term"] is not None and number not in self._forgetful:
                 assert node["term"] >= self.terms.get(number, 0), f"the term of node {number} goes back"
             self.terms[number] = node["term"] or 0
+        if re.search(r"asks? for votes in term|Term \d+ has no leader", frame["caption"]):
+            lists = re.findall(r"Nodes? ([\d, and]+) (?:is a candidate|are candidates)", frame["caption"])
+            running = {number: node for number, node in nodes.items() if node["process"] == "running"}
+            drawn = [number for number, node in running.items() if node["role"] == "candidate" and not node["isPreCandidate"]]
+            assert sorted(map(int, re.findall(r"\d+", " ".join(lists)))) == sorted(drawn), frame["caption"]
         if won := re.search(r"Node (\d+) (?:has .* votes, and )?leads term (\d+)", frame["caption"]):
             winner, term = map(int, won.groups())
             assert (nodes[winner]["role"], nodes[winner]["term"]) == ("leader", term)

@@ -8,7 +8,7 @@ from typing import Any
 
 from votesync_cli.analysis.timeline.custom import OVERLAP_RULE, align_with_verdict, draw_custom_run
 from votesync_cli.analysis.timeline.diagram import WHOLE_RUN, DiagramScope, Timeline, draw_timeline
-from votesync_cli.analysis.timeline.page import PAGE_FILES, assemble_page, encode_data
+from votesync_cli.analysis.timeline.page import assemble_page, encode_data
 from votesync_cli.analysis.timeline.recorded_page import RecordedPage
 from votesync_cli.analysis.timeline.verdict import add_violations
 from votesync_cli.errors import Inconclusive
@@ -103,8 +103,7 @@ def render_run_page(run_evidence: RunEvidence, recording: Recording, verdict: Ve
 
 def render_page_data(data: Mapping[str, Any]) -> str:
     """Return the interactive page for this data as one self-contained HTML document."""
-    templates = {name: template_file(f"page/{name}").read_text(encoding="utf-8") for name in PAGE_FILES}
-    return assemble_page(templates, data)[0]
+    return assemble_page(lambda name: template_file(f"page/{name}").read_text(encoding="utf-8"), data)
 
 
 def save_page(path: Path, parts: Iterable[str]) -> None:

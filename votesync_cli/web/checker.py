@@ -12,9 +12,10 @@ from typing import Any
 from node_runtime import platform
 from votesync_cli.analysis.timeline.page import describe_verdict
 from votesync_cli.jsonlines import parse_json_lines
+from votesync_cli.runs.following import read_file_stamp
 from votesync_cli.web.hub import EventHub
 from votesync_cli.web.runner import CommandCancelled
-from votesync_cli.web.watch import ClusterWatcher, read_file_stamp
+from votesync_cli.web.watch import ClusterWatcher
 
 PAUSE_FACTOR = 15  # the pause after a check, as a multiple of its processor time
 MIN_PAUSE = 3.0  # seconds

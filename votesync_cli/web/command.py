@@ -19,6 +19,7 @@ from urllib.parse import urlsplit
 import typer
 from starlette.types import ASGIApp
 
+from node_runtime.protocol.config import ConfigError, read_tunables
 from votesync_cli.actions.pages import render_page_data, render_whole_run
 from votesync_cli.commands.up import up
 from votesync_cli.engines.base import Engine
@@ -28,6 +29,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import ClusterOptions, RunOption
 from votesync_cli.progress import print_progress
 from votesync_cli.project.project_files import relative_to_cwd
+from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs.evidence import open_run_evidence
 from votesync_cli.runs.following import VIEWER_NICENESS
 from votesync_cli.runs.locate import find_evidence_source
@@ -169,6 +171,7 @@ def _render_page(engine: Engine, watcher: ClusterWatcher, hub: EventHub) -> str:
     lessons = [(name, lesson.summary) for name, lesson in LESSONS.items()]
     data = feed.builder.describe(feed.diagram, project.name) | watcher.describe_axis()
     live = {"lessons": lessons, "engine": engine.name, "isForeign": project.has_custom_nodes, "cursor": cursor}
+    live |= {"openedAt": time.time(), "timing": _read_timing(project)}
     data |= {
         "path": str(relative_to_cwd(project.output)),
         "rounds": list(feed.rows.values()),
@@ -176,3 +179,14 @@ def _render_page(engine: Engine, watcher: ClusterWatcher, hub: EventHub) -> str:
         "live": live | {"hasClients": bool(project.clients), "takesMessages": project.settings.get("node_protocol") != "text"},
     }
     return render_page_data(data)
+
+
+def _read_timing(project: ComposeProject) -> dict[str, float] | None:
+    """Return the configured heartbeat interval and the mean election timeout; None if the nodes may have others."""
+    if project.has_custom_nodes:
+        return None
+    try:
+        tunables = read_tunables(project.nodes[0].environment)
+    except ConfigError:  # the compose file was edited after the nodes had started
+        return None
+    return {"heartbeatMs": tunables.heartbeat_ms, "timeoutMs": (tunables.election_min_ms + tunables.election_max_ms) / 2}

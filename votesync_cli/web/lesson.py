@@ -10,6 +10,7 @@ import shutil
 import subprocess
 import time
 from collections.abc import Sequence
+from dataclasses import asdict
 from typing import Any
 
 from votesync_cli.actions.faults import start_fault
@@ -28,6 +29,7 @@ from votesync_cli.web.watch import LOG_DELAY, ClusterWatcher
 LESSONS = {**SCENARIOS, "figure-8": FIGURE_8}
 MIN_NODES = 3
 MAX_OUTPUT = 1500  # characters
+MAX_EVIDENCE_LINES = 3
 STEP_TIMEOUT = 30.0  # seconds within which the result of a step has to appear
 
 
@@ -55,6 +57,8 @@ class LessonRunner:
         self._steps: Sequence[Step] = ()
         self._number = 0
         self._state = ""
+        self._lesson: dict[str, str] = {}  # its title and its tag
+        self._first_undecided = 0  # the round, when the step began
 
     def control(self, operation: str, name: str = "") -> None:
         """`start` a lesson, `do` the step that is shown, go on to the `next` one, or `end` the lesson.
@@ -64,9 +68,9 @@ class LessonRunner:
         if operation == "start" and name in LESSONS:
             project = self._watcher.project
             file = os.path.relpath(project.output, project.file.parent).replace(os.sep, "/")
-            self._steps = plan_lesson(
-                name, self._watcher.feed.state, file, secrets.token_hex(2), has_clients=bool(project.clients)
-            )
+            tag = secrets.token_hex(2)
+            self._steps = plan_lesson(name, self._watcher.feed.state, file, tag, has_clients=bool(project.clients))
+            self._lesson = {"title": LESSONS[name].summary, "tag": f"({tag})"}
             self._number = 0
             self._show("ready")
         elif operation == "do" and self._state == "ready":
@@ -91,9 +95,12 @@ class LessonRunner:
         if self._steps is not steps:
             return  # the lesson was ended meanwhile
         if has_succeeded:
-            self._show("done", conclusion=step.outcome, output=output, until=self._watcher.feed.end)
+            evidence = select_evidence(command, output)
+            self._show("done", conclusion=step.outcome, output=output, evidence=evidence, until=self._watcher.feed.end)
         else:
-            self._show("failed", conclusion="This step did not go as planned, so the lesson ends here.", output=output)
+            conclusion = "This step did not go as planned, so the lesson ends here."
+            evidence = "\n".join(output.splitlines()[-MAX_EVIDENCE_LINES:])
+            self._show("failed", conclusion=conclusion, output=output, evidence=evidence)
 
     def _run(self, command: Command) -> tuple[bool, str]:
         """Run a command. Return whether it had the expected result, and the end of its output."""
@@ -113,9 +120,28 @@ class LessonRunner:
     def _show(self, state: str, **result: Any) -> None:
         step = self._steps[self._number]
         self._state = state
-        position = {"number": self._number + 1, "steps": len(self._steps)}
-        lines = "\n$ ".join(command.line for command in step.commands)
-        self._hub.publish("lesson", {**position, "state": state, "intro": step.intro, "command": lines, **result})
+        if state in ("ready", "running"):
+            self._first_undecided = self._watcher.feed.state.decided + 1
+        content = {
+            **self._lesson,
+            "number": self._number + 1,
+            "steps": len(self._steps),
+            "state": state,
+            "intro": step.intro,
+            "command": "\n$ ".join(command.line for command in step.commands),
+            "focus": asdict(step.focus) | {"round": self._first_undecided},
+        }
+        self._hub.publish("lesson", content | result)
+
+
+def select_evidence(command: Command, output: str) -> str:
+    """Return the lines of a command's output that show its result. Most commands have none, since the ring shows it."""
+    lines = [line.strip() for line in output.splitlines() if line.strip()]
+    if command.line.startswith("grep "):
+        return "\n".join(lines[:MAX_EVIDENCE_LINES])
+    if command.pattern:
+        return next((line for line in lines if re.search(command.pattern, line)), "")
+    return lines[-1] if command.is_read_only and lines else ""
 
 
 def run_command(global_options: GlobalOptions, line: str) -> tuple[int | None, str]:

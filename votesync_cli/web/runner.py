@@ -47,10 +47,11 @@ def run_program(
     """Run any program in the directory of the project. It raises the same errors as `run_votesync`."""
     python_path = platform.python_path(os.environ.get("PYTHONPATH", ""))
     deadline = time.monotonic() + COMMAND_TIMEOUT
+    # The page breaks long lines itself, and picks whole lines out of the output.
     with subprocess.Popen(
         command,
         cwd=compose_file_path(global_options).parent,
-        env={**os.environ, "PYTHONPATH": python_path, "COLUMNS": "100", "NO_COLOR": "1"},
+        env={**os.environ, "PYTHONPATH": python_path, "COLUMNS": "400", "NO_COLOR": "1"},
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,

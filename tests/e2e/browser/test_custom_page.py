@@ -53,7 +53,7 @@ def test_the_page_tells_what_the_nodes_did_and_nothing_about_raft(open_page, rec
       const captions = [];
       for (let ms = 1; ms < animationOf(run.rounds[0]).length; ms += 20) {
         player.goTo(run.rounds[0], ms);
-        player.draw(Infinity);
+        player.draw();
         captions.push(document.getElementById("say").textContent);
       }
       return [...new Set(captions)];

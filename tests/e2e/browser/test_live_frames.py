@@ -6,9 +6,9 @@ import subprocess
 import sys
 
 import pytest
-from playwright.sync_api import expect
 
-from tests.e2e.browser.test_live_page import PATIENCE, click_action, open_as_presenter, play_lesson, serve
+from tests.e2e.browser.test_lessons import play_lesson
+from tests.e2e.browser.test_live_page import PATIENCE, click_action, expect_held_timers, open_as_presenter, serve
 from tests.e2e.browser.test_timer_controls import choose
 from tests.support.waiting import until
 from votesync_cli import Cluster
@@ -20,7 +20,7 @@ CHECK_FRAMES = r"""() => {
   const numbers = (list) => list.match(/\d+/g).map(Number);
   const seen = (globalThis.seen = { frames: 0, problems: [], wins: [], terms: {}, time: -Infinity });
   const check = () => {
-    const caption = text('say');
+    const caption = text(document.body.dataset.mode === 'lesson' ? 'narration' : 'say');
     const nodes = {};
     for (const node of document.querySelectorAll('#ring .node')) {
       const [, label, term] = node.getAttribute('aria-label').split(', ');
@@ -41,6 +41,11 @@ CHECK_FRAMES = r"""() => {
     forEach(/Nodes? ([\d, and]+) (?:is a candidate|are candidates), and asks? for votes in term (\d+)/g, (ids, term) => {
       for (const id of numbers(ids)) require(nodes[id].term === Number(term) && !nodes[id].isCrowned, 'a candidate');
     });
+    if (/asks? for votes in term|Term \d+ has no leader/.test(caption)) {
+      const named = [];
+      forEach(/Nodes? ([\d, and]+) (?:is a candidate|are candidates)/g, (ids) => named.push(...numbers(ids)));
+      require(named.length === Object.values(nodes).filter(({ label }) => label === 'candidate').length, 'the candidates');
+    }
     forEach(/[Nn]odes? ([\d, and]+?),? (?:is|are) (down|frozen|running)/g, (ids, state) => {
       const stateOf = ({ label }) => (['down', 'frozen'].includes(label) ? label : 'running');
       for (const id of numbers(ids)) require(stateOf(nodes[id]) === state, 'a process');
@@ -51,15 +56,11 @@ CHECK_FRAMES = r"""() => {
       require(!(label === 'down' && isCrowned), 'a crown on a node that is down');
       seen.terms[id] = term;
     }
-    require(player.snapshot.t >= seen.time, 'time goes back');
-    seen.time = player.snapshot.t;
+    require(player.picture.snapshot.t >= seen.time, 'time goes back');
+    seen.time = player.picture.snapshot.t;
     seen.frames++;
   };
-  const draw = player.draw;
-  player.draw = (now) => {
-    draw.call(player, now);
-    check();
-  };
+  player.drawn.listen(check);
 }"""
 BUTTONS = ("Kill the leader", "Split the cluster", "Split the vote")
 
@@ -93,10 +94,10 @@ def press_and_heal(page, cluster, button):
 def press_the_other_buttons(page, cluster):
     """Hold the timers, force a timeout, release the timers, start the clients, and play the first lesson."""
     click_action(page, "Hold timers")
-    expect(page.locator("#hold")).to_have_attribute("aria-pressed", "true", timeout=PATIENCE)
+    expect_held_timers(page, 5)
     choose(page, next(row["node"] for row in cluster.status() if row.get("role") == "follower"), "Make it time out now")
     click_action(page, "Hold timers")
-    expect(page.locator("#hold")).to_have_attribute("aria-pressed", "false", timeout=PATIENCE)
+    expect_held_timers(page, 0)
     cluster.kill("client_1")
     click_action(page, "Start clients")
     until(lambda: all(row["state"] == "running" for row in cluster.ps()), "the client to run again")

@@ -15,7 +15,6 @@ from playwright.sync_api import expect
 
 from tests.support.waiting import until
 from votesync_cli import Cluster
-from votesync_cli.lab.demo.scenarios import SCENARIOS
 
 PATIENCE = 90_000  # milliseconds, on a busy machine
 # What is drawn of each node, in the words of `status`.
@@ -74,6 +73,7 @@ def open_as_presenter(open_page, server):
     expect(page.locator("#orders")).to_be_visible(timeout=PATIENCE)
     page.evaluate(RECORD_CAPTIONS)
     page.evaluate("votesync.player.speed = 4")
+    page.locator("#watch").dispatch_event("click")  # an event of the cluster may have ended the quiet start already
     return page
 
 
@@ -96,24 +96,19 @@ def expect_status(page, cluster):
     until(agree, "the page to show what `status` says")
 
 
-def play_lesson(page, after_step=lambda: None):
-    """Do every step of the lesson that is open."""
-    lesson = page.locator("#lesson")
-    is_last = False
-    while not is_last:
-        lesson.get_by_role("button", name="Do it").click()
-        page.wait_for_selector("#lesson:is([data-state=done], [data-state=failed])", timeout=PATIENCE)
-        assert lesson.get_attribute("data-state") == "done", lesson.inner_text()
-        after_step()
-        is_last = lesson.get_by_role("button", name="Finish").is_visible()
-        lesson.get_by_role("button", name="Finish" if is_last else "Next step").click()
-    expect(lesson).to_be_hidden()
-
-
 def click_action(page, text):
+    """Click on an action, which may be in the menu More."""
+    button = page.locator("#orders").get_by_text(text)
+    if not button.count():
+        page.locator("#orders").get_by_text("More").click()
+        button = page.locator("#menu").get_by_text(text)
     with page.expect_response("**/act") as order:
-        page.locator("#orders").get_by_text(text).click()
+        button.click()
     assert order.value.ok, order.value.text()
+
+
+def expect_held_timers(page, count):
+    expect(page.locator("#ring .node", has_text="❚❚")).to_have_count(count, timeout=PATIENCE)
 
 
 def heal(page, cluster):
@@ -190,7 +185,7 @@ def test_a_message_to_the_smaller_side_waits_until_the_cluster_is_healed(page, c
 @pytest.mark.long
 def test_a_leader_that_is_cut_off_appends_a_round_which_is_overwritten(page, cluster):
     heal(page, cluster)
-    page.evaluate("(ms) => votesync.player.showNotice('An earlier notice must not hide the captions.', ms)", PATIENCE)
+    page.evaluate("(ms) => votesync.notice.showAboutPresent('An earlier notice must not hide the captions.', ms)", PATIENCE)
     page.locator("#ring .node.leading").click()
     page.locator("#menu").get_by_text("Cut it off, and send it a message").click()
     expect_caption(page, "but reaches only one of three nodes")
@@ -219,23 +214,14 @@ def test_the_keyboard_freezes_and_resumes_a_node_and_reaches_a_link(page, cluste
         page.locator(f"#menu >> text={choice}").press("Enter")
         expect(page.locator("#ring .node.frozen")).to_have_count(frozen, timeout=PATIENCE)
     expect_status(page, cluster)
-    page.locator("[data-link='0-1']").press("Enter")
+    page.locator("[data-node='2']").press("ArrowDown")
+    page.keyboard.press("Enter")
     expect(page.locator("#menu")).to_contain_text("The link 0–1")
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("name", SCENARIOS)
-def test_each_step_of_a_lesson_comes_true_on_three_nodes(page, cluster, name):
-    heal(page, cluster)
-    page.evaluate("votesync.player.speed = 20")
-    page.locator("#orders >> text=Lessons").click()
-    page.locator("#menu").get_by_text(SCENARIOS[name].summary).click()
-
-    def check_step():
-        assert "five" not in page.inner_text("#lesson p")
-        expect_status(page, cluster)
-
-    play_lesson(page, check_step)
+    for key, item in (("ArrowDown", "Slow it"), ("ArrowDown", "Cut it"), ("ArrowUp", "Slow it"), ("Home", "Cut it")):
+        page.keyboard.press(key)
+        expect(page.locator("#menu").get_by_text(item)).to_be_focused()
+    page.keyboard.press("Escape")
+    expect(page.locator("[data-link='0-1']")).to_be_focused()
 
 
 @pytest.mark.long
@@ -243,12 +229,13 @@ def test_the_conclusion_of_a_step_waits_for_its_animation(page, cluster):
     heal(page, cluster)
     page.locator("#orders >> text=Lessons").click()
     page.locator("#menu button").first.click()
+    page.evaluate(RECORD_CAPTIONS.replace("'say'", "'narration'"))
     with page.expect_response(lambda response: '"do"' in (response.request.post_data or "")):
         page.get_by_role("button", name="Do it").click()
         page.locator("#play").click()
-    expect(page.locator("#lesson p")).to_contain_text("A client sends a line")
+    expect(page.locator("#say")).to_contain_text("A client sends a line")
     page.locator("#play").click()
-    expect(page.locator("#lesson p")).to_contain_text("two of three nodes have it on disk", timeout=PATIENCE)
+    expect(page.locator("#say")).to_contain_text("two of three nodes have it on disk", timeout=PATIENCE)
     assert any("is written to the file" in caption for caption in page.evaluate("captions"))
     page.get_by_role("button", name="End", exact=True).click()
     expect(page.locator("#lesson")).to_be_hidden(timeout=PATIENCE)
@@ -259,6 +246,7 @@ def test_guests_write_and_follow_the_presenter_but_break_nothing(open_page, serv
     guest = open_page(server["guests"], 390, 844)
     expect(guest.locator("#write")).to_be_visible(timeout=PATIENCE)
     expect(guest.locator("#orders")).to_be_hidden()
+    expect(guest.locator("#watching")).to_be_visible()
     write(guest, "From the last row")
     expect(guest.locator("#entries .mine", has_text="From the last row")).to_be_visible(timeout=PATIENCE)
     for path in ("act", "view", "guests"):

@@ -110,7 +110,7 @@ def test_a_broken_rule_is_red_and_leads_to_its_round(open_page, made):
 def test_the_open_panel_of_a_verdict_follows_the_next_verdict(open_page, made):
     page = open_page(made.as_uri())
     expect(page.locator("#detail pre")).to_have_count(1)
-    page.evaluate("votesync.showVerdict({ verdict: 'PASS', text: 'The file passes.', rules: [] })")
+    page.evaluate("votesync.showVerdict({ verdict: 'PASS', text: 'The file passes.', before: '', rules: [], quotes: [] })")
     expect(page.locator("#detail h3")).to_have_text("What was checked")
     expect(page.locator("#detail pre")).to_have_count(0)
 
@@ -170,7 +170,7 @@ def test_clients_have_lanes_and_their_messages_come_from_outside_the_ring(open_p
     page = open_page(make_page(tmp_path, sample_run(), "--clients").as_uri())
     assert page.evaluate("votesync.run.lanes.length") == 10
     go_to(page, 2)
-    assert page.evaluate("votesync.player.snapshot.inFlight.some((arrow) => arrow.kind === 'send')")
+    assert page.evaluate("votesync.player.picture.snapshot.inFlight.some((arrow) => arrow.kind === 'send')")
 
 
 def test_text_of_others_stays_text(open_page, tmp_path):
@@ -231,7 +231,7 @@ def test_a_click_on_a_message_in_flight_shows_what_it_carries(open_page, made):
     page.evaluate(
         "() => { const { player } = votesync; player.show(player.scene, votesync.animationOf(player.scene).steps[1]); }"
     )
-    page.locator("#ring .flight .ballot:visible").last.click()
+    page.locator("#ring .flight > g:has(.ballot)").last.click()
     expect(page.locator("#tip")).to_contain_text("Ballot (AppendEntries)")
     expect(page.locator("#tip")).to_contain_text("Term 1, round 2, three messages")
 
@@ -248,8 +248,7 @@ CONTRAST = """
   }
 """
 POSITIONS = """
-  [...document.querySelectorAll('#ring > g:last-child > g')].filter((dot) => dot.style.display !== 'none')
-    .map((dot) => dot.getAttribute('transform')).join()
+  [...document.querySelectorAll('#ring .flight > g')].map((dot) => dot.getAttribute('transform')).join()
 """
 
 
@@ -257,10 +256,10 @@ def test_nothing_travels_where_motion_is_unwanted(open_page, made):
     page = open_page(made.as_uri(), reduced_motion="reduce")
     go_to(page, 2, 0.3)
     page.wait_for_function(f"() => {POSITIONS.strip()} !== ''")
-    first = page.evaluate(f"[{POSITIONS.strip()}, votesync.player.snapshot.inFlight.length]")
+    first = page.evaluate(f"[{POSITIONS.strip()}, votesync.player.picture.snapshot.inFlight.length]")
     page.evaluate("votesync.player.ms += 30; votesync.player.requestFrame()")
     page.wait_for_function("() => Number(document.body.dataset.ms) === Math.round(votesync.player.ms)")
-    second = page.evaluate(f"[{POSITIONS.strip()}, votesync.player.snapshot.inFlight.length]")
+    second = page.evaluate(f"[{POSITIONS.strip()}, votesync.player.picture.snapshot.inFlight.length]")
     assert first == second
 
 
@@ -272,3 +271,43 @@ def test_it_can_be_used_with_the_keyboard_alone(open_page, made):
         reached.add(page.evaluate("document.activeElement.id || document.activeElement.getAttribute('aria-label') || ''"))
     assert {"play", "next", "back", "bar", "speed", "as-lanes", "theme"} <= reached
     assert any(name.startswith("Node 0") for name in reached)
+
+
+def test_the_file_is_one_stop_for_tab_and_arrows_choose_its_lines(open_page, made):
+    page = open_page(made.as_uri())
+    page.keyboard.press("Escape")
+    go_to(page, 3, 1)
+    page.locator("#ring .node").last.press("Tab")
+    expect(page.locator("#entries")).to_be_focused()
+    page.keyboard.press("ArrowUp")
+    expect(page.locator("#entries button").last).to_be_focused()
+    page.keyboard.press("Tab")
+    expect(page.locator("#proof")).to_be_focused()
+    page.locator("#entries").press("ArrowUp")
+    page.keyboard.press("Enter")
+    expect(page.locator("#detail")).to_contain_text("It is in round 3")
+
+
+def test_the_legend_has_what_is_on_the_screen_and_the_question_mark_has_all(open_page, made):
+    page = open_page(made.as_uri())
+    go_to(page, 2, 0.3)
+    expect(page.locator("#ring-legend")).to_contain_text("ballot", use_inner_text=True)
+    assert "RequestVote" not in page.inner_text("#ring-legend")
+    page.evaluate("votesync.player.goTo(votesync.run.moments.findLast(({ kind }) => kind === 'election'))")
+    expect(page.locator("#ring-legend")).to_contain_text("RequestVote", use_inner_text=True)
+    assert "ballot" not in page.inner_text("#ring-legend")
+    page.keyboard.press("?")
+    assert all(text in page.inner_text("#guide") for text in ("ballot", "RequestVote", "Space"))
+
+
+def test_each_repair_of_the_file_is_played_and_stays_listed(open_page, tmp_path):
+    maker = FakeCluster(3)
+    for end in (50, 120):
+        maker.round(0)
+        maker.now += 2_000_000
+        maker.log_event(0, "repaired", part="file", start=0, end=end)
+    page = open_page(make_page(tmp_path, maker).as_uri())
+    page.evaluate("votesync.player.goTo(votesync.run.moments.at(-1))")
+    expect(page.locator("#say")).to_contain_text("Node 0 repaired the file")
+    page.get_by_role("button", name="The file was repaired two times").click()
+    expect(page.locator("#detail li")).to_contain_text(["0 to 50", "0 to 120"])

@@ -3,9 +3,16 @@
 import os
 
 import pytest
-from playwright.sync_api import expect
 
-from tests.e2e.browser.test_live_page import PATIENCE, click_action, expect_caption, expect_status, open_as_presenter, serve
+from tests.e2e.browser.test_lessons import check_layout, play_lesson, start_lesson
+from tests.e2e.browser.test_live_page import (
+    click_action,
+    expect_caption,
+    expect_held_timers,
+    expect_status,
+    open_as_presenter,
+    serve,
+)
 from tests.support.waiting import until
 from votesync_cli import Cluster
 
@@ -33,7 +40,7 @@ def test_the_page_holds_the_timers_and_shows_the_vote(open_page, tmp_path):
     with Cluster(1, directory=tmp_path / "hold") as cluster, serve(cluster) as server:
         page = open_as_presenter(open_page, server)
         click_action(page, "Hold timers")
-        expect(page.locator("#hold")).to_have_attribute("aria-pressed", "true", timeout=PATIENCE)
+        expect_held_timers(page, 1)
         until(lambda: page.evaluate(FIELDS) == {"0": ["0", "–", "–"]}, "the leader's vote for itself")
         assert [fault["kind"] for fault in statuses(cluster)[0]["faults"]] == ["hold"]
 
@@ -45,7 +52,7 @@ def test_the_teacher_holds_the_timers_and_chooses_the_next_leader(open_page, tmp
         page.evaluate("votesync.player.speed = 20")
         until(lambda: cluster.output.read_bytes().count(b"Mensagem") == 1, "the client has sent its message")
         click_action(page, "Hold timers")
-        expect(page.locator("#hold")).to_have_attribute("aria-pressed", "true", timeout=PATIENCE)
+        expect_held_timers(page, 3)
         old = next(node for node, row in statuses(cluster).items() if row["role"] == "leader")
         chosen, other = (node for node in range(3) if node != old)
         term = statuses(cluster)[old]["term"]
@@ -73,7 +80,7 @@ def test_the_teacher_holds_the_timers_and_chooses_the_next_leader(open_page, tmp
 
         until(shows_votes_and_indexes, "the page to show what the leader's status says")
         click_action(page, "Hold timers")
-        expect(page.locator("#hold")).to_have_attribute("aria-pressed", "false", timeout=PATIENCE)
+        expect_held_timers(page, 0)
         assert statuses(cluster)[chosen]["faults"] == []
 
 
@@ -88,17 +95,21 @@ def test_figure_8_has_an_old_round_on_a_majority_and_then_overwrites_it(open_pag
         page.evaluate("votesync.player.speed = 20")
         expect_status(page, cluster)
         term = statuses(cluster)[0]["term"]
-        page.locator("#orders >> text=Lessons").click()
-        page.locator("#menu").get_by_text("Figure 8").click()
-        lesson = page.locator("#lesson")
+        start_lesson(page, "Figure 8")
+        steps = iter(("hold", "a", "b", "step down", "c", "come back", "d", "heal", "verify"))
         logs = {}
-        for step in ("hold", "a", "b", "step down", "c", "come back", "d", "heal", "verify"):
-            lesson.get_by_role("button", name="Do it").click()
-            page.wait_for_selector("#lesson:is([data-state=done], [data-state=failed])", timeout=PATIENCE)
-            assert lesson.get_attribute("data-state") == "done", lesson.inner_text()
+        marked = {}
+
+        def look_at_logs():
+            step = next(steps)
             expect_status(page, cluster)
+            check_layout(page)
             logs[step] = page.evaluate(LOGS)
-            lesson.get_by_role("button", name="Finish" if step == "verify" else "Next step").click()
+            marked[step] = sorted(int(term) for term in page.locator("#logs .marked text").all_text_contents())
+
+        play_lesson(page, look_at_logs)
+        assert marked["c"] == [term + 1] * 3, "the old round is on a majority"
+        assert marked["d"] == [term + 2] * 4, "and another one has taken its place"
 
         def ends(step):
             return sorted(log.removeprefix(logs["hold"][0]).strip() for log in logs[step])

@@ -9,7 +9,7 @@ from votesync_cli.result import plural
 from votesync_cli.votelog.cluster_state import ClusterState
 from votesync_cli.votelog.events import Ballot, Leader
 from votesync_cli.votelog.faults import FaultRule
-from votesync_cli.votelog.text import format_list, format_nodes
+from votesync_cli.votelog.text import PRE_CANDIDATE, format_list, format_nodes
 
 _NUMBERS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten", "eleven", "twelve")
 _MAX_NAMED_LINKS = 3
@@ -65,13 +65,19 @@ def is_down(state: ClusterState) -> bool:
 def describe_outlook(state: ClusterState) -> str:
     """Return sentences on whether the cluster can decide rounds, and on what keeps it from electing a leader."""
     sentences = [_describe_ability(state)]
-    running = {number: node for number, node in state.nodes.items() if node.process == "running"}
-    if asking := [number for number, node in running.items() if node.role == "candidate" and node.asks_pre_votes]:
-        asks = "asks for PreVotes: its term rises" if len(asking) == 1 else "ask for PreVotes: their terms rise"
+    if asking := list_running_nodes(state, PRE_CANDIDATE):
+        asks = "is a pre-candidate, and asks for PreVotes: its term rises"
+        if len(asking) > 1:
+            asks = "are pre-candidates, and ask for PreVotes: their terms rise"
         sentences.append(f"{capitalize(format_nodes(asking))} {asks} only if a majority agrees.")
     elif state.held_nodes and not can_decide(state):
         sentences.append(f"{capitalize(_name_timers(state.held_nodes, state))} held.")
     return " ".join(filter(None, sentences))
+
+
+def list_running_nodes(state: ClusterState, role: str) -> list[int]:
+    """Return the nodes that the ring shows with this role."""
+    return [number for number, node in state.nodes.items() if node.process == "running" and node.shown_role == role]
 
 
 def _describe_ability(state: ClusterState) -> str:
@@ -244,14 +250,20 @@ def _group_by_text(faults: Iterable[tuple[int, str]]) -> dict[str, list[int]]:
     return groups
 
 
-def describe_candidates(candidates: list[int], term: int, before: ClusterState) -> str:
-    """Return sentences on an election that nobody has won so far. `before` is the state before it began."""
-    if not candidates:
-        return f"Term {term} has no leader."
-    asks = "are candidates, and ask" if len(candidates) > 1 else "is a candidate, and asks"
-    text = f"{capitalize(format_nodes(candidates))} {asks} for votes in term {term}."
+def describe_candidates(term: int, state: ClusterState, before: ClusterState) -> str:
+    """Return sentences on an election that nobody has won so far, which name all candidates. `before` is from before it."""
+    candidates = list_running_nodes(state, "candidate")
+    current = [number for number in candidates if state.nodes[number].term == term]
+    others = [number for number in candidates if number not in current]
+    text = f"Term {term} has no leader."
+    if current:
+        asks = "are candidates, and ask" if len(current) > 1 else "is a candidate, and asks"
+        text = f"{capitalize(format_nodes(current))} {asks} for votes in term {term}."
+    if others:
+        stand = "are candidates" if len(others) > 1 else "is a candidate"
+        text += f" {capitalize(format_nodes(others))} {stand} in another term."
     had_candidates = sum((node.role, node.term) == ("candidate", term - 1) for node in before.nodes.values()) > 1
-    if had_candidates and not _has_rounds_of(term - 1, before):
+    if current and had_candidates and not _has_rounds_of(term - 1, before):
         return f"Nobody has a majority in term {term - 1}. {text}"
     return text
 

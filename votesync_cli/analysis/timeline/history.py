@@ -6,10 +6,11 @@ round of each log, which changes with every round and is kept as points of progr
 
 from __future__ import annotations
 
+import math
 from bisect import bisect_left
 from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import chain
+from itertools import chain, product
 from operator import attrgetter
 from typing import Any, NamedTuple
 
@@ -19,6 +20,7 @@ from votesync_cli.analysis.timeline.state_moments import Moment, MomentFinder
 from votesync_cli.votelog import events
 from votesync_cli.votelog.cluster_state import ClusterState, ClusterTracker, NodeState, ProcessState
 from votesync_cli.votelog.events import Event
+from votesync_cli.votelog.text import PRE_CANDIDATE
 
 DECIDED = -1  # in place of a node, in a point of progress: the last round that is known to be decided
 UNKNOWN = -1  # in place of a round
@@ -54,6 +56,15 @@ class Timer(NamedTuple):
     start: int
     end: int
     timeout: int
+
+
+class HeartbeatRoute(NamedTuple):
+    """What the faults do to the heartbeats of a leader to one node. `loss` is the share of them that is dropped."""
+
+    leader: int
+    receiver: int
+    delay_ms: float
+    loss: float
 
 
 class MomentRow(NamedTuple):
@@ -241,6 +252,7 @@ def describe_frame(state: ClusterState, moment: Moment | None = None) -> dict[st
         "held": state.held_nodes,
         "decidedTerms": state.decided_terms,
         "links": {f"{a}-{b}": text for (a, b), text in captions.describe_link_faults(state).items()},
+        "heartbeats": _list_heartbeat_routes(state),
         "hasMajority": state.has_majority,
         "canDecide": captions.can_decide(state),
         "isDown": captions.is_down(state),
@@ -252,7 +264,24 @@ def describe_frame(state: ClusterState, moment: Moment | None = None) -> dict[st
 
 def _describe_node(node: NodeState, fault: str) -> dict[str, Any]:
     role = {"role": node.role, "term": node.term, "leader": node.leader, "votedFor": node.voted_for}
+    role["isPreCandidate"] = node.shown_role == PRE_CANDIDATE
     return {"process": node.process, **role, "terms": node.terms, "followers": node.followers, "fault": fault}
+
+
+def _list_heartbeat_routes(state: ClusterState) -> list[HeartbeatRoute]:
+    """Return a route from each running leader to each other member."""
+    senders = [leader for leader in state.leaders if state.nodes[leader].process == "running"]
+    routes = []
+    for leader, member in product(senders, (*state.voters, *state.learners)):
+        if leader == member:
+            continue
+        rules = [rule for _, rule in state.faults if leader in rule.sources and member in rule.targets]
+        own_rules = [rule for node, rule in state.faults if node == leader and rule in rules]  # only the sender applies them
+        delay_ms = sum(rule.amount for rule in own_rules if rule.kind == "delay")
+        arriving_share = math.prod(1 - rule.amount / 100 for rule in own_rules if rule.kind == "drop")
+        is_cut = any(rule.kind == "cut" for rule in rules)
+        routes.append(HeartbeatRoute(leader, member, delay_ms, 1 if is_cut else 1 - arriving_share))
+    return routes
 
 
 def _list_shown_nodes(state: ClusterState) -> Sequence[int]:

@@ -11,40 +11,21 @@ import json
 import re
 from base64 import b64encode
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from votesync_cli.analysis.timeline.diagram import ARROW_KINDS, Arrow, Bar, DiagramPoint, Timeline, list_noticed_bands
+from votesync_cli.analysis.timeline.modules import join_modules
 from votesync_cli.analysis.timing import RoundSpan
 from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.verify.summary import summarize
 from votesync_cli.votelog.blocks import FileRound
-from votesync_cli.votelog.events import Ballot, Decided
+from votesync_cli.votelog.events import Ballot, Decided, Kept, Repaired
 
-# The scripts share one scope, and are concatenated in this order.
-SCRIPTS = (
-    "dom.js",
-    "run.js",
-    "states.js",
-    "captions.js",
-    "custom.js",
-    "animation.js",
-    "ring.js",
-    "logs.js",
-    "lanes.js",
-    "seekbar.js",
-    "file-panel.js",
-    "menus.js",
-    "messages.js",
-    "lesson.js",
-    "live.js",
-    "player.js",
-    "main.js",
-)
-PAGE_FILES = ("page.html", "page.css", *SCRIPTS)
 MAX_SHOWN_MESSAGES = 12  # messages of a round that are shown
 MAX_SHOWN_CHARS = 160  # characters of a message that are shown
 ROW_MESSAGES = 10  # the index of the messages in the row of a round
+SAME_REPAIR_US = 200_000  # events of one node that are closer than this belong to one repair
 NOT_CHECKED_VERDICT = {"verdict": "", "text": "Not checked yet: votesync verify", "rules": []}
 
 
@@ -65,7 +46,7 @@ def list_shown_messages(round_: FileRound, keep: str | None = None) -> list[Show
 
 
 def build_round_rows(diagram: Timeline, lines: Mapping[int, Sequence[ShownMessage]]) -> list[list[Any]]:
-    """Return a row for each round, as the constructor of `Round` in run.js reads it."""
+    """Return a row for each round, as `Round` in model/data.js reads it."""
     arrows = defaultdict(list)
     for arrow in diagram.arrows:
         arrows[arrow.round].append(arrow)
@@ -114,7 +95,7 @@ def build_round_row(
 
 
 def describe_between_rounds(diagram: Timeline) -> dict[str, Any]:
-    """Return what the lanes show between the rounds: single events and bands."""
+    """Return what happened between the rounds: single events and bands for the lanes, and the repairs of the file."""
     points = [point for point in diagram.points if point.round is None and point.kind != "state"]
     return {
         "marks": [[point.t, point.lane, point.kind, point.term, point.text] for point in points],
@@ -122,11 +103,30 @@ def describe_between_rounds(diagram: Timeline) -> dict[str, Any]:
             [band.lane, band.start, band.end - band.start, band.kind, band.text, band.links, int(band.is_open)]
             for band in list_noticed_bands(diagram)
         ],
+        "repairs": _list_repairs(diagram.lanes, points),
     }
 
 
+def _list_repairs(lanes: Sequence[str], points: Iterable[DiagramPoint]) -> list[tuple[int, str]]:
+    """Return the time and a description of each repair of the file. A node may log several events for one repair."""
+    repairs: list[tuple[int, str]] = []
+    latest: dict[int, tuple[int, int]] = {}  # by lane: the index of its last repair, and when that ended
+    for point in points:
+        if not (isinstance(point.event, Kept) or (isinstance(point.event, Repaired) and point.event.part == "file")):
+            continue
+        index, end = latest.get(point.lane, (0, point.t - SAME_REPAIR_US))
+        if point.t - end < SAME_REPAIR_US:
+            start, text = repairs[index]
+            repairs[index] = (start, f"{text}; {point.text}")
+        else:
+            index = len(repairs)
+            repairs.append((point.t, f"{lanes[point.lane]} {point.text}"))
+        latest[point.lane] = (index, point.t)
+    return repairs
+
+
 def _flatten_arrows(arrows: Iterable[Arrow], start: int) -> list[int]:
-    """Return five numbers per arrow, as `parseArrow` in run.js reads them."""
+    """Return five numbers per arrow, as `decodeArrow` in model/data.js reads them."""
     numbers: list[int] = []
     for arrow in arrows:
         numbers += (ARROW_KINDS.index(arrow.kind), arrow.lane, arrow.to, arrow.t - start, arrow.arrives - arrow.t)
@@ -134,7 +134,7 @@ def _flatten_arrows(arrows: Iterable[Arrow], start: int) -> list[int]:
 
 
 def _flatten_bars(bars: Iterable[Bar], start: int) -> list[int]:
-    """Return seven numbers per bar, as `parseHold` in run.js reads them."""
+    """Return seven numbers per bar, as `decodeHold` in model/data.js reads them."""
     numbers: list[int] = []
     for bar in bars:
         numbers += (bar.lane, bar.start - start, bar.end - bar.start, bar.turn, bar.upto, bar.attempt, int(bar.sure))
@@ -165,15 +165,19 @@ def encode_data(data: object) -> str:
     return json.dumps(data, ensure_ascii=False, separators=(",", ":")).replace("<", "\\u003c")
 
 
-def assemble_page(parts: Mapping[str, str], data: Mapping[str, Any]) -> tuple[str, str]:
-    """Return the page as one file, and its Content-Security-Policy, which allows only the page's own script and style."""
-    script = "\n".join(text for name, text in parts.items() if name.endswith(".js"))
+def assemble_page(read_part: Callable[[str], str], data: Mapping[str, Any]) -> str:
+    """Return the page as one file. Its Content-Security-Policy allows only the page's own script and style.
+
+    `read_part` returns a file of templates/page.
+    """
+    script = join_modules("main.js", read_part)
+    style = read_part("page.css")
     policy = (
-        f"default-src 'none'; script-src '{policy_digest(script)}'; style-src '{policy_digest(parts['page.css'])}'; "
+        f"default-src 'none'; script-src '{policy_digest(script)}'; style-src '{policy_digest(style)}'; "
         "img-src data:; connect-src 'self'; base-uri 'none'; form-action 'none'"
     )
-    inserted = {"STYLE": parts["page.css"], "SCRIPT": script, "DATA": encode_data(data), "POLICY": policy}
-    return re.sub(r"/\*(STYLE|SCRIPT|DATA|POLICY)\*/", lambda match: inserted[match[1]], parts["page.html"]), policy
+    inserted = {"STYLE": style, "SCRIPT": script, "DATA": encode_data(data), "POLICY": policy}
+    return re.sub(r"/\*(STYLE|SCRIPT|DATA|POLICY)\*/", lambda match: inserted[match[1]], read_part("page.html"))
 
 
 def policy_digest(text: str) -> str:

@@ -100,8 +100,8 @@ def _describe_election(moment: Moment, state: ClusterState) -> Description:
         if isinstance(win, events.Leader):
             return Description("election", [win.node], captions.describe_win(win, state), win.term)
     term = max(event.term for event in logged)
-    candidates = [number for number, node in state.nodes.items() if (node.role, node.term) == ("candidate", term)]
-    return Description("tie", candidates, captions.describe_candidates(candidates, term, moment.before), term)
+    candidates = [node for node in captions.list_running_nodes(state, "candidate") if state.nodes[node].term == term]
+    return Description("tie", candidates, captions.describe_candidates(term, state, moment.before), term)
 
 
 def _describe_timeout(moment: Moment, _: ClusterState) -> Description:

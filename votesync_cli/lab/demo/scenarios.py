@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from votesync_cli.analysis.timeline.captions import can_decide, capitalize, spell_number
-from votesync_cli.lab.demo.steps import Command, Scenario, Setup, Step, is_healthy
+from votesync_cli.lab.demo.steps import Command, Focus, Scenario, Setup, Step, is_healthy
 
 _WRITTEN = r"#1: round \d+"
 _ONCE = r"\A1\Z"
@@ -25,12 +25,14 @@ def _plan_vote(setup: Setup) -> list[Step]:
             "A client sends a line. The leader puts it into a round, and all vote.",
             [Command(f'votesync send "{text}"', _WRITTEN)],
             f"The round is decided once {setup.describe_share(setup.majority)} nodes have it on disk.",
+            Focus(["leader"], text=text),
             terminal_view=Command("votesync tail --no-follow -n 1 --event round", "majority", is_read_only=True),
         ),
         Step(
             "Decided messages are written to one file that all nodes share.",
             [setup.grep("-B 1", text, "message: Hello, class")],
             "The file has the message, below the node that wrote it.",
+            Focus(text=text),
         ),
     ]
 
@@ -48,11 +50,13 @@ def _plan_dead_leader(setup: Setup) -> list[Step]:
             f"Node {leader} is the leader. We kill it, as a power cut would.",
             [kill, Command(f'votesync send "{setup.tag_text("Who leads now?")}"', _WRITTEN)],
             "A timer runs out, another node is elected, and work goes on.",
+            Focus([leader, "leader"]),
         ),
         Step(
             f"Node {leader} comes back. Its log lacks the rounds of the new term.",
             [Command(f"votesync start {leader}", state_check=is_healthy, events=("follow",), event_pattern="follow")],
             "It follows the new leader, which sends it what it has missed.",
+            Focus([leader]),
         ),
     ]
 
@@ -61,9 +65,9 @@ def _plan_split_brain(setup: Setup) -> list[Step]:
     leader = setup.leader
     smaller = (setup.size - 1) // 2
     larger = setup.size - smaller
-    minority = ",".join([leader, *setup.followers[: smaller - 1]])
+    minority = [leader, *setup.followers[: smaller - 1]]
     partition = Command(
-        f"votesync fault partition {minority}",
+        f"votesync fault partition {','.join(minority)}",
         state_check=lambda state: can_decide(state) and int(leader) not in state.leaders,
         events=("leader", "step_down"),
         event_pattern="(?=.*leads term).*steps down",
@@ -76,26 +80,31 @@ def _plan_split_brain(setup: Setup) -> list[Step]:
             " the smaller side. Will there be two leaders, and two files?",
             [partition],
             "The larger side elects a new leader. The old one cannot reach a majority, so it steps down.",
+            Focus(minority),
         ),
         Step(
             "A client sends a message to the smaller side.",
             [Command(f'votesync send --node {leader} --no-failover --timeout 5 "{small_text}"', _REFUSED, exit_code=1)],
             f"The message is not confirmed. {capitalize(setup.describe_share(smaller))} is not a majority.",
+            Focus(minority),
         ),
         Step(
             "Another client sends one to the larger side.",
             [Command(f'votesync send --node {setup.followers[smaller - 1]} --no-failover "{large_text}"', _WRITTEN)],
             f"The message is written. {capitalize(setup.describe_share(larger))} is a majority.",
+            Focus(setup.followers[smaller - 1 :], text=large_text),
         ),
         Step(
             "We heal the network.",
             [Command("votesync fault heal", state_check=is_healthy, events=("follow",), event_pattern="follow")],
             "All nodes follow one leader again, and the smaller side gets the rounds that it has missed.",
+            Focus(minority),
         ),
         Step(
             "Were there two files for a while? We look for both messages.",
             [setup.grep("-o", setup.tag_text("From the .* side"), r"\AFrom the larger side( \S+)?\Z")],
             "Only the larger side has written. There is one file, in one order.",
+            Focus(text=large_text),
         ),
     ]
 
@@ -119,32 +128,38 @@ def _plan_zombie_writer(setup: Setup) -> list[Step]:
             f"A node writes when the leader gives it permission. We delay messages from the leader to node {writer} by 600 ms.",
             [delay],
             f"Everything that the leader sends to node {writer} arrives late, including the permission to write.",
+            Focus([writer], link=[setup.leader, writer]),
         ),
         Step(
             f"A client sends a message to node {writer}.",
             [send],
             f"Node {writer} does not answer in time, so the leader takes the permission back and writes the message itself.",
+            Focus([setup.leader, writer], text=text),
         ),
         Step(
             "Then the old permission arrives. We ask what each node logged about this message.",
             [Command(f"votesync explain {session}:1", "stale permission", is_read_only=True)],
             f"Node {writer} cannot know that its permission is stale, and writes the same bytes to the same place.",
+            Focus([writer], text=text),
         ),
         Step(
             "Two nodes have written it. How many times is it in the file?",
             [setup.grep("-c", text, _ONCE)],
             "It is there once. A round is decided together with its offset in the file, so a late writer only repeats it.",
+            Focus(text=text),
         ),
         Step(
             "We heal the link.",
             [Command("votesync fault heal", state_check=lambda state: not state.faults)],
             "No fault is left.",
+            Focus(link=[setup.leader, writer]),
         ),
     ]
 
 
 def _plan_lost_majority(setup: Setup) -> list[Step]:
     dead = " ".join([setup.leader, *setup.followers[: setup.majority - 1]])
+    survivors = setup.followers[setup.majority - 1 :]
     kill = Command(
         f"votesync kill {dead}",
         state_check=lambda state: state.has_majority is False and not state.leaders,
@@ -157,16 +172,19 @@ def _plan_lost_majority(setup: Setup) -> list[Step]:
             [kill],
             f"No leader is elected: {setup.describe_share(setup.size - setup.majority)} is not a majority."
             " The PreVote fails, so the term does not rise.",
+            Focus(survivors),
         ),
         Step(
             "A client sends a message anyway.",
             [Command(f'votesync send --timeout 6 "{setup.tag_text("Is anybody there?")}"', _REFUSED, exit_code=1)],
             "The message is not confirmed. The others might be running behind a broken cable, and decide something else.",
+            Focus(survivors),
         ),
         Step(
             "The dead nodes come back, and read their journals.",
             [Command(f"votesync start {dead}", state_check=is_healthy, events=("leader",), event_pattern="leads term")],
             "The nodes elect a leader, and continue where they stopped.",
+            Focus(dead.split()),
         ),
     ]
 
@@ -183,18 +201,26 @@ def _plan_retry(setup: Setup) -> list[Step]:
             "A client sends a message. It is number 1 of its session.",
             send_to(setup.leader),
             "The reply names its round and its offset in the file.",
+            Focus([setup.leader], text=text),
         ),
         Step(
             "Suppose the reply was lost. The client cannot know whether the message was written, so it sends number 1 again,"
             " to another node.",
             send_to(setup.followers[0]),
             "The message is confirmed again. The nodes already have number 1, so they do not write it again.",
+            Focus([setup.followers[0]], text=text),
         ),
-        Step("And once more, to a third node.", send_to(setup.followers[1]), "The message is confirmed again."),
+        Step(
+            "And once more, to a third node.",
+            send_to(setup.followers[1]),
+            "The message is confirmed again.",
+            Focus([setup.followers[1]], text=text),
+        ),
         Step(
             "How many times is it in the file?",
             [setup.grep("-c", text, _ONCE)],
             "It is there once, although it was sent three times.",
+            Focus(text=text),
         ),
     ]
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from votesync_cli.analysis.timeline.captions import spell_number
 from votesync_cli.votelog.cluster_state import ClusterState
@@ -31,6 +31,20 @@ class Command:
 
 
 @dataclass(frozen=True, slots=True)
+class Focus:
+    """What the page marks during a step.
+
+    `nodes` may include `leader`, and `link` has the two ends of a link. In the logs of the nodes `cells`, the first round is
+    marked that was not decided when the step began. `text` is that of a message in the file.
+    """
+
+    nodes: Sequence[str] = ()
+    link: Sequence[str] = ()
+    cells: Sequence[str] = ()
+    text: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class Step:
     """Commands that run one after the other. `intro` says what is about to happen, and `outcome` what comes of it.
 
@@ -40,6 +54,7 @@ class Step:
     intro: str
     commands: Sequence[Command]
     outcome: str
+    focus: Focus = field(default_factory=Focus)
     terminal_view: Command | None = None
 
     @property

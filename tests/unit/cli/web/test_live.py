@@ -26,7 +26,7 @@ from votesync_cli.web.log_filter import read_state_lines
 
 PARTS = {
     "page.css": "p {}",
-    "a.js": "let a;",
+    "main.js": "let a;",
     "page.html": '<meta content="/*POLICY*/"><style>/*STYLE*/</style><script>/*DATA*/</script>/*SCRIPT*/',
 }
 
@@ -102,10 +102,10 @@ def test_a_recorded_run_is_the_page_that_timeline_writes_with_the_broken_rules_m
 
 
 def test_no_text_can_end_the_script_and_nothing_else_may_run():
-    text, policy = assemble_page(PARTS, {"title": "</script><script>alert(1)</script>"})
+    text = assemble_page(PARTS.get, {"title": "</script><script>alert(1)</script>"})
     assert text.count("</script>") == 1
     assert json.loads(re.findall(r"<script>(.*)</script>", text)[0])["title"].startswith("</script>")
-    assert policy in text
+    (policy,) = re.findall(r'content="(.*?)"', text)
     assert "unsafe" not in policy
     assert "default-src 'none'" in policy
 

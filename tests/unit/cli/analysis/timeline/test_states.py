@@ -173,7 +173,9 @@ def test_captions_tell_of_held_timers_and_of_a_pre_vote_that_does_not_raise_the_
         script.log(node, "fault", fault="hold", detail={"kind": "hold", "from": [0, 1, 2]})
     script.now += SECOND
     script.log(1, "election", pre=True, forced=True)
-    assert script.frame["outlook"] == "Node 1 asks for PreVotes: its term rises only if a majority agrees."
+    assert (
+        script.frame["outlook"] == "Node 1 is a pre-candidate, and asks for PreVotes: its term rises only if a majority agrees."
+    )
     script.report(1, 1, 0, 3, [[1, 1]])
     script.kill(0)
     assert script.frame["outlook"] == "Nothing is decided until a leader is elected. The election timers are held."
@@ -185,3 +187,51 @@ def test_captions_tell_of_held_timers_and_of_a_pre_vote_that_does_not_raise_the_
         "The leader, node 0, is down.",
         "The election timer of node 2 is running again.",
     ]
+
+
+def test_the_caption_of_an_election_names_all_candidates_and_no_pre_candidate():
+    script = Script()
+    script.kill(0)
+    script.now += SECOND
+    script.log(1, "election", 2)
+    script.log(2, "election", 2)
+    script.log(2, "election", 2, pre=True)
+    script.log(3, "election", 3)
+    assert script.captions[-1].endswith(
+        "Node 3 is a candidate, and asks for votes in term 3. Node 1 is a candidate in another term."
+    )
+    assert [number for number, node in script.frame["nodes"].items() if node["isPreCandidate"]] == [2]
+    assert script.frame["nodes"][2]["role"] == "candidate", "as in earlier releases"
+
+
+def test_heartbeats_follow_the_faults_in_their_own_direction():
+    script = Script()
+    for kind, source, target, amount in (("cut", 0, 1, 0), ("cut", 2, 0, 0), ("delay", 0, 3, 100), ("drop", 0, 3, 25)):
+        for node in (source, target):
+            script.log(node, "fault", fault=kind, detail={"kind": kind, "from": [source], "to": [target], "amount": amount})
+    assert script.frame["heartbeats"] == [(0, 1, 0, 1), (0, 2, 0, 0), (0, 3, 100, 0.25), (0, 4, 0, 0)]
+
+
+@pytest.mark.parametrize("process", ["paused", "down"])
+def test_a_leader_that_does_not_run_sends_no_heartbeats(process):
+    script = Script()
+    script.history.add(ProcessChange(script.now, 0, process))
+    assert script.frame["heartbeats"] == []
+
+
+def test_each_repair_of_the_file_is_listed_once():
+    maker = FakeCluster(3)
+    maker.round(0)
+    maker.log_event(0, "repair", start=0, end=50, changed=50)  # only decided rounds that were not written yet
+    maker.log_event(1, "repaired", part="journal", start=1, end=2)
+    for kept in (False, True):
+        maker.now += SECOND
+        if kept:
+            maker.log_event(0, "kept", start=0, end=9, file="output.txt.kept")
+        for event in ("damage", "repaired"):
+            maker.log_event(0, event, part="file", start=0, end=50)
+        maker.log_event(0, "repair", start=0, end=50, changed=50)
+    first, second = (text for _, text in page_data(maker)["between"]["repairs"])
+    assert first.startswith("node 0 repaired")
+    assert "output.txt.kept" in second
+    assert "repaired" in second

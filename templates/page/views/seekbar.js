@@ -1,35 +1,70 @@
 // The seek bar: the whole run, with the rate of rounds and a symbol for each moment that a viewer can jump to.
-const MOMENT_SYMBOLS = {
-  election: "♛",
-  down: "✕",
-  up: "↑",
-  paused: "❄",
-  tie: "?",
-  stuck: "…",
-  log: "•",
-  fault: "⚡",
-  heal: "♥",
-  note: "•",
-  violation: "✗",
-};
+
+import { player } from "../control/player.js";
+import { takeControl } from "../control/presenter.js";
+import { clamp } from "../model/numbers.js";
+import { run } from "../model/run.js";
+import { capitalize, formatClock } from "../model/words.js";
+import { colors, drawLine, fitCanvas } from "./canvas.js";
+import { $, findElement, setAttributes } from "./dom.js";
+import { MOMENT_SYMBOLS } from "./icons.js";
+import { tooltip } from "./popups.js";
+
+/** @import { Moment, Scene } from "../model/data.js" */
+
 const SYMBOL_PRIORITY = ["fault", "down", "election", "violation"]; // ascending; it decides where symbols would overlap
 const BAR_MARGIN = 10; // pixels
 const BAR_COLUMN_WIDTH = 6;
 
-const seekBar = {
+export const seekBar = {
   element: $("bar"),
-  histogram: null, // cached until the rounds or the size change
+  ...fitCanvas(findElement("bar-canvas", HTMLCanvasElement)),
+  /**
+   * Cached until the scenes or the size change.
+   * @type {{ columns: Float64Array, maximum: number, scenes: Scene[] } | null}
+   */
+  histogram: null,
+
+  setUp() {
+    new ResizeObserver(() => this.resize()).observe(this.element);
+    this.element.addEventListener("pointerdown", (event) => {
+      this.element.setPointerCapture(event.pointerId);
+      takeControl();
+      player.seek(this.findMomentNear(event.offsetX)?.start ?? this.xToTime(event.offsetX));
+    });
+    this.element.addEventListener("pointermove", (event) => this.onPointerMove(event));
+    this.element.addEventListener("pointerleave", () => tooltip.hide());
+  },
+
+  /** @param {PointerEvent} event */
+  onPointerMove(event) {
+    const t = this.xToTime(event.offsetX);
+    if (this.element.hasPointerCapture(event.pointerId)) {
+      player.seek(t);
+      return;
+    }
+    const moment = this.findMomentNear(event.offsetX);
+    const lines = moment ? [capitalize(moment.text), formatClock(moment.start)] : [formatClock(t)];
+    tooltip.show(lines, event.clientX, event.clientY - 70);
+  },
+
+  /** @param {number} t */
   timeToX(t) {
     return BAR_MARGIN + ((this.width - 2 * BAR_MARGIN) * t) / run.end;
   },
+
+  /** @param {number} x */
   xToTime(x) {
     return clamp(((x - BAR_MARGIN) / (this.width - 2 * BAR_MARGIN)) * run.end, 0, run.end);
   },
+
   resize() {
-    Object.assign(this, fitCanvas(this.element.querySelector("canvas")));
+    Object.assign(this, fitCanvas(this.context.canvas));
     this.histogram = null;
+    player.requestFrame();
   },
-  // Count the rounds in each column. Gaps in their numbers are rounds that were not sent to this page.
+
+  /** Count the rounds in each column. Gaps in their numbers are rounds that were not sent to this page. */
   countRounds() {
     const columns = new Float64Array(Math.max(1, Math.ceil((this.width - 2 * BAR_MARGIN) / BAR_COLUMN_WIDTH)));
     let previous = null;
@@ -39,8 +74,10 @@ const seekBar = {
       columns[clamp(column, 0, columns.length - 1)] += count;
       previous = round.number;
     }
-    return { columns, maximum: Math.max(1, ...columns) };
+    return { columns, maximum: Math.max(1, ...columns), scenes: run.scenes };
   },
+
+  /** @param {number} t */
   draw(t) {
     const { context } = this;
     const baseline = this.height - 10;
@@ -58,9 +95,11 @@ const seekBar = {
       "aria-valuetext": `${(t / 1e6).toFixed(1)} of ${(run.end / 1e6).toFixed(1)} seconds`,
     });
   },
+
+  /** @param {number} baseline */
   drawHistogram(baseline) {
     const { context } = this;
-    this.histogram ??= this.countRounds();
+    if (this.histogram?.scenes !== run.scenes) this.histogram = this.countRounds();
     const { columns, maximum } = this.histogram;
     context.fillStyle = colors.ballot;
     context.globalAlpha = 0.32;
@@ -71,25 +110,39 @@ const seekBar = {
     });
     context.globalAlpha = 1;
   },
-  // Draw the line of the bar, and on it the times with faults.
+
+  /**
+   * Draw the line of the bar, and on it the times with faults.
+   * @param {number} baseline
+   */
   drawTrack(baseline) {
-    const drawSegment = (from, to, lineWidth, strokeStyle) => {
-      const style = { strokeStyle, lineWidth, lineCap: "round" };
-      drawLine(this.context, style, [from, baseline], [Math.max(from + 0.1, to), baseline]);
-    };
-    drawSegment(BAR_MARGIN, this.width - BAR_MARGIN, 3, colors.line);
+    this.drawSegment(0, run.end, baseline, { lineWidth: 3, strokeStyle: colors.line });
     for (const band of run.bands) {
       const color = band.isProcessState ? colors.off : colors.fault;
-      drawSegment(this.timeToX(band.start), this.timeToX(Math.min(run.end, band.end)), 5, color);
+      this.drawSegment(band.start, Math.min(run.end, band.end), baseline, { lineWidth: 5, strokeStyle: color });
     }
   },
+
+  /**
+   * @param {number} start
+   * @param {number} end
+   * @param {number} y
+   * @param {Partial<CanvasRenderingContext2D>} style
+   */
+  drawSegment(start, end, y, style) {
+    const left = this.timeToX(start);
+    drawLine(this.context, { ...style, lineCap: "round" }, [left, y], [Math.max(left + 0.1, this.timeToX(end)), y]);
+  },
+
   drawSymbols() {
     const { context } = this;
     context.font = "14px system-ui, 'DejaVu Sans', sans-serif";
     context.textAlign = "center";
     context.textBaseline = "middle";
+    /** @type {Record<string, string>} */
     const symbolColors = { election: colors.gold, up: colors.vote, heal: colors.vote, violation: colors.bad };
-    const priority = (moment) => SYMBOL_PRIORITY.indexOf(moment.kind);
+    const priority = (/** @type {Moment} */ moment) => SYMBOL_PRIORITY.indexOf(moment.kind);
+    /** @type {number[]} */
     const usedPositions = [];
     for (const moment of [...run.moments, ...run.violations].sort((a, b) => priority(b) - priority(a))) {
       const x = this.timeToX(moment.start);
@@ -100,7 +153,11 @@ const seekBar = {
       context.fillText(symbol, x, 9);
     }
   },
-  // Return the moment whose symbol is at or near a position, or null.
+
+  /**
+   * Return the moment whose symbol is at or near a position, or null.
+   * @param {number} x
+   */
   findMomentNear(x) {
     let nearest = null;
     let smallestDistance = 8;
@@ -114,20 +171,3 @@ const seekBar = {
     return nearest;
   },
 };
-
-seekBar.element.addEventListener("pointerdown", (event) => {
-  seekBar.element.setPointerCapture(event.pointerId);
-  presenter.stopFollowing();
-  player.seek(seekBar.findMomentNear(event.offsetX)?.start ?? seekBar.xToTime(event.offsetX));
-});
-seekBar.element.addEventListener("pointermove", (event) => {
-  const t = seekBar.xToTime(event.offsetX);
-  if (seekBar.element.hasPointerCapture(event.pointerId)) {
-    player.seek(t);
-    return;
-  }
-  const moment = seekBar.findMomentNear(event.offsetX);
-  const lines = moment ? [capitalize(moment.text), formatClock(moment.start)] : [formatClock(t)];
-  tooltip.show(lines, event.clientX, event.clientY - 70);
-});
-seekBar.element.addEventListener("pointerleave", () => tooltip.hide());

@@ -1,6 +1,19 @@
 // The lanes view: a lane per node and client, with time from left to right.
 // Zoomed out, it shows how much each node wrote; zoomed in, every message.
 
+import { player } from "../control/player.js";
+import { data } from "../model/data.js";
+import { findLeadUp, STOPPED_SYMBOLS } from "../model/exchanges.js";
+import { clamp, indexAfter } from "../model/numbers.js";
+import { run } from "../model/run.js";
+import { joinWords } from "../model/words.js";
+import { colors, drawLine, fitCanvas } from "./canvas.js";
+import { findElement } from "./dom.js";
+import { MOMENT_SYMBOLS } from "./icons.js";
+
+/** @import { Arrow, Hold, Moment, Round, Scene } from "../model/data.js" */
+/** @import { Point } from "./dom.js" */
+
 // The kinds of events and arrows that each filter button hides.
 const RAFT_GROUPS = {
   ballots: ["ballot", "decided"],
@@ -10,12 +23,17 @@ const RAFT_GROUPS = {
   elections: ["asks", "elects", "leads", "election", "voted", "leader", "follow", "step_down"],
   clients: ["send", "ack", "ok", "fail", "unknown"],
 };
+/** @type {Record<string, string[]>} */
 const CUSTOM_GROUPS = { messages: ["message"], "printed lines": ["printed"] };
 if (!data.live) CUSTOM_GROUPS.clients = RAFT_GROUPS.clients;
-const FILTER_GROUPS = data.isCustom ? CUSTOM_GROUPS : RAFT_GROUPS;
+export const FILTER_GROUPS = data.isCustom ? CUSTOM_GROUPS : RAFT_GROUPS;
 
-// Turn { key: [kind, …] } into { kind: key }.
+/**
+ * Turn { key: [kind, …] } into { kind: key }.
+ * @param {Record<string, string[]>} table
+ */
 function invertTable(table) {
+  /** @type {Record<string, string>} */
   const inverted = {};
   for (const [key, kinds] of Object.entries(table)) {
     for (const kind of kinds) inverted[kind] = key;
@@ -33,50 +51,78 @@ const COLOR_BY_KIND = invertTable({
   bad: ["refusal", "timeout", "step_down", "fail", "unknown", "no_quorum"],
   fault: ["fault", "peer_down"],
 });
+/** @type {Record<string, number[]>} */
 const DASHES = { vote: [5, 3], late: [1.5, 3], refusal: [2, 2], written: [7, 3], elects: [5, 3], leads: [1.5, 3], ack: [5, 3] };
-const MAX_DETAILED_ROUNDS = 160; // more rounds than this are not drawn one by one
+export const MAX_DETAILED_ROUNDS = 160; // more rounds than this are not drawn one by one
 const MOMENT_PADDING_US = 1.5e6; // a fault has no messages, so the lanes show what happened around it
 const LANES_FONT = "12px system-ui, sans-serif";
 // The margins, in pixels:
-const LEFT = 78;
-const RIGHT = 12;
-const TOP = 26;
-const BOTTOM = 24;
+export const LEFT_MARGIN = 78;
+const RIGHT_MARGIN = 12;
+export const TOP_MARGIN = 26;
+const BOTTOM_MARGIN = 24;
 
-// Format a time of the ruler, with the precision of its step.
+/**
+ * Format a time of the ruler, with the precision of its step.
+ * @param {number} t
+ * @param {number} step
+ */
 function formatTick(t, step) {
   const digits = clamp(6 - Math.floor(Math.log10(step)), 0, 6);
   return `${(t / 1e6).toFixed(digits)} s`;
 }
 
-const lanes = {
-  canvas: $("view"),
+export const lanes = {
+  canvas: findElement("view", HTMLCanvasElement),
+  ...fitCanvas(findElement("view", HTMLCanvasElement)),
   from: 0, // the time that is visible
   to: 1,
   followsPlayer: false,
+  /** @type {Scene | null} */
+  drawnScene: null,
+  /** @type {Set<string>} */
   hiddenGroups: new Set(),
-  labelBoxes: [], // of the labels in the last frame, as [left, right, y]
-  drawn: {}, // the numbers of rounds and arrows in the last frame, for tests
+  /**
+   * Of the labels in the last frame.
+   * @type {{ left: number, right: number, y: number }[]}
+   */
+  labelBoxes: [],
+  drawn: { rounds: 0, arrows: 0 }, // the numbers of rounds and arrows in the last frame, for tests
+
   resize() {
     Object.assign(this, fitCanvas(this.canvas));
   },
+
+  /** @returns {number} */
   get plotWidth() {
-    return this.width - LEFT - RIGHT;
+    return this.width - LEFT_MARGIN - RIGHT_MARGIN;
   },
+
+  /** @returns {number} */
   get laneHeight() {
-    return Math.max(18, (this.height - TOP - BOTTOM) / run.lanes.length);
+    return Math.max(18, (this.height - TOP_MARGIN - BOTTOM_MARGIN) / run.lanes.length);
   },
+
+  /** @param {number} t */
   timeToX(t) {
-    return LEFT + ((t - this.from) / (this.to - this.from)) * this.plotWidth;
+    return LEFT_MARGIN + ((t - this.from) / (this.to - this.from)) * this.plotWidth;
   },
+
+  /** @param {number} x */
   xToTime(x) {
-    return this.from + ((x - LEFT) / this.plotWidth) * (this.to - this.from);
+    return this.from + ((x - LEFT_MARGIN) / this.plotWidth) * (this.to - this.from);
   },
+
+  /** @param {number} lane */
   laneToY(lane) {
-    return TOP + (lane + 0.5) * this.laneHeight;
+    return TOP_MARGIN + (lane + 0.5) * this.laneHeight;
   },
 
   // --- the visible time ---
+  /**
+   * @param {number} from
+   * @param {number} to
+   */
   showRange(from, to) {
     const span = clamp(to - from, 20, run.end);
     this.followsPlayer = false;
@@ -84,19 +130,30 @@ const lanes = {
     this.to = this.from + span;
     player.requestFrame();
   },
-  zoom(factor, x = (this.width + LEFT) / 2) {
-    const t = this.xToTime(x);
+
+  /**
+   * @param {number} factor
+   * @param {number} [x]
+   */
+  zoom(factor, x) {
+    const t = x === undefined ? (this.from + this.to) / 2 : this.xToTime(x);
     const from = t - (t - this.from) * factor;
     this.showRange(from, from + (this.to - this.from) * factor);
   },
-  // Move by a share of the visible time.
+
+  /**
+   * Move by a share of the visible time.
+   * @param {number} share
+   */
   pan(share) {
     const offset = share * (this.to - this.from);
     this.showRange(this.from + offset, this.to + offset);
   },
+
+  /** @param {Scene} scene */
   showScene(scene) {
     if (data.isCustom && scene.kind === "violation") {
-      const [start, end] = findLeadUp(scene);
+      const { start, end } = findLeadUp(scene);
       const padding = Math.max(600, (end - start) * 0.2);
       this.showRange(start - padding / 2, end + padding);
       return;
@@ -106,6 +163,7 @@ const lanes = {
     this.showRange(scene.start - padding, scene.end + padding);
     this.followsPlayer = true;
   },
+
   findVisibleRounds() {
     // Rounds overlap, since the next one is voted on while one is written. So the search ends only after 20 misses in a row.
     const visible = [];
@@ -123,6 +181,14 @@ const lanes = {
   },
 
   // --- drawing ---
+  /**
+   * @param {string} color
+   * @param {number} opacity
+   * @param {number} x
+   * @param {number} y
+   * @param {number} width
+   * @param {number} height
+   */
   fillRect(color, opacity, x, y, width, height) {
     const { context } = this;
     context.fillStyle = color;
@@ -130,21 +196,43 @@ const lanes = {
     context.fillRect(x, y, width, height);
     context.globalAlpha = 1;
   },
+
+  /**
+   * @param {string} color
+   * @param {CanvasTextAlign} align
+   * @param {string} text
+   * @param {number} x
+   * @param {number} y
+   */
   drawLabel(color, align, text, x, y) {
     const { context } = this;
     context.fillStyle = color;
     context.textAlign = align;
     context.fillText(text, x, y);
   },
-  // Draw a label unless it would cover another one.
+
+  /**
+   * Draw a label unless it would cover another one.
+   * @param {string} color
+   * @param {string} text
+   * @param {number} x
+   * @param {number} y
+   */
   drawFreeLabel(color, text, x, y) {
     const right = x + this.context.measureText(text).width + 4;
-    if (x < LEFT || this.labelBoxes.some((box) => x < box[1] && box[0] < right && Math.abs(box[2] - y) < 13)) return;
-    this.labelBoxes.push([x, right, y]);
+    if (x < LEFT_MARGIN || this.labelBoxes.some((box) => x < box.right && box.left < right && Math.abs(box.y - y) < 13)) return;
+    this.labelBoxes.push({ left: x, right, y });
     this.fillRect(colors.background, 0.8, x - 1, y - 7, right - x - 2, 14);
     this.drawLabel(color, "left", text, x, y);
   },
+
+  /**
+   * @param {Scene} scene
+   * @param {number} t
+   */
   draw(scene, t) {
+    if (player.playing && this.followsPlayer && this.drawnScene !== scene) this.showScene(scene);
+    this.drawnScene = scene;
     const { context, width, height } = this;
     const rounds = this.findVisibleRounds();
     context.clearRect(0, 0, width, height);
@@ -157,39 +245,46 @@ const lanes = {
     this.drawViolations();
     for (const lane of run.lanes.keys()) {
       const y = this.laneToY(lane);
-      drawLine(context, { strokeStyle: colors.line, lineWidth: 1.5 }, [LEFT, y], [width, y]);
+      drawLine(context, { strokeStyle: colors.line, lineWidth: 1.5 }, [LEFT_MARGIN, y], [width, y]);
     }
-    const isWide = (round) => this.timeToX(round.end) - this.timeToX(round.start) > 6;
+    const isWide = (/** @type {Round} */ round) => this.timeToX(round.end) - this.timeToX(round.start) > 6;
     const isDetailed = rounds.length <= 12 || (rounds.length <= MAX_DETAILED_ROUNDS && rounds.some(isWide));
     if (isDetailed) {
       for (const round of rounds) this.drawRound(round, round === scene);
-      if (data.isCustom) rounds.forEach((exchange) => this.drawExchangeLabels(exchange));
+      for (const exchange of data.isCustom ? rounds : []) this.drawExchangeLabels(exchange);
     } else {
       this.drawOverview(rounds);
     }
     for (const moment of run.moments) {
       if (moment.end >= this.from && moment.start <= this.to) this.drawMoment(moment, isDetailed);
     }
-    this.fillRect(colors.background, 1, 0, TOP - 8, LEFT - 6, height - TOP);
-    run.lanes.forEach((name, lane) => this.drawLabel(colors.text, "left", name, 4, this.laneToY(lane)));
+    this.fillRect(colors.background, 1, 0, TOP_MARGIN - 8, LEFT_MARGIN - 6, height - TOP_MARGIN);
+    for (const [lane, name] of run.lanes.entries()) this.drawLabel(colors.text, "left", name, 4, this.laneToY(lane));
     const cursorX = this.timeToX(t);
-    if (cursorX >= LEFT) this.fillRect(colors.text, 0.6, cursorX - 1, TOP - 8, 2, height - TOP - BOTTOM + 12);
+    if (cursorX >= LEFT_MARGIN)
+      this.fillRect(colors.text, 0.6, cursorX - 1, TOP_MARGIN - 8, 2, height - TOP_MARGIN - BOTTOM_MARGIN + 12);
   },
+
   drawRuler() {
-    const maxTicks = Math.max(2, (this.width - LEFT) / 110);
+    const maxTicks = Math.max(2, (this.width - LEFT_MARGIN) / 110);
     const minStep = (this.to - this.from) / maxTicks;
     const magnitude = 10 ** Math.floor(Math.log10(minStep));
-    const step = [1, 2, 5, 10].map((factor) => factor * magnitude).find((candidate) => candidate >= minStep);
+    const step = magnitude * ([1, 2, 5].find((factor) => factor * magnitude >= minStep) ?? 10);
     for (let t = Math.ceil((this.from - data.zero) / step) * step; t <= this.to - data.zero; t += step) {
       this.drawLabel(colors.soft, "center", formatTick(t, step), this.timeToX(data.zero + t), 9);
     }
   },
+
   drawBands() {
     const { context } = this;
-    const labeled = []; // a fault that several nodes report, such as a partition, is labeled only once
+    /**
+     * A fault that several nodes report, such as a partition, is labeled only once.
+     * @type {{ kind: string, start: number }[]}
+     */
+    const labeled = [];
     for (const { lane, start, end, kind, text, isProcessState } of run.bands) {
       if (start > this.to || end < this.from) continue;
-      const left = Math.max(LEFT, this.timeToX(start));
+      const left = Math.max(LEFT_MARGIN, this.timeToX(start));
       const width = Math.min(this.width, this.timeToX(Math.min(end, run.end))) - left;
       const height = this.laneHeight * 0.8;
       const top = this.laneToY(lane) - height / 2;
@@ -206,8 +301,9 @@ const lanes = {
       context.restore();
     }
   },
+
   drawViolations() {
-    const height = this.height - BOTTOM - 18;
+    const height = this.height - BOTTOM_MARGIN - 18;
     run.violations.forEach(({ rule, start, end }, index) => {
       if (start > this.to || end < this.from) return;
       const left = this.timeToX(start);
@@ -215,23 +311,26 @@ const lanes = {
       this.fillRect(colors.bad, 0.18, left, 18, width, height);
       this.fillRect(colors.bad, 1, left, 18, 2, height);
       this.context.font = `bold ${LANES_FONT}`;
-      this.drawLabel(colors.bad, "left", `✗ ${rule}`, Math.max(LEFT, left + 6), TOP + 4 + 14 * (index % 3));
+      this.drawLabel(colors.bad, "left", `✗ ${rule}`, Math.max(LEFT_MARGIN, left + 6), TOP_MARGIN + 4 + 14 * (index % 3));
       this.context.font = LANES_FONT;
     });
   },
-  // Draw a histogram of how often each node wrote, relative to the highest number of rounds in a column.
+
+  /**
+   * Draw a histogram of how often each node wrote, relative to the highest number of rounds in a column.
+   * @param {Round[]} rounds
+   */
   drawOverview(rounds) {
     const columnWidth = 5;
-    const columnCount = Math.ceil((this.width - LEFT) / columnWidth);
+    const columnCount = Math.ceil((this.width - LEFT_MARGIN) / columnWidth);
     const writeCounts = run.lanes.map(() => new Float64Array(columnCount));
     const roundCounts = new Float64Array(columnCount);
     for (const [index, round] of rounds.entries()) {
       const weight = index ? round.number - rounds[index - 1].number : 1; // it also represents the rounds that were left out
-      const column = Math.floor((this.timeToX(round.start) - LEFT) / columnWidth);
+      const column = Math.floor((this.timeToX(round.start) - LEFT_MARGIN) / columnWidth);
       if (column < 0 || column >= columnCount) continue;
       roundCounts[column] += weight;
-      // The first number of a hold is its lane. Parsing the holds of thousands of rounds would be too slow.
-      for (let i = 0; i < round.flatHolds.length; i += HOLD_FIELDS) writeCounts[round.flatHolds[i]][column] += weight;
+      for (const lane of round.writerLanes) writeCounts[lane][column] += weight;
     }
     const maximum = Math.max(1, ...roundCounts);
     for (const [lane, counts] of writeCounts.entries()) {
@@ -241,47 +340,68 @@ const lanes = {
         this.fillRect(
           colors.write,
           0.65,
-          LEFT + column * columnWidth,
+          LEFT_MARGIN + column * columnWidth,
           this.laneToY(lane) - height / 2,
           columnWidth - 1,
           height,
         );
       });
     }
-    let subject = `Rounds ${rounds[0].number} to ${rounds.at(-1).number}: how much each node wrote.`;
+    let subject = `Rounds ${rounds[0].number} to ${rounds.at(-1)?.number}: how much each node wrote.`;
     if (data.isCustom) subject = "How often each node was in the critical section.";
     const caption = `${subject} Zoom in for the messages.`;
-    this.drawLabel(colors.soft, "right", caption, this.width - RIGHT, this.height - 10);
+    this.drawLabel(colors.soft, "right", caption, this.width - RIGHT_MARGIN, this.height - 10);
   },
+
+  /**
+   * @param {Round} round
+   * @param {boolean} isCurrent
+   */
   drawRound(round, isCurrent) {
     const left = this.timeToX(round.start);
     const width = this.timeToX(round.end) - left;
-    if (isCurrent) this.fillRect(colors.focus, 0.1, left - 3, TOP - 6, Math.max(5, width + 6), this.height - TOP - BOTTOM + 8);
+    if (isCurrent)
+      this.fillRect(
+        colors.focus,
+        0.1,
+        left - 3,
+        TOP_MARGIN - 6,
+        Math.max(5, width + 6),
+        this.height - TOP_MARGIN - BOTTOM_MARGIN + 8,
+      );
     if (!data.isCustom && (width > 26 || isCurrent)) {
-      const middle = clamp(left + width / 2, LEFT + 14, this.width - 20);
+      const middle = clamp(left + width / 2, LEFT_MARGIN + 14, this.width - 20);
       this.drawLabel(isCurrent ? colors.focus : colors.soft, "center", `r${round.number}`, middle, this.height - 10);
     }
     if (!this.hiddenGroups.has("permission")) {
       for (const hold of round.holds) this.drawHold(hold, round.start);
     }
     for (const arrow of round.arrows) this.drawArrow(arrow, round.start);
-    for (const [t, lane, kind] of round.events) this.drawEvent(kind, round.start + t, lane, 3.5);
+    for (const { t, lane, kind } of round.events) this.drawEvent(kind, round.start + t, lane, 3.5);
   },
+
+  /** @param {Round} exchange */
   drawExchangeLabels({ arrows, events, start }) {
     const shown = this.hiddenGroups.has("messages") ? [] : arrows.filter(({ kind }) => kind === "message");
     for (const arrow of [...shown.filter(({ fate }) => fate), ...shown.filter(({ fate }) => !fate)]) {
       const [[x1, y1], [x2, y2]] = this.findEnds(arrow, start);
       const isStopped = arrow.fate in STOPPED_SYMBOLS;
-      const text = joinSentences(STOPPED_SYMBOLS[arrow.fate], arrow.label, arrow.fate && `(${arrow.fate})`);
+      const text = joinWords(STOPPED_SYMBOLS[arrow.fate], arrow.label, arrow.fate && `(${arrow.fate})`);
       const share = isStopped ? 1 : 1 - Math.min(0.5, (0.4 * this.laneHeight) / Math.abs(y2 - y1)); // near its head
       this.drawFreeLabel(arrow.fate ? colors.fault : colors.ballot, text, x1 + (x2 - x1) * share + 4, y1 + (y2 - y1) * share);
     }
-    for (const [t, lane, kind, text] of this.hiddenGroups.has("printed lines") ? [] : events) {
+    for (const { t, lane, kind, text } of this.hiddenGroups.has("printed lines") ? [] : events) {
       if (kind === "printed")
         this.drawFreeLabel(colors.soft, text.slice(0, 40), this.timeToX(start + t), this.laneToY(lane) + 14);
     }
   },
-  // Return the two ends of an arrow. A message that a fault stops ends halfway to the next lane.
+
+  /**
+   * Return the two ends of an arrow. A message that a fault stops ends halfway to the next lane.
+   * @param {Arrow} arrow
+   * @param {number} origin
+   * @returns {[Point, Point]}
+   */
   findEnds(arrow, origin) {
     const from = this.laneToY(arrow.lane);
     const to = this.laneToY(arrow.toLane);
@@ -291,16 +411,26 @@ const lanes = {
       [this.timeToX(origin + arrow.end), arrow.fate in STOPPED_SYMBOLS ? halfway : to],
     ];
   },
+
+  /**
+   * @param {Hold} hold
+   * @param {number} origin
+   */
   drawHold(hold, origin) {
     const left = this.timeToX(origin + hold.start);
     const width = Math.max(data.isCustom ? 6 : 1.5, this.timeToX(origin + hold.end) - left);
     this.fillRect(colors.write, hold.isExact ? 0.6 : 0.3, left, this.laneToY(hold.lane) - 6, width, 12);
   },
+
+  /**
+   * @param {Moment} moment
+   * @param {boolean} isDetailed
+   */
   drawMoment(moment, isDetailed) {
     if (isDetailed) {
       for (const arrow of moment.arrows) this.drawArrow(arrow, moment.start);
     }
-    if (moment.isWon) {
+    if (moment.kind === "election") {
       const lane = moment.lanes[0];
       this.drawEvent("leader", moment.end, lane, 6);
       const left = Math.min(this.width - 56, this.timeToX(moment.end) + 4);
@@ -311,6 +441,11 @@ const lanes = {
     const symbol = MOMENT_SYMBOLS[moment.kind] ?? "•";
     for (const lane of moment.lanes) this.drawLabel(color, "center", symbol, this.timeToX(moment.start), this.laneToY(lane));
   },
+
+  /**
+   * @param {Arrow} arrow
+   * @param {number} origin
+   */
   drawArrow(arrow, origin) {
     if (this.hiddenGroups.has(GROUP_BY_KIND[arrow.kind])) return;
     const { context } = this;
@@ -329,7 +464,14 @@ const lanes = {
     for (const spread of [-0.4, 0.4]) context.lineTo(x2 - 7 * Math.cos(angle + spread), y2 - 7 * Math.sin(angle + spread));
     context.fill();
   },
-  // Draw a square for a ballot, a diamond for a decision, a star for a new leader, and a circle for all other events.
+
+  /**
+   * Draw a square for a ballot, a diamond for a decision, a star for a new leader, and a circle for all other events.
+   * @param {string} kind
+   * @param {number} t
+   * @param {number} lane
+   * @param {number} radius
+   */
   drawEvent(kind, t, lane, radius) {
     if (this.hiddenGroups.has(GROUP_BY_KIND[kind])) return;
     const { context } = this;
@@ -355,130 +497,4 @@ const lanes = {
     }
     context.fill();
   },
-
-  // --- what is under the pointer ---
-  // Return the `lines` of a tooltip for a position, and its `round` if it has one. Return null if nothing is there.
-  describeAt(x, y) {
-    const lane = Math.floor((y - TOP) / this.laneHeight);
-    const t = this.xToTime(x);
-    const rounds = this.findVisibleRounds();
-    const event = this.describeNearestEvent(lane, t, rounds.length <= MAX_DETAILED_ROUNDS ? rounds : []);
-    const message = rounds.length <= MAX_DETAILED_ROUNDS ? this.describeNearestMessage(x, y, rounds) : null;
-    if (message || event) return message ?? event;
-    const isAtTime = ({ start, end }) => start <= t && t <= end;
-    const band = run.bands.find((candidate) => candidate.lane === lane && isAtTime(candidate));
-    if (band) {
-      const duration = formatDuration(Math.min(run.end, band.end) - band.start);
-      return { lines: [run.lanes[lane] ?? "", band.text, `for ${duration}`] };
-    }
-    const round = rounds.find(isAtTime);
-    if (!round || data.isCustom) return null;
-    const summary = `${countText(round.count ?? 0, "message")}, ${formatDuration(round.end - round.start)}`;
-    return { round, lines: [`Round ${round.number}`, summary] };
-  },
-  describeNearestMessage(x, y, exchanges) {
-    if (!data.isCustom || this.hiddenGroups.has("messages")) return null;
-    let nearest = null;
-    let smallestDistance = 6; // pixels
-    for (const round of exchanges) {
-      for (const arrow of round.arrows.filter(({ kind }) => kind === "message")) {
-        const [[x1, y1], [x2, y2]] = this.findEnds(arrow, round.start);
-        const share = (y - y1) / (y2 - y1);
-        const distance = Math.abs(x1 + (x2 - x1) * share - x) + (1 - share); // of two arrows on one line, the shorter one wins
-        if (share < 0.05 || share > 0.95 || distance >= smallestDistance) continue;
-        smallestDistance = distance;
-        nearest = { round, arrow, lines: describeMessage(arrow, round) };
-      }
-    }
-    return nearest;
-  },
-  describeNearestEvent(lane, t, rounds) {
-    let nearest = null;
-    let smallestDistance = (8 * (this.to - this.from)) / this.width; // eight pixels
-    for (const round of rounds) {
-      for (const [offset, eventLane, kind, text] of round.events) {
-        const distance = Math.abs(round.start + offset - t);
-        if (eventLane !== lane || distance >= smallestDistance) continue;
-        smallestDistance = distance;
-        const when = `${kind}, ${formatDuration(offset)} after its ballot`;
-        nearest = { round, lines: [`${run.lanes[lane]}, round ${round.number}`, text, when] };
-        if (data.isCustom) nearest.lines = [run.lanes[lane], text, formatClock(round.start + offset)];
-      }
-    }
-    for (const event of run.events) {
-      const distance = Math.abs(event.t - t);
-      if (event.lane !== lane || distance >= smallestDistance) continue;
-      smallestDistance = distance;
-      nearest = { lines: [run.lanes[lane], event.text, formatClock(event.t)] };
-    }
-    return nearest;
-  },
 };
-
-// --- the controls ---
-let drag = null;
-lanes.canvas.addEventListener("pointerdown", (event) => {
-  drag = { x: event.offsetX, from: lanes.from, to: lanes.to, hasMoved: false };
-  lanes.canvas.setPointerCapture(event.pointerId);
-});
-lanes.canvas.addEventListener("pointermove", (event) => {
-  if (drag) {
-    const pixels = drag.x - event.offsetX;
-    const offset = (pixels / lanes.plotWidth) * (drag.to - drag.from);
-    drag.hasMoved ||= Math.abs(pixels) > 4;
-    if (drag.hasMoved) lanes.showRange(drag.from + offset, drag.to + offset);
-    return;
-  }
-  const target = event.offsetX > LEFT ? lanes.describeAt(event.offsetX, event.offsetY) : null;
-  if (target) tooltip.show(target.lines, event.clientX, event.clientY);
-  else tooltip.hide();
-});
-lanes.canvas.addEventListener("pointerup", (event) => {
-  const isClick = drag && !drag.hasMoved;
-  drag = null;
-  if (!isClick) return;
-  const { round, arrow } = lanes.describeAt(event.offsetX, event.offsetY) ?? {};
-  if (arrow) explainPeerMessage(arrow, round);
-  else if (round) explainRound(round);
-});
-lanes.canvas.addEventListener("pointerleave", () => tooltip.hide());
-
-function onWheel(event) {
-  event.preventDefault();
-  const isHorizontal = event.shiftKey || Math.abs(event.deltaX) > Math.abs(event.deltaY);
-  if (isHorizontal) lanes.pan(Math.sign(event.deltaX || event.deltaY) * 0.1);
-  else lanes.zoom(Math.exp(clamp(event.deltaY / 300, -1, 1)), event.offsetX);
-}
-lanes.canvas.addEventListener("wheel", onWheel, { passive: false });
-
-$("in").onclick = () => lanes.zoom(0.4);
-$("out").onclick = () => lanes.zoom(2.5);
-$("fit").onclick = () => lanes.showRange(0, run.end);
-$("number").oninput = () => $("number").setCustomValidity("");
-$("jump").onsubmit = (event) => {
-  event.preventDefault();
-  const round = run.findFileRound(Number($("number").value));
-  if (round) {
-    explainRound(round);
-    return;
-  }
-  let problem = "There are no rounds.";
-  if (data.isCustom) {
-    problem = "This page does not have that round of the file.";
-  } else if (run.rounds.length) {
-    problem = `No such round. This page has rounds ${run.rounds[0].number} to ${run.rounds.at(-1).number}.`;
-  }
-  $("number").setCustomValidity(problem);
-  $("number").reportValidity();
-};
-for (const group of Object.keys(FILTER_GROUPS)) {
-  const button = createElement("button", group, { type: "button", "aria-pressed": "true" });
-  button.onclick = () => {
-    const wasHidden = lanes.hiddenGroups.has(group);
-    if (wasHidden) lanes.hiddenGroups.delete(group);
-    else lanes.hiddenGroups.add(group);
-    button.setAttribute("aria-pressed", String(wasHidden));
-    player.requestFrame();
-  };
-  $("groups").append(button);
-}

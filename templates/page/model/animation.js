@@ -1,4 +1,20 @@
 // A scene in slow motion: when each message leaves and arrives on the screen, and which time of the run is shown meanwhile.
+
+import { data } from "./data.js";
+import { findWritersAt, listExchangeArrows } from "./exchanges.js";
+import { clamp, indexAfter } from "./numbers.js";
+import { run } from "./run.js";
+import { states } from "./states.js";
+
+/** @import { Arrow, Hold, Scene } from "./data.js" */
+
+/**
+ * An arrow or a hold, with its time on the screen.
+ * @template Span
+ * @typedef {Span & { startMs: number, endMs: number }} Timed
+ */
+/** @typedef {ReturnType<SceneAnimation["snapshotAt"]>} Snapshot */
+
 const SLOWDOWN = data.isCustom ? 20 : 500; // a round takes only a few milliseconds; in an exchange, nothing shows a wait
 // Durations on the screen:
 const MIN_MESSAGE_MS = data.isCustom ? 900 : 430; // a label has to be read
@@ -9,31 +25,42 @@ const ROUND_LEAD_OUT_MS = 1100;
 const MOMENT_LEAD_OUT_MS = 2800;
 const MAX_AFTERMATH_US = 3e6; // after a moment, time passes until the next scene, so that election timers run down
 
-// Return the milliseconds on the screen for a time between two events of a scene.
+/**
+ * Return the milliseconds on the screen for a time between two events of a scene.
+ * @param {number} us
+ */
 function scaleWait(us) {
   const ms = (us * SLOWDOWN) / 1000;
   if (ms <= MAX_LINEAR_WAIT_MS) return ms;
   return MAX_LINEAR_WAIT_MS + 180 * Math.log2(ms / MAX_LINEAR_WAIT_MS);
 }
 
-// Arrows and holds have `start` and `end` in microseconds of the scene, and get `startMs` and `endMs` on the screen.
-class SceneAnimation {
+export class SceneAnimation {
+  /** @type {{ ms: number, t: number }[]} */
+  keyframes = [];
+  proposedAt = 0;
+  decidedAt = Infinity;
+  /** @type {number[] | undefined} */
+  #steps;
+
+  /** @param {Scene} scene */
   constructor(scene) {
     this.scene = scene;
     this.isRound = scene.kind === "round";
     const hasClients = scene.arrows.some((arrow) => arrow.kind === "send");
     this.leadIn = this.isRound && !hasClients && !data.isCustom ? LEAD_IN_MS : 0;
-    this.arrows = data.isCustom && this.isRound ? listExchangeArrows(scene) : scene.arrows.map((arrow) => ({ ...arrow }));
-    this.holds = scene.holds.map((hold) => ({ ...hold }));
-    this.keyframes = []; // [milliseconds on the screen, microseconds in the scene]
-    this.decidedAt = Infinity;
+    const arrows = data.isCustom && scene.kind === "round" ? listExchangeArrows(scene) : scene.arrows;
+    /** @type {Timed<Arrow>[]} */
+    this.arrows = arrows.map((arrow) => ({ ...arrow, startMs: Infinity, endMs: Infinity }));
+    /** @type {Timed<Hold>[]} */
+    this.holds = scene.holds.map((hold) => ({ ...hold, startMs: Infinity, endMs: Infinity }));
     this.finishedAt = this.layOut();
     this.length = this.finishedAt + (this.isRound ? ROUND_LEAD_OUT_MS : MOMENT_LEAD_OUT_MS);
     this.slowdown = 0; // how many times slower than real time, rounded to tens
     const duration = scene.end - scene.start;
     if (duration > 0 && this.arrows.length) this.slowdown = Math.round(((this.finishedAt - this.leadIn) * 100) / duration) * 10;
   }
-  // Give each arrow and each hold its time on the screen. Return when the last one ends.
+  /** Give each arrow and each hold its time on the screen. Return when the last one ends. */
   layOut() {
     const { scene, arrows, holds } = this;
     const spans = [...arrows, ...holds];
@@ -45,7 +72,7 @@ class SceneAnimation {
       const ending = spans.filter(({ start, end }) => start < t && end === t);
       ms = Math.max(ms, ...ending.map(({ startMs }) => startMs + MIN_MESSAGE_MS));
       for (const span of ending) span.endMs = ms;
-      this.keyframes.push([ms, t - 1], [ms, t]); // the state changes when a message has arrived
+      this.keyframes.push({ ms, t: t - 1 }, { ms, t }); // the state changes when a message has arrived
       if (t === 0) this.proposedAt = ms; // clients may have sent before
       if (t === scene.decisionTime) {
         this.decidedAt = ms;
@@ -54,56 +81,68 @@ class SceneAnimation {
       const instant = arrows.filter(({ start, end }) => start === t && end === t);
       for (const arrow of instant) Object.assign(arrow, { startMs: ms, endMs: ms + MIN_MESSAGE_MS });
       if (instant.length) ms += MIN_MESSAGE_MS;
-      const starting = spans.filter(({ start, startMs }) => start === t && startMs === undefined);
+      const starting = spans.filter(({ start, startMs }) => start === t && startMs === Infinity);
       for (const span of starting) Object.assign(span, { startMs: ms, endMs: ms + 1 });
-      this.keyframes.push([ms, t]);
+      this.keyframes.push({ ms, t });
       previous = t;
     }
     return ms;
   }
-  // The positions at which the step buttons stop: when a message is halfway, and when it arrives.
+  /** The positions at which the step buttons stop: when a message is halfway, and when it arrives. */
   get steps() {
-    if (!this.cachedSteps) {
+    if (!this.#steps) {
       const stops = this.arrows.flatMap(({ startMs, endMs }) => [startMs + (endMs - startMs) / 2, endMs]);
-      this.cachedSteps = [...new Set([0, ...stops, this.finishedAt + 1])].sort((a, b) => a - b);
+      this.#steps = [...new Set([0, ...stops, this.finishedAt + 1])].sort((a, b) => a - b);
     }
-    return this.cachedSteps;
+    return this.#steps;
   }
-  // Return the time of the run that is shown after `ms` milliseconds. It never reaches into another moment.
+  /**
+   * Return the time of the run that is shown after `ms` milliseconds. It never reaches into another moment.
+   * @param {number} ms
+   */
   timeAt(ms) {
     const { scene } = this;
     const earliest = run.moments[indexAfter(run.moments, scene.start) - 1]?.start ?? -Infinity;
     return clamp(this.unlimitedTimeAt(ms), earliest, run.lastTimeOf(scene));
   }
-  // Return the last position, up to the end of the messages, at which a time has not been passed.
+  /**
+   * Return the last position, up to the end of the messages, at which a time has not been passed.
+   * @param {number} t
+   */
   positionOf(t) {
     let ms = 0;
     while (ms < this.finishedAt && this.timeAt(ms + 1) <= t) ms++;
     return ms;
   }
+  /** @param {number} ms */
   unlimitedTimeAt(ms) {
     const { scene, keyframes } = this;
     if (ms >= this.finishedAt) {
-      const end = Math.max(scene.end, scene.start + keyframes.at(-1)[1]);
+      const end = Math.max(scene.end, scene.start + keyframes[keyframes.length - 1].t);
       if (this.isRound) return end;
       const nextStart = run.scenes[indexAfter(run.scenes, scene.start)]?.start ?? run.end + 1;
       const aftermath = clamp(nextStart - 1 - end, 0, MAX_AFTERMATH_US);
       return end + (aftermath * (ms - this.finishedAt)) / (this.length - this.finishedAt);
     }
-    const index = keyframes.findLastIndex(([keyframeMs]) => keyframeMs <= ms);
-    if (index < 0) return scene.start + keyframes[0][1];
-    const [ms1, t1] = keyframes[index];
-    const [ms2, t2] = keyframes[index + 1];
-    return scene.start + t1 + (Math.max(0, t2 - t1) * (ms - ms1)) / (ms2 - ms1);
+    const index = keyframes.findLastIndex((keyframe) => keyframe.ms <= ms);
+    if (index < 0) return scene.start + keyframes[0].t;
+    const before = keyframes[index];
+    const after = keyframes[index + 1];
+    return scene.start + before.t + (Math.max(0, after.t - before.t) * (ms - before.ms)) / (after.ms - before.ms);
   }
-  // Return what to draw after `ms` milliseconds: the state of the cluster, and the progress of this scene's messages.
+  /**
+   * Return what to draw after `ms` milliseconds: the state of the cluster, and the progress of this scene's messages.
+   * @param {number} ms
+   * @param {number} [t]
+   */
   snapshotAt(ms, t = this.timeAt(ms)) {
     const { scene } = this;
     const arrived = this.arrows.filter(({ endMs }) => endMs <= ms);
-    const findSenders = (...kinds) => arrived.filter(({ kind }) => kinds.includes(kind)).map(({ from }) => from);
-    const isActive = ({ startMs, endMs }) => startMs <= ms && ms < endMs;
+    const findSenders = (/** @type {string[]} */ ...kinds) =>
+      arrived.filter(({ kind }) => kinds.includes(kind)).map(({ from }) => from);
+    const isActive = (/** @type {Timed<object>} */ { startMs, endMs }) => startMs <= ms && ms < endMs;
     const isProposed = ms >= this.proposedAt;
-    const proposers = this.isRound ? [scene.leader] : scene.nodes;
+    const proposers = scene.kind === "round" ? [scene.leader] : scene.nodes;
     const showsVotes = isProposed && this.arrows.length && ms < this.length;
     const hold = this.holds.find(isActive);
     const nextHold = ms >= this.decidedAt + DECISION_MS ? this.holds.find(({ startMs }) => startMs > ms) : null;
@@ -117,36 +156,39 @@ class SceneAnimation {
       writer: hold?.node ?? null,
       writers: scene.kind === "violation" ? findWritersAt(scene.start) : this.holds.filter(isActive).map(({ node }) => node),
       started: [...this.arrows, ...this.holds].filter(({ startMs }) => startMs <= ms).sort((a, b) => a.startMs - b.startMs),
-      isRetry: hold?.attempt > 0,
+      isRetry: Boolean(hold?.attempt),
       nextWriter: nextHold?.node ?? null,
       isDecided: ms >= this.decidedAt,
-      isWritten: scene.state === "written" && ms >= writtenAt,
+      isWritten: scene.kind === "round" && scene.state === "written" && ms >= writtenAt,
       isFinished: ms >= this.finishedAt,
       inFlight: this.arrows.filter((arrow) => isActive(arrow) && arrow.from !== arrow.to),
       // From 0 to 1 while the clients' messages arrive before a round, and null otherwise.
       leadInProgress: this.isRound && ms < this.leadIn ? ms / this.leadIn : null,
     };
   }
-  // Return how many turns of a round are in the file after `ms` milliseconds; Infinity once the round is written.
-  // In an exchange, each line counts as a turn.
+  /**
+   * Return how many turns of a round are in the file after `ms` milliseconds; Infinity once the round is written.
+   * In an exchange, each line counts as a turn.
+   * @param {number} ms
+   */
   countWrittenTurns(ms) {
+    const { scene } = this;
+    if (scene.kind !== "round") return 0;
     if (data.isCustom && ms < this.finishedAt) {
-      return this.scene.lines.filter((line) => this.scene.start + line[LINE_TIME] <= this.timeAt(ms)).length;
+      return scene.lines.filter(({ writtenAt }) => scene.start + writtenAt <= this.timeAt(ms)).length;
     }
-    if (ms >= this.finishedAt && this.scene.state === "written") return Infinity;
+    if (ms >= this.finishedAt && scene.state === "written") return Infinity;
     const finished = this.holds.filter(({ endMs }) => endMs <= ms);
     return Math.max(0, ...finished.map(({ lastTurn }) => lastTurn + 1));
   }
 }
 
-// Return the nodes that are in their critical sections at a time.
-function findWritersAt(t) {
-  const exchange = data.isCustom ? run.rounds[indexAfter(run.rounds, t) - 1] : null;
-  const holds = exchange?.holds.filter(({ start, end }) => exchange.start + start <= t && t <= exchange.start + end);
-  return holds?.map(({ node }) => node) ?? [];
-}
+/** @type {WeakMap<Scene, SceneAnimation>} */
+const animations = new WeakMap();
 
-function animationOf(scene) {
-  scene.animation ??= new SceneAnimation(scene);
-  return scene.animation;
+/** @param {Scene} scene */
+export function animationOf(scene) {
+  const animation = animations.get(scene) ?? new SceneAnimation(scene);
+  animations.set(scene, animation);
+  return animation;
 }

@@ -1,4 +1,12 @@
 // Each node's log as a row of rounds, colored by term.
+
+import { indexesOf, termAt } from "../model/states.js";
+import { createShape, findElement, setAttributes } from "./dom.js";
+
+/** @import { Marks } from "../control/lesson.js" */
+/** @import { Snapshot } from "../model/animation.js" */
+/** @import { Attributes } from "./dom.js" */
+
 const TERM_COLORS = 8;
 // Sizes in pixels, before the style sheet's `--scale` enlarges them on a large screen:
 const LOG_LEFT = 24; // for the number of the node
@@ -9,40 +17,59 @@ const MIN_FIELD_WIDTH = 34;
 // The fields to the right of each log: whom the node voted for, and the newest leader's indexes for it.
 const FIELDS = ["vote", "match", "next"];
 
-// Return the rounds in ascending order, with a null for each gap between them.
+/**
+ * Return the rounds in ascending order, with a null for each gap between them.
+ * @param {Set<number>} rounds
+ */
 function withGaps(rounds) {
+  /** @type {(number | null)[]} */
   const columns = [];
   for (const round of [...rounds].sort((a, b) => a - b)) {
-    if (columns.length && columns.at(-1) < round - 1) columns.push(null);
+    if ((columns.at(-1) ?? round) < round - 1) columns.push(null);
     columns.push(round);
   }
   return columns;
 }
 
-// Return the rounds to draw: the end of every log, and as many rounds before each end as fit. null stands for omitted rounds.
+/**
+ * Return the rounds to draw: the end of every log, and as many rounds before each end as fit. null stands for omitted rounds.
+ * @param {number[]} lastRounds
+ * @param {number} maxColumns
+ */
 function chooseColumns(lastRounds, maxColumns) {
   if (Math.max(0, ...lastRounds) <= maxColumns) return Array.from({ length: maxColumns }, (_, index) => index + 1);
   const ends = [...new Set(lastRounds)].filter((last) => last > 0).sort((a, b) => b - a);
+  /** @type {Set<number>} */
   const chosen = new Set();
-  for (let depth = 0; depth < maxColumns; depth++)
+  for (let depth = 0; depth < maxColumns; depth++) {
     for (const end of ends) {
       const round = end - depth;
       if (round > 0 && withGaps(new Set([...chosen, round])).length <= maxColumns) chosen.add(round);
     }
+  }
   return withGaps(chosen);
 }
 
-// Return the values of FIELDS for a node.
+/**
+ * Return the values of FIELDS for a node.
+ * @param {number} id
+ * @param {Snapshot} snapshot
+ */
 function listFields(id, snapshot) {
   const indexes = indexesOf(snapshot.leaders[0], id, snapshot);
   return [snapshot.nodes[id].votedFor, indexes?.match ?? null, indexes?.next ?? null];
 }
 
-const logs = {
-  svg: $("logs"),
+export const logs = {
+  svg: findElement("logs", SVGSVGElement),
   drawnKey: "",
   width: 0,
-  draw(snapshot) {
+
+  /**
+   * @param {Snapshot} snapshot
+   * @param {Marks} marks
+   */
+  draw(snapshot, marks) {
     const nodes = snapshot.members.map((id) => snapshot.nodes[id]);
     const style = getComputedStyle(this.svg);
     const scale = Number(style.getPropertyValue("--scale"));
@@ -60,6 +87,8 @@ const logs = {
       snapshot.decidedTerms,
       facts,
       fields,
+      marks.nodes,
+      marks.cells,
     ]);
     if (key === this.drawnKey) return;
     this.drawnKey = key;
@@ -67,16 +96,13 @@ const logs = {
     const height = Math.ceil(LOG_TOP + rowHeight * nodes.length);
     setAttributes(this.svg, { height: height * scale, viewBox: `0 0 ${width} ${height}` });
     const lastRounds = nodes.map(({ last }) => last ?? 0);
-    const hasFields = nodes.some(({ followers }) => followers); // older versions do not log them
+    // Older versions do not log the fields, and a lesson about the rounds needs their space.
+    const hasFields = nodes.some(({ followers }) => followers) && style.getPropertyValue("--fields") !== "0";
     const fieldWidth = hasFields ? Math.max(MIN_FIELD_WIDTH, String(Math.max(...lastRounds) + 1).length * DIGIT_WIDTH + 4) : 0;
     this.width = width - FIELDS.length * fieldWidth;
-    const drawFields = (values, attributes, parent) =>
-      values.forEach((value, index) => {
-        const x = this.width + (index + 0.5) * fieldWidth;
-        createShape("text", { ...attributes, "data-field": FIELDS[index], x }, parent, value ?? "–");
-      });
-    if (hasFields) drawFields(FIELDS, { class: "number", y: 8 }, this.svg);
-    const columns = chooseColumns(lastRounds, Math.max(1, Math.floor((this.width - LOG_LEFT) / CELL_WIDTH)));
+    if (hasFields) this.drawFields(this.svg, FIELDS, fieldWidth, { class: "number", y: 8 });
+    const markedRound = Math.min(marks.cells?.round ?? 0, Math.max(...lastRounds));
+    const columns = chooseColumns([...lastRounds, markedRound], Math.max(1, Math.floor((this.width - LOG_LEFT) / CELL_WIDTH)));
     if (nodes.some(({ last }) => last !== null)) this.drawNumbers(columns, Math.max(...lastRounds));
     snapshot.members.forEach((id, row) => {
       const y = LOG_TOP + row * rowHeight;
@@ -85,12 +111,32 @@ const logs = {
         { class: `row ${snapshot.nodes[id].process}`, "data-log": id, transform: `translate(0 ${y})` },
         this.svg,
       );
-      g.setAttribute("font-size", Math.min(13, rowHeight * 0.75));
+      setAttributes(g, { "font-size": Math.min(13, rowHeight * 0.75) });
+      if (marks.nodes.includes(id)) createShape("rect", { class: "mark", y: -1, width, height: rowHeight, rx: 4 }, g);
       this.drawRow(g, id, snapshot, columns, rowHeight);
-      if (hasFields) drawFields(fields[row], { y: rowHeight / 2 - 1 }, g);
+      if (marks.cells?.nodes.includes(id)) g.querySelector(`[data-round="${marks.cells.round}"]`)?.classList.add("marked");
+      if (hasFields) this.drawFields(g, fields[row], fieldWidth, { y: rowHeight / 2 - 1 });
     });
   },
-  // Draw as many round numbers as fit, starting from the right.
+
+  /**
+   * @param {Element} parent
+   * @param {(string | number | null)[]} values
+   * @param {number} fieldWidth
+   * @param {Attributes} attributes
+   */
+  drawFields(parent, values, fieldWidth, attributes) {
+    values.forEach((value, index) => {
+      const x = this.width + (index + 0.5) * fieldWidth;
+      createShape("text", { ...attributes, "data-field": FIELDS[index], x }, parent, value ?? "–");
+    });
+  },
+
+  /**
+   * Draw as many round numbers as fit, starting from the right.
+   * @param {(number | null)[]} columns
+   * @param {number} highest
+   */
   drawNumbers(columns, highest) {
     let freeUntil = this.width + 5;
     for (let column = columns.length - 1; column >= 0; column--) {
@@ -103,21 +149,30 @@ const logs = {
       freeUntil = x - halfWidth;
     }
   },
+
+  /**
+   * @param {SVGElement} g
+   * @param {number} id
+   * @param {Snapshot} snapshot
+   * @param {(number | null)[]} columns
+   * @param {number} height
+   */
   drawRow(g, id, snapshot, columns, height) {
     const node = snapshot.nodes[id];
     const y = height / 2 - 1;
     createShape("text", { class: snapshot.leaders.includes(id) ? "owner leads" : "owner", x: 9, y }, g, id);
-    if (node.last === null) {
+    const { last } = node;
+    if (last === null) {
       createShape("text", { class: "unknown", x: LOG_LEFT, y }, g, "unknown");
       return;
     }
     columns.forEach((round, column) => {
       const x = LOG_LEFT + column * CELL_WIDTH;
       if (round === null) {
-        if (node.last > columns[column - 1]) createShape("text", { class: "gap", x: x + CELL_WIDTH / 2 - 1, y }, g, "…");
+        if (last > (columns[column - 1] ?? 0)) createShape("text", { class: "gap", x: x + CELL_WIDTH / 2 - 1, y }, g, "…");
         return;
       }
-      if (round > node.last) return;
+      if (round > last) return;
       const term = termAt(node.terms, round);
       const isDecided = round <= snapshot.decided && term !== null && term === termAt(snapshot.decidedTerms, round);
       const color = term === null ? "" : `term-${term % TERM_COLORS}`;
@@ -126,53 +181,7 @@ const logs = {
       createShape("title", {}, cell, `Round ${round} of node ${id}: term ${term ?? "unknown"}, ${status}`);
       createShape("rect", { x: x + 0.5, y: 0.5, width: CELL_WIDTH - 3, height: height - 3, rx: 3 }, cell);
       const text = createShape("text", { x: x + CELL_WIDTH / 2 - 1, y }, cell, term ?? "?");
-      if (term > 99) text.setAttribute("font-size", 9);
+      if (term !== null && term > 99) setAttributes(text, { "font-size": 9 });
     });
   },
 };
-
-// --- the legend ---
-const drawCell = (classes) => (g) => {
-  const cell = createShape("g", { class: `cell ${classes}` }, g);
-  createShape("rect", { x: -12, y: -12, width: 24, height: 24, rx: 3 }, cell);
-  createShape("text", { "font-size": 17 }, cell, "2");
-};
-const drawIcon = (kind) => (g) => MESSAGE_ICONS[kind](createShape("g", { class: classOfIcon(kind) }, g));
-const drawLabeled = (fate) => (g) => {
-  const icon = createShape("g", { class: `message ${fate}`, transform: "scale(.8)" }, g);
-  MESSAGE_ICONS.message(icon, { label: "", fate });
-};
-const CUSTOM_LEGEND = [
-  [(g) => createShape("circle", { class: "halo", r: 11, "stroke-width": 5 }, g), "in the critical section"],
-  [drawLabeled("dropped"), "dropped by a fault"],
-  [drawLabeled("held"), "held until the link is healed"],
-  ...(data.live ? [] : [[drawIcon("send"), "a client's message"]]),
-];
-const RAFT_LEGEND = [
-  [drawCell("term-2 decided"), "round of term 2, decided (committed)"],
-  [drawCell("term-2"), "round that is not decided"],
-  [drawIcon("leads"), "leader"],
-  [(g) => createShape("path", { class: "timer", d: "M0-11A11 11 0 1 1-11 0" }, g), "election timer, running down"],
-  [drawIcon("asks"), "request for a vote (RequestVote)"],
-  [drawIcon("ballot"), "ballot (AppendEntries)"],
-  [drawIcon("vote"), "vote: yes"],
-  [drawIcon("grant"), "permission to write the file"],
-  [drawIcon("send"), "a client's message"],
-];
-const KEYS = [
-  ["Space", "pause"],
-  ["← →", "step"],
-  ["End", "present"],
-  ["R", "ring"],
-  ["L", "lanes"],
-  ["V", "broken rule"],
-];
-for (const legend of document.querySelectorAll(".legend")) {
-  const items = (data.isCustom ? CUSTOM_LEGEND : RAFT_LEGEND).map(([draw, text]) => {
-    const icon = createShape("svg", { viewBox: "-16 -16 32 32", "aria-hidden": "true" });
-    draw(icon);
-    return createElement("li", [icon, text]);
-  });
-  const keys = KEYS.flatMap(([key, text]) => [createElement("span", [createElement("kbd", key), ` ${text}`]), " "]);
-  legend.append(createElement("ul", items), createElement("p", keys, { class: "keys" }));
-}

@@ -1,0 +1,120 @@
+// The lesson that the server runs. The conclusion of a step waits until the page has played what the step caused.
+
+import { run } from "../model/run.js";
+import { player } from "./player.js";
+import { server } from "./server.js";
+import { welcome } from "./welcome.js";
+
+/** @import { Picture } from "./player.js" */
+/** @import { Line, Round } from "../model/data.js" */
+/** @import { ClusterState } from "../model/states.js" */
+
+/**
+ * @typedef {object} LessonStep
+ * @property {string} title of the lesson
+ * @property {number} number
+ * @property {number} steps their count
+ * @property {"ready" | "running" | "done" | "failed"} state
+ * @property {string} intro
+ * @property {string} command
+ * @property {string} tag a part of each message of this lesson
+ * @property {{ nodes: string[], link: string[], cells: string[], round: number, text: string }} focus see `Focus` in Python
+ * @property {string} [conclusion]
+ * @property {string} [evidence] the lines of the output that show the result
+ * @property {number} [until] the time at which the effect of a step that is done ends
+ */
+
+/**
+ * What the views mark for the current step.
+ * @typedef {object} Marks
+ * @property {number[]} nodes
+ * @property {string} link such as "0-1"
+ * @property {{ nodes: number[], round: number } | null} cells
+ * @property {{ round: Round, line: Line } | null} message
+ */
+
+/** @type {Marks} */
+const NO_MARKS = { nodes: [], link: "", cells: null, message: null };
+
+export const lesson = {
+  /** @type {LessonStep | null} */
+  step: null,
+  hasShownEffect: false,
+  /** @type {Marks["message"]} */
+  message: null,
+
+  /** The state of the step as the viewer sees it. It is running until its effect was played. */
+  get state() {
+    return this.step?.state === "done" && !this.hasShownEffect ? "running" : this.step?.state;
+  },
+
+  get sentence() {
+    const isConcluded = this.state === "done" || this.state === "failed";
+    return (isConcluded ? this.step?.conclusion : this.step?.intro) ?? "";
+  },
+
+  /** @param {LessonStep | null} step */
+  setStep(step) {
+    if (!step && !this.step) return;
+    const begins = step && step.tag !== this.step?.tag;
+    welcome.end();
+    this.step = step;
+    this.hasShownEffect = false;
+    // The rounds of other clients would distract from the lesson.
+    player.roundFilter = step && (({ lines }) => lines.some(({ text }) => text.includes(step.tag)));
+    if (begins) {
+      player.setView("ring");
+      player.goLive();
+    }
+    this.refresh();
+  },
+
+  /** Look for the message that the step is about. */
+  refresh() {
+    const wanted = this.step?.focus.text;
+    const isWanted = (/** @type {Line} */ line) => line.text === wanted;
+    const round = wanted ? run.rounds.findLast(({ lines }) => lines.some(isWanted)) : undefined;
+    const line = round?.lines.find(isWanted);
+    this.message = round && line ? { round, line } : null;
+    player.requestFrame();
+  },
+
+  /**
+   * The effect of a step was shown once the player has passed `until`, or has no earlier scene left.
+   * @param {Picture} picture
+   */
+  checkProgress({ scene, animation, ms }) {
+    const until = this.step?.until;
+    if (until === undefined || this.hasShownEffect) return;
+    const hasMoreToPlay = player.listLaterScenes(scene).some(({ start }) => start <= until);
+    this.hasShownEffect = scene.start > until || (ms >= animation.length && !hasMoreToPlay);
+  },
+
+  /**
+   * @param {ClusterState} state
+   * @returns {Marks}
+   */
+  findMarks(state) {
+    if (!this.step) return NO_MARKS;
+    const { focus } = this.step;
+    const nodes = focus.nodes.flatMap((name) => (name === "leader" ? state.leaders.slice(0, 1) : [Number(name)]));
+    const ends = focus.link.map(Number).sort((a, b) => a - b);
+    let cells = this.message && { nodes: state.members, round: this.message.round.number };
+    if (focus.cells.length) cells = { nodes: focus.cells.map(Number), round: focus.round };
+    return { nodes, link: ends.join("-"), cells, message: this.message };
+  },
+
+  /** @param {string} name */
+  start(name) {
+    return server.post("lesson", { op: "start", name });
+  },
+
+  /**
+   * Run the step, go to the next one, or end the lesson.
+   * @param {"do" | "next" | "end"} op
+   */
+  control(op) {
+    if (op === "do") player.goLive();
+    return server.post("lesson", { op });
+  },
+};

@@ -1,0 +1,321 @@
+// The player: which scene is shown, and how far it has been played. It draws nothing itself; the views listen to it.
+
+import { animationOf } from "../model/animation.js";
+import { data } from "../model/data.js";
+import { heartbeatsAt } from "../model/heartbeats.js";
+import { clamp } from "../model/numbers.js";
+import { run } from "../model/run.js";
+import { states } from "../model/states.js";
+import { Signal } from "./signal.js";
+
+/** @import { SceneAnimation, Snapshot } from "../model/animation.js" */
+/** @import { Round, Scene } from "../model/data.js" */
+/** @import { Heartbeats } from "../model/heartbeats.js" */
+
+/**
+ * All that the views draw in one frame.
+ * @typedef {object} Picture
+ * @property {Scene} scene
+ * @property {SceneAnimation} animation
+ * @property {number} ms the position in the animation
+ * @property {Snapshot} snapshot
+ * @property {Heartbeats | null} heartbeats null while other messages are played
+ * @property {boolean} isPresent whether a live page has played all scenes
+ * @property {boolean} isLive whether it is at least close to that
+ */
+/** @typedef {{ after: number }} AwaitedEffect the start of the last moment before an action */
+
+const MAX_BEHIND_MS = 12000; // the page counts as live while it is less than this behind the cluster
+const MAX_FRAME_MS = 100;
+
+export const player = {
+  /** @type {Scene | null} */
+  scene: null,
+  ms: 0, // the position in the animation of the scene
+  clockMs: 0, // all the time that was played
+  shownTime: -Infinity, // the latest time of the run that was drawn; only the viewer can go back from there
+  playing: true,
+  speed: 1,
+  view: "ring",
+  endDelayMs: 0, // an additional wait after each scene
+  /** @type {Picture | null} */
+  picture: null,
+  isFrameRequested: false,
+  lastFrameAt: 0,
+  /**
+   * If this is set, only the rounds that it accepts are played, and the others appear in the file at once.
+   * @type {((round: Round) => boolean) | null}
+   */
+  roundFilter: null,
+  /**
+   * The round of the viewer's own message, until it has been shown.
+   * @type {number | null}
+   */
+  wantedRound: null,
+  /** @type {AwaitedEffect | null} */
+  awaited: null,
+  /**
+   * Emitted for each frame, with null as long as there is no scene.
+   * @type {Signal<Picture | null>}
+   */
+  drawn: new Signal(),
+  /**
+   * Emitted when the scene, the speed or the view was changed, or playing began or ended.
+   * @type {Signal<void>}
+   */
+  changed: new Signal(),
+  /**
+   * Emitted when the viewer is taken to a scene.
+   * @type {Signal<Scene>}
+   */
+  jumped: new Signal(),
+
+  requestFrame() {
+    if (this.isFrameRequested) return;
+    this.isFrameRequested = true;
+    requestAnimationFrame((now) => this.onFrame(now));
+  },
+
+  /**
+   * @param {Scene} scene
+   * @param {number} [ms]
+   * @param {number} [earliest]
+   */
+  show(scene, ms = 0, earliest = -Infinity) {
+    this.scene = scene;
+    this.ms = ms;
+    this.shownTime = earliest;
+    if (scene.kind === "round" && scene.number === this.wantedRound) this.wantedRound = null;
+    this.changed.emit();
+    this.requestFrame();
+  },
+
+  /** Show the present of a live page. A recorded run begins when all nodes have started. */
+  start() {
+    const last = run.scenes.at(-1);
+    if (!last) return;
+    if (data.live) this.show(last, animationOf(last).length);
+    else this.show(run.scenes.slice(0, 50).find(knowsAllNodes) ?? run.scenes[0]);
+  },
+
+  /** @param {number} now */
+  onFrame(now) {
+    this.isFrameRequested = false;
+    const elapsed = clamp(now - this.lastFrameAt, 0, MAX_FRAME_MS);
+    this.lastFrameAt = now;
+    if (this.scene && this.playing) {
+      this.ms += elapsed * this.speed;
+      this.clockMs += elapsed * this.speed;
+      this.requestFrame();
+      const endMs = animationOf(this.scene).length + this.endDelayMs;
+      if (this.ms >= endMs && !this.advance(this.scene)) this.ms = endMs;
+    }
+    this.draw();
+  },
+
+  /**
+   * Go to where the run would be by now without slow motion, or else to its newest scene. Only rounds are skipped.
+   * Return false if there is no later scene.
+   * @param {Scene} current
+   */
+  advance(current) {
+    const later = this.listLaterScenes(current);
+    const newest = later.at(-1);
+    if (!newest) {
+      if (!data.live) this.setPlaying(false);
+      return false;
+    }
+    const needed = later.find((scene) => this.isNeeded(scene, current));
+    const next = needed ?? newest;
+    const ms = !needed && this.roundFilter ? animationOf(next).length : 0;
+    this.show(next, ms, data.isCustom && next.kind === "round" ? next.start : this.shownTime);
+    return true;
+  },
+
+  /**
+   * Return whether a scene must not be skipped after the current one.
+   * @param {Scene} scene
+   * @param {Scene} current
+   */
+  isNeeded(scene, current) {
+    if (scene.kind !== "round" || scene.number === this.wantedRound) return true;
+    if (this.roundFilter) return this.roundFilter(scene);
+    // Custom nodes show the effect of a fault only in their next exchange.
+    if (data.isCustom && (!data.live || current.kind !== "round")) return true;
+    return scene.start >= current.start + animationOf(current).length * 1000;
+  },
+
+  /** @param {Scene} current */
+  listLaterScenes(current) {
+    return run.scenes.slice(run.scenes.indexOf(current) + 1).filter((scene) => this.isAhead(scene));
+  },
+
+  /**
+   * Return whether a scene can be played without going back in time. One whose log was read very late cannot.
+   * @param {Scene} scene
+   */
+  isAhead(scene) {
+    if (data.isCustom && scene.kind === "round") return true; // it may lie between the steps in which a partition begins
+    if (scene.kind === "round") return Math.min(scene.end, run.lastTimeOf(scene)) >= this.shownTime;
+    return run.lastTimeOf(scene) >= this.shownTime;
+  },
+
+  /** Handle a change of the scenes: find the current one among them, and jump to what the viewer is waiting for. */
+  refresh() {
+    if (!this.scene) this.start();
+    else if (!run.scenes.includes(this.scene)) this.replaceScene(this.scene, run.findScene(this.scene));
+    this.jumpToEffect();
+    this.jumpToWantedRound();
+    this.requestFrame();
+  },
+
+  /**
+   * Continue in the new version of the scene, from the time that is shown.
+   * @param {Scene} old
+   * @param {Scene} scene
+   */
+  replaceScene(old, scene) {
+    const afterEnd = this.ms - animationOf(old).finishedAt;
+    const hasGrown = scene.kind !== "round" && scene.end > old.end;
+    if (afterEnd >= 0 && hasGrown) this.ms = animationOf(scene).positionOf(this.shownTime);
+    else if (afterEnd >= 0) this.ms = animationOf(scene).finishedAt + afterEnd;
+    this.scene = scene;
+  },
+
+  jumpToEffect() {
+    const { awaited } = this;
+    const effect = awaited && run.moments.find(({ start }) => start > awaited.after);
+    if (!effect || !this.scene) return;
+    this.awaited = null;
+    if (effect.start > this.scene.start && this.isAhead(effect)) this.show(effect, 0, this.shownTime);
+    this.jumped.emit(this.scene);
+    this.setPlaying(true);
+  },
+
+  /** Go to the round of the viewer's own message, unless that would skip something other than rounds. */
+  jumpToWantedRound() {
+    const { scene } = this;
+    if (!scene || !this.wantedRound || this.awaited) return;
+    const round = run.findRound(this.wantedRound);
+    if (!round) return;
+    const isShowingMoment = scene.kind !== "round" && this.ms < animationOf(scene).length;
+    const wouldSkip = run.moments.some(({ start }) => scene.start < start && start < round.start);
+    if (this.playing && round.start > scene.start && (isShowingMoment || wouldSkip)) return;
+    this.goTo(round);
+    this.setPlaying(true);
+  },
+
+  draw() {
+    this.picture = this.scene && this.takePicture(this.scene);
+    this.drawn.emit(this.picture);
+  },
+
+  /**
+   * @param {Scene} scene
+   * @returns {Picture}
+   */
+  takePicture(scene) {
+    const animation = animationOf(scene);
+    const ms = Math.min(this.ms, animation.length);
+    const isOver = ms >= animation.length;
+    const isPresent = Boolean(data.live) && this.playing && isOver && this.listLaterScenes(scene).length === 0;
+    this.shownTime = Math.max(this.shownTime, animation.timeAt(ms), isPresent ? run.end : -Infinity);
+    const snapshot = animation.snapshotAt(ms, this.shownTime);
+    const isIdle = scene.kind === "round" ? isOver : snapshot.isFinished;
+    const heartbeats = isIdle ? heartbeatsAt(snapshot, this.clockMs) : null;
+    const behindMs = (run.end - scene.start) / 1000 - animation.length;
+    const isLive = this.playing && (behindMs < MAX_BEHIND_MS || scene === run.scenes.at(-1));
+    return { scene, animation, ms, snapshot, heartbeats, isPresent, isLive };
+  },
+
+  /** @param {number} speed */
+  setSpeed(speed) {
+    this.speed = speed;
+    this.changed.emit();
+  },
+
+  /** @param {string} view */
+  setView(view) {
+    this.view = view;
+    this.changed.emit();
+    this.requestFrame();
+  },
+
+  /** @param {boolean} playing */
+  setPlaying(playing) {
+    this.playing = playing;
+    this.lastFrameAt = performance.now();
+    this.changed.emit();
+    this.requestFrame();
+  },
+
+  togglePlaying() {
+    this.setPlaying(!this.playing);
+  },
+
+  /**
+   * Show a scene, and pause.
+   * @param {Scene} scene
+   * @param {number} [ms]
+   */
+  goTo(scene, ms = 0) {
+    this.awaited = null;
+    this.show(scene, ms);
+    this.jumped.emit(scene);
+    this.setPlaying(false);
+  },
+
+  goLive() {
+    if (!data.live) return;
+    this.start();
+    this.setPlaying(true);
+  },
+
+  /** @param {number} t */
+  seek(t) {
+    if (run.scenes.length) this.show(run.sceneAt(t));
+  },
+
+  /**
+   * Go one message forward (1) or back (-1). At the end of a scene, go to the neighboring scene.
+   * @param {number} direction
+   */
+  step(direction) {
+    if (!this.scene) return;
+    this.setPlaying(false);
+    const { steps } = animationOf(this.scene);
+    const next = direction > 0 ? steps.find((ms) => ms > this.ms + 1) : steps.findLast((ms) => ms < this.ms - 1);
+    const neighbor = run.scenes[run.scenes.indexOf(this.scene) + direction];
+    if (next !== undefined) this.show(this.scene, next);
+    else if (neighbor) this.show(neighbor, direction > 0 ? 0 : animationOf(neighbor).steps.at(-1));
+  },
+
+  nextViolation() {
+    const current = this.scene?.kind === "violation" ? this.scene.start : -Infinity;
+    const next = run.violations.find(({ start }) => start > current) ?? run.violations[0];
+    if (next) this.goTo(next);
+  },
+
+  /** Call this before an action, to show its effect as soon as it is logged without playing what came before. */
+  awaitEffect() {
+    const awaited = { after: run.moments.at(-1)?.start ?? -1 };
+    this.awaited = awaited;
+    this.setPlaying(true);
+    return awaited;
+  },
+
+  /**
+   * Return whether the effect was still awaited.
+   * @param {AwaitedEffect | null} awaited
+   */
+  stopAwaiting(awaited) {
+    if (this.awaited !== awaited) return false;
+    this.awaited = null;
+    return true;
+  },
+};
+
+/** @param {Scene} scene */
+function knowsAllNodes(scene) {
+  return Object.values(states.at(scene.end).nodes).every((node) => node.process !== "unknown");
+}

@@ -1,0 +1,76 @@
+// Receives the updates of a live page.
+
+import { decodeUpdate, decodeVerdict } from "../model/data.js";
+import { run } from "../model/run.js";
+import { lesson } from "./lesson.js";
+import { messages } from "./messages.js";
+import { player } from "./player.js";
+import { presenter } from "./presenter.js";
+import { server } from "./server.js";
+import { Signal } from "./signal.js";
+import { welcome } from "./welcome.js";
+
+/** @import { Verdict } from "../model/data.js" */
+
+/**
+ * Emitted for each verdict of `verify`.
+ * @type {Signal<Verdict>}
+ */
+export const verdictReceived = new Signal();
+
+/** @param {object} content */
+function updateRun(content) {
+  run.update(decodeUpdate(content));
+  welcome.refresh();
+  lesson.refresh();
+  player.refresh();
+}
+
+/**
+ * Follow the server's events after the one with the number `cursor`.
+ * @param {number} cursor
+ */
+export function listenToServer(cursor) {
+  const stream = new EventSource(`events?cursor=${cursor}`);
+  let isPolling = false; // the server ends each stream at once if this browser has too many
+  /** @type {Record<string, (content: any) => void>} */
+  const handlers = {
+    update: updateRun,
+    between: updateRun,
+    violations: (violations) => updateRun({ violations }),
+    proof: (content) => verdictReceived.emit(decodeVerdict(content)),
+    messages: (all) => messages.update(all),
+    lesson: (step) => lesson.setStep(step),
+    view: (view) => presenter.setView(view),
+    problem(problem) {
+      server.problem = problem;
+    },
+    guestsMayWrite(isAllowed) {
+      server.guestsMayWrite = isAllowed;
+    },
+    poll() {
+      isPolling = true;
+    },
+    reload: () => location.reload(),
+    gone() {
+      stream.close();
+      server.connectionProblem = "ended";
+    },
+  };
+  for (const [name, handle] of Object.entries(handlers)) {
+    stream.addEventListener(name, (event) => {
+      handle(JSON.parse(event.data));
+      player.requestFrame();
+    });
+  }
+  stream.onopen = () => {
+    server.connectionProblem = "";
+    player.requestFrame();
+  };
+  stream.onerror = () => {
+    if (stream.readyState === EventSource.CLOSED) server.connectionProblem = "refused";
+    else if (!isPolling) server.connectionProblem = "reconnecting";
+    isPolling = false;
+    player.requestFrame();
+  };
+}

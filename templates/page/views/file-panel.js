@@ -1,0 +1,165 @@
+// The shared file up to the moment that is shown.
+
+import { messages } from "../control/messages.js";
+import { player } from "../control/player.js";
+import { takeControl } from "../control/presenter.js";
+import { data } from "../model/data.js";
+import { indexAfter } from "../model/numbers.js";
+import { run } from "../model/run.js";
+import { joinWords } from "../model/words.js";
+import { explainRound, isClientNumber } from "./detail.js";
+import { $, createButton, createElement, moveFocusByKey, setText } from "./dom.js";
+
+/** @import { Marks } from "../control/lesson.js" */
+/** @import { Picture } from "../control/player.js" */
+/** @import { Line, Round } from "../model/data.js" */
+
+const ENTRY_HEIGHT = 28; // pixels
+
+/**
+ * Return how many messages of a round are in the file after some turns. A turn writes consecutive messages of one node.
+ * @param {Round} round
+ * @param {number} writtenTurns
+ */
+function countWrittenLines(round, writtenTurns) {
+  if (data.isCustom) return writtenTurns;
+  let turns = 0;
+  let previousNode = null;
+  let count = 0;
+  for (const { node } of round.lines) {
+    if (node !== previousNode) {
+      turns++;
+      previousNode = node;
+    }
+    if (turns > writtenTurns) break;
+    count++;
+  }
+  return count;
+}
+
+/**
+ * Return the label of a session in the list of messages. Sessions of `votesync send` have random names, and get none.
+ * @param {string} session
+ */
+function nameSender(session) {
+  if (isClientNumber(session)) return `client ${session}`;
+  return session.startsWith("send-") ? "" : session;
+}
+
+/**
+ * @param {Round} round
+ * @param {Line} line
+ * @param {string} classes
+ */
+function createEntry(round, line, classes) {
+  const sender = nameSender(line.session);
+  const content = [
+    createElement("b", String(line.node), { title: `written through node ${line.node}` }),
+    sender && createElement("i", sender),
+    createElement("span", line.text),
+  ];
+  const own = messages.lastWritten;
+  const isOwn = own?.round === round.number && own.text.startsWith(line.text); // the text of an entry may be shortened
+  return createButton(content, () => explainRound(round, line), {
+    title: line.number ? `Line ${line.number.toLocaleString("en")}: why is it here?` : "Why is it here?",
+    class: joinWords(classes, isOwn && "mine"),
+    tabindex: -1,
+    "data-entry": `${round.number}:${round.lines.indexOf(line)}`,
+  });
+}
+
+export const filePanel = {
+  element: $("entries"),
+  height: 0,
+  // These identify what is drawn, so that most frames can skip drawing.
+  drawnKey: "",
+  drawnScenes: run.scenes,
+
+  setUp() {
+    if (data.path) setText($("path"), data.path);
+    if (!data.live && !run.rounds.some((round) => round.lines.length)) {
+      setText($("path"), data.isCustom ? "No entry is in the file" : "The file is not in this page");
+    }
+    new ResizeObserver(() => {
+      this.height = this.element.clientHeight;
+      player.requestFrame();
+    }).observe(this.element);
+    this.element.addEventListener("keydown", (event) => this.onKeyDown(event));
+  },
+
+  /**
+   * The list is one stop for Tab. Up and Down choose a line, and pause, so that it stays on the screen.
+   * @param {KeyboardEvent} event
+   */
+  onKeyDown(event) {
+    const { top } = this.element.getBoundingClientRect();
+    const visible = [...this.element.querySelectorAll("button")].filter((entry) => entry.getBoundingClientRect().top >= top);
+    moveFocusByKey(event, visible);
+    if (!event.defaultPrevented) return;
+    takeControl();
+    player.setPlaying(false);
+  },
+
+  /**
+   * @param {Picture} picture
+   * @param {Marks} marks
+   */
+  draw({ scene, animation, ms }, { message }) {
+    const writtenTurns = animation.countWrittenTurns(ms);
+    const isPlayed = ms < animation.length || !player.roundFilter;
+    const lastIndex = scene.kind === "round" ? run.rounds.indexOf(scene) : indexAfter(run.rounds, scene.start) - 1;
+    const key = [scene.start, writtenTurns, isPlayed, messages.lastWritten?.round, message?.line.text, this.height].join();
+    if (key === this.drawnKey && run.scenes === this.drawnScenes) return;
+    this.drawnKey = key;
+    this.drawnScenes = run.scenes;
+
+    // The message that a lesson is about stays in view while other clients keep writing.
+    const markedIndex = message ? run.rounds.indexOf(message.round) : -1;
+    const isPinned = markedIndex >= 0 && markedIndex <= lastIndex && !(isPlayed && message?.round === scene);
+    const rows = [];
+    const maxRows = 2 * Math.max(3, this.height / ENTRY_HEIGHT); // twice as many as fit, since separators are lower
+    for (let index = isPinned ? markedIndex : lastIndex; index >= 0 && rows.length < maxRows; index--) {
+      const isCurrent = run.rounds[index] === scene && isPlayed;
+      rows.unshift(...this.createRows(index, isCurrent ? writtenTurns : null, message?.line));
+    }
+    if (isPinned) {
+      const lastLine = run.rounds.findLast(({ lines }, index) => index <= lastIndex && lines.length)?.lines.at(-1);
+      rows.length = rows.findIndex((row) => row.classList.contains("marked")) + 1;
+      if (lastLine !== message?.line) rows.push(createElement("p", "⋯ later messages"));
+    }
+    this.replaceRows(rows);
+  },
+
+  /**
+   * Return the rows of a round. `writtenTurns` is null unless the round is being played, and Infinity once it is written.
+   * @param {number} index
+   * @param {number | null} writtenTurns
+   * @param {Line | undefined} marked
+   */
+  createRows(index, writtenTurns, marked) {
+    const round = run.rounds[index];
+    const rows = [];
+    // Rounds without messages have numbers too, so only the positions in the file tell whether something is left out.
+    const gap = (round.bytes?.start ?? 0) - (run.rounds[index - 1]?.bytes?.end ?? Infinity);
+    if (gap > 0) rows.push(createElement("p", `⋯ ${gap.toLocaleString("en")} bytes are left out`));
+    const turns = writtenTurns ?? Infinity;
+    for (const line of round.lines.slice(0, countWrittenLines(round, turns))) {
+      rows.push(createEntry(round, line, joinWords(writtenTurns !== null && "new", line === marked && "marked")));
+    }
+    if (turns < Infinity) return rows;
+    const omitted = (round.count ?? 0) - round.lines.length; // `lines` is only a sample of its messages
+    if (omitted > 0 && round.lines.length) rows.push(createElement("p", `and ${omitted.toLocaleString("en")} more`));
+    if (!data.isCustom) rows.push(createElement("hr"));
+    return rows;
+  },
+
+  /**
+   * Replace the rows. If one of them has the focus, it stays in the list.
+   * @param {HTMLElement[]} rows
+   */
+  replaceRows(rows) {
+    const focused = this.element.querySelector("button:focus")?.getAttribute("data-entry");
+    this.element.replaceChildren(...rows);
+    if (focused) (rows.find((row) => row.dataset.entry === focused) ?? this.element).focus({ preventScroll: true });
+  },
+};

@@ -1,0 +1,175 @@
+// The legend. Below the ring and the logs it has what is on the screen, and in the guide it has everything.
+
+import { data } from "../model/data.js";
+import { joinWords } from "../model/words.js";
+import { $, createElement, createShape, setVisible } from "./dom.js";
+import { drawIcon } from "./icons.js";
+
+/** @import { Picture } from "../control/player.js" */
+
+/**
+ * @typedef {object} LegendItem
+ * @property {string} text
+ * @property {(icon: SVGElement) => unknown} draw
+ * @property {(picture: Picture) => unknown} isShown
+ */
+
+const KEYS = [
+  ["Space", "pause"],
+  ["← →", "step"],
+  ["End", "go to the present"],
+  ["Home", "go to the start"],
+  ["R", "ring"],
+  ["L", "lanes"],
+  ["+ −", "zoom the lanes"],
+  ["V", "broken rule"],
+  ["W", "write a message"],
+  ["↑ ↓", "move in a menu, the ring or the file"],
+  ["?", "this guide"],
+];
+
+/**
+ * Return the item for a kind of message. It is listed for the whole scene that has it, so that the legend does not flicker.
+ * @param {string} text
+ * @param {...string} kinds
+ * @returns {LegendItem}
+ */
+function describeMessageKind(text, ...kinds) {
+  return {
+    text,
+    draw: (icon) => drawIcon(icon, kinds[0]),
+    isShown({ animation, ms }) {
+      const hasKind =
+        animation.arrows.some(({ kind }) => kinds.includes(kind)) || (kinds[0] === "send" && animation.leadIn > 0);
+      return hasKind && ms < animation.length;
+    },
+  };
+}
+
+/**
+ * @param {string} text
+ * @param {string} fate
+ * @returns {LegendItem}
+ */
+function describeFate(text, fate) {
+  return {
+    text,
+    draw: (icon) => drawIcon(createShape("g", { transform: "scale(.8)" }, icon), "message", "", fate),
+    isShown: ({ animation }) => animation.arrows.some((arrow) => arrow.fate === fate),
+  };
+}
+
+/**
+ * @param {string} text
+ * @param {boolean} isDecided
+ * @returns {LegendItem}
+ */
+function describeCell(text, isDecided) {
+  return {
+    text,
+    draw(icon) {
+      const cell = createShape("g", { class: joinWords("cell term-2", isDecided && "decided") }, icon);
+      createShape("rect", { x: -12, y: -12, width: 24, height: 24, rx: 3 }, cell);
+      createShape("text", { "font-size": 17 }, cell, "2");
+    },
+    isShown: ({ animation, ms }) =>
+      document.querySelector(isDecided ? "#logs .decided" : "#logs .cell:not(.decided)") ||
+      (animation.isRound && ms < animation.length),
+  };
+}
+
+/** @returns {LegendItem[]} */
+function listHeartbeatItems() {
+  const timing = data.live?.timing;
+  if (!timing) return [];
+  return [
+    {
+      text: `heartbeat (drawn from the configured ${timing.heartbeatMs} ms, not from logs)`,
+      draw: (icon) => drawIcon(createShape("g", { transform: "scale(1.4)" }, icon), "heartbeat"),
+      isShown: ({ heartbeats, snapshot }) => heartbeats && snapshot.heartbeats.length,
+    },
+  ];
+}
+
+/** @type {LegendItem[]} */
+const RAFT_ITEMS = [
+  ...listHeartbeatItems(),
+  {
+    text: "election timer",
+    draw: (icon) => createShape("path", { class: "timer", d: "M0-11A11 11 0 1 1-11 0" }, icon),
+    isShown: ({ heartbeats, snapshot }) =>
+      heartbeats?.timers.size || Object.values(snapshot.nodes).some(({ timer }) => timer !== null),
+  },
+  {
+    text: "pre-candidate: asks whether it could win (PreVote)",
+    draw: (icon) => createShape("circle", { class: "pre-candidate", r: 12 }, icon),
+    isShown: ({ snapshot }) => Object.values(snapshot.nodes).some((node) => node.isPreCandidate && node.process === "running"),
+  },
+  {
+    text: "timer is held",
+    draw: (icon) => createShape("text", { class: "held-sign", y: 8 }, icon, "❚❚"),
+    isShown: ({ snapshot }) => snapshot.held.length,
+  },
+  describeMessageKind("a client's message", "send"),
+  describeMessageKind("request for a vote (RequestVote)", "asks"),
+  describeMessageKind("ballot (AppendEntries)", "ballot"),
+  describeMessageKind("vote: yes", "vote", "late", "elects"),
+  describeMessageKind("vote: no", "refusal"),
+  describeMessageKind("new leader", "leads"),
+  describeMessageKind("permission to write", "grant", "pass"),
+  describeMessageKind("written", "written"),
+];
+
+/** @type {LegendItem[]} */
+const CUSTOM_ITEMS = [
+  {
+    text: "in the critical section",
+    draw: (icon) => createShape("circle", { class: "halo", r: 11, "stroke-width": 5 }, icon),
+    isShown: ({ animation }) => animation.holds.length,
+  },
+  describeFate("dropped by a fault", "dropped"),
+  describeFate("held until the link is healed", "held"),
+  ...(data.live ? [] : [describeMessageKind("a client's message", "send")]),
+];
+
+const RING_ITEMS = data.isCustom ? CUSTOM_ITEMS : RAFT_ITEMS;
+const LOG_ITEMS = data.isCustom
+  ? []
+  : [describeCell("round of term 2, decided (committed)", true), describeCell("not decided", false)];
+
+/** @param {LegendItem} item */
+function createLegendRow({ text, draw }) {
+  const icon = createShape("svg", { viewBox: "-16 -16 32 32", "aria-hidden": "true" });
+  draw(icon);
+  return createElement("li", [icon, text]);
+}
+
+export const legend = {
+  /** @type {Map<LegendItem, HTMLElement>} */
+  rows: new Map(),
+
+  setUp() {
+    this.addRows($("ring-legend"), RING_ITEMS);
+    this.addRows($("log-legend"), LOG_ITEMS);
+    $("whole-legend").append(...[...RING_ITEMS, ...LOG_ITEMS].map(createLegendRow));
+    $("keys").append(...KEYS.map(([key, text]) => createElement("li", [createElement("kbd", key), text])));
+  },
+
+  /**
+   * @param {HTMLElement} list
+   * @param {LegendItem[]} items
+   */
+  addRows(list, items) {
+    for (const item of items) {
+      const row = createLegendRow(item);
+      row.hidden = true;
+      list.append(row);
+      this.rows.set(item, row);
+    }
+  },
+
+  /** @param {Picture} picture */
+  draw(picture) {
+    for (const [item, row] of this.rows) setVisible(row, item.isShown(picture));
+  },
+};

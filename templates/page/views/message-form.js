@@ -1,0 +1,72 @@
+// The form for a message, and the list of those that are still waiting.
+
+import { messages } from "../control/messages.js";
+import { server } from "../control/server.js";
+import { welcome } from "../control/welcome.js";
+import { data } from "../model/data.js";
+import { run } from "../model/run.js";
+import { $, createElement, findElement, setVisible } from "./dom.js";
+
+/** @import { Draft } from "../control/messages.js" */
+
+const MAX_LISTED = 3;
+
+const input = findElement("text", HTMLInputElement);
+const recipient = findElement("recipient", HTMLSelectElement);
+
+/**
+ * Send what is typed to a node, or else a line that names the node.
+ * @param {number} node
+ * @param {boolean} cutsOff
+ */
+export function sendTypedText(node, cutsOff) {
+  const text = input.value.trim() ? input.value : `Hello, node ${node}`;
+  input.value = "";
+  return messages.send(text, node, cutsOff);
+}
+
+export const messageForm = {
+  drawnMembers: "",
+  drawnWaiting: "",
+
+  setUp() {
+    $("write").onsubmit = async (event) => {
+      event.preventDefault();
+      const text = input.value;
+      if (!text.trim()) return;
+      input.value = "";
+      const isAccepted = await messages.send(text, recipient.value === "" ? null : Number(recipient.value));
+      if (!isAccepted) input.value ||= text; // so that it need not be typed again
+    };
+  },
+
+  draw() {
+    setVisible($("write"), data.live?.takesMessages && (server.isPresenter || server.guestsMayWrite));
+    setVisible(recipient, server.isPresenter && !welcome.isShown);
+    this.drawRecipients(run.presentState().members);
+    this.drawWaiting(messages.waiting.slice(-MAX_LISTED));
+  },
+
+  /** @param {number[]} members */
+  drawRecipients(members) {
+    if (members.join() === this.drawnMembers) return;
+    this.drawnMembers = members.join();
+    const chosen = recipient.value;
+    recipient.replaceChildren(new Option("any node", ""), ...members.map((id) => new Option(`node ${id}`, String(id))));
+    recipient.value = members.map(String).includes(chosen) ? chosen : "";
+  },
+
+  /** @param {Draft[]} waiting */
+  drawWaiting(waiting) {
+    const key = JSON.stringify(waiting);
+    if (key === this.drawnWaiting) return;
+    this.drawnWaiting = key;
+    const rows = waiting.map(({ text, node }) =>
+      createElement("li", [
+        createElement("i", node === null ? "sending" : `waits at node ${node}`),
+        createElement("span", text),
+      ]),
+    );
+    $("waiting").replaceChildren(...rows);
+  },
+};

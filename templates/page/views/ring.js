@@ -1,0 +1,349 @@
+// The ring view: the nodes in a ring, and the messages between them as icons that travel along the links.
+
+import { messages } from "../control/messages.js";
+import { server } from "../control/server.js";
+import { labelNode } from "../model/captions.js";
+import { createArrow, data } from "../model/data.js";
+import { STOPPED_SYMBOLS } from "../model/exchanges.js";
+import { clamp } from "../model/numbers.js";
+import { joinWords } from "../model/words.js";
+import { createShape, findElement, setAttributes, setEnds, setText, setVisible } from "./dom.js";
+import { CROWN, classOfMessage, drawIcon } from "./icons.js";
+
+/** @import { Marks } from "../control/lesson.js" */
+/** @import { Picture } from "../control/player.js" */
+/** @import { Snapshot } from "../model/animation.js" */
+/** @import { Arrow } from "../model/data.js" */
+/** @import { Point } from "./dom.js" */
+
+/** @typedef {ReturnType<typeof buildNode>} NodeShapes */
+/** @typedef {ReturnType<typeof buildLink>} LinkShapes */
+/** @typedef {Pick<Arrow, "kind" | "from" | "to" | "label" | "fate"> & { progress: number, arrow?: Arrow }} Flight */
+/** @typedef {{ g: SVGElement, trail: SVGElement, drawnKey: string, arrow?: Arrow }} Dot */
+
+const MAX_CUT_SYMBOLS = 6; // with more faulty links, the symbols would cover each other
+const reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
+
+/**
+ * @param {number} a
+ * @param {number} b
+ * @param {Element} parent
+ */
+function buildLink(a, b, parent) {
+  const g = createShape("g", { class: "link", "data-link": `${a}-${b}` }, parent);
+  const hitArea = createShape("line", { class: "touch" }, g);
+  const wire = createShape("line", { class: "wire" }, g);
+  return { g, a, b, wire, hitArea, symbol: createShape("text", { class: "sign" }, g) };
+}
+
+/**
+ * @param {number} id
+ * @param {Element} parent
+ */
+function buildNode(id, parent) {
+  const g = createShape("g", { class: "node", tabindex: 0, role: "button", "data-node": id }, parent);
+  const shapes = {
+    g,
+    mark: createShape("circle", { class: "mark" }, g),
+    halo: createShape("circle", { class: "halo" }, g),
+    body: createShape("circle", { class: "body" }, g),
+    timer: createShape("circle", { class: "timer", pathLength: 1, transform: "rotate(-90)" }, g),
+    crown: createShape("path", { class: "crown", d: CROWN }, g),
+    id: createShape("text", { class: "id" }, g, id),
+    term: createShape("text", { class: "term" }, g),
+    role: createShape("text", { class: "role" }, g),
+    badge: createShape("g", {}, g),
+    envelope: createShape("g", { class: "waiting" }, g),
+    fault: createShape("text", { class: "sign" }, g),
+    drawnKey: "",
+  };
+  drawIcon(shapes.envelope, "send");
+  return shapes;
+}
+
+/**
+ * Return the messages and the heartbeats that are on their way.
+ * @param {Picture} picture
+ */
+function listFlights({ scene, ms, snapshot, heartbeats }) {
+  /** @type {Flight[]} */
+  const flights = snapshot.inFlight.map((arrow) => {
+    return { ...arrow, arrow, progress: (ms - arrow.startMs) / (arrow.endMs - arrow.startMs) };
+  });
+  if (scene.kind === "round" && snapshot.leadInProgress !== null) {
+    for (const to of new Set(scene.lines.map(({ node }) => node))) {
+      const arrow = { ...createArrow("send", -1, -1, 0, 0), to };
+      flights.push({ ...arrow, arrow, progress: snapshot.leadInProgress });
+    }
+  }
+  for (const { from, to, progress, isLost } of heartbeats?.inFlight ?? []) {
+    flights.push({ kind: "heartbeat", from, to, progress, label: "", fate: isLost ? "dropped" : "" });
+  }
+  return flights.filter(({ from, to }) => [from, to].every((id) => id === null || snapshot.members.includes(id)));
+}
+
+/**
+ * Return the part of its way that a message covers, from 0 to 1. A fault stops it in the middle.
+ * @param {string} fate
+ */
+function findCoveredPart(fate) {
+  if (fate in STOPPED_SYMBOLS) return [0, 0.5];
+  return fate === "released" ? [0.5, 1] : [0, 1];
+}
+
+export const ring = {
+  svg: findElement("ring", SVGSVGElement),
+  trails: createShape("g", {}),
+  flight: createShape("g", { class: "flight" }),
+  /** @type {number[]} */
+  members: [],
+  /**
+   * By node.
+   * @type {Point[]}
+   */
+  positions: [],
+  /** @type {Map<number, NodeShapes>} */
+  nodes: new Map(),
+  /** @type {Map<string, LinkShapes>} */
+  links: new Map(),
+  /** @type {Dot[]} */
+  dots: [],
+  radius: 46, // of a node
+  fontSize: 17,
+
+  /** @param {number[]} members */
+  build(members) {
+    const wires = createShape("g", {});
+    const bodies = createShape("g", {});
+    this.svg.replaceChildren(wires, this.trails, bodies, this.flight);
+    this.members = members;
+    this.nodes = new Map(members.map((id) => [id, buildNode(id, bodies)]));
+    this.links = new Map();
+    for (const a of members) {
+      for (const b of members) {
+        if (a < b) this.links.set(`${a}-${b}`, buildLink(a, b, wires));
+      }
+    }
+    this.resize();
+  },
+
+  /** Lay the nodes out on an ellipse that fills the available space. */
+  resize() {
+    const width = this.svg.clientWidth || 800;
+    const height = this.svg.clientHeight || 500;
+    const count = this.members.length;
+    this.svg.setAttribute("viewBox", `0 0 ${width} ${height}`);
+    const r = Math.max(9, Math.min(58, Math.min(width, height) * 0.1 * Math.min(1, 5 / count) ** 0.85));
+    this.radius = r;
+    this.fontSize = Math.max(11, Math.min(17, r * 0.36));
+    const left = Math.max(r * 1.4 + 2, this.fontSize * 3.8);
+    const top = r * 1.5 + 8;
+    const bottom = r * 1.1 + this.fontSize * 1.4 + 8;
+    const angles = this.members.map((_, index) => (2 * Math.PI * index) / count - Math.PI / 2);
+    const lowest = Math.max(0.5, ...angles.map(Math.sin));
+    const radiusY = Math.min((height - top - bottom) / (1 + lowest), width * 0.6);
+    const radiusX = Math.min(width / 2 - left, radiusY * 1.45);
+    const centerY = (height + top - bottom + radiusY * (1 - lowest)) / 2;
+    this.positions = [];
+    this.members.forEach((id, index) => {
+      /** @type {Point} */
+      const position = [width / 2 + radiusX * Math.cos(angles[index]), centerY + radiusY * Math.sin(angles[index])];
+      this.positions[id] = count === 1 ? [width / 2, height / 2] : position;
+    });
+    for (const { a, b, wire, hitArea, symbol } of this.links.values()) {
+      const [x1, y1] = this.positions[a];
+      const [x2, y2] = this.positions[b];
+      setAttributes(wire, { x1, y1, x2, y2 });
+      setAttributes(hitArea, { x1, y1, x2, y2 });
+      setAttributes(symbol, { x: (x1 + x2) / 2, y: (y1 + y2) / 2 + 6 });
+    }
+    for (const [id, node] of this.nodes) this.layOutNode(node, id);
+  },
+
+  /**
+   * @param {NodeShapes} node
+   * @param {number} id
+   */
+  layOutNode(node, id) {
+    const r = this.radius;
+    const scale = Math.max(0.55, r / 48);
+    node.g.setAttribute("transform", `translate(${this.positions[id].join(" ")})`);
+    setAttributes(node.body, { r });
+    setAttributes(node.mark, { r: r * 1.36 });
+    setAttributes(node.halo, { r: r * 1.14, "stroke-width": r * 0.14 });
+    setAttributes(node.timer, { r: r * 1.13, "stroke-width": Math.max(3, r * 0.12) });
+    setAttributes(node.crown, { transform: `translate(0 ${-r - 4}) scale(${r / 50})` });
+    setAttributes(node.id, { y: r * (data.isCustom ? 0.26 : 0.1), "font-size": r * 0.74 });
+    setAttributes(node.term, { y: r * 0.58, "font-size": Math.max(9, r * 0.33) });
+    setAttributes(node.role, { y: r * 1.15 + this.fontSize + 2, "font-size": this.fontSize });
+    setAttributes(node.badge, { transform: `translate(${r * 0.8} ${-r * 0.72}) scale(${scale})` });
+    setAttributes(node.envelope, { transform: `translate(${-r * 0.82} ${-r * 0.72}) scale(${scale * 1.25})` });
+    setAttributes(node.fault, { x: r * 0.95, y: r * 0.85 });
+    node.drawnKey = "";
+  },
+
+  /**
+   * @param {Picture} picture
+   * @param {Marks} marks
+   */
+  draw(picture, marks) {
+    const { snapshot } = picture;
+    if (snapshot.members.join() !== this.members.join()) this.build(snapshot.members);
+    for (const [name, link] of this.links) this.drawLink(link, snapshot.links[name], snapshot, name === marks.link);
+    const waitingAt = picture.isLive ? messages.waiting.map(({ node }) => node) : [];
+    for (const [id, node] of this.nodes) {
+      this.drawNode(node, id, snapshot);
+      this.drawTimer(node, id, picture);
+      setVisible(node.envelope, waitingAt.includes(id));
+      node.g.classList.toggle("marked", marks.nodes.includes(id));
+    }
+    this.drawFlights(listFlights(picture));
+  },
+
+  /**
+   * @param {LinkShapes} link
+   * @param {string | undefined} fault
+   * @param {Snapshot} snapshot
+   * @param {boolean} isMarked
+   */
+  drawLink({ g, a, b, symbol }, fault, snapshot, isMarked) {
+    let condition = "";
+    if (fault) condition = fault === "cut" ? "cut" : "slow";
+    else if ([a, b].some((id) => snapshot.nodes[id].process !== "running")) condition = "apart";
+    if (server.isPresenter)
+      setAttributes(g, { tabindex: -1, role: "button", "aria-label": `Link between nodes ${a} and ${b}` });
+    setAttributes(g, { class: joinWords("link", condition, server.isPresenter && "can", isMarked && "marked") });
+    const hasRoomForSymbol = this.radius > 30 && condition === "cut" && Object.keys(snapshot.links).length <= MAX_CUT_SYMBOLS;
+    setText(symbol, hasRoomForSymbol ? "✕" : "");
+  },
+
+  /**
+   * Draw a timer that ran out as the node logged it, or else one that heartbeats reset.
+   * @param {NodeShapes} node
+   * @param {number} id
+   * @param {Picture} picture
+   */
+  drawTimer({ timer }, id, { snapshot, heartbeats }) {
+    const logged = snapshot.nodes[id].timer;
+    const share = logged ?? heartbeats?.timers.get(id);
+    setVisible(timer, share !== undefined);
+    if (share === undefined) return;
+    timer.classList.toggle("heard", logged === null);
+    setAttributes(timer, { "stroke-dasharray": `${logged === null && reducedMotion.matches ? 1 : share.toFixed(3)} 1` });
+  },
+
+  /**
+   * @param {NodeShapes} node
+   * @param {number} id
+   * @param {Snapshot} snapshot
+   */
+  drawNode(node, id, snapshot) {
+    const { process, term, fault } = snapshot.nodes[id];
+    const label = labelNode(id, snapshot);
+    const leads = snapshot.leaders.includes(id);
+    const writes = snapshot.writer === id || (data.isCustom && snapshot.writers.includes(id));
+    let badge = snapshot.refused.has(id) ? "refusal" : "";
+    if (snapshot.votes.has(id)) badge = "vote";
+    const isHeld = snapshot.held.includes(id);
+    const key = [process, term, label, leads, writes, badge, fault, isHeld].join();
+    if (key === node.drawnKey) return; // most frames change no node
+    node.drawnKey = key;
+    const classes = {
+      off: process === "down",
+      frozen: process === "paused",
+      silent: process === "unknown",
+      leading: leads,
+      standing: label === "candidate",
+      asking: label === "pre-candidate",
+    };
+    for (const [name, isSet] of Object.entries(classes)) node.g.classList.toggle(name, isSet);
+    node.g.setAttribute("aria-label", `Node ${id}, ${label || "running"}${data.isCustom ? "" : `, term ${term ?? "unknown"}`}`);
+    setVisible(node.crown, leads);
+    setVisible(node.halo, writes);
+    const isTiny = this.radius < 13;
+    node.role.textContent = isTiny ? "" : label;
+    const prefix = this.radius < 24 || (term ?? 0) > 999 ? "t" : "term ";
+    const hidesTerm = isTiny || data.isCustom || (term === null && data.live?.isForeign);
+    node.term.textContent = hidesTerm ? "" : `${prefix}${term ?? "?"}`;
+    node.fault.textContent = (fault ? "⚡" : "") + (isHeld ? "❚❚" : "");
+    node.badge.replaceChildren();
+    if (badge) drawIcon(node.badge, badge);
+  },
+
+  /**
+   * Draw each message in flight as a dot. The elements are reused from frame to frame.
+   * @param {Flight[]} flights
+   */
+  drawFlights(flights) {
+    while (this.dots.length < flights.length) {
+      this.dots.push({ g: createShape("g", {}, this.flight), trail: createShape("line", {}, this.trails), drawnKey: "" });
+    }
+    for (const { g, trail } of this.dots.splice(flights.length)) {
+      g.remove();
+      trail.remove();
+    }
+    flights.forEach((flight, index) => {
+      this.styleDot(this.dots[index], flight);
+      this.moveDot(this.dots[index], flight);
+    });
+  },
+
+  /**
+   * @param {Dot} dot
+   * @param {Flight} flight
+   */
+  styleDot(dot, { kind, label, fate, arrow }) {
+    dot.arrow = arrow;
+    const key = [kind, label, fate].join();
+    if (key === dot.drawnKey) return;
+    dot.drawnKey = key;
+    dot.g.replaceChildren();
+    if (arrow) createShape("circle", { class: "target", r: 24 }, dot.g);
+    drawIcon(dot.g, kind, label, fate);
+    dot.trail.setAttribute("class", `trail ${classOfMessage(kind, fate)}`);
+  },
+
+  /**
+   * With reduced motion, the dot stays in the middle and its trail covers the whole path.
+   * @param {Dot} dot
+   * @param {Flight} flight
+   */
+  moveDot(dot, flight) {
+    const { from, to, gap } = this.findPath(flight);
+    const length = Math.hypot(to[0] - from[0], to[1] - from[1]) || 1;
+    const pointAt = (/** @type {number} */ distance) => movePoint(from, to, distance / length);
+    const { progress } = flight;
+    const [first, last] = findCoveredPart(flight.fate);
+    const eased = reducedMotion.matches ? 0.5 : progress * progress * (3 - 2 * progress);
+    const traveled = gap + Math.max(0, length - 2 * gap) * (first + (last - first) * eased);
+    const scale = clamp(this.radius / 48, 0.6, 1.1).toFixed(2);
+    setAttributes(dot.g, { transform: `translate(${pointAt(traveled).join(" ")}) scale(${scale})` });
+    setEnds(dot.trail, pointAt(gap), pointAt(reducedMotion.matches ? length - gap : traveled));
+  },
+
+  /**
+   * Return the ends of a message's way, and the gap to leave at both. Clients are not drawn, so their end is outside the ring.
+   * @param {Flight} flight
+   */
+  findPath({ from, to }) {
+    if (from !== null && to !== null) return { from: this.positions[from], to: this.positions[to], gap: this.radius + 6 };
+    const position = this.positions[from ?? to ?? this.members[0]];
+    /** @type {Point} */
+    const center = [this.svg.clientWidth / 2, this.svg.clientHeight / 2];
+    const length = Math.hypot(position[0] - center[0], position[1] - center[1]) || 1;
+    const inner = movePoint(position, center, (-this.radius * 0.8) / length);
+    const outer = movePoint(position, center, -(this.radius + 60) / length);
+    return from === null ? { from: outer, to: inner, gap: 0 } : { from: inner, to: outer, gap: 0 };
+  },
+};
+
+/**
+ * Return the point at a share of the way from one point to another.
+ * @param {Point} from
+ * @param {Point} to
+ * @param {number} share
+ * @returns {Point}
+ */
+function movePoint([x1, y1], [x2, y2], share) {
+  return [x1 + (x2 - x1) * share, y1 + (y2 - y1) * share];
+}

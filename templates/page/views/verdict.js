@@ -1,0 +1,69 @@
+// What is known about the file as a whole: the verdict of `verify`, and its repairs.
+
+import { player } from "../control/player.js";
+import { run } from "../model/run.js";
+import { formatClock, spellNumber } from "../model/words.js";
+import { openDetail, showsDetailOf } from "./detail.js";
+import { $, createElement, setVisible } from "./dom.js";
+
+/** @import { Verdict } from "../model/data.js" */
+
+/** @type {Record<string, string>} */
+const VERDICT_SYMBOLS = { PASS: "✓", FAIL: "✗" };
+/**
+ * "open" is the style for a verdict that is inconclusive or out of date.
+ * @type {Record<string, string>}
+ */
+const VERDICT_CLASSES = { PASS: "", FAIL: "broken" };
+
+/**
+ * Show the result of `verify` on its button. A new failure opens the details at once.
+ * @param {Verdict} result
+ */
+export function showVerdict(result) {
+  const button = $("proof");
+  const isNewFailure = result.verdict === "FAIL" && !button.classList.contains("broken");
+  button.hidden = false;
+  button.className = VERDICT_CLASSES[result.verdict] ?? "open";
+  button.textContent = `${VERDICT_SYMBOLS[result.verdict] ?? "…"} ${result.text}`;
+  button.onclick = () => openVerdictDetail(result);
+  if (showsDetailOf("verdict")) drawVerdictDetail(result);
+  if (isNewFailure) openVerdictDetail(result);
+}
+
+/** @param {Verdict} result */
+function openVerdictDetail(result) {
+  drawVerdictDetail(result);
+  player.nextViolation(); // does nothing if there is none
+}
+
+/** @param {Verdict} result */
+function drawVerdictDetail(result) {
+  const title = result.verdict === "FAIL" ? "A promise is broken" : "What was checked";
+  const quotes = result.quotes.map(({ source, text }) => createElement("pre", `${source}\n${text}`));
+  const rows = result.rules.map(({ status, rule, text }) => ({
+    label: VERDICT_SYMBOLS[status] ?? "not checked",
+    text: `${rule}: ${text}`,
+    isBroken: status === "FAIL",
+  }));
+  openDetail(title, [createElement("p", result.before), ...quotes], rows, "verdict");
+}
+
+/** Show how often the file was repaired in the whole run. Unlike the caption of a repair, this stays on the page. */
+export function drawRepairs() {
+  const button = $("repairs");
+  const last = run.repairs.at(-1);
+  setVisible(button, last);
+  if (!last) return;
+  const times = run.repairs.length === 1 ? "" : ` ${spellNumber(run.repairs.length)} times, last`;
+  const text = `The file was repaired${times} at ${formatClock(last.t)}.`;
+  if (text === button.textContent) return;
+  button.textContent = text;
+  button.onclick = openRepairsDetail;
+  if (showsDetailOf("repairs")) openRepairsDetail();
+}
+
+function openRepairsDetail() {
+  const rows = run.repairs.map(({ t, text }) => ({ label: formatClock(t), text }));
+  openDetail("Repairs of the file", [], rows, "repairs");
+}
