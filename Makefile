@@ -18,6 +18,12 @@ TESTS := $(VENV)/.votesync-tests
 SERVERS := $(VENV)/.votesync-servers
 FUZZES := $(VENV)/.votesync-fuzz
 BENCHES := $(VENV)/.votesync-benches
+# The tools that check the page's scripts. Both run on Node.js 18, and depend on nothing but their own binaries.
+BIOME_VERSION := 2.6.11
+TYPESCRIPT_VERSION := 5.9.3
+SCRIPT_TOOLS := $(VENV)/script-tools
+SCRIPT_BIN := $(CURDIR)/$(SCRIPT_TOOLS)/node_modules/.bin
+CHECKS_SCRIPTS := $(VENV)/.votesync-scripts-$(BIOME_VERSION)-$(TYPESCRIPT_VERSION)
 
 CHECKS := lint types imports form
 QUICK_SUITES := unit released scenarios
@@ -34,7 +40,7 @@ JOBS ?= 2
 BENCH ?= all
 MARKS ?= not long
 
-.PHONY: help venv demo check $(CHECKS) test smoke test-rest $(SUITES) long long-tests crashes sim sim-long verdicts mutants fuzz soak pictures bench clean
+.PHONY: help venv demo check $(CHECKS) scripts test smoke test-rest $(SUITES) long long-tests crashes sim sim-long verdicts mutants fuzz soak pictures bench clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^##@/ { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-12s%s\n", $$1, $$2 }' \
@@ -70,8 +76,8 @@ $(TESTS): $(RUNS) requirements-dev.txt
 test: $(TESTS) ## Run the checks, the quick suites and a short real run of each main feature; about three minutes on two cores
 	@$(BIN)/python -m tests.run_all check $(QUICK_SUITES) smoke
 
-test-rest: $(TESTS) ## Run what else a change has to pass before it lands: simulation, component and e2e; about ten minutes
-	@MARKS="not long and not smoke" $(BIN)/python -m tests.run_all $(SLOW_SUITES)
+test-rest: $(TESTS) ## Run what else a change has to pass before it lands: scripts, simulation, component and e2e; about ten minutes
+	@MARKS="not long and not smoke" $(BIN)/python -m tests.run_all scripts $(SLOW_SUITES)
 
 check: $(TESTS) ## Lint, types, directions of imports, form of the code (alone: make lint, types, imports, form)
 	@$(MAKE) -s --jobs 2 --keep-going $(if $(filter output-sync,$(.FEATURES)),--output-sync) $(CHECKS)
@@ -81,13 +87,26 @@ lint: $(TESTS)
 	@$(BIN)/python -m ruff format --check .
 
 types: $(TESTS)
-	@$(BIN)/python -m mypy
+	@$(BIN)/python -m mypy --platform linux
+	@$(BIN)/python -m mypy --platform darwin --cache-dir .mypy_cache/darwin
 
 imports: $(TESTS)
 	@$(BIN)/lint-imports --no-logo
 
 form: $(TESTS)
 	@$(PYTEST) tests/test_tidy.py tests/test_invariants.py tests/test_docs.py
+
+$(CHECKS_SCRIPTS): | $(RUNS)
+	@command -v npm >/dev/null || { \
+	  echo "make: the checks of the page's scripts need Node.js 18 or newer, and npm: sudo apt install nodejs npm" >&2; exit 1; }
+	@echo "Installing Biome and TypeScript (once)" >&2
+	@npm install --prefix $(SCRIPT_TOOLS) --no-save --no-package-lock --ignore-scripts --no-audit --no-fund --loglevel error \
+	  @biomejs/biome@$(BIOME_VERSION) typescript@$(TYPESCRIPT_VERSION)
+	@touch $@
+
+scripts: $(CHECKS_SCRIPTS) ## Lint and type-check the page's JavaScript, which needs Node.js (FIX=1 also formats it)
+	@cd templates/page && "$(SCRIPT_BIN)/biome" check --error-on-warnings $(if $(FIX),--write) .
+	@"$(SCRIPT_BIN)/tsc" --project templates/page
 
 unit: ## Run one suite (the others: make released, scenarios, simulation, component, e2e)
 
