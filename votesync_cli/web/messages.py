@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import secrets
 import threading
 import time
-from collections.abc import AsyncIterator
-from dataclasses import asdict, dataclass, replace
+from contextlib import closing
+from dataclasses import asdict, dataclass
+from pathlib import Path
 from typing import Any
 
 from node_runtime.client.credentials import parse_access
-from node_runtime.load.send import SendJob, send_lines
+from node_runtime.client.places import ClusterLocation
+from node_runtime.load.sender import Replies, Sender, SendJob
 from node_runtime.protocol.blocks import SEND_SESSION_PREFIX
 from votesync_cli.actions.faults import start_fault
-from votesync_cli.actions.sending import LineBatch, Replies, exec_route
+from votesync_cli.actions.sending import ProjectRoute
 from votesync_cli.engines.context import open_project
 from votesync_cli.errors import CommandFailed, VotesyncError
 from votesync_cli.global_options import GlobalOptions
@@ -24,7 +25,7 @@ from votesync_cli.web.runner import run_votesync
 from votesync_cli.web.watch import LOG_DELAY, ClusterWatcher
 
 TIMEOUT = 30.0  # seconds: long enough to explain why a message waits, and then to heal the cluster
-CONNECT_TIME = 0.7  # seconds that a client gets to connect before its node is cut off
+CONNECT_TIMEOUT = 3.0  # seconds that a client may take to connect before its node is cut off
 MAX_WAITING = 12
 MAX_LISTED = 40
 
@@ -94,18 +95,14 @@ class MessageSender:
         self._hub.append("update", {"rows": rows, **self._watcher.describe_axis()})
         return rows
 
-    def _send_next_to_node(self, message: PageMessage, session: str) -> Replies:
-        first_number = None if session else 1
-        batch = LineBatch(
-            f"{message.text}\n".encode(),
-            session or SEND_SESSION_PREFIX + message.id,
-            first_number,
-            time.time_ns() // 1000,
-            TIMEOUT,
-        )
+    def _send_to_project(self, message: PageMessage, session: str) -> Replies:
+        job = SendJob(session or SEND_SESSION_PREFIX + message.id, timeout=TIMEOUT, is_new=not session)
         node = None if message.node is None else str(message.node)
-        with open_project(self._global_options) as (engine, project):
-            return exec_route(engine, project, node, failover=node is None)(batch)
+        with (
+            open_project(self._global_options) as (engine, project),
+            closing(ProjectRoute(engine, project, node, job, failover=node is None)) as route,
+        ):
+            return route.send(f"{message.text}\n".encode(), time.time_ns() // 1000)
 
     def _cut_off_and_send(self, message: PageMessage) -> Replies:
         """Connect to a node, cut it off, and only then send, because a node without a majority accepts no new session."""
@@ -117,21 +114,15 @@ class MessageSender:
         nodes = [entry for entry in access.nodes if entry[0] == message.node]
         if not nodes:
             raise CommandFailed(f"Node {message.node} has no address on this machine.", "")
-        shared_dir = str(self._watcher.project.shared_dir) if "history" in access_json else None
-        request = SendJob(nodes, SEND_SESSION_PREFIX + message.id, 1, timeout=TIMEOUT, shared_dir=shared_dir)
-        request = replace(request, cluster=access.cluster, credentials=access.credentials)
-
-        async def yield_text_after_cut() -> AsyncIterator[str]:
-            await asyncio.sleep(CONNECT_TIME)
-            await asyncio.to_thread(start_fault, self._global_options, ["partition", str(message.node)])
-            yield message.text
-
-        replies: Replies = []
-        asyncio.run(send_lines(request, yield_text_after_cut(), replies.append))
-        return replies
+        history = Path(access_json["history"]) if "history" in access_json else None
+        job = SendJob(SEND_SESSION_PREFIX + message.id, timeout=TIMEOUT, is_new=True)
+        with closing(Sender(job, ClusterLocation(access._replace(nodes=tuple(nodes)), None, history))) as sender:
+            sender.connect(CONNECT_TIMEOUT)
+            start_fault(self._global_options, ["partition", str(message.node)])
+            return sender.send(f"{message.text}\n".encode(), time.time_ns() // 1000)
 
     def _append(self, message: PageMessage, session: str) -> None:
-        replies = self._cut_off_and_send(message) if message.cuts_off else self._send_next_to_node(message, session)
+        replies = self._cut_off_and_send(message) if message.cuts_off else self._send_to_project(message, session)
         reply = replies[0] if replies else {}
         if reply.get("ok"):
             message.round = reply.get("round")
