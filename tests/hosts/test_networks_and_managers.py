@@ -1,5 +1,6 @@
 """What happens to a cluster on three hosts in longer and odder faults: one-way cuts, long cuts, managers without a majority."""
 
+import contextlib
 import shutil
 import time
 from itertools import permutations
@@ -7,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.e2e.workspace import Workspace
 from tests.hosts.lab import Lab
 from tests.support.files import find_files
 from tests.support.waiting import until
@@ -67,16 +69,35 @@ def test_the_nodes_can_be_watched_while_the_managers_have_no_majority(three, lab
     lab.finish()
 
 
+@contextlib.contextmanager
+def tail_in_file(machines, lab):
+    """Run `tail --json` on the operator's machine, and yield the file that it writes."""
+    path = lab.directory / "tail.jsonl"
+    with machines.as_operator(), path.open("w") as output:
+        tail = Workspace(lab.directory, DOCKER_HOST=machines.engine(lab.manager)).begin(
+            "tail", "--json", stdout=output, stderr=None
+        )
+    try:
+        yield path
+    finally:
+        tail.kill()
+        tail.wait()
+
+
 def test_members_come_and_go_while_clients_write(three, lab):
     before = lab.nodes()
     plan = {row["service"]: row["reason"] for row in lab.rows("up", "--nodes", "4", "--dry-run")}
     assert plan["cluster_sync_4"] == f"not created yet; hosts-{three.name}-1 has the fewest nodes"
-    lab.votesync("up", "--nodes", "4")
-    lab.grows("with a fourth node")
-    lab.votesync("up", "--nodes", "3")
-    lab.grows("with three nodes again")
-    lab.votesync("up", "--nodes", "4")
-    lab.grows("with another fourth node")
+    with tail_in_file(three, lab) as shown:
+        until(shown.read_text, "tail shows the first rounds")
+        lab.votesync("up", "--nodes", "4")
+        lab.grows("with a fourth node")
+        until(lambda: shown.read_text().count('"event": "start", "node": 3') == 1, "tail shows the fourth node")
+        lab.votesync("up", "--nodes", "3")
+        lab.grows("with three nodes again")
+        lab.votesync("up", "--nodes", "4")
+        lab.grows("with another fourth node")
+        until(lambda: shown.read_text().count('"event": "start", "node": 3') == 2, "tail shows the other fourth node")
     assert {node: lab.nodes()[node]["container"] for node in before} == {
         node: row["container"] for node, row in before.items()
     }, "nobody restarted the others"
