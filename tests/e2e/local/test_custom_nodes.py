@@ -73,6 +73,11 @@ def test_the_commands_work_as_far_as_the_nodes_tell(running):
     checked = run("verify").stdout
     assert "print no vote-log events" in checked
     assert "passes 8 of 11 rules" in checked
+    run("report", "--markdown", "report.md", "--html", "report.html")
+    for name in "report.md", "report.html":
+        report = (running / name).read_text("utf-8")
+        assert "times down" in report
+        assert [part for part in ("without a leader", "NOT CHECKED", "terms led", "No round was") if part in report] == []
     run("down")
     assert "node 0: fault injected: delay from 0 to" in run("tail", "--run", "latest").stdout
     assert "was not written by this cluster" in run("up", code=1).stderr  # these nodes have kept nothing to go on with

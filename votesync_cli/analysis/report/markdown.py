@@ -57,8 +57,8 @@ def _blocks(model: RunReport) -> Iterator[str]:
             yield code_block(tables.format_counterexample(verdict))
             hint = verdict.counterexample.hint
             yield code_block(hint) if "\n" in hint else escape_markdown(hint)
-    if model.verdict is not None:
-        yield from map(escape_markdown, model.verdict.notes)
+    if model.shown_verdict is not None:
+        yield from map(escape_markdown, model.shown_verdict.notes)
     yield from _missing_notes(model, "file")
     yield "## The run in numbers"
     yield markdown_table(Table(("", "", "measured"), tuple(tables.list_facts(model))))
@@ -69,7 +69,8 @@ def _blocks(model: RunReport) -> Iterator[str]:
         yield from _sampled_table(tables.over_time_table(model))
     yield markdown_table(tables.histogram_table(model))
     yield from _missing_notes(model, "votes", "histories")
-    yield "## Votes, leaders and faults"
+    if model.has_votes or model.events:
+        yield "## Votes, leaders and faults" if model.has_votes else "## Faults"
     yield markdown_table(tables.node_table(model))
     yield from _shortened_table(tables.leaders_table(model))
     yield from _shortened_table(tables.events_table(model))
@@ -80,7 +81,8 @@ def _blocks(model: RunReport) -> Iterator[str]:
     if model.order is not None and model.order.messages:
         yield escape_markdown(tables.define_overtaking(model))
     yield from _missing_notes(model, "file", "histories")
-    yield from _highlight_blocks(model)
+    if model.has_votes:
+        yield from _highlight_blocks(model)
 
 
 def _highlight_blocks(model: RunReport) -> Iterator[str]:

@@ -30,7 +30,7 @@ from votesync_cli.analysis.stats import (
 )
 from votesync_cli.analysis.timeline.diagram import Violation
 from votesync_cli.verify.verdict import Report
-from votesync_cli.votelog.events import Leader, Start
+from votesync_cli.votelog.events import Fault, Heal, Leader, Start
 from votesync_cli.votelog.log_index import VoteLogIndex
 from votesync_cli.votelog.recording import ManualAction, Recording, find_downtimes
 
@@ -42,10 +42,12 @@ MISSING_NOTES = {  # notes for the sections that lack evidence
     "histories": "There are no client histories (history/*.jsonl, or --history DIR): how long clients waited is unknown.",
     "votes": "There are no vote logs (votes/*.log, or --votes FILE).",
 }
+VOTE_RULES = ("one-writer", "majority", "agreement")
+NO_VOTES_NOTE = "Rules about votes and journals do not apply to these nodes. `votesync grade` checks their critical sections."
 
 
 class ReportEvidence(NamedTuple):
-    """The evidence, and what the checker found."""
+    """The evidence, and what the checker found. Only custom nodes have links."""
 
     votes: VoteLogIndex
     scan: RoundScan
@@ -54,6 +56,7 @@ class ReportEvidence(NamedTuple):
     verdict: Report | None
     violations: Sequence[Violation]
     order: Overtaking | None
+    has_links: bool = False
 
 
 @dataclass(slots=True)
@@ -97,6 +100,16 @@ class RunReport:
     highlights: list[Highlight]
     missing: Mapping[str, str]
     notes: tuple[str, ...]
+    has_votes: bool = True  # False for custom nodes that log none; whatever is about votes does not apply to them
+
+    @property
+    def shown_verdict(self) -> Report | None:
+        """The verdict without the rules that cannot apply to these nodes."""
+        if self.verdict is None or self.has_votes:
+            return self.verdict
+        unchecked = self.verdict.unchecked
+        applicable = (row for row in self.verdict.verdicts if row.rule not in VOTE_RULES or row not in unchecked)
+        return replace(self.verdict, verdicts=tuple(applicable), notes=(*self.verdict.notes, NO_VOTES_NOTE))
 
     @property
     def messages(self) -> int:
@@ -174,7 +187,10 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
     incidents = _find_incidents(recording, actions, busy[1])
     fault_spans = [incident.span for incident in incidents]
     waits = sorted(client_stats.waits)
-    sources = {"file": verdict, "histories": evidence.clients, "votes": recording.events}
+    # The links log the faults of custom nodes. Any other event comes from a node.
+    node_events = [event for event in recording.events if not isinstance(event, Fault | Heal)]
+    has_votes = not evidence.has_links or bool(stats.rounds) or bool(node_events)
+    sources = {"file": verdict, "histories": evidence.clients, "votes": recording.events or not has_votes}
     return RunReport(
         title=title,
         source=verdict.file if verdict else title,
@@ -198,6 +214,7 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
         highlights=[replace(highlight, start=highlight.start - origin) for highlight in highlights],
         missing={name: note for name, note in MISSING_NOTES.items() if not sources[name]},
         notes=notes,
+        has_votes=has_votes,
         votes=_shift_to_origin(stats, origin),
     )
 

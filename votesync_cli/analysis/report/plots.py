@@ -86,7 +86,8 @@ def _list_plots(model: RunReport) -> Iterator[_PlotSpec]:
     if len(votes.nodes) > MAX_ROWS:
         shown_nodes = f" (nodes 0 to {votes.nodes[MAX_ROWS - 1].node})"
     if votes.nodes and (votes.leaderships or model.fault_spans):
-        yield _PlotSpec("lanes", f"Leaders and faults{shown_nodes}", _describe_leaders_and_faults(model), _draw_lanes)
+        subject = "Leaders and faults" if model.has_votes else "Faults"
+        yield _PlotSpec("lanes", f"{subject}{shown_nodes}", _describe_leaders_and_faults(model), _draw_lanes)
     if model.wait_histogram:
         yield _PlotSpec("classes", "Distribution of client latency", _describe_histogram(model), _draw_histogram)
     if votes.nodes and votes.rounds:
@@ -128,6 +129,8 @@ def _describe_leaders_and_faults(model: RunReport) -> str:
         f"{span.describe(node_count)} from {format_time(span.start)} to {format_time(span.end)}" for span in model.fault_spans
     ]
     leaders = f"Elected: {_join_limited(elected)}." if elected else "No leader was elected."
+    if not model.has_votes:
+        leaders = "The nodes log no votes."
     if not faults:
         return f"{leaders} No faults, and no node was down."
     return f"{leaders} Faults: {_join_limited(faults)}."
@@ -261,9 +264,8 @@ def _draw_lanes(model: RunReport, width: int) -> Chart:
             "leads", period.start, period.end, f"node {period.node} leads term {period.term}", lanes[period.node], 0.4
         )
     chart.draw_markers("elected", [(period.start, lanes[period.node]) for period in periods if period.start >= 0], STAR)
-    chart.draw_legend(
-        ("leads", "leads", ""), ("elected", "elected", STAR), ("fault", "fault", ""), ("down or paused", "down", "")
-    )
+    about_leaders = [("leads", "leads", ""), ("elected", "elected", STAR)] if model.has_votes else []
+    chart.draw_legend(*about_leaders, ("fault", "fault", ""), ("down or paused", "down", ""))
     return chart
 
 

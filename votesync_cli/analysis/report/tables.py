@@ -48,20 +48,21 @@ class ShortenedTable(NamedTuple):
 
 def build_headline(model: RunReport) -> tuple[str, str]:
     """Return PASS, FAIL or NOT CHECKED, and an explanation. A PASS says how many rules were not checked."""
-    if model.verdict is None:
+    verdict = model.shown_verdict
+    if verdict is None:
         return "NOT CHECKED", model.missing.get("file", "Nothing was checked.")
-    word = {0: "PASS", 1: "FAIL"}.get(model.verdict.exit_code, "NOT CHECKED")
-    if word == "PASS" and model.verdict.unchecked:
-        word += f", {plural(len(model.verdict.unchecked), 'rule')} not checked"
-    elif word == "PASS" and model.verdict.unchecked_bytes:
-        word += f", {plural(model.verdict.unchecked_bytes, 'byte')} not checked"
-    return word, model.verdict.sentence
+    word = {0: "PASS", 1: "FAIL"}.get(verdict.exit_code, "NOT CHECKED")
+    if word == "PASS" and verdict.unchecked:
+        word += f", {plural(len(verdict.unchecked), 'rule')} not checked"
+    elif word == "PASS" and verdict.unchecked_bytes:
+        word += f", {plural(verdict.unchecked_bytes, 'byte')} not checked"
+    return word, verdict.sentence
 
 
 def rules_table(model: RunReport) -> Table:
     """Return a table with one row per rule."""
     signs = {Status.PASS: "✓", Status.FAIL: "✗", Status.NOT_CHECKED: "–"}
-    verdicts = model.verdict.verdicts if model.verdict is not None else ()
+    verdicts = model.shown_verdict.verdicts if model.shown_verdict is not None else ()
     rows = tuple(
         (verdict.rule, f"{signs[verdict.status]} {verdict.status}", promise_of(verdict.rule), verdict.summary)
         for verdict in verdicts
@@ -81,7 +82,9 @@ def format_counterexample(verdict: Verdict) -> str:
 
 def list_facts(model: RunReport) -> list[Fact]:
     """Return the known figures of the run."""
-    return [fact for fact in (*_size_facts(model), *_speed_facts(model), *_failure_facts(model)) if fact.value]
+    return [
+        fact for fact in (*_size_facts(model), *_speed_facts(model), *_vote_facts(model), *_fault_facts(model)) if fact.value
+    ]
 
 
 def _size_facts(model: RunReport) -> Iterator[Fact]:
@@ -124,9 +127,9 @@ def _speed_facts(model: RunReport) -> Iterator[Fact]:
     yield from _latency_fact("round", model.round_duration, "from the proposal until it is fully written")
 
 
-def _failure_facts(model: RunReport) -> Iterator[Fact]:
+def _vote_facts(model: RunReport) -> Iterator[Fact]:
     votes = model.votes
-    if not votes.nodes:
+    if not votes.nodes or not model.has_votes:
         return
     yield Fact("elections", f"{votes.elections:,}", f"last term: {votes.terms}")
     without = f"of {format_duration(votes.span)}; a leader that is cut off counts until another is elected"
@@ -134,11 +137,17 @@ def _failure_facts(model: RunReport) -> Iterator[Fact]:
     yield Fact("stalled turns", f"{votes.stalls:,}", "permissions revoked and granted again")
     rejections = sum(node.no.total() for node in votes.nodes)
     yield Fact("rejections", f"{rejections:,}", "votes against a proposal")
+
+
+def _fault_facts(model: RunReport) -> Iterator[Fact]:
+    if not model.votes.nodes:
+        return
     faults = Counter(span.kind for span in model.fault_spans)
     down = faults["down"]
     paused = faults["paused"]
     yield Fact("faults", f"{faults.total():,}", ", ".join(f"{count} {kind}" for kind, count in faults.items()))
-    yield Fact("times down", f"{down:,}", "a node logged nothing until its next start, or until the end")
+    how = "logged nothing until its next start, or until the end" if model.has_votes else "was killed or stopped"
+    yield Fact("times down", f"{down:,}", f"a node {how}")
     yield Fact("times paused", f"{paused:,}" if paused else "", "a node was paused manually")
 
 
@@ -239,6 +248,7 @@ def node_table(model: RunReport) -> Table:
             "starts": f"{node.starts:,}",
         }
         for node in model.votes.nodes
+        if model.has_votes
     )
 
 

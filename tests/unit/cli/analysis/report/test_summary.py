@@ -99,4 +99,4 @@ def test_a_killed_node_counts_as_a_fault_and_a_partition_has_sides(tmp_path):
     model = maker.report(tmp_path)
     assert "A partition separated nodes 0 and 1 from nodes 2, 3 and 4 at 0 s, and node 2 led 0 s later." in model.story
     assert [span.describe(5) for span in model.fault_spans] == ["node 4 down", "partition 0,1 / 2,3,4"]
-    assert ("faults", "2", "1 down, 1 partition") in tables._failure_facts(model)
+    assert ("faults", "2", "1 down, 1 partition") in tables.list_facts(model)
