@@ -8,6 +8,8 @@ Other options go to `votesync grade`, such as `--only rough`. See docs/guides/te
 import argparse
 import csv
 import json
+import os
+import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -69,11 +71,36 @@ def write_table(path: Path, table: list[Row]) -> None:
         writer.writerows(table)
 
 
+def is_clutter(path: Path) -> bool:
+    """Return whether a program has made this, and not a student."""
+    return path.name in ("__MACOSX", ".DS_Store", "Thumbs.db", "desktop.ini", ".git", ".votesync", "__pycache__")
+
+
+def find_program(submission: Path, command: str) -> Path:
+    """Return the folder in which the command runs. A zip file often unpacks into one more folder, which has everything."""
+    words = [word for word in shlex.split(command) if not os.path.isabs(word)]
+    words += [word.replace(".", "/") + ending for word in words for ending in ("", ".py", ".class")]  # modules and classes
+    folder = submission
+    while not any(os.path.lexists(folder / word) for word in words):
+        entries = [path for path in folder.iterdir() if not is_clutter(path) and not path.name.startswith(".")]
+        subfolders = [path for path in entries if path.is_dir() and not path.is_symlink()]
+        if len(subfolders) == 1:
+            (folder,) = subfolders
+        else:
+            return submission
+    return folder
+
+
 def grade_student(submission: Path, result: Path, arguments: list[str], minutes: float) -> Row:
     """Write a student's report, and return the row of the table."""
     result.mkdir(parents=True, exist_ok=True)
     (result / "report.txt").unlink(missing_ok=True)
-    rows = run_grade(submission, result, arguments, minutes)
+    program = find_program(submission, arguments[0])
+    if program != submission:
+        print(f"{submission.name}: the program is in {program.relative_to(submission)}")
+    if (program / "requirements.txt").exists():
+        print(f"{submission.name}: requirements.txt is not installed; see docs/guides/teaching.md")
+    rows = run_grade(program, result, arguments, minutes)
     student = submission.name
     if student.startswith(("=", "+", "-", "@")):
         student = f"'{student}"  # or else a spreadsheet would take it for a formula
@@ -93,7 +120,12 @@ def main() -> int:
     parser.add_argument("--engine", default="docker", help="`local` runs the submissions with your rights (%(default)s)")
     options, others = parser.parse_known_args()
     results = options.results.resolve()
-    folders = [path for path in sorted(options.submissions.resolve().glob("[!._]*")) if path.is_dir() and path != results]
+    folders = []
+    for path in sorted(options.submissions.resolve().glob("*")):
+        if path.is_dir() and path != results and not is_clutter(path):
+            folders.append(path)
+        else:
+            print(f"{path.name}: left out, since it is not a student's folder")
     if not folders:
         parser.error(f"{options.submissions} has no subfolders. Unpack each submission into a folder of its own.")
     arguments = [options.command, "--engine", options.engine, *others]
