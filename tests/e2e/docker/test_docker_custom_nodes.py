@@ -7,7 +7,7 @@ import pytest
 
 from tests.e2e.docker.docker_cluster import docker
 from tests.support import network_checks
-from tests.support.cli import ROOT
+from tests.support.cli import ROOT, votesync
 from tests.support.waiting import until
 
 EXAMPLE = ROOT / "examples" / "nodes" / "central_lock.py"
@@ -27,6 +27,19 @@ def test_programs_and_images_run_as_nodes(make_image, make_cluster, base_image, 
         cluster.cli("fault", "partition", "0/1")
         assert "passes 8 of 11 rules" in cluster.cli("verify").stdout
         cluster.cli("down")
+
+
+@pytest.mark.long
+def test_a_graded_node_may_write_into_its_folder_whatever_its_name(base_image, tmp_path, monkeypatch):
+    monkeypatch.setenv("VOTESYNC_BASE_IMAGE", base_image)
+    folder = tmp_path / "Ke$ha 10:30"
+    shutil.copytree(ROOT / "tests" / "e2e" / "local" / "graded_nodes", folder)
+    (folder / "node_modules").mkdir()  # it is linked, not copied
+    shutil.copy(ROOT / "examples" / "nodes" / "raft.py", folder / "node_modules")
+    command = "PYTHONPATH=node_modules python styled_raft.py none http redirect files"
+    done = votesync(folder, "--engine", "docker", "grade", command, "--scenario", "dead-node", "--seed", "1")
+    assert "breaks none" in done.stdout
+    assert not (folder / "node.log").exists()
 
 
 @pytest.mark.long

@@ -3,12 +3,14 @@
 import json
 import os
 import shlex
+import shutil
 import signal
 import socket
 import subprocess
 import sys
 from functools import partial
 
+import psutil
 import pytest
 
 from tests.e2e.local.raft_bugs import CAUGHT_BY, SCENARIOS, breaks_a_promise, raft_with
@@ -186,6 +188,20 @@ def test_loss_is_not_exercised_on_messages_that_cannot_be_dropped(tmp_path):
     grades, _, total = graded(tmp_path, faulty("no-lines"), "loss", code=3)
     assert set(grades.values()) == {"not exercised"}
     assert total["notes"][0].startswith("Not exercised: loss, because the links cannot apply this fault")
+
+
+@pytest.mark.long
+def test_each_node_has_a_directory_to_itself_and_nothing_outlives_it(tmp_path):
+    folder = tmp_path / "Ke$ha 10:30"
+    shutil.copytree(NODES, folder)
+    pids = tmp_path / "pids"
+    graded(folder, shlex.join([f"PIDS={pids}", "python", "untidy_node.py"]), "one-client", code=0)
+    assert not (folder / "node.log").exists()
+    started = list(map(int, pids.read_text("ascii").split()))
+    assert len(started) == 12
+    assert [
+        other for other in psutil.process_iter(["status"]) if other.pid in started and other.info["status"] != "zombie"
+    ] == []
 
 
 @pytest.mark.long

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import psutil
 
-from votesync_cli.engines.local.processes import drop_exited, signal_children
+from votesync_cli.engines.local.processes import drop_exited, signal_children, suppress_exited
 from votesync_cli.engines.polling import poll_for
 
 _KILL_TIMEOUT = 10.0  # seconds
@@ -21,7 +21,7 @@ def list_session(pid: int) -> list[psutil.Process]:
     with contextlib.suppress(ProcessLookupError):
         session = os.getsid(pid)
         for other in psutil.pids():
-            with contextlib.suppress(OSError, psutil.NoSuchProcess):
+            with suppress_exited():
                 if other and os.getsid(other) == session:
                     members.append(psutil.Process(other))
     return drop_exited(members)
@@ -32,7 +32,7 @@ def kill_processes_in(directory: Path) -> None:
     for _ in poll_for(_KILL_TIMEOUT, 0.01):
         found = []
         for pid in psutil.pids():
-            with contextlib.suppress(psutil.Error):
+            with suppress_exited(), contextlib.suppress(psutil.AccessDenied):
                 process = psutil.Process(pid)
                 if Path(process.cwd()).is_relative_to(directory) and process.terminal() is None:
                     found.append(process)

@@ -213,6 +213,8 @@ async def main():
         await asyncio.sleep(raft.HEARTBEAT)
 
 
+raft.ELECTION_TIMEOUT *= 2  # a call of XML-RPC takes long on a busy machine
+raft.HEARTBEAT *= 2
 if "files" in sys.argv:
     raft.JOURNAL = Path("journal.jsonl")
     Path("node.log").write_text("started\n", "utf-8")
