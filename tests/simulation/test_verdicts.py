@@ -1,4 +1,4 @@
-"""The three laws of `verify` (see `verdicts/laws.py`) on a few runs; `make verdicts` checks 5,000."""
+"""The laws of `verify` (see `verdicts/laws.py`) on a few runs; `make verdicts` checks 5,000."""
 
 import shutil
 import subprocess
@@ -17,7 +17,13 @@ ROOT = Path(__file__).resolve().parents[2]
 def test_the_laws_hold(first):
     outcome = check_seeds(range(first, 132, 7))  # each corruption, with and without copies and complete histories
     assert outcome.broken == []
-    assert min(outcome.counts[name] for name in ("law 1", "law 2", "law 3", "fully checked with complete evidence")) >= 5
+    assert (
+        min(
+            outcome.counts[name]
+            for name in ("law 1", "law 2", "law 3", "law 4, complete evidence", "fully checked with complete evidence")
+        )
+        >= 5
+    )
 
 
 def test_a_changed_last_round_fails_although_one_voter_has_no_journal():

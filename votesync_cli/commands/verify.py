@@ -12,16 +12,19 @@ from typing import Annotated
 
 import typer
 
+from votesync_cli.engines.context import is_remote
 from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.project.project_files import MARKERS_DIR
+from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import CommandResult
 from votesync_cli.runs.checking import check_file, read_for_checker
-from votesync_cli.runs.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, RunEvidence, open_run_evidence
+from votesync_cli.runs.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, EvidenceSource, RunEvidence, open_run_evidence
 from votesync_cli.runs.locate import find_evidence_source
 from votesync_cli.verify import self_test as selftest
 from votesync_cli.verify.check import Evidence, check
+from votesync_cli.verify.diagnosis import diagnose
 from votesync_cli.verify.normalize import normalized_file
 from votesync_cli.verify.promises import rules_help
 from votesync_cli.verify.verdict import Report
@@ -72,19 +75,13 @@ def verify(
     for path in filter(None, overrides):
         path.stat()  # fails if it does not exist
     subject = find_evidence_source(global_options, run, target, needs_votes=False)
-    with open_run_evidence(global_options, subject, overrides, target, ROUND_END_WAIT_SECONDS) as run_evidence:
-        if self_test or not (run_evidence.is_live or run_evidence.directory):
-            run_evidence.require_file()
-        evidence = read_for_checker(run_evidence)
     if self_test:
-        return _run_self_test(run_evidence, evidence)
-    # A file outside a cluster's shared directory is a copy, which an editor or a mail program may have changed.
-    is_copy = target is not None and not run_evidence.is_live and not (run_evidence.file.parent / MARKERS_DIR).is_dir()
-    if is_copy:
-        report = _check_copy(global_options, run_evidence.file, evidence)
-    else:
-        with _show_progress(global_options, run_evidence.size) as progress:
-            report = check_file(run_evidence, evidence, progress)
+        return _run_self_test(global_options, subject, overrides, target)
+    state_before = _stat_outputs(subject)
+    run_evidence, report = _check_run(global_options, subject, overrides, target)
+    if report.failed and _stat_outputs(subject) != state_before:
+        # The nodes may have repaired the file meanwhile, so that the check has seen parts of both versions.
+        run_evidence, report = _check_run(global_options, subject, overrides, target)
     run_evidence.save_verdict("verify", report.to_json())
     return replace(report, is_strict=strict)
 
@@ -95,7 +92,36 @@ verify.__doc__ = "\n".join(
 )
 
 
-def _run_self_test(run_evidence: RunEvidence, evidence: Evidence) -> Report | CommandResult:
+def _stat_outputs(subject: EvidenceSource) -> list[tuple[int, int]]:
+    """Return the size and the time of the last change of each file that the nodes of a project write."""
+    paths = subject.outputs.values() if isinstance(subject, ComposeProject) else ()
+    stats = [path.stat() for path in paths if path.exists()]
+    return [(stat.st_size, stat.st_mtime_ns) for stat in stats]
+
+
+def _check_run(
+    global_options: GlobalOptions, subject: EvidenceSource, overrides: EvidenceOverrides, target: Path | None
+) -> tuple[RunEvidence, Report]:
+    """Gather the evidence, check the file, and find the causes if it fails."""
+    with open_run_evidence(global_options, subject, overrides, target, ROUND_END_WAIT_SECONDS) as run_evidence:
+        if not (run_evidence.is_live or run_evidence.directory):
+            run_evidence.require_file()
+        evidence = read_for_checker(run_evidence)
+    # A file outside a cluster's shared directory is a copy, which an editor or a mail program may have changed.
+    if target is not None and not run_evidence.is_live and not (run_evidence.file.parent / MARKERS_DIR).is_dir():
+        return run_evidence, _check_copy(global_options, run_evidence.file, evidence)
+    with _show_progress(global_options, run_evidence.size) as progress:
+        report = check_file(run_evidence, evidence, progress)
+    can_restore = isinstance(subject, ComposeProject) and not is_remote(global_options, subject) and not overrides.journals
+    return run_evidence, diagnose(report, run_evidence.file, evidence, can_restore=can_restore)
+
+
+def _run_self_test(
+    global_options: GlobalOptions, subject: EvidenceSource, overrides: EvidenceOverrides, target: Path | None
+) -> Report | CommandResult:
+    with open_run_evidence(global_options, subject, overrides, target, ROUND_END_WAIT_SECONDS) as run_evidence:
+        run_evidence.require_file()
+        evidence = read_for_checker(run_evidence)
     if not run_evidence.file.is_file():
         raise UsageError("--self-test has to read the file more than once, which a pipe does not allow.", "Name a file.")
     return selftest.self_test(run_evidence.file, evidence, run_evidence.size)
@@ -110,7 +136,7 @@ def _check_copy(global_options: GlobalOptions, file: Path, evidence: Evidence) -
         size = text.stat().st_size
         with _show_progress(global_options, size) as progress:
             report = check(text, evidence, size, progress)
-        return replace(report, file=str(file))
+        return diagnose(replace(report, file=str(file)), text, evidence)
 
 
 @contextlib.contextmanager
@@ -119,5 +145,8 @@ def _show_progress(global_options: GlobalOptions, size: int) -> Iterator[Callabl
     if size < PROGRESS_MIN_SIZE or not global_options.can_redraw or not sys.stderr.isatty():
         yield None
         return
-    with typer.progressbar(length=size, label="Checking", file=sys.stderr) as bar:
+    from votesync_cli.views.terminal import SHOW_CURSOR, restore_on_signals
+
+    bar = typer.progressbar(length=size, label="Checking", file=sys.stderr)  # it hides the cursor
+    with restore_on_signals(sys.stderr, lambda: f"\n{SHOW_CURSOR}"), bar:
         yield lambda done: bar.update(done - bar.pos)

@@ -100,6 +100,7 @@ class _Checker:
             verdicts=verdicts,
             notes=notes,
             unchecked_bytes=unchecked_bytes,
+            repairs=self._evidence.votes.list_file_repairs() if self._evidence.votes else (),
         )
 
     def _read_file(
@@ -187,7 +188,9 @@ class _Checker:
             )
         if result.coverage.is_complete:
             return Verdict(result.rule, Status.PASS, result.detail, coverage=result.coverage)
-        return Verdict(result.rule, Status.NOT_CHECKED, result.detail, result.needs, coverage=result.coverage)
+        return Verdict(
+            result.rule, Status.NOT_CHECKED, result.detail, result.needs, coverage=result.coverage, remark=result.remark
+        )
 
     def _make_counterexample(self, findings: Violations) -> Counterexample:
         """Return the first violation, with its lines of the file and the vote log's events about them."""

@@ -7,9 +7,11 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import BinaryIO, NamedTuple
 
+from votesync_cli.result import escape_text
 from votesync_cli.verify.reader import CHUNK_SIZE, BlockBatch
 from votesync_cli.verify.verdict import Coverage, Place
 
+ZERO_BYTES = re.compile(rb"\0{8,}")
 _MAX_QUOTED_BYTES = 2000
 
 
@@ -60,6 +62,7 @@ class RuleResult(NamedTuple):
     coverage: Coverage
     needs: str = ""
     damaged: str = ""
+    remark: str = ""
 
 
 def locate_block(batch: BlockBatch, index: int) -> Place:
@@ -85,11 +88,9 @@ def locate_offset(file: BinaryIO, offset: int, source: str = "") -> Place:
 
 
 def printable_text(data: bytes) -> str:
-    """Return bytes of the file as readable text: escape what is not printable UTF-8, and shorten a long text."""
-    data = re.sub(rb"\0{8,}", b"<zero bytes>", data)
-    text = data[:_MAX_QUOTED_BYTES].decode(errors="backslashreplace")
-    if not text.isprintable():
-        text = "".join(char if char.isprintable() else repr(char)[1:-1] for char in text)
+    """Return bytes of the file as readable text: escape what is not UTF-8 or could mislead, and shorten a long text."""
+    data = ZERO_BYTES.sub(b"<zero bytes>", data)
+    text = escape_text(data[:_MAX_QUOTED_BYTES].decode(errors="backslashreplace"))
     if len(data) > _MAX_QUOTED_BYTES:
         text += "…"
     return text

@@ -10,6 +10,7 @@ import os
 from array import array
 from collections.abc import Sequence
 from pathlib import Path
+from typing import BinaryIO
 
 from node_runtime import platform
 from node_runtime.disk.checkpoint_files import BASE, CHECKPOINT, CheckpointFile, CheckpointFiles
@@ -48,10 +49,12 @@ class NodeJournal:
     """One node's journal: digest and end of each round from `first` on, and whether the file has the same bytes there.
 
     Its length is the index of its last round. It proves that its node had no later rounds only if it `is_complete`.
+    The bytes of each round are also written to `target`, at their offset.
     """
 
-    def __init__(self, file: int, data_dir: Path) -> None:
+    def __init__(self, file: int, data_dir: Path, target: BinaryIO | None = None) -> None:
         self._file = file
+        self._target = target
         self.data_dir = data_dir
         self.node = -1
         self.damage = ""  # describes bytes that were corrupted after they were written
@@ -156,6 +159,9 @@ class NodeJournal:
             line_start = data.rfind(b"\n", 0, difference) + 1
             expected_line = data[line_start:].partition(b"\n")[0]
             self._mismatch[round_.index] = (round_.offset + difference, expected_line)
+        if self._target is not None:
+            self._target.seek(round_.offset)
+            self._target.write(data)
         if round_.members:
             self._voters[round_.index] = _voters_of(round_)
         self.digests += round_.digest

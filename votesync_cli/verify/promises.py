@@ -19,29 +19,55 @@ PROMISES = {
 
 _HISTORIES = "the clients' histories (--history DIR)"
 _VOTES = "the nodes' vote logs (--votes FILE)"
+_JOURNALS = "the nodes' journals (--journals DIR)"
 
 
 class CheckedRule(NamedTuple):
-    """A rule of `verify`: the key of its promise, what it checks, and the evidence that it needs besides the file."""
+    """A rule of `verify`: the key of its promise, what it checks, its `failure`, and the evidence besides the file.
+
+    `checks` and `failure` have at most 52 characters, so that a row of the table fits 80 columns.
+    """
 
     promise: str
     checks: str
+    failure: str
     needs: str = ""
 
 
 RULES = {
-    "framing": CheckedRule("order", "every byte belongs to a block or a separator"),
-    "order": CheckedRule("order", "the blocks of each round are sorted by time"),
-    "session-order": CheckedRule("order", "a client's messages appear in the order they were sent"),
-    "complete": CheckedRule("order", "the file ends with a whole round"),
-    "no-loss": CheckedRule("no-loss", "every acknowledged message is in the file", _HISTORIES),
-    "no-duplicate": CheckedRule("no-duplicate", "each message is in the file at most once", _HISTORIES),
-    "no-invention": CheckedRule("no-invention", "every block is a message that a client sent", _HISTORIES),
-    "real-time": CheckedRule("real-time", "an acknowledged message precedes all that are sent later", _HISTORIES),
-    "one-writer": CheckedRule("one-writer", "no two nodes are allowed to write at the same time", _VOTES),
-    "majority": CheckedRule("order", "a majority voted for every round", _VOTES),
-    "agreement": CheckedRule("order", "all journals and the file have the same rounds", "the nodes' journals (--journals DIR)"),
-    "copies": CheckedRule("prefix", "each copy is a prefix of the longest, with all fsynced bytes"),
+    "framing": CheckedRule(
+        "order", "the file has only messages and round separators", "a line is neither a message nor a round separator"
+    ),
+    "order": CheckedRule("order", "each round is sorted by timestamp", "a round is not sorted by timestamp"),
+    "session-order": CheckedRule(
+        "order", "each client's messages are in the order it sent them", "a client's messages are out of order"
+    ),
+    "complete": CheckedRule("order", "the file ends with a whole round", "the end of the file is missing"),
+    "no-loss": CheckedRule(
+        "no-loss", "every acknowledged message is in the file", "an acknowledged message is not in the file", _HISTORIES
+    ),
+    "no-duplicate": CheckedRule(
+        "no-duplicate", "no message is in the file twice", "a message is in the file twice", _HISTORIES
+    ),
+    "no-invention": CheckedRule(
+        "no-invention", "every message was sent by a client", "the file has a message that no client sent", _HISTORIES
+    ),
+    "real-time": CheckedRule(
+        "real-time",
+        "an acknowledged message precedes all sent after it",
+        "an acknowledged message follows one sent after it",
+        _HISTORIES,
+    ),
+    "one-writer": CheckedRule(
+        "one-writer", "only the node with the permission wrote", "the permission to write was not respected", _VOTES
+    ),
+    "majority": CheckedRule("order", "a majority voted for each round", "a round is not what a majority voted for", _VOTES),
+    "agreement": CheckedRule(
+        "order", "the file matches what each node has stored", "the file and what the nodes have stored differ", _JOURNALS
+    ),
+    "copies": CheckedRule(
+        "prefix", "the nodes' copies of the file agree", "a node's copy of the file is different or too short"
+    ),
 }
 
 

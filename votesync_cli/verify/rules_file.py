@@ -27,6 +27,7 @@ EXPECTED_FORM = """Each message is two lines, the first with a space at its end,
   Container <node id>
   Mensagem: client <session> time: <microseconds> - message: <text>
   ########################################################"""
+_RESTART_HINT = "If the nodes were stopped while they wrote it, starting them completes the file."
 
 
 class FramingChecker:
@@ -78,10 +79,12 @@ class FramingChecker:
         elif end.torn is not None:
             self.has_zeros |= b"\0" in end.torn
             what = f"the file ends in the middle of a line or a block (line {end.torn_line})"
-            findings.add(what, Place(end.torn_line, printable_text(end.torn)))
+            findings.add(what, Place(end.torn_line, printable_text(end.torn)), hint=_RESTART_HINT)
         elif end.open_round_line and self._last:
             last = locate_block(self._last, len(self._last) - 1)
-            findings.add(f"the last round starts at line {end.open_round_line} and has no separator at its end", last)
+            findings.add(
+                f"the last round starts at line {end.open_round_line} and has no separator at its end", last, hint=_RESTART_HINT
+            )
         else:
             detail = "the last round is complete"
         if not self.blocks:
@@ -242,4 +245,5 @@ class SessionOrderChecker:
         if jumps:
             parts.append(jumps[0])
         coverage = Coverage(len(self._next_number) + len(ordered), len(self._next_number) + len(self._unnumbered), "session")
-        return RuleResult("session-order", "; ".join(parts), swaps, coverage, describe_missing_histories(uncovered))
+        needs = describe_missing_histories(uncovered)
+        return RuleResult("session-order", "; ".join(parts), swaps, coverage, needs, remark=next(iter(jumps), ""))

@@ -25,6 +25,7 @@ from votesync_cli.verify.history import NEVER, NO_CLOCK, Histories, Proof, SentM
 from votesync_cli.verify.matching import UNSEEN, Match, MatchKind, SessionMatcher
 from votesync_cli.verify.reader import BlockBatch
 from votesync_cli.verify.verdict import Coverage, Place
+from votesync_cli.verify.wording import NEEDS_INTACT_FILE
 
 _MAX_QUOTED_CHARS = 60  # of a message in a sentence
 _NEEDS_COMMON_CLOCK = "two histories from the same machine and the same `boot`, because other clocks cannot be compared"
@@ -57,6 +58,7 @@ class HistoryChecker:
         self._latest: dict[int, _LatestSent] = {}  # by clock
         self._substitutes: dict[tuple[bytes, int], _Substitute] = {}  # by session and index
         self._uncovered: Counter[bytes] = Counter()  # blocks, by session
+        self._disputed: Counter[bytes] = Counter()  # those of them that stand in the place of an acknowledged message
         self._blocks = 0
         self._untimed = 0  # recorded blocks whose clock is unknown
         self._unknown_node = 0  # recorded blocks that name a node which their client may have used without a record
@@ -222,7 +224,8 @@ class HistoryChecker:
         recorded = self._blocks - self._uncovered.total()
         sessions = plural(len(self._sessions), "session")
         coverage = Coverage(recorded, self._blocks, "message")
-        needs = describe_missing_histories(self._uncovered)
+        without_history = self._uncovered - self._disputed
+        needs = NEEDS_INTACT_FILE if self._disputed and not without_history else describe_missing_histories(without_history)
         needs_for_details = needs if self._uncovered or not self._blocks else _NEEDS_ALL_LINES
         if _have_common_clock(histories):
             real_time_detail = f"{plural(acked, 'acknowledgement')} compared with messages sent later"
@@ -260,6 +263,7 @@ class HistoryChecker:
             self._add_loss(history, index, history.acknowledged(index), substitute)
             if substitute is not None and substitute.kind is MatchKind.UNKNOWN and not session.has_complete_history:
                 self._add_invention(history, index, substitute.place)
+                self._disputed[history.name] += 1
         if self._losses.count == losses_before and session.blocks < history.highest_acked and not session.has_complete_history:
             what = f"message {history.highest_acked} of session {printable_text(history.name)} was acknowledged"
             self._losses.add(f"{what}, but the file has only {plural(session.blocks, 'message')} of that session")

@@ -9,10 +9,10 @@ from __future__ import annotations
 import hashlib
 import os
 from bisect import bisect_right
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import BinaryIO
+from typing import BinaryIO, NamedTuple
 
 from node_runtime.errors import JournalError
 from node_runtime.protocol.checkpoint import Checkpoint
@@ -37,6 +37,16 @@ class FileFacts:
     written: int = 0  # a size that it is known to have had
 
 
+class DecidedFile(NamedTuple):
+    """The file as the journals have it: the first `size` bytes of `file`."""
+
+    file: BinaryIO
+    size: int
+    synced_sizes: Mapping[int, int]  # by node
+    is_whole: bool  # no voter has, or can have lost, a later message
+    is_compacted: bool  # its beginning is not in the journal, and was taken from the checked file
+
+
 class JournalChecker:
     """Compares the journals of all nodes (their data directories) with one another and with the file."""
 
@@ -47,9 +57,9 @@ class JournalChecker:
         self._all_journals = [self._read(directory) for directory in directories]
         self._journals = [journal for journal in self._all_journals if journal.node >= 0]
 
-    def _read(self, directory: Path) -> NodeJournal:
+    def _read(self, directory: Path, target: BinaryIO | None = None) -> NodeJournal:
         for _ in range(_READ_ATTEMPTS):
-            journal = NodeJournal(self._file.fileno(), directory)
+            journal = NodeJournal(self._file.fileno(), directory, target)
             try:
                 journal.read()
             except (JournalError, OSError) as error:
@@ -63,6 +73,41 @@ class JournalChecker:
     def synced_sizes(self) -> dict[int, int]:
         """How many bytes of the file, or of its copy, each node has fsynced."""
         return {journal.node: journal.end(journal.synced) for journal in self._journals}
+
+    @property
+    def log_end(self) -> int:
+        """Where the last round of the longest journal ends in the file."""
+        return max((journal.end(len(journal)) for journal in self._journals), default=0)
+
+    def write_decided_file(self, target: BinaryIO, max_size: int) -> DecidedFile | None:
+        """Write the decided rounds to `target`. Return None if no journal can be read, or if they exceed `max_size` bytes.
+
+        Raises: OSError.
+        """
+        if not self._journals:
+            return None
+        source = max(self._journals, key=lambda journal: (journal.decided, len(journal)))
+        last = source.decided
+        while last < len(source):
+            holders = {journal.node for journal in self._journals if journal.digest(last + 1) == source.digest(last + 1)}
+            voters = self._find_voters(source, last + 1)
+            if len(holders & voters) <= len(voters) // 2:
+                break
+            last += 1
+        size = source.end(last)
+        if size > max_size:
+            return None
+        self._file.seek(0)
+        base_end = source.base.round.end if source.base else 0
+        for offset in range(0, base_end, _CHUNK):
+            target.write(self._file.read(min(_CHUNK, base_end - offset)))
+        again = self._read(source.data_dir, target)
+        if again.digest(last) != source.digest(last) or again.first != source.first:
+            return None  # a running node has compacted its journal in the meantime
+        target.truncate(size)
+        complete = {journal.node for journal in self._journals if journal.is_complete and journal.end(len(journal)) <= size}
+        is_whole = bool(source.voters(last) or source.first_members) and self._find_voters(source, last) <= complete
+        return DecidedFile(target, size, self.synced_sizes, is_whole, is_compacted=bool(base_end))
 
     def check(self) -> RuleResult:
         """Return the result of `agreement`."""

@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Any
 
 from votesync_cli.jsonlines import pick_attributes
-from votesync_cli.result import PagePart, Quote, Table, plural
-from votesync_cli.verify.promises import promise_of
+from votesync_cli.result import PagePart, Quote, plural
 from votesync_cli.verify.summary import Summary, describe_report, summarize
+from votesync_cli.verify.wording import describe_failure, describe_repairs, describe_success
 
-MAX_REPEATED_LENGTH = 60  # a longer description of missing evidence is printed once, and later rows refer to it
 STRICT_HINT = "--strict requires every rule to be fully checked."
 
 
@@ -107,6 +106,7 @@ class Verdict:
     counterexample: Counterexample | None = None
     coverage: Coverage | None = None
     damaged: str = ""
+    remark: str = ""  # something that proves nothing, but is worth a look
 
     @property
     def is_partly_checked(self) -> bool:
@@ -115,7 +115,7 @@ class Verdict:
 
     @property
     def summary(self) -> str:
-        """The `detail` column of the table: the number of violations, what was checked, and what is missing."""
+        """The verdict in detail: the number of violations, what was checked, and what is missing."""
         parts = []
         if self.violations:
             parts.append(plural(self.violations, "violation"))
@@ -137,10 +137,34 @@ class Verdict:
 
 
 @dataclass(frozen=True, slots=True)
+class Diagnosis:
+    """One cause of a failure: a kind of change in `file`, or else the name of a rule. `quote` has labelled lines."""
+
+    cause: str
+    what: str
+    line: int = 0
+    quote: tuple[tuple[str, str], ...] = ()
+    hint: str = ""
+    file: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class FileRepair:
+    """At `ts` (Unix seconds), a node restored bytes between `start` and `end`. The file `kept` has what it overwrote."""
+
+    ts: float
+    node: int
+    start: int
+    end: int
+    kept: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class Report:
     """The result of one `verify`; sizes are in bytes, `seconds` is the running time.
 
     `unchecked_bytes` counts the bytes after the first `size` of a recorded file, which are newer than its evidence.
+    `diagnoses` are the causes of a failure that the journals prove, and `advice` says how to get the decided file back.
     """
 
     file: str
@@ -153,6 +177,9 @@ class Report:
     notes: tuple[str, ...] = ()
     unchecked_bytes: int = 0
     is_strict: bool = False
+    repairs: tuple[FileRepair, ...] = ()
+    diagnoses: tuple[Diagnosis, ...] = ()
+    advice: str = ""
 
     @property
     def failed(self) -> tuple[Verdict, ...]:
@@ -197,28 +224,21 @@ class Report:
 
     @property
     def page(self) -> tuple[PagePart, ...]:
-        """The text output: a row for each rule, the first counterexample of each failed rule, and the closing sentence."""
+        """The text output: the rules, what they mean or why they fail, the repairs, and the closing sentence."""
         if self.is_empty:
             return (self.sentence,)
-        rules = Table(("rule", "verdict", "detail"), tuple(self._rows()))
-        broken_promises = dict.fromkeys(promise_of(verdict.rule) for verdict in self.failed if not verdict.damaged)
-        parts: list[PagePart] = [rules, *self.counterexamples(), ""]
-        parts.extend(f"Broken promise: {promise}." for promise in broken_promises)
+        parts = [*(describe_failure(self) if self.failed else describe_success(self))]
+        parts.extend(describe_repairs(self))
         parts.extend(self.notes)
         if self.exit_code == 3:
             parts.append(STRICT_HINT)
         parts.append(self.sentence)
         return tuple(parts)
 
-    def _rows(self) -> Iterator[tuple[str, str, str]]:
-        """Yield the row of each rule. Missing evidence that several rules need is named once."""
-        first_to_need: dict[str, str] = {}
-        for verdict in self.verdicts:
-            first_rule = first_to_need.setdefault(verdict.needs, verdict.rule)
-            summary = verdict.summary
-            if first_rule != verdict.rule and len(verdict.needs) > MAX_REPEATED_LENGTH:
-                summary = replace(verdict, needs=f"the same as {first_rule}").summary
-            yield verdict.rule, str(verdict.status), summary
+    @property
+    def causes(self) -> tuple[Diagnosis, ...]:
+        """Why the file fails: the diagnoses, or without them the first violations of the rules."""
+        return self.diagnoses or diagnose_violations(self.failed)
 
     def counterexamples(self, *, votes: bool = True) -> Iterator[PagePart]:
         """Yield the first violation of each failed rule and the lines that show it, after an empty line.
@@ -246,4 +266,25 @@ class Report:
             "failed": [verdict.rule for verdict in self.failed],
             "not_checked": [verdict.rule for verdict in self.unchecked],
             "notes": list(self.notes),
+            "causes": [pick_attributes(diagnosis, "cause", "what", "line", "file") for diagnosis in self.causes],
+            "repairs": [pick_attributes(repair, "ts", "node", "start", "end", "kept") for repair in self.repairs],
         }
+
+
+def diagnose_violations(failed: Iterable[Verdict]) -> tuple[Diagnosis, ...]:
+    """Return the first violation of each rule, without raw evidence. Skip one that is in the lines of another."""
+    diagnoses = []
+    seen_lines: set[int] = set()
+    for verdict in failed:
+        example = verdict.counterexample
+        if example is None:
+            continue
+        places = tuple(place for place in example.places if not (place.source and place.text.startswith("{")))
+        own_places = [place for place in places if not place.source]
+        lines = {place.line + index for place in own_places for index in range(place.text.count("\n") + 1)}
+        if lines.isdisjoint(seen_lines):
+            more = f" (the first of {verdict.violations:,})" if verdict.violations > 1 else ""
+            quote = Counterexample("", places).quote
+            diagnoses.append(Diagnosis(verdict.rule, example.what + more, min(lines, default=0), quote.lines, example.hint))
+        seen_lines |= lines
+    return tuple(diagnoses)

@@ -10,6 +10,7 @@ from array import array
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
 from itertools import chain
 from math import inf
 from typing import Any, NamedTuple
@@ -20,8 +21,12 @@ from node_runtime.protocol import votelog
 from node_runtime.protocol.messages import MAX_NODES
 from node_runtime.protocol.votelog import Event
 from votesync_cli.errors import check_format
+from votesync_cli.verify.findings import printable_text
 from votesync_cli.verify.log_order import GrantKey, LogOrderChecker
+from votesync_cli.verify.verdict import FileRepair
 
+_MAX_TIME = 2**35  # Unix seconds; later times cannot be shown
+_MAX_SECONDS_BETWEEN_PARTS = 0.5  # of one repair
 _MAX_ROUNDS_IN_BALLOT = 65_536  # a frame has 8 MiB, a round more than 128 bytes
 
 
@@ -97,6 +102,7 @@ class VoteIndex:
         self.grants: dict[GrantKey, LoggedGrant] = {}
         self.leaders: dict[int, int] = {}  # by term
         self.repairs: set[tuple[int, int]] = set()  # byte ranges that a node rewrote without a grant
+        self._repair_parts: set[FileRepair] = set()  # one for each `kept`, and for each `repaired` of the file
         self.written_size = 0  # bytes of the file that were reported as written
         self.order = LogOrderChecker()
         self.event_count = 0
@@ -199,6 +205,18 @@ class VoteIndex:
             self.repairs.add((int(event["start"]), end))
         self.order.on_written(event, inf)
 
+    def _on_repaired(self, event: Event) -> None:
+        if event["part"] == "file":
+            self._add_repair_part(event, "")
+
+    def _on_kept(self, event: Event) -> None:
+        self._add_repair_part(event, printable_text(str(event["file"]).encode()))
+
+    def _add_repair_part(self, event: Event, kept: str) -> None:
+        if not 0 <= event["ts"] < _MAX_TIME:
+            raise ValueError("no such time")
+        self._repair_parts.add(FileRepair(event["ts"], event["node"], int(event["start"]), int(event["end"]), kept))
+
     def _on_turn(self, event: Event) -> None:
         key = _read_grant_key(event)
         rows = [(event["node"], *key, int(number), int(start), int(end)) for number, start, end in event["turns"]]
@@ -227,6 +245,21 @@ class VoteIndex:
             return None
         position = max(0, bisect_right(self._changes, index) - 1)
         return self.member_lists[self._changes[position]]
+
+    def list_file_repairs(self) -> tuple[FileRepair, ...]:
+        """Return the repairs of the file, oldest first. A node logs a repair in parts, which follow each other at once."""
+        repairs: list[FileRepair] = []
+        previous = None
+        for part in sorted(self._repair_parts, key=lambda part: (part.node, part.ts, not part.kept)):
+            is_next_part = previous and previous.node == part.node and part.ts - previous.ts < _MAX_SECONDS_BETWEEN_PARTS
+            if previous and is_next_part and (previous.kept or part.start >= previous.end):
+                first = repairs.pop()
+                start = part.start if first is previous and first.kept else first.start  # more is kept than was wrong
+                repairs.append(replace(first, start=start, end=max(first.end, part.end), kept=first.kept or part.kept))
+            else:
+                repairs.append(part)
+            previous = part
+        return tuple(sorted(repairs, key=lambda repair: repair.ts))
 
     def count_votes(self) -> Counter[int]:
         """Return for each round the largest number of nodes that voted for the same content."""

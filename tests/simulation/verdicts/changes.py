@@ -7,6 +7,7 @@ import re
 import shutil
 import tempfile
 from dataclasses import replace
+from itertools import zip_longest
 from pathlib import Path
 from random import Random
 
@@ -201,10 +202,26 @@ def append_round(data: bytes, rng: Random) -> bytes:
     return data + block + SEPARATOR
 
 
-FILE_CORRUPTIONS = (
-    *(flip_bit, change_text, change_node, remove_block, repeat_block, swap_blocks),
-    *(move_round, remove_round, remove_last_round, truncate, append_round),
-)
+# Each corruption, and what a diagnosis may call it. Equal bytes can result from different edits.
+CAUSES = {
+    flip_bit: {"changed"},
+    change_text: {"changed"},
+    change_node: {"changed"},
+    remove_block: {"deleted", "too-short"},
+    repeat_block: {"repeated"},
+    swap_blocks: {"swapped"},
+    move_round: {"moved", "swapped"},
+    remove_round: {"deleted", "too-short"},
+    remove_last_round: {"too-short"},
+    truncate: {"too-short"},
+    append_round: {"too-long", "repeated"},
+}
+FILE_CORRUPTIONS = tuple(CAUSES)
+
+
+def first_different_line(data: bytes, other: bytes) -> int:
+    pairs = zip_longest(data.split(b"\n"), other.split(b"\n"))
+    return next(number for number, (left, right) in enumerate(pairs, 1) if left != right)
 
 
 def _is_promised(segment: Path, start: int) -> bool:

@@ -1,8 +1,9 @@
-"""Three laws that hold for every verdict, checked on one simulated run.
+"""Four laws that hold for every verdict, checked on one simulated run.
 
 1. An honest run never fails, whatever evidence is missing or given twice.
 2. A corrupted run fails if its evidence is complete.
 3. More evidence never turns FAIL into PASS.
+4. A diagnosis names the change that was really made, and its line.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from tests.simulation.checkers import Violation
 from tests.simulation.verdicts import changes
 from tests.simulation.verdicts.recording import Recording, Run, draw_plan, record
 from votesync_cli.verify.check import Evidence, check
+from votesync_cli.verify.diagnosis import diagnose
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.verdict import Report, Status
 from votesync_cli.verify.vote_evidence import load_votes
@@ -89,14 +91,23 @@ class Trial:
         if run.file == recording.run.file:
             return
         if self._is_provable(run):
-            self._expect_failure(run, corrupt.__name__)
+            self._check_diagnosis(self._expect_failure(run, corrupt.__name__), run, corrupt, "complete")
         less = changes.reduce_evidence(run, rng)
         before = self._verify(less)
+        self._check_diagnosis(before, run, corrupt, "incomplete")
         if before.failed:
             self._outcome.counts["law 3"] += 1
             after = self._verify(less + replace(changes.reduce_evidence(run, rng), journals=()))
             if not after.failed:
                 self._report(3, f"{corrupt.__name__}: {_describe(before)}; but with more evidence: {after.summary.text}")
+
+    def _check_diagnosis(self, report: Report, run: Run, corrupt, evidence: str) -> None:
+        found = [diagnosis for diagnosis in report.diagnoses if diagnosis.file]
+        self._outcome.counts[f"law 4, {evidence} evidence" if found else f"no diagnosis, {evidence} evidence"] += 1
+        line = changes.first_different_line(run.file, self._recording.run.file)
+        is_right = len(found) == 1 and found[0].cause in changes.CAUSES[corrupt] and abs(found[0].line - line) <= 1
+        if found and not is_right:
+            self._report(4, f"{corrupt.__name__} in line {line}, {evidence} evidence: {[cause.what for cause in found]}")
 
     def _is_provable(self, run: Run) -> bool:
         """Whether the run has left enough evidence. Only the journals of all voters prove that a round was never decided.
@@ -117,7 +128,7 @@ class Trial:
         run = changes.corrupt_journal(self._recording.run, self._rng)
         if run is not self._recording.run:
             report = self._expect_failure(replace(run, histories=(), votes=()), "a bit of a journal")
-            if report.failed and not report.failed[0].damaged:
+            if report.failed and (report.diagnoses or not report.failed[0].damaged):
                 self._report(1, f"a damaged journal is blamed on the file: {_describe(report)}")
 
     def _expect_no_failure(self, run: Run, what: str) -> Report:
@@ -145,7 +156,8 @@ class Trial:
             path.write_bytes(b"".join(lines))
         histories = read_histories(paths) if paths else None
         votes = load_votes(chain.from_iterable(run.votes)) if run.votes else None
-        report = check(file, Evidence(histories, votes, run.journals, copies=run.copies, is_original=not run.has_copies))
+        evidence = Evidence(histories, votes, run.journals, copies=run.copies, is_original=not run.has_copies)
+        report = diagnose(check(file, evidence), file, evidence)
         self._outcome.counts.update(f"FAIL of {verdict.rule}" for verdict in report.verdicts if verdict.status is Status.FAIL)
         return report
 

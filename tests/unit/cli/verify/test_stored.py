@@ -33,7 +33,7 @@ def verify(run, *words, code):
 
 def test_garbage_after_the_recorded_bytes_fails(run):
     write_output(run, FILE + b"Container 0 \nMensagem: client 0 time: 1 - message: forged\ngarbage\n")
-    assert "framing: line 73: not a block and not a separator" in verify(run, code=1)
+    assert "Line 73: not a block and not a separator" in verify(run, code=1)
 
 
 def test_a_round_after_the_recorded_bytes_is_reported_as_not_checked(run):

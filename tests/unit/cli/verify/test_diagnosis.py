@@ -1,0 +1,201 @@
+"""A failure gets one diagnosis for each cause: the change that was really made, on one screen."""
+
+import json
+import re
+from dataclasses import replace
+
+import pytest
+
+from tests.support.verify_builders import blocks, file_of, good_rounds, write_histories, write_output
+from tests.support.vote_builders import NODES, load_logs, logs_of
+from tests.unit.cli.verify.test_journals import chain, write
+from votesync_cli.verify.changes import WINDOW
+from votesync_cli.verify.check import Evidence, check
+from votesync_cli.verify.diagnosis import MAX_CHANGES, diagnose
+from votesync_cli.verify.history import read_histories
+from votesync_cli.verify.self_test import DAMAGES, _choose_pair, _shift_grant
+from votesync_cli.views.page import render_page_text
+
+ROUNDS = good_rounds(10, sessions=NODES)  # each has 11 lines
+GOOD = file_of(ROUNDS)
+FIRST, SECOND, THIRD = (blocks(row) for row in ROUNDS[1][:3])  # lines 12 to 17
+
+
+def write_journals(directory, rounds=ROUNDS, nodes=NODES, *, is_synced=True):
+    made = chain(rounds)
+    return [write(directory, node, made, len(made), len(made) * is_synced, nodes=nodes) for node in range(nodes)]
+
+
+@pytest.fixture(scope="module")
+def evidence(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("evidence")
+    histories = read_histories(write_histories(directory, ROUNDS))
+    return Evidence(histories, load_logs(logs_of(ROUNDS)), write_journals(directory), is_original=True)
+
+
+def diagnosed(directory, data, evidence):
+    path = write_output(directory, data)
+    return diagnose(replace(check(path, evidence), file="shared_data/output.txt"), path, evidence, can_restore=True)
+
+
+def sentences(report):
+    return [diagnosis.what for diagnosis in report.causes]
+
+
+EDITS = {
+    "line 13 was changed after it was written": GOOD.replace(FIRST, FIRST.replace(b"message: 2", b"message: 7")),
+    "2 lines were deleted before line 12": GOOD.replace(FIRST, b""),
+    "1 line was deleted before line 13": GOOD.replace(FIRST, b"Container 0 \n"),
+    "lines 14 and 15 were added: the nodes never decided them there": GOOD.replace(FIRST, FIRST + blocks((0, "0", 1002, "hi"))),
+    "lines 14 and 15 were added as a repetition of lines 12 and 13": GOOD.replace(FIRST, FIRST * 2),
+    "lines 12 and 13 were added as a repetition of lines 16 and 17": GOOD.replace(FIRST, SECOND + FIRST),
+    "the messages in lines 13 and 15 were swapped": GOOD.replace(FIRST + SECOND, SECOND + FIRST),
+    "lines 12 to 17 are not in the order that was decided": GOOD.replace(FIRST + SECOND + THIRD, SECOND + THIRD + FIRST),
+    "the file was cut: 98 lines are missing, from line 13 on": GOOD[: GOOD.index(FIRST) + 30],
+    "the file was cut: 11 lines are missing, from line 100 on": file_of(ROUNDS[:-1]),
+    "nothing is left in the file: 110 lines are missing": b"",
+    "line 111 was added: the nodes never decided it there": GOOD + b"hello\n",
+    "the whitespace at the end of 50 lines was changed, first in line 1. Editors may do that": GOOD.replace(b" \n", b"\n"),
+    "the whitespace at the end of 110 lines was changed, first in line 1. Editors may do that": GOOD.replace(b"\n", b"\r\n"),
+}
+
+
+@pytest.mark.parametrize("sentence", EDITS)
+def test_an_edit_gets_one_diagnosis_on_one_screen(tmp_path, evidence, sentence):
+    report = diagnosed(tmp_path, EDITS[sentence], evidence)
+    assert sentences(report) == [sentence]
+    text = render_page_text(report.page, 80)
+    assert len(text.splitlines()) <= 22
+    assert "votesync up" in text
+    assert "{" not in text
+    assert not re.search("histor|logs", json.dumps([verdict.needs for verdict in report.verdicts]))
+
+
+def test_a_changed_line_is_shown_as_it_is_and_as_it_was_decided(tmp_path, evidence):
+    report = diagnosed(tmp_path, EDITS["line 13 was changed after it was written"], evidence)
+    assert render_page_text(report.page, 80).endswith("""
+Line 13 was changed after it was written.
+  line 13 | Mensagem: client 0 time: 1001 - message: 7
+  decided | Mensagem: client 0 time: 1001 - message: 2
+To get back what was decided, move the file away. The nodes write it again:
+  mv shared_data/output.txt damaged-1.txt
+  votesync up
+
+shared_data/output.txt violates no-loss, no-invention, agreement (50 blocks in
+10 rounds).
+""")
+    rows = list(report.to_json())
+    assert [(cause["cause"], cause["line"]) for cause in rows[-1]["causes"]] == [("changed", 13)]
+    assert all(row["counterexample"]["votes"] for row in rows if row.get("status") == "FAIL"), "the raw evidence stays"
+
+
+SELF_TEST_CAUSES = {
+    "a block is removed": "deleted",
+    "a block is duplicated": "repeated",
+    "two blocks of a round are swapped": "swapped",
+    "two blocks of a session are swapped": "swapped",
+    "a round is moved to the end": "moved",
+    "a time is altered": "changed",
+    "a text is altered": "changed",
+    "a node id is altered": "changed",
+    "a block is invented": "added",
+    "the file ends in the middle of a line": "too-short",
+    "the last separator is missing": "too-short",
+    "a block is truncated": "changed",
+    "a separator is duplicated": "added",
+    "a separator lacks one #": "changed",
+    "a round is split in two": "added",
+    "a line ends in CR LF": "whitespace",
+    "binary garbage is inserted": "added",
+}
+
+
+@pytest.mark.parametrize("damage", DAMAGES, ids=lambda damage: damage.name)
+def test_each_damage_of_the_self_test_is_named_with_its_line(tmp_path, evidence, damage):
+    damaged = damage.make(GOOD, _choose_pair(GOOD))
+    (diagnosis,) = diagnosed(tmp_path, damaged, evidence).causes
+    lines = zip([*damaged.split(b"\n"), None], [*GOOD.split(b"\n"), None], strict=False)
+    first_different = next(number for number, (left, right) in enumerate(lines, 1) if left != right)
+    assert diagnosis.cause == SELF_TEST_CAUSES[damage.name]
+    assert diagnosis.line in (first_different, first_different - 1), "a block begins with the line before its message"
+
+
+def test_several_changes_get_a_diagnosis_each(tmp_path, evidence):
+    data = GOOD.replace(FIRST + SECOND, SECOND + FIRST).replace(blocks(ROUNDS[5][0]), b"").replace(b"1049 -", b"1050 -")
+    causes = diagnosed(tmp_path, data, evidence).causes
+    assert [(diagnosis.cause, diagnosis.line) for diagnosis in causes] == [("swapped", 12), ("deleted", 56), ("changed", 107)]
+
+
+def test_only_the_first_of_many_changes_are_shown(tmp_path, evidence):
+    report = diagnosed(tmp_path, GOOD.replace(b"Container 3", b"Container 9").replace(b"Container 1", b"Container 8"), evidence)
+    assert len(report.causes) == MAX_CHANGES
+    assert render_page_text(report.page).count("was changed after") == 3
+
+
+def test_a_violation_that_the_change_does_not_explain_is_a_cause_of_its_own(tmp_path, evidence):
+    report = diagnosed(tmp_path, GOOD.replace(FIRST, b""), replace(evidence, votes=_shift_grant(evidence.votes, None)))
+    assert [diagnosis.cause for diagnosis in report.causes] == ["deleted", "one-writer"]
+
+
+def test_a_file_that_is_only_behind_is_not_blamed_for_another_violation(tmp_path, evidence):
+    other = Evidence(votes=_shift_grant(evidence.votes, None), journals=write_journals(tmp_path, is_synced=False))
+    report = diagnosed(tmp_path, file_of(ROUNDS[:-1]), other)
+    assert ([diagnosis.cause for diagnosis in report.causes], report.advice) == (["one-writer"], "")
+
+
+def test_without_proof_that_a_line_was_written_nobody_is_said_to_have_changed_it(tmp_path):
+    evidence = Evidence(journals=write_journals(tmp_path, is_synced=False))
+    assert sentences(diagnosed(tmp_path, GOOD.replace(b"1001 -", b"1002 -"), evidence)) == ["line 13 is not what was decided"]
+    assert sentences(diagnosed(tmp_path, GOOD[:-9], evidence)) == [
+        "the file ends too early: 1 line that was decided is missing, from line 110 on"
+    ]
+
+
+def test_rounds_after_the_journals_may_be_real_messages(tmp_path):
+    journals = write_journals(tmp_path, ROUNDS[:-1])
+    report = diagnosed(tmp_path, GOOD, Evidence(journals=journals))
+    assert sentences(report) == [
+        "lines 100 to 110 are in no journal: either they were added, or the journals are an older copy"
+    ]
+    assert "votesync recover" in report.advice
+    report = diagnosed(tmp_path, GOOD.replace(FIRST, b""), Evidence(journals=journals[:3]))
+    assert sentences(report) == ["2 lines were deleted before line 12"], "the other journals may have the last round"
+
+
+def test_a_change_in_another_copy_is_named_with_its_file(tmp_path, evidence):
+    copies = {node: tmp_path / f"copy {node}.txt" for node in range(NODES)}
+    for node, path in copies.items():
+        path.write_bytes(GOOD.replace(FIRST, b"") if node == 2 else GOOD)
+    report = diagnosed(tmp_path, GOOD, replace(evidence, copies=copies, is_original=False))
+    text = render_page_text(report.page)
+    assert re.search(r"\nIn \S*copy 2.txt, 2 lines were deleted before line 12\.", text)
+    assert re.search(r"mv '\S*copy 2.txt' damaged-1.txt\n  votesync up", text)
+
+
+def test_changes_in_a_long_file_are_found_and_a_huge_one_is_only_called_a_difference(tmp_path):
+    rounds = [[(0, "a", number, "x")] for number in range(2 * WINDOW)]
+    evidence = Evidence(journals=write_journals(tmp_path, rounds, nodes=1))
+    edited = file_of(rounds[:5] + rounds[6:]).replace(b"time: 3000 ", b"time: 3OOO ")
+    assert sentences(diagnosed(tmp_path, edited, evidence)) == [
+        "3 lines were deleted before line 16",
+        "line 8999 was changed after it was written",
+    ]
+    report = diagnosed(tmp_path, file_of(rounds[:5] + rounds[WINDOW:]), evidence)
+    assert sentences(report) == ["from line 16 on, the file is not what was decided"]
+
+
+def test_of_a_long_line_the_changed_part_is_shown_and_control_characters_are_escaped(tmp_path):
+    rounds = [[(0, "a", 1, "é" * 500 + " old " + "é" * 500)]]
+    data = file_of(rounds).replace(b"old", b"\x1b[2J")
+    (diagnosis,) = diagnosed(tmp_path, data, Evidence(journals=write_journals(tmp_path, rounds, nodes=1))).causes
+    now, decided = (text for _, text in diagnosis.quote)
+    assert re.fullmatch(r"…é{10,40} \\x1b\[2J é{10,40}…", now)
+    assert re.fullmatch(r"…é{10,40} old é{10,40}…", decided)
+
+
+def test_without_journals_violations_in_the_same_line_are_one_cause(tmp_path, evidence):
+    report = diagnosed(tmp_path, EDITS["line 13 was changed after it was written"], replace(evidence, journals=()))
+    assert [verdict.rule for verdict in report.failed] == ["no-loss", "no-invention"]
+    assert sentences(report) == ['message 2 of session 0, "2", was acknowledged, but line 12 of the file has "7" in its place']
+    assert "{" not in render_page_text(report.page)
+    assert not any("histor" in verdict.needs for verdict in report.verdicts if verdict.rule in ("no-duplicate", "real-time"))

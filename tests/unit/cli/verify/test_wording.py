@@ -1,0 +1,79 @@
+"""What `verify` says when nothing fails: only what was checked, and every repair."""
+
+import re
+
+import pytest
+
+from tests.support.verify_builders import file_of, good_rounds, report, write_histories
+from tests.support.vote_builders import NODES, load_logs, logs_of
+from votesync_cli.verify.promises import RULES
+from votesync_cli.views.page import render_page_text
+
+ROUNDS = good_rounds(10, sessions=NODES)
+GOOD = file_of(ROUNDS)
+ONCE = "Every message is in the file exactly once."
+ORDER = "Each round is in timestamp order."
+VOTES = "A majority voted for each round, and only the node with the permission wrote."
+
+
+def below_table(result):
+    return render_page_text(result.page).partition("\n\n")[2].splitlines()[:-1]
+
+
+def test_with_all_evidence_three_sentences_answer_the_question(tmp_path):
+    result = report(tmp_path, GOOD, write_histories(tmp_path, ROUNDS), votes=load_logs(logs_of(ROUNDS)))
+    assert below_table(result) == [ONCE, ORDER, VOTES]
+
+
+def test_the_file_alone_shows_only_the_order(tmp_path):
+    assert below_table(report(tmp_path, GOOD)) == [ORDER]
+
+
+def test_a_sentence_says_how_far_it_was_checked(tmp_path):
+    result = report(tmp_path, GOOD, write_histories(tmp_path, ROUNDS)[:3], votes=load_logs(logs_of(ROUNDS[:4])))
+    lines = below_table(result)
+    assert lines[:4] == [
+        "The 30 of 50 messages that could be checked are in the file exactly once.",
+        ORDER,
+        "In the 4 of 10 rounds that could be checked, a majority voted for each round.",
+        "In the 4 of 10 rounds that could be checked, only the node with the permission wrote.",
+    ]
+    assert lines[4].startswith("A full check of no-loss, no-duplicate, no-invention, real-time needs the complete histories of")
+
+
+def test_numbers_that_jump_are_pointed_out(tmp_path):
+    assert "Session 0 goes from 1 to 3 at line 12." in below_table(report(tmp_path, file_of([ROUNDS[0], *ROUNDS[2:]])))
+
+
+@pytest.mark.parametrize("histories", [0, 3, 5])
+def test_each_rule_has_one_line_at_80_columns(tmp_path, histories):
+    result = report(tmp_path, GOOD, write_histories(tmp_path, ROUNDS)[:histories])
+    table = render_page_text(result.page, 80).partition("\n\n")[0]
+    assert [line.split()[0] for line in table.splitlines()[1:]] == [verdict.rule for verdict in result.verdicts]
+    assert max(len(text) for rule in RULES.values() for text in (rule.checks, rule.failure)) <= 52
+
+
+def with_events(tmp_path, *events):
+    logs = logs_of(ROUNDS)
+    logs[1] += [{"node": 1, "term": 1, "mono": 10**12 + index, **event} for index, event in enumerate(events)]
+    return report(tmp_path, GOOD, votes=load_logs(logs))
+
+
+def repaired(ts, start, end, part="file"):
+    return {"event": "repaired", "ts": ts, "part": part, "start": start, "end": end}
+
+
+def test_a_repair_that_is_logged_in_parts_is_shown_once(tmp_path):
+    kept = {"event": "kept", "ts": 2e9, "file": "output-kept-0-ab.txt", "start": 0, "end": 900}
+    result = with_events(tmp_path, kept, repaired(2e9, 40, 900), repaired(2e9 + 0.1, 900, 1500), repaired(2e9, 1, 2, "journal"))
+    sentence, where = below_table(result)[-2:]
+    assert re.fullmatch(r"Node 1 found the file damaged at 2033-05-1\d [\d:]{8}, and repaired bytes 40 to 1,500\.", sentence)
+    assert where == "  What it replaced is in output-kept-0-ab.txt."
+    assert result.exit_code == 0
+
+
+def test_every_repair_is_counted_and_in_the_json(tmp_path):
+    result = with_events(tmp_path, *(repaired(2e9 + second / 10, 0, 900) for second in range(5)), repaired(1e300, 0, 1))
+    assert "Not shown: 2 earlier repairs (see --json)." in below_table(result)
+    assert list(result.to_json())[-1]["repairs"][0] == {"ts": 2e9, "node": 1, "start": 0, "end": 900, "kept": ""}
+    assert len(result.repairs) == 5
