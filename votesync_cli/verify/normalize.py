@@ -1,4 +1,4 @@
-"""Normalizes a copy of a shared file that Windows, an editor or mail has changed: its encoding, line ends and whitespace.
+"""Normalizes a copy of a shared file that Windows, an editor or mail has changed: compression, encoding and whitespace.
 
 Only copies are normalized, and the report says so. A project's own file is checked byte for byte.
 """
@@ -7,17 +7,27 @@ from __future__ import annotations
 
 import codecs
 import contextlib
+import gzip
+import io
 import re
 import tempfile
+import zlib
 from collections.abc import Iterator
 from pathlib import Path
 from typing import BinaryIO
 
 from node_runtime.protocol.blocks import SEPARATOR
+from votesync_cli.errors import UsageError
 
 _CHUNK = 1024 * 1024
 _TRIMMED_HEADER = re.compile(rb"(?m)^Container \d{1,2}$")
 _TRIMMED_LINE = re.compile(rb"(?m)^(?:Container \d{1,2}|Mensagem: client [\w.:-]+ time: \d+ - message:)$")
+# Only in these two kinds of lines is it certain that whitespace at the end is padding: a message may end with a space.
+_PADDED_LINE = re.compile(rb"(?m)^(?:Container \d{1,2} |%b)([ \t]+)$" % SEPARATOR[:-1])
+_SPACE_AT_LINE_END = re.compile(rb"(?<![ \t])[ \t]++\n")
+_EMPTY_LINE = re.compile(rb"(?m)^[ \t]*+\n")
+_GZIP = b"\x1f\x8b"
+_OTHER_ARCHIVE = re.compile(rb"PK\x03\x04|BZh[1-9]1AY|\xfd7zXZ|\x28\xb5\x2f\xfd|(?s:.{257})ustar(?:\0|  \0)")
 _UTF16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
 
@@ -25,13 +35,16 @@ _UTF16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 def normalized_file(file: Path) -> Iterator[tuple[Path, tuple[str, ...]]]:
     """Yield the file, or a temporary normalized copy of it, and a description of each thing that was normalized.
 
-    A pipe can be read only once, so it is always copied. Raises: OSError.
+    A pipe can be read only once, so it is always copied. Raises: OSError; UsageError for an archive that cannot be read.
     """
     if file.is_file() and not _needs_normalizing(file):
         yield file, ()
         return
     with file.open("rb") as source, tempfile.NamedTemporaryFile(prefix="votesync-verify-") as target:
-        differences = _write_normalized(source, target)  # type: ignore[arg-type]  # it has all methods of a BinaryIO
+        try:
+            differences = _write_normalized(source, target)  # type: ignore[arg-type]  # it has all methods of a BinaryIO
+        except (gzip.BadGzipFile, EOFError, zlib.error) as error:
+            raise UsageError(f"{file} is compressed with gzip, but damaged: {error}.", "Get another copy of it.") from error
         target.flush()
         yield Path(target.name), differences
 
@@ -41,44 +54,60 @@ def _needs_normalizing(file: Path) -> bool:
         start = stream.read(_CHUNK)
         stream.seek(max(0, file.stat().st_size - len(SEPARATOR)))
         end = stream.read()
-    has_changed_start = (
-        start.startswith((codecs.BOM_UTF8, *_UTF16)) or b"\r\n" in start or _TRIMMED_HEADER.search(start) is not None
-    )
-    return has_changed_start or end.endswith((b"\n\n", SEPARATOR[:-1]))
+    if start.startswith((_GZIP, codecs.BOM_UTF8, *_UTF16)) or _OTHER_ARCHIVE.match(start) or b"\r\n" in start:
+        return True
+    return end != SEPARATOR or any(pattern.search(start) for pattern in (_TRIMMED_HEADER, _PADDED_LINE, _EMPTY_LINE))
 
 
-def _write_normalized(source: BinaryIO, target: BinaryIO) -> tuple[str, ...]:
+def _write_normalized(source: io.BufferedReader, target: BinaryIO) -> tuple[str, ...]:
     """Copy `source` to `target` in the form that nodes write. Return what was different."""
     differences: dict[str, None] = {}  # used as an ordered set
-    rest = trailing_newlines = b""
+    paddings: set[bytes] = set()
+    rest = b""
     for chunk in _read_as_utf8(source, differences):
         lines, newline, rest = (rest + chunk).rpartition(b"\n")
-        text = trailing_newlines + _normalize_lines(lines + newline, differences)
-        content = text.rstrip(b"\n")
-        target.write(content)
-        trailing_newlines = text[len(content) :]  # held back, since they may be empty lines at the end
-    if len(trailing_newlines) > 1 and not rest:
-        differences["empty lines at its end"] = None
-        trailing_newlines = b"\n"
-    if rest == SEPARATOR[:-1]:
+        target.write(_normalize_lines(lines + newline, paddings, differences))
+    if rest.rstrip(b" \t\r") == SEPARATOR[:-1]:
         differences["no newline at its end"] = None
         rest = SEPARATOR
-    target.write(trailing_newlines + rest)
+    elif rest and not rest.strip(b" \t\r"):
+        differences["empty lines"] = None
+        rest = b""
+    target.write(rest)
     return tuple(differences)
 
 
-def _normalize_lines(lines: bytes, differences: dict[str, None]) -> bytes:
+def _normalize_lines(lines: bytes, paddings: set[bytes], differences: dict[str, None]) -> bytes:
+    """Return whole lines as nodes write them. `paddings` collects the whitespace that was added at the ends of lines."""
     if b"\r\n" in lines:
         differences["Windows line ends"] = None
         lines = lines.replace(b"\r\n", b"\n")
+    lines, empty_count = _EMPTY_LINE.subn(b"", lines)
+    if empty_count:
+        differences["empty lines"] = None
     if _TRIMMED_HEADER.search(lines) is not None:
         differences["no trailing spaces"] = None
         lines = _TRIMMED_LINE.sub(rb"\g<0> ", lines)
-    return lines
+    paddings.update(_PADDED_LINE.findall(lines))
+    if not paddings:
+        return lines
+    differences["extra whitespace at the ends of lines"] = None
+    ending = max(paddings) + b"\n"
+    if len(paddings) == 1 and lines.count(ending) == lines.count(b"\n"):  # so the spaces that a message ends with can stay
+        return lines.replace(ending, b"\n")
+    return _TRIMMED_LINE.sub(rb"\g<0> ", _SPACE_AT_LINE_END.sub(b"\n", lines))
 
 
-def _read_as_utf8(source: BinaryIO, differences: dict[str, None]) -> Iterator[bytes]:
+def _read_as_utf8(source: io.BufferedReader | gzip.GzipFile, differences: dict[str, None]) -> Iterator[bytes]:
+    if source.peek(len(_GZIP)).startswith(_GZIP):
+        differences["gzip compression"] = None
+        source = gzip.GzipFile(fileobj=source)
     start = source.read(_CHUNK)
+    if _OTHER_ARCHIVE.match(start):
+        raise UsageError(
+            "The file is an archive, or is compressed with another program than gzip.",
+            "Unpack it first. For a packed run, use: votesync verify --run FILE",
+        )
     decoder = None
     if start.startswith(_UTF16):
         differences["UTF-16"] = None

@@ -1,7 +1,10 @@
 """`votesync verify` from the outside: exit codes, what is printed, and which evidence it finds by itself."""
 
+import gzip
 import json
+import lzma
 import re
+import tarfile
 import tracemalloc
 from datetime import UTC, datetime
 from pathlib import Path
@@ -32,7 +35,7 @@ def test_exit_code_0_if_all_rules_hold(tmp_path):
 def test_exit_code_1_for_a_violation(tmp_path):
     out = run(tmp_path, write_output(tmp_path, closed_round((0, "a", 9, "1"), (0, "a", 5, "2"))), code=1).stdout
     assert "violates order" in out
-    assert f"Broken promise: {PROMISES['order']}." in out
+    assert "Line 3 comes after line 1 in the same round, but has a smaller time." in out
 
 
 def test_the_help_and_the_docs_explain_every_rule_in_the_same_words(tmp_path):
@@ -99,7 +102,12 @@ def test_json_lines(tmp_path):
         (lambda text: text.encode("utf-8-sig"), "a byte order mark"),
         (lambda text: re.sub(r" +\n", "\n", text).encode(), "no trailing spaces"),
         (lambda text: text.rstrip("\n").encode(), "no newline at its end"),
-        (lambda text: f"{text}\n\n".encode(), "empty lines at its end"),
+        (lambda text: f"{text}\n\n".encode(), "empty lines"),
+        (lambda text: f"\n{text}   \n \t".encode(), "empty lines"),
+        (lambda text: text.replace("\n", " \n").encode(), "extra whitespace at the ends of lines"),
+        (lambda text: "".join(f"{line:80}\n" for line in text.splitlines()).encode(), "extra whitespace at the ends of lines"),
+        (lambda text: gzip.compress(text.encode()), "gzip compression"),
+        (lambda text: gzip.compress(text.encode("utf-16")), "gzip compression and UTF-16"),
     ],
 )
 def test_a_copy_is_judged_by_what_it_says(tmp_path, change, difference):
@@ -110,6 +118,25 @@ def test_a_copy_is_judged_by_what_it_says(tmp_path, change, difference):
     assert "passes 8 of 11 rules" in out
     (tmp_path / MARKER_DIR).mkdir()  # that is where nodes write
     assert "This copy" not in run(tmp_path, file, code=None).stdout
+
+
+def test_padding_that_is_the_same_in_every_line_leaves_the_spaces_of_a_message(tmp_path):
+    rounds = [[(0, "a", 1, "ends with spaces  "), (0, "a", 2, "")]]
+    write_histories(tmp_path, rounds)
+    run(tmp_path, write_output(tmp_path, file_of(rounds).replace(b"\n", b" \n")), "--history", tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("data", "cause"),
+    [
+        (gzip.compress(file_of(ROUNDS))[:-20], "is compressed with gzip, but damaged"),
+        (lzma.compress(file_of(ROUNDS)), "is compressed with another program than gzip"),
+        (gzip.compress(tarfile.TarInfo("output.txt").tobuf()), "is an archive"),
+    ],
+    ids=["cut", "xz", "tar"],
+)
+def test_a_compressed_copy_that_cannot_be_read_is_refused_with_the_cause(tmp_path, data, cause):
+    assert cause in " ".join(run(tmp_path, write_output(tmp_path, data), code=2).stderr.split())
 
 
 def test_a_copy_that_says_something_else_fails_all_the_same(tmp_path):
