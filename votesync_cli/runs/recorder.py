@@ -97,17 +97,30 @@ def prepare_run_start(engine: Engine, project: ComposeProject, steps: Sequence[O
     Nodes that are replaced lose their logs, so these are gathered first, and a new run begins.
     """
     started = store.now()
-    size = 0
     ended = None
     removes_nodes = any(step.role == "node" and step.kind in ("recreate", "remove") for step in steps)
     if removes_nodes and store.current_run(project) is not None:
         ended = finish_run(engine, project)
-    if ended is not None:
-        size = ended.size or 0  # what the nodes write from now on belongs to the new run
-    else:
-        with contextlib.suppress(OSError):
-            size = project.output.stat().st_size
+    # What the nodes write from now on belongs to the new run.
+    size = _measure_written_size(project) if ended is None else ended.size or 0
     return RunStart(started, size, is_new_cluster or ended is not None, ended)
+
+
+def _measure_written_size(project: ComposeProject) -> int:
+    """Return the size of the file. If it was deleted or cut since the last run, return the size that the nodes will restore."""
+    size = 0
+    with contextlib.suppress(OSError):
+        size = project.output.stat().st_size
+    runs = store.project_runs(project)
+    recorded_size = (runs[-1].size or 0) if runs else 0
+    if size >= recorded_size:
+        return size
+    from votesync_cli.verify.rules_journal import FileFacts, JournalChecker  # slow to import, and rarely needed
+
+    with tempfile.TemporaryFile() as empty:
+        journals = JournalChecker(empty, [node.data_dir for node in project.nodes if node.data_dir], FileFacts(0))
+    # Journals that end elsewhere are new, or come from a backup, so the logs of the last run do not describe them.
+    return recorded_size if journals.log_end == recorded_size else size
 
 
 def save_final_log(engine: Engine, project: ComposeProject, start: RunStart, name: str) -> None:

@@ -1,0 +1,61 @@
+"""The commands that `verify` recommends for a damaged file bring it back, and `verify` then reports the repair."""
+
+import shlex
+
+import pytest
+
+from tests.support.waiting import until
+
+
+def start_with_messages(make_cluster, name, *options):
+    cluster = make_cluster(name, 3)
+    cluster.up("--clients", "0", *options)
+    for text in ("one", "two", "three"):
+        cluster.cli("send", text)
+    return cluster
+
+
+def follow_advice(cluster, diagnosis):
+    """Run `verify`, and then the indented commands that it prints."""
+    output = cluster.cli("verify", code=1).stdout
+    assert diagnosis in output
+    commands = [shlex.split(line) for line in output.splitlines() if line.startswith(("  mv ", "  votesync "))]
+    assert commands[-1] == ["votesync", "up"]
+    for program, *words in commands:
+        if program == "mv":
+            (cluster.directory / words[0]).rename(cluster.directory / words[1])
+        else:
+            cluster.cli(*words)
+
+
+def await_repair(cluster, file, good):
+    until(lambda: file.exists() and file.read_bytes() == good, "the file is restored")
+    until(lambda: "and repaired bytes" in cluster.cli("verify", "--strict").stdout, "verify reports the repair")
+
+
+@pytest.mark.long
+def test_a_shared_file_comes_back_whether_the_nodes_run_or_not(make_cluster):
+    cluster = start_with_messages(make_cluster, "advice")
+    good = cluster.data()
+    with cluster.output.open("r+b") as file:  # in place, which a running leader does not notice
+        file.write(good.replace(b"two", b"TWO"))
+    follow_advice(cluster, "Line 5 was changed after it was written.")
+    await_repair(cluster, cluster.output, good)
+    for damaged, diagnosis in ((good + good, "as a repetition of lines 1 to 9"), (good[:-70], "The file was cut")):
+        cluster.cli("down")
+        cluster.output.write_bytes(damaged)
+        follow_advice(cluster, diagnosis)
+        await_repair(cluster, cluster.output, good)
+    assert b"TWO" in (cluster.directory / "damaged-1.txt").read_bytes()
+
+
+@pytest.mark.long
+def test_the_copy_of_one_node_comes_back(make_cluster):
+    cluster = start_with_messages(make_cluster, "advicecopy", "--copies")
+    cluster.cli("down")
+    copy = cluster.directory / "shared_data" / "node_1" / "output.txt"
+    good = max((path.read_bytes() for path in cluster.directory.glob("shared_data/node_*/output.txt")), key=len)
+    copy.write_bytes(good.replace(b"two", b"TWO"))
+    follow_advice(cluster, "decided | Mensagem")
+    until(lambda: copy.read_bytes() == good, "the copy is restored")
+    cluster.cli("verify", "--strict")
