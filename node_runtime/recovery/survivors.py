@@ -48,8 +48,8 @@ class OldJournal:
             raise JournalError("its oldest checkpoint is damaged")
         return files
 
-    def read_rounds(self, files: CheckpointFiles, on_decided: Callable[[Round], None]) -> list[Round]:
-        """Pass each round after the base that is known to be decided to `on_decided`, and return the later ones.
+    def read_rounds(self, files: CheckpointFiles, on_decided: Callable[[Round], None], *, quick: bool = False) -> list[Round]:
+        """Pass each round after `first_checkpoint` that is known to be decided to `on_decided`, and return the later ones.
 
         Reading ends at the first damage. Raises: JournalError, OSError.
         """
@@ -59,9 +59,10 @@ class OldJournal:
             for round_ in _apply_frame(undecided, after, rounds, decided):
                 on_decided(round_)
 
-        base = 0 if files.base is None else files.base.round.index
+        first = first_checkpoint(files, quick=quick)
+        start = 0 if first is None else first.round.index
         JournalScan(self.storage, self.directory, self.owner, None, on_frame).replay(
-            base, files.resume_position(base) or JOURNAL_START
+            start, files.resume_position(start) or JOURNAL_START
         )
         return list(undecided)
 
@@ -98,6 +99,11 @@ class OldJournal:
         if self.storage.stat(self.directory) is None:
             return []
         return [f"{self.directory}/{name}" for name in self.storage.listdir(self.directory) if {*kinds} & {*name.split(".")}]
+
+
+def first_checkpoint(files: CheckpointFiles, *, quick: bool) -> CheckpointFile | None:
+    """Return where reading begins: at the base, or with `quick` at the newest checkpoint, which takes a bounded time."""
+    return files.newest if quick else files.base
 
 
 def _apply_frame(undecided: deque[Round], after: int, rounds: Sequence[Round], decided: int) -> Iterator[Round]:
@@ -149,8 +155,8 @@ class Survivor:
         self.last_decided = round_
 
 
-def inspect_journal(journal: OldJournal) -> Survivor:
-    """Read a journal from end to end, and check whether a node could vote with it.
+def inspect_journal(journal: OldJournal, *, quick: bool = False) -> Survivor:
+    """Read a journal, with `quick` only from its newest checkpoint on, and check whether a node could vote with it.
 
     Raises: NewerFormatError, because a newer version may well be able to use that journal.
     """
@@ -158,7 +164,7 @@ def inspect_journal(journal: OldJournal) -> Survivor:
     try:
         if journal.storage.stat(journal.directory) is None:
             return replace(survivor, problem="its journal is gone")
-        survivor = _read_rounds(journal)
+        survivor = _read_rounds(journal, quick=quick)
         _check_can_vote(survivor)
     except NewerFormatError:
         raise
@@ -167,13 +173,13 @@ def inspect_journal(journal: OldJournal) -> Survivor:
     return survivor
 
 
-def _read_rounds(journal: OldJournal) -> Survivor:
+def _read_rounds(journal: OldJournal, *, quick: bool) -> Survivor:
     survivor = Survivor(journal, is_readable=True)
     files = journal.load_checkpoints()
-    if files.base is not None:
-        for round_ in (*files.base.checkpoint.changes, files.base.round):
+    if (first := first_checkpoint(files, quick=quick)) is not None:
+        for round_ in (*first.checkpoint.changes, first.round):
             survivor.add_decided(round_)
-    for round_ in journal.read_rounds(files, survivor.add_decided):
+    for round_ in journal.read_rounds(files, survivor.add_decided, quick=quick):
         survivor.add_round(round_)
     return survivor
 
@@ -253,7 +259,7 @@ def count_voters(survivors: Sequence[Survivor], initial_members: Collection[int]
     return Quorum(tuple([voter.node_id for voter in voters]), tuple(able))
 
 
-def find_newer_data(survivors: Sequence[Survivor], quorum: Quorum, files: Sequence[OldFile]) -> str:
+def find_newer_data(survivors: Sequence[Survivor], quorum: Quorum, files: Sequence[OldFile], *, quick: bool = False) -> str:
     """Return the path of a file or journal with decided data that a possible leader lacks, or "" (invariant 116).
 
     Raft rules that out, so it proves that journals were restored from an older copy.
@@ -267,21 +273,22 @@ def find_newer_data(survivors: Sequence[Survivor], quorum: Quorum, files: Sequen
         for file in files:
             if find_last_message(file.read, candidate.last.end, file.size) >= 0:
                 return file.path
-        if other := _find_journal_with_other_rounds(candidate, survivors):
+        if other := _find_journal_with_other_rounds(candidate, survivors, quick=quick):
             return other.journal.directory
     return ""
 
 
-def _find_journal_with_other_rounds(candidate: Survivor, survivors: Sequence[Survivor]) -> Survivor | None:
+def _find_journal_with_other_rounds(candidate: Survivor, survivors: Sequence[Survivor], *, quick: bool) -> Survivor | None:
     """Return a journal whose last decided round is not in the log of `candidate`."""
     checkpoints = candidate.journal.load_checkpoints()
-    base = 0 if checkpoints.base is None else checkpoints.base.round.index
-    missing = {other.last_decided.digest: other for other in survivors if other.last_decided.index > base}
+    first = first_checkpoint(checkpoints, quick=quick)
+    start = 0 if first is None else first.round.index
+    missing = {other.last_decided.digest: other for other in survivors if other.last_decided.index > start}
 
     def on_round(round_: Round) -> None:
         missing.pop(round_.digest, None)
 
-    for round_ in candidate.journal.read_rounds(checkpoints, on_round):
+    for round_ in candidate.journal.read_rounds(checkpoints, on_round, quick=quick):
         on_round(round_)
     return next(iter(missing.values()), None)
 

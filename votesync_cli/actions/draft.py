@@ -12,17 +12,18 @@ from pathlib import Path
 from typing import Any
 
 from votesync_cli.engines import selection
-from votesync_cli.engines.context import compose_file_path, compose_sources, resolve_project_name
+from votesync_cli.engines.context import compose_file_path, compose_sources, read_project, resolve_project_name
 from votesync_cli.engines.docker.build_context import REPOSITORY, image_name, write_context
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import Step, print_progress, report_step
 from votesync_cli.project.compose.document import ComposeDocument
 from votesync_cli.project.compose.file import Authorship, authorship, load, read_text, render
-from votesync_cli.project.journals import initial_member_count, is_compacted
+from votesync_cli.project.journals import find_marked_cluster, initial_member_count, is_compacted
 from votesync_cli.project.project_files import (
     chown_to_invoking_user,
     ensure_state_dir,
+    file_size,
     invoking_user,
     make_directory,
     service_user,
@@ -30,10 +31,12 @@ from votesync_cli.project.project_files import (
     write_file,
 )
 from votesync_cli.project.recovery import recorded_generation
-from votesync_cli.project.services import ComposeProject
+from votesync_cli.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.project.spec import ClusterSpec, build_spec, flag_of
 from votesync_cli.result import plural
+from votesync_cli.runs import store
 
+_SHARED_DIR = "shared_data"  # as in the template
 _USER = re.compile(r'^  user: "(\d+):(\d+)"$', re.MULTILINE)
 
 # Giving one of these options turns off the stored setting that conflicts with it.
@@ -43,12 +46,17 @@ _NOT_OURS = {"edited": "was edited since votesync wrote it", "foreign": "was not
 
 @dataclass(frozen=True, slots=True)
 class ComposeDraft:
-    """The text of a compose file, the project it describes, and whether it must be written. `author` wrote the old file."""
+    """The text of a compose file, and the project it describes. `old_text` is in the file now, and `author` wrote that."""
 
     text: str
     project: ComposeProject
-    needs_write: bool
+    old_text: str | None
     author: Authorship | None
+
+    @property
+    def needs_write(self) -> bool:
+        """Whether the file has to be written."""
+        return self.text != self.old_text
 
 
 def draft_compose_file(
@@ -74,12 +82,14 @@ def draft_compose_file(
         if not from_defaults and not changed:
             project = _parse_project(global_options, old_text)
             _warn_of_other_version(project)
-            return ComposeDraft(old_text, project, False, author)
+            return ComposeDraft(old_text, project, old_text, author)
         raise UsageError(
             f"{', '.join(changed) or 'This'} would replace {compose_file_path(global_options)}, which {_NOT_OURS[author]}.",
             "Use --force to replace it anyway (the old file is kept next to it), or name another file with --file.",
         )
     user = _service_user(global_options, None if from_defaults else old_text)
+    if "cluster" not in settings and not fresh:
+        settings = {**settings, "cluster": _find_cluster_name(compose_file_path(global_options).parent)}
     spec = _build_spec(global_options, settings, requested, user)
     state_dir = compose_file_path(global_options).parent / ".votesync"
     generation = max(spec.generation, recorded_generation(state_dir))
@@ -91,7 +101,41 @@ def draft_compose_file(
     if project.exposed_service is not None and not project.is_secured:  # an override file may publish the ports, too
         text = render(spec, is_exposed=True, is_compacted=has_compacted)
         project = load(compose_sources(global_options), global_options.project, text)
-    return ComposeDraft(text, project, text != old_text, author)
+    return ComposeDraft(text, project, old_text, author)
+
+
+def read_or_draft_project(global_options: GlobalOptions) -> tuple[ComposeProject, Mapping[str, Any]]:
+    """Read the project. If only its data is left, draft one that fits the data, and also return the options for that.
+
+    Raises: UsageError, ComposeFileError, EnvironmentFault.
+    """
+    file = compose_file_path(global_options)
+    shared_dir = file.parent / _SHARED_DIR
+    state_dir = file.parent / ".votesync"
+    outputs = [path for pattern in (OUTPUT_FILE, f"node_*/{OUTPUT_FILE}") for path in shared_dir.glob(pattern)]
+    journal_count = len(list(state_dir.glob("data/*/state")))
+    if os.path.lexists(file) or not (outputs or journal_count):
+        return read_project(global_options), {}
+    _, marker_count = find_marked_cluster(shared_dir) or ("", 0)
+    longest = max(outputs, key=file_size, default=shared_dir / OUTPUT_FILE)
+    has_copies = is_compacted(state_dir) or longest.parent != shared_dir
+    options = {"nodes": max(marker_count, journal_count) or None, "copies": has_copies}
+    return draft_compose_file(global_options, options, force=False).project, options
+
+
+def read_last_run_settings(state_dir: Path) -> Mapping[str, Any]:
+    """Return the settings of the cluster that ran last in a directory. Empty if no run is recorded."""
+    run = store.latest_run(state_dir / store.RUNS)
+    settings = None if run is None else store.read_json(run.path / store.SETTINGS).get("cluster")
+    return settings if isinstance(settings, dict) else {}
+
+
+def _find_cluster_name(directory: Path) -> object:
+    """Return the name of the cluster whose data is in a directory, or None. The directory may have had another name."""
+    state_dir = directory / ".votesync"
+    if marked := find_marked_cluster(directory / _SHARED_DIR):
+        return marked[0]
+    return read_last_run_settings(state_dir).get("cluster") if any(state_dir.glob("data/*/state")) else None
 
 
 def _warn_of_other_version(project: ComposeProject) -> None:
@@ -139,14 +183,30 @@ def save_draft(draft: ComposeDraft) -> None:
         write_file(path.resolve(), draft.text)  # resolved, so that a symlink is not replaced
         line = f"{'Wrote' if draft.author is None else 'Rewrote'} {path.name} ({plural(len(project.nodes), 'node')})."
         report_step(Step("file", path.name, "written", "done"), line)
+    create_service_files(project)
+
+
+def create_service_files(project: ComposeProject) -> None:
+    """Create what the services mount or are built from, unless it exists.
+
+    Raises: EnvironmentFault.
+    """
     if note := ensure_state_dir(project.state_dir):
         print_progress(f"note: {note}")
     _make_certificates(project)
+    create_mounted_directories(project)
+    if project.build is not None and project.build.context == project.state_dir / "image":
+        write_context(project.build.context)
+
+
+def create_mounted_directories(project: ComposeProject) -> None:
+    """Create the directories that the services mount, unless they exist.
+
+    Raises: EnvironmentFault.
+    """
     for service in project.services:
         for mount in service.volumes:
             make_directory(mount.source, service_user(service))
-    if project.build is not None and project.build.context == project.state_dir / "image":
-        write_context(project.build.context)
 
 
 def _make_certificates(project: ComposeProject) -> None:

@@ -1,8 +1,8 @@
 """Recovers a cluster in two phases, so that an interruption at any point does no harm (invariant 112).
 
 `prepare_recovery` writes the new journals and the new file beside the old ones, and ends by writing a plan. Until then the
-old cluster is untouched. `install_recovery` puts everything in place; each of its steps can be repeated, and `up` refuses to
-start until all are done.
+old cluster is untouched. `install_recovery` puts everything in place; each of its steps can be repeated, and once it has
+recorded the new generation, no node starts until all are done.
 """
 
 from __future__ import annotations
@@ -16,13 +16,16 @@ from functools import partial
 from pathlib import Path
 
 from node_runtime import platform
+from node_runtime.protocol.codec import MAX_FRAME
+from node_runtime.recovery.old_file import parse_messages
 from node_runtime.recovery.rebuild import NewNode, rebuild
 from node_runtime.recovery.salvage import Salvage
 from node_runtime.recovery.survivors import LOCAL_DISK
 from votesync_cli.actions.draft import draft_compose_file, save_draft
 from votesync_cli.actions.recover_histories import count_lost_acks, find_sent_lines, write_without_lost_acks
-from votesync_cli.actions.recover_survey import Survey, convert_recovery_errors, data_dir_of
+from votesync_cli.actions.remains import Remains, convert_recovery_errors, data_dir_of
 from votesync_cli.actions.remove import remove_cluster
+from votesync_cli.actions.survey import diagnose_project
 from votesync_cli.engines import selection
 from votesync_cli.engines.base import Engine
 from votesync_cli.errors import CheckFailed
@@ -33,6 +36,7 @@ from votesync_cli.project.certificates import authority_of
 from votesync_cli.project.project_files import (
     HISTORY_DIR,
     chown_to_invoking_user,
+    complete_file,
     file_starts_with,
     make_directory,
     relative_to_cwd,
@@ -42,8 +46,7 @@ from votesync_cli.project.project_files import (
 )
 from votesync_cli.project.recovery import RecoveryDir
 from votesync_cli.project.services import JOURNAL_DIR, ComposeProject, Service
-
-_CHUNK = 1024 * 1024
+from votesync_cli.project.state import Intent
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,12 +63,12 @@ class RecoveryPlan:
 
 
 def read_plan(project: ComposeProject) -> RecoveryPlan | None:
-    """Return the plan of a recovery that was interrupted, if there is one.
+    """Return the plan of a recovery that has to be finished, if there is one.
 
     Raises: CheckFailed if it is damaged.
     """
     path = RecoveryDir(project).plan
-    if not path.exists():
+    if not recovery.is_installation_begun(project):
         return None
     try:
         return RecoveryPlan(**json.loads(path.read_bytes()))
@@ -76,7 +79,7 @@ def read_plan(project: ComposeProject) -> RecoveryPlan | None:
 # --- the first phase ---
 
 
-def prepare_recovery(engine: Engine, project: ComposeProject, survey: Survey) -> tuple[RecoveryPlan, Salvage]:
+def prepare_recovery(engine: Engine, project: ComposeProject, remains: Remains) -> tuple[RecoveryPlan, Salvage]:
     """Write the new cluster's files under temporary names. The old nodes have to be stopped.
 
     Raises: VotesyncError.
@@ -90,11 +93,11 @@ def prepare_recovery(engine: Engine, project: ComposeProject, survey: Survey) ->
         nodes = []
         for node in project.nodes:
             data_dir = staging.uploads / node.name if is_remote else _staged_dir(project, node)
-            config = replace(survey.configs[node.id], generation=generation, data_dir=str(data_dir))
+            config = replace(remains.configs[node.id], generation=generation, data_dir=str(data_dir))
             address = f"{node.name}:{config.peer_address.port}"
             nodes.append(NewNode(LOCAL_DISK, config, address, bytes.fromhex(old_keys.get(node.name, ""))))
         find_sent = partial(find_sent_lines, project.shared_dir / HISTORY_DIR)
-        rebuilt = rebuild(survey.survivors, survey.files, nodes, LOCAL_DISK, str(staging.output), find_sent)
+        rebuilt = rebuild(remains.survivors, remains.files, nodes, LOCAL_DISK, str(staging.output), find_sent)
         for node in project.nodes:
             if is_remote:  # this machine has copies of the journals, as after any `verify`
                 journal = staging.uploads / node.name / JOURNAL_DIR
@@ -111,6 +114,7 @@ def prepare_recovery(engine: Engine, project: ComposeProject, survey: Survey) ->
 def _clear_staging(project: ComposeProject) -> None:
     """Remove what an earlier attempt had prepared."""
     staging = RecoveryDir(project)
+    recovery.discard_plan(project)
     for path in (staging.path, *(_staged_dir(project, node) for node in project.nodes)):
         if path.exists():
             shutil.rmtree(path)
@@ -150,9 +154,11 @@ def _chown_tree(directory: Path, owner: tuple[int, int] | None) -> None:
 
 
 def install_recovery(
-    global_options: GlobalOptions, engine: Engine, project: ComposeProject, plan: RecoveryPlan
+    global_options: GlobalOptions, engine: Engine, project: ComposeProject, plan: RecoveryPlan, *, is_resumed: bool = False
 ) -> ComposeProject:
     """Remove the old cluster's services, move its files aside, and put the new ones in their place.
+
+    If the plan `is_resumed`, a file may have got messages that the plan lacks. It is then left as it is.
 
     Returns the project as the compose file describes it afterwards. Raises: VotesyncError.
     """
@@ -160,13 +166,16 @@ def install_recovery(
     remove_cluster(engine, project)
     for line in engine.discard_remote_data(project):  # with no service left, this only forgets the volumes on other hosts
         print_progress(line)
-    journals.check_journals_unlocked(project, ())
+    diagnose_project(engine, project).require(Intent.DISCARD)
     recovery.record_generation(project, plan.generation)
     with convert_recovery_errors(project):
         journals.mark_recovered(project, {} if plan.engine in selection.REMOTE_ENGINES else plan.identities)
         _install_journals(project, plan)
+        for output in journals.find_outputs(project):
+            if not file_starts_with(staging.output, output) and not (is_resumed and _continues(output, staging.output)):
+                _move_output_aside(output, plan.stamp)
         for node_id, output in project.outputs.items():
-            _install_output(staging.output, output, plan.stamp, service_user(project.find_service(str(node_id))))
+            complete_file(staging.output, output, service_user(project.find_service(str(node_id))))
         _install_histories(project, plan)
     for node in project.nodes:
         if plan.old_keys.get(node.name) and authority_of(project).key_fingerprint(node.id) == plan.old_keys[node.name]:
@@ -175,6 +184,8 @@ def install_recovery(
     recovery.record_recovery(project.shared_dir / HISTORY_DIR, record)
     draft = draft_compose_file(global_options, {}, force=False)
     save_draft(draft)
+    if journals.has_lost_member_count(draft.project):
+        journals.record_member_count(draft.project)
     with convert_recovery_errors(project):
         staging.plan.unlink()
         platform.sync_path(staging.path)
@@ -206,21 +217,19 @@ def _install_journals(project: ComposeProject, plan: RecoveryPlan) -> None:
         _rename(staged, data_dir)
 
 
-def _install_output(recovered: Path, output: Path, stamp: str, owner: tuple[int, int] | None) -> None:
-    """Make `output` equal to the recovered file. If it is a prefix of that, append to it, so that its readers continue."""
-    if output.exists() and not file_starts_with(recovered, output):
-        kept = output.with_name(f"output-{stamp}.txt")
-        _rename(output, kept)
-        print_progress(f"Moved {relative_to_cwd(output)} to {kept.name}: it has bytes that are not in the recovered log.")
-    make_directory(output.parent, owner)
-    is_new = not output.exists()
-    with recovered.open("rb") as source, output.open("ab") as target:
-        source.seek(target.tell())
-        shutil.copyfileobj(source, target, _CHUNK)
-    if is_new:
-        chown_to_invoking_user(output, owner)
-    platform.sync_path(output)
-    platform.sync_path(output.parent)
+def _continues(output: Path, recovered: Path) -> bool:
+    """Return whether a file has the recovered log, and another message after it."""
+    with output.open("rb") as stream:
+        stream.seek(recovered.stat().st_size)
+        return bool(parse_messages(stream.read(MAX_FRAME), lambda _: 0)) and file_starts_with(output, recovered)
+
+
+def _move_output_aside(output: Path, stamp: str) -> None:
+    kept = output.with_name(f"output-{stamp}.txt")
+    if kept.exists():  # from before an interruption
+        kept = output.with_name(f"output-{stamp}-{os.urandom(2).hex()}.txt")
+    _rename(output, kept)
+    print_progress(f"Moved {relative_to_cwd(output)} to {kept.name}: it has bytes that are not in the recovered log.")
 
 
 def _install_histories(project: ComposeProject, plan: RecoveryPlan) -> None:

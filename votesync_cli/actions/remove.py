@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from votesync_cli.actions.survey import can_read_journals, diagnose_project
 from votesync_cli.engines import selection
 from votesync_cli.engines.base import Engine, ServiceState
 from votesync_cli.engines.polling import query_in_parallel
 from votesync_cli.progress import Phase, Step, print_progress, report_activity, report_step
 from votesync_cli.project import journals
 from votesync_cli.project.services import ComposeProject
+from votesync_cli.project.state import Intent
 from votesync_cli.runs import recorder, store
 
 
@@ -47,11 +49,23 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
         _report([service], "removed", "done")
     others = list(engine.teardown(project))
     if volumes:
+        _release_journals(engine, project)
         others += journals.remove_journals(project)
     selection.record_engine(project, None)
     if has_nodes:
         recorder.drop_run(project, engine.name)
     return RemovalResult([service.service for service in services], others, run)
+
+
+def _release_journals(engine: Engine, project: ComposeProject) -> None:
+    """Make sure that no other cluster uses the journals, and that they have no acknowledged message which the file lacks."""
+    if not project.nodes:
+        return
+    diagnose_project(engine, project).require(Intent.DISCARD)
+    if can_read_journals(engine, project) and not all(map(journals.is_fresh, project.nodes)):
+        from votesync_cli.actions.unwritten import save_unwritten_messages  # imported late: only `down -v` reads journals
+
+        save_unwritten_messages(engine, project)
 
 
 def stop_all(engine: Engine, project: ComposeProject, services: Sequence[ServiceState], *, is_last_try: bool = False) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
+from votesync_cli.actions.start import prepare_start
 from votesync_cli.chaos.fault_parser import ROLES
 from votesync_cli.chaos.inject import resolve_role
 from votesync_cli.deploy.exits import explain_exit, find_failed_starts
@@ -81,8 +82,16 @@ def apply_action(global_options: GlobalOptions, command: str, nodes: Sequence[st
         targets = {service.name: service for services in selected for service in services}
         named_directly = {services[0].name for services in selected if len(services) == 1}
 
+        recreated = set[str]()
+        if action.starts:
+            observed = engine.observe(project)
+            skipped = {service.service for service in observed if service.state in (*action.refused, *action.done)}
+            recreated = prepare_start(engine, project, targets.keys() - skipped, observed)
+
         def apply(name: str) -> _Outcome | None:
             before = observe_service(engine, project, name)
+            if name in recreated:
+                return _Outcome(before, has_changed=True)
             if before.state in action.refused and name not in named_directly:
                 return None
             if before.state in action.refused:

@@ -2,29 +2,41 @@
 
 from __future__ import annotations
 
+import contextlib
+import math
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
-from votesync_cli.actions.draft import draft_compose_file, save_draft
+from votesync_cli.actions.draft import (
+    ComposeDraft,
+    create_mounted_directories,
+    create_service_files,
+    draft_compose_file,
+    save_draft,
+)
+from votesync_cli.actions.survey import diagnose_project
 from votesync_cli.deploy.membership import change_members
-from votesync_cli.deploy.plan import Operation, effective_operations, plan
+from votesync_cli.deploy.plan import Operation, effective_operations, is_outdated, plan
 from votesync_cli.deploy.rolling_update import disruptive_steps, roll_update
 from votesync_cli.deploy.rollout import Rollout
 from votesync_cli.engines import selection
-from votesync_cli.engines.base import Engine, NodeStatus, ServiceState
+from votesync_cli.engines.base import ACTIVE_STATES, Engine, NodeStatus, ServiceState
 from votesync_cli.engines.cluster_id import record_cluster_id
 from votesync_cli.engines.context import open_engine, read_project
-from votesync_cli.errors import CommandFailed, Interrupted, VotesyncError
+from votesync_cli.errors import CheckFailed, CommandFailed, Interrupted, TimedOut, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
 from votesync_cli.project import journals
-from votesync_cli.project.project_files import relative_to_cwd
-from votesync_cli.project.recovery import check_recovery
+from votesync_cli.project.project_files import relative_to_cwd, write_file
+from votesync_cli.project.recovery import discard_plan
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.project.spec import node_service_name, parse_node_service_name
+from votesync_cli.project.state import ORDINARY_STATES, Intent, State
 from votesync_cli.runs import recorder
+
+_LOCK_WAIT = 10.0  # seconds that `start` waits for another command that changes the project
 
 
 class StartResult(NamedTuple):
@@ -56,27 +68,92 @@ def start_cluster(
     """
     draft = draft_compose_file(global_options, options, force=force, fresh=fresh)
     project = draft.project
-    with open_engine(global_options, project) as engine:
-        refuse_second_engine(project, engine)
-        with selection.project_lock(project):
-            rollout = Rollout(engine, project, time.monotonic() + timeout)
-            before = engine.observe(project)
-            steps = plan(project, before)
-            if wait and rollback and not fresh:
-                refuse_outage(steps, before)
-            _prepare_data(engine, project, before, fresh=fresh, wait=wait)
-            previous = previous_project(global_options, project)
-            rollout.is_upgrade = previous.image != project.image and previous.is_secured == project.is_secured
-            save_draft(draft)
-            begun = recorder.prepare_run_start(engine, previous, steps, is_new_cluster=not before)
-            rollout.before_removal = partial(recorder.save_final_log, engine, previous, begun)
-            recorded_options = {**options, "fresh": True} if fresh else options
-            with recorder.open_run_afterwards(engine, project, recorded_options, begun):
-                nodes = execute_plan(rollout, steps, before, wait=wait, rollback=rollback)
-            _warn_of_frozen_outputs(project)
-            if warning := journals.kept_files_warning(project):
-                print_progress(warning)
-            return StartResult(project, engine.name, effective_operations(steps), nodes, is_new=not before)
+    with open_engine(global_options, project) as engine, selection.project_lock(project):
+        rollout = Rollout(engine, project, time.monotonic() + timeout)
+        before = engine.observe(project)
+        steps = plan(project, before)
+        if wait and rollback and not fresh:
+            refuse_outage(steps, before)
+        _prepare_data(engine, project, before, choose_intent(engine, fresh=fresh, wait=wait))
+        previous = previous_project(global_options, project)
+        rollout.is_upgrade = previous.image != project.image and previous.is_secured == project.is_secured
+        save_draft(draft)
+        if before and all(step.kind not in {"recreate", "remove"} for step in steps):
+            rollout.after_rollback = partial(_restore_compose_file, draft, previous)
+        recorded_options = {**options, "fresh": True} if fresh else options
+        with _explain_failure(engine, project), _record_run(rollout, previous, steps, before, recorded_options):
+            nodes = execute_plan(rollout, steps, before, wait=wait, rollback=rollback)
+        _warn_of_frozen_outputs(project)
+        if warning := journals.kept_files_warning(project):
+            print_progress(warning)
+        return StartResult(project, engine.name, effective_operations(steps), nodes, is_new=not before)
+
+
+def choose_intent(engine: Engine, *, fresh: bool, wait: bool) -> Intent:
+    """Return what `up` does with these options. Journals that are missing here cannot be replaced on other hosts."""
+    if fresh:
+        return Intent.DISCARD
+    return Intent.WAIT if wait or engine.name in selection.REMOTE_ENGINES else Intent.APPLY
+
+
+def prepare_start(engine: Engine, project: ComposeProject, names: Collection[str], before: Sequence[ServiceState]) -> set[str]:
+    """Do what `up` would do before it starts these existing services. Return those that were recreated, and so run already.
+
+    While nodes with older settings run, a service keeps its settings too: it may not be able to talk to them otherwise.
+
+    Raises: VotesyncError.
+    """
+    if any(node.name in names for node in project.nodes):
+        diagnose_project(engine, project, observed=before).require(Intent.START)
+    wanted = {service.name: service for service in project.services}
+    outdated = [each for each in before if each.service in wanted and is_outdated(wanted[each.service], each)]
+    if any(each.role == "node" and each.state in ACTIVE_STATES for each in outdated):
+        outdated = [each for each in outdated if each.is_misplaced]
+    recreated = {each.service for each in outdated if each.service in names}
+    if not recreated:
+        create_mounted_directories(project)
+        return recreated
+    steps = [step for step in plan(project, before) if step.service in recreated]
+    rollout = Rollout(engine, project, math.inf)
+    with selection.project_lock(project, _LOCK_WAIT), _record_run(rollout, project, steps, before, {}):
+        create_service_files(project)
+        _prepare_engine(rollout, before)
+        rollout.execute(steps)
+    return recreated
+
+
+def _record_run(
+    rollout: Rollout,
+    previous: ComposeProject,
+    steps: Sequence[Operation],
+    before: Sequence[ServiceState],
+    options: Mapping[str, Any],
+) -> contextlib.AbstractContextManager[None]:
+    """Return a context for a rollout, which keeps the logs of the nodes that it removes, and opens a run afterwards."""
+    begun = recorder.prepare_run_start(rollout.engine, previous, steps, is_new_cluster=not before)
+    rollout.before_removal = partial(recorder.save_final_log, rollout.engine, previous, begun)
+    return recorder.open_run_afterwards(rollout.engine, rollout.project, options, begun)
+
+
+@contextlib.contextmanager
+def _explain_failure(engine: Engine, project: ComposeProject) -> Iterator[None]:
+    """If the nodes do not start in the block, read their journals. Give the project's state as the hint if it is the cause."""
+    try:
+        yield
+    except (CheckFailed, CommandFailed, TimedOut) as error:
+        with contextlib.suppress(VotesyncError):  # the first error matters more
+            diagnosis = diagnose_project(engine, project, thorough=True)
+            if diagnosis.state not in ORDINARY_STATES:
+                error.hint = str(diagnosis)
+        raise
+
+
+def _restore_compose_file(draft: ComposeDraft, previous: ComposeProject) -> None:
+    """After a rollback, make the compose file describe the services that are left."""
+    if draft.needs_write and draft.old_text:
+        write_file(previous.file.resolve(), draft.old_text)
+        journals.record_member_count(previous)
+        print_progress(f"Restored the previous {previous.file.name}. To try again, repeat the options.")
 
 
 def _warn_of_frozen_outputs(project: ComposeProject) -> None:
@@ -114,24 +191,14 @@ def refuse_outage(steps: Sequence[Operation], before: Sequence[ServiceState]) ->
         )
 
 
-def refuse_second_engine(project: ComposeProject, engine: Engine) -> None:
-    """Refuse to run the same nodes on a second engine, where they would use the same journals."""
-    noted = selection.recorded_engine(project)
-    # If the other engine does not answer, probably nothing runs, and the journals are locked anyway.
-    if noted is not None and noted != engine.name and selection.exists_on_engine(noted, project):
-        hint = f"Omit --engine, or run `votesync down --engine {noted}` first."
-        raise CommandFailed(f"Project {project.name} already exists on the {noted} engine.", hint)
-
-
-def _prepare_data(engine: Engine, project: ComposeProject, before: Sequence[ServiceState], *, fresh: bool, wait: bool) -> None:
-    """Make sure that the shared file and the journals belong to this cluster, or move them out of the way."""
-    active = {service.service for service in before if service.state in {"running", "restarting", "paused"}}
-    journals.check_journals_unlocked(project, active)
-    if not fresh:
-        check_recovery(project)
-        journals.check_journals(project, is_running=bool(before), wait=wait or engine.name in selection.REMOTE_ENGINES)
-        running_nodes = {service.service for service in before if service.role == "node" and service.state == "running"}
-        journals.check_majority(project, running_nodes)
+def _prepare_data(engine: Engine, project: ComposeProject, before: Sequence[ServiceState], intent: Intent) -> None:
+    """Make sure that the nodes can continue with the shared file and the journals, or move these out of the way."""
+    diagnosis = diagnose_project(engine, project, observed=before)
+    diagnosis.require(intent)
+    if intent is not Intent.DISCARD:
+        if diagnosis.state is State.FAULTS_STORED:
+            print_progress(f"note: {diagnosis}")
+        discard_plan(project)
         return
     if before:
         raise CommandFailed(
@@ -152,7 +219,9 @@ def execute_plan(
     can_roll_back = rollback
     try:
         rollout.announce(steps)
-        _prepare_engine(rollout)
+        _prepare_engine(rollout, before)
+        if not journals.has_lost_member_count(rollout.project):  # otherwise the nodes have to accept the number first
+            journals.record_member_count(rollout.project)
         phases = _split_into_phases(rollout, steps)
         rollout.execute(phases.immediate)
         if phases.rolling:
@@ -173,7 +242,7 @@ def execute_plan(
         if can_roll_back:
             _roll_back(rollout, is_new_project=not before)
             outcome = "the changes were rolled back"
-        raise Interrupted(f"Interrupted: {outcome}.", "Run `votesync up` to try again.") from None
+        raise Interrupted(f"Interrupted: {outcome}.", "Run the command again to try once more.") from None
 
 
 class _Phases(NamedTuple):
@@ -185,15 +254,13 @@ class _Phases(NamedTuple):
     clients: list[Operation]  # clients, which start when the cluster is ready
 
 
-def _prepare_engine(rollout: Rollout) -> None:
-    """Record the engine, the cluster's identity and the number of members, and create what the services need."""
+def _prepare_engine(rollout: Rollout, before: Sequence[ServiceState]) -> None:
+    """Record the engine and the cluster's identity, and create what the services need."""
     selection.record_engine(rollout.project, rollout.engine.name)
-    record_cluster_id(rollout.project)
+    record_cluster_id(rollout.project, before)
     started = time.monotonic()
     rollout.engine.prepare(rollout.project)
     rollout.deadline += time.monotonic() - started  # the time to build an image does not count toward --timeout
-    if not journals.has_lost_member_count(rollout.project):  # otherwise the nodes have to accept the number first
-        journals.record_member_count(rollout.project)
 
 
 def _split_into_phases(rollout: Rollout, steps: Sequence[Operation]) -> _Phases:
@@ -249,6 +316,7 @@ def _roll_back(rollout: Rollout, *, is_new_project: bool) -> None:
     """Undo the rollout's changes. Raises: Interrupted after a second Ctrl-C."""
     try:
         rollout.roll_back(is_new_project=is_new_project)
+        rollout.after_rollback()
         if is_new_project:
             selection.record_engine(rollout.project, None)
             if rollout.engine.name not in selection.REMOTE_ENGINES:

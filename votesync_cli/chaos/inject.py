@@ -6,9 +6,11 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-from node_runtime.net.faults.store import FAULTS_FILE, remove_faults
+from node_runtime.clock import steady_ticks
+from node_runtime.net.faults.store import FAULTS_FILE, load_faults, remove_faults
 from votesync_cli.chaos.fault_parser import FAULT_KINDS, TIMER_KINDS, Injection, Request, parse_fault
-from votesync_cli.engines.base import Engine, NodeStatus
+from votesync_cli.deploy.plan import is_outdated
+from votesync_cli.engines.base import Engine, NodeStatus, ServiceState
 from votesync_cli.engines.node_status import ask_node, no_response_reason, observe_nodes, query_node_statuses
 from votesync_cli.engines.polling import query_in_parallel
 from votesync_cli.errors import CommandFailed, UsageError
@@ -168,11 +170,29 @@ def _fetch_rules(engine: Engine, project: ComposeProject, name: str) -> list[Map
     return [rule for rule in rules if isinstance(rule, dict)]
 
 
+def read_stored_faults(project: ComposeProject, observed: Sequence[ServiceState]) -> dict[int, list[Mapping[str, Any]]]:
+    """Return the faults with which stopped nodes would start again, by node. A node that is recreated has none."""
+    stopped = {service.service: service for service in observed if service.state == "exited"}
+    stored: dict[int, list[Mapping[str, Any]]] = {}
+    for node in project.nodes:
+        service = stopped.get(node.name)
+        if service is None or is_outdated(node, service):
+            continue
+        for request in load_faults(f"{node.data_dir}/{FAULTS_FILE}", steady_ticks(), service.container):
+            rule = FaultRule.parse({**request, "left_ms": request.get("for_ms")})
+            stored.setdefault(node.id, []).append(rule.to_json())
+    return stored
+
+
 def active_faults(engine: Engine, project: ComposeProject) -> CommandResult:
-    """Return the active faults of all nodes."""
+    """Return the faults of all nodes, including those that stopped nodes have stored."""
     answers, unreached = _ask_running(engine, project, lambda name: _fetch_rules(engine, project, name))
-    rules = [(node, rule) for node, answer in answers.items() for rule in answer]
+    stored = read_stored_faults(project, engine.observe(project))
+    rules = [(node, rule) for node, answer in sorted((answers | stored).items()) for rule in answer]
+    unreached = {name: why for name, why in unreached.items() if project.service(name).id not in stored}
     page: list[PagePart] = [fault_table(rules) if rules else "No active faults.", *_describe_unreached(project, unreached)]
+    if stored:
+        page.append(f"The faults of {format_nodes(sorted(stored))} are stored, and continue after the next start.")
     return CommandResult(page, [{"node": node, **rule} for node, rule in rules])
 
 
@@ -206,8 +226,12 @@ def heal_nodes(engine: Engine, project: ComposeProject, kinds: Sequence[str]) ->
         replies = [ask_node(engine, project, name, {"op": "heal", "id": rule_id}, RESPONSE_TIMEOUT_S) for rule_id in rule_ids]
         return any(reply.get("healed") for reply in replies)
 
+    stored = read_stored_faults(project, engine.observe(project))
     answers, unreached = _ask_running(engine, project, ask, wanted)
-    healed = tuple(answers)
+    for node, rules in stored.items():  # `_ask_running` has deleted them
+        answers[node] = any(not wanted or rule["kind"] in wanted for rule in rules)
+        unreached.pop(project.find_service(str(node)).name, None)
+    healed = tuple(sorted(answers))
     changed = any(answers.values())
     subject = ", ".join(kinds) or "all faults"
     text = f"healed {subject}" if changed else "nothing to heal"

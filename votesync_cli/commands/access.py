@@ -15,6 +15,7 @@ from typing import Annotated
 import typer
 
 from node_runtime import platform
+from votesync_cli.actions.survey import diagnose_project
 from votesync_cli.engines import selection
 from votesync_cli.engines.base import ServiceState
 from votesync_cli.engines.cluster_id import read_cluster_id
@@ -24,6 +25,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
 from votesync_cli.project.project_files import HISTORY_DIR, translate_os_errors
 from votesync_cli.project.services import ComposeProject
+from votesync_cli.project.state import Intent
 from votesync_cli.result import CommandResult, FileContent
 
 HostOption = Annotated[
@@ -49,8 +51,10 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
         is_open = project.exposed_service is not None and engine.name not in selection.LOOPBACK_ENGINES and not here
         services = engine.observe(project)
         nodes = dict(client_addresses(project, services, host, is_open=is_open))
-    if not services:
-        raise CommandFailed(f"Project {project.name} has no cluster.", "Start one: votesync up")
+        if not services:
+            diagnosis = diagnose_project(engine, project, observed=services)
+            hint = str(diagnosis) if diagnosis.prevents(Intent.WAIT) else "Start one: votesync up"
+            raise CommandFailed(f"Project {project.name} has no cluster.", hint)
     if not nodes:
         raise CommandFailed(
             "No node has an address that clients can use.",
@@ -62,7 +66,7 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
         )
     facts: dict[str, object] = {
         "cluster": project.cluster,
-        "cluster_id": read_cluster_id(project),
+        "cluster_id": read_cluster_id(project, services),
         "nodes": nodes,
         "authority": None,
         "token": None,

@@ -49,7 +49,7 @@ def down(
     if project.services and project.output.exists():
         text += f" {project.output.relative_to(project.shared_dir.parent)} was kept."
         if volumes:
-            text += " The journals are gone, so start again with `votesync up --fresh`."
+            text += " The journals are gone: continue it with `votesync recover`, or start again with `votesync up --fresh`."
     if run is not None:
         text += f"\nThe run was recorded: votesync runs show {run.name}"
     facts = {"project": project.name, "removed": removed, "also": list(result.others)}

@@ -14,22 +14,23 @@ from node_runtime import platform
 from node_runtime.recovery.evidence import Basis, Disagreement
 from node_runtime.recovery.salvage import DiscardingSink, Salvage
 from node_runtime.recovery.survivors import Survivor
+from votesync_cli.actions.draft import draft_compose_file, read_or_draft_project, save_draft
 from votesync_cli.actions.recover import RecoveryPlan, install_recovery, old_generation_dir, prepare_recovery, read_plan
 from votesync_cli.actions.recover_histories import count_lost_acks, find_sent_lines
-from votesync_cli.actions.recover_survey import Survey, convert_recovery_errors, survey_cluster
+from votesync_cli.actions.remains import Remains, convert_recovery_errors, read_remains
 from votesync_cli.actions.remove import stop_all
-from votesync_cli.actions.start import refuse_second_engine
+from votesync_cli.actions.survey import diagnose_project
 from votesync_cli.engines import selection
 from votesync_cli.engines.base import Engine
-from votesync_cli.engines.context import open_engine, project_flags, read_project, warn_of_project_above
+from votesync_cli.engines.context import open_engine, project_flags, warn_of_project_above
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.progress import print_progress
-from votesync_cli.project import journals
 from votesync_cli.project.project_files import HISTORY_DIR, relative_to_cwd
-from votesync_cli.project.recovery import generation_hint
+from votesync_cli.project.recovery import RecoveryDir
 from votesync_cli.project.services import ComposeProject
+from votesync_cli.project.state import RECOVERABLE_STATES, Intent, State
 from votesync_cli.result import CommandResult, PagePart, Table, plural
 from votesync_cli.verify.findings import printable_text
 
@@ -55,96 +56,120 @@ def recover(global_options: GlobalOptions, yes: YesOption = False) -> CommandRes
     """
     if yes:
         warn_of_project_above(global_options)
-    project = read_project(global_options)
+    project, options = read_or_draft_project(global_options)
     if project.has_custom_nodes:
         raise UsageError("Only votesync's own nodes can be recovered.", "To start over, run `votesync up --fresh`.")
     if not platform.IS_POSIX:
         raise EnvironmentFault("Journals can only be written on Linux, macOS or WSL.", "Run `votesync recover` in WSL.")
     with selection.project_lock(project):
         plan = read_plan(project)
-        if plan is not None:
-            return _resume(replace(global_options, engine=plan.engine), project, plan, yes=yes)
-        with open_engine(global_options, project) as engine:
-            refuse_second_engine(project, engine)
-            survey = survey_cluster(engine, project)
-            return _recover(global_options, engine, project) if yes else _preview(project, survey)
+        with open_engine(replace(global_options, engine=plan.engine) if plan else global_options, project) as engine:
+            if plan is None or not yes:
+                remains = _read_recoverable(engine, project)
+            if not yes:
+                return _preview(project, remains)
+            if not project.file.exists():
+                save_draft(draft_compose_file(global_options, options, force=False))
+            return _resume(global_options, engine, project, plan) if plan else _recover(global_options, engine, project)
 
 
-def _preview(project: ComposeProject, survey: Survey) -> CommandResult:
+def _read_recoverable(engine: Engine, project: ComposeProject) -> Remains:
+    """Return what is left of a cluster that cannot continue without a recovery.
+
+    Raises: CheckFailed for any other cluster (invariant 112); VotesyncError.
+    """
+    observed = engine.observe(project)
+    diagnosis = diagnose_project(engine, project, observed=observed)
+    diagnosis.require(Intent.DISCARD)
+    if diagnosis.state is State.RECOVERY_UNFINISHED or diagnosis.is_serving:
+        raise CheckFailed(diagnosis.explanation, diagnosis.next_step)
+    if not observed and engine.name in selection.REMOTE_ENGINES:
+        if RecoveryDir(project).uploads.exists():
+            raise CheckFailed("The cluster is already recovered.", "Start it with `votesync up`.")
+        raise CheckFailed(
+            "The journals on other hosts can only be examined through their services, and there are none.",
+            "Run `votesync up --no-wait`, then `votesync recover` again.",
+        )
+    remains = read_remains(engine, project, observed)
+    diagnosis = diagnose_project(engine, project, observed=observed, remains=remains)
+    if diagnosis.state not in RECOVERABLE_STATES or diagnosis.is_serving:
+        raise CheckFailed(diagnosis.explanation, diagnosis.next_step)
+    return remains
+
+
+def _preview(project: ComposeProject, remains: Remains) -> CommandResult:
     with convert_recovery_errors(project):
         history = project.shared_dir / HISTORY_DIR
-        salvage = Salvage(survey.survivors, survey.files, DiscardingSink(), partial(find_sent_lines, history))
-        salvage.run(survey.configs[project.nodes[0].id].policy)
+        salvage = Salvage(remains.survivors, remains.files, DiscardingSink(), partial(find_sent_lines, history))
+        salvage.run(remains.configs[project.nodes[0].id].policy)
         lost_acks = sum(count_lost_acks(history, salvage.log.sessions.last_seq).values())
     alternative = "If the other nodes can come back, wait for them: then nothing is lost."
-    if survey.newer:
+    if remains.newer:
         alternative = "If you still have the newer journals, put them back."
     advice = f"Nothing was changed. {alternative} Otherwise run `votesync recover --yes{project_flags(project)}`."
-    page: tuple[PagePart, ...] = (_survivor_table(survey), *_describe_losses(survey, salvage, lost_acks), advice)
-    return CommandResult(page, [_survey_facts(project, survey, salvage, lost_acks) | {"recovered": False}])
+    page: tuple[PagePart, ...] = (_survivor_table(remains), *_describe_losses(remains, salvage, lost_acks), advice)
+    return CommandResult(page, [_remains_facts(project, remains, salvage, lost_acks) | {"recovered": False}])
 
 
 def _recover(global_options: GlobalOptions, engine: Engine, project: ComposeProject) -> CommandResult:
-    observed = engine.observe(project)
-    stop_all(engine, project, observed)
-    journals.check_journals_unlocked(project, [service.service for service in observed if service.state == "paused"])
-    survey = survey_cluster(engine, project)  # again, now that nothing changes any more
+    stop_all(engine, project, engine.observe(project))
+    remains = _read_recoverable(engine, project)  # again, now that nothing changes any more
     print_progress(f"Writing the journals of {plural(len(project.nodes), 'new node')}")
-    plan, salvage = prepare_recovery(engine, project, survey)
+    plan, salvage = prepare_recovery(engine, project, remains)
     project = install_recovery(global_options, engine, project, plan)
     page: tuple[PagePart, ...] = (
-        _survivor_table(survey),
-        *_describe_losses(survey, salvage, plan.lost_acks),
-        _describe_outcome(project, plan),
+        _survivor_table(remains),
+        *_describe_losses(remains, salvage, plan.lost_acks),
+        _describe_outcome(engine, project, plan),
     )
-    return CommandResult(page, [_survey_facts(project, survey, salvage, plan.lost_acks) | _plan_facts(project, plan)])
+    return CommandResult(page, [_remains_facts(project, remains, salvage, plan.lost_acks) | _plan_facts(project, plan)])
 
 
-def _resume(global_options: GlobalOptions, project: ComposeProject, plan: RecoveryPlan, *, yes: bool) -> CommandResult:
-    if not yes:
-        raise CheckFailed("An earlier `votesync recover` was interrupted.", "Run `votesync recover --yes` to finish it.")
+def _resume(global_options: GlobalOptions, engine: Engine, project: ComposeProject, plan: RecoveryPlan) -> CommandResult:
     print_progress("Finishing the recovery that was interrupted")
-    with open_engine(global_options, project) as engine:
-        project = install_recovery(global_options, engine, project, plan)
-    return CommandResult((_describe_outcome(project, plan),), [_plan_facts(project, plan)])
+    project = install_recovery(global_options, engine, project, plan, is_resumed=True)
+    if diagnose_project(engine, project, thorough=True).state in RECOVERABLE_STATES:
+        print_progress("The files have changed since then, so the cluster is recovered once more")
+        return _recover(global_options, engine, project)
+    return CommandResult((_describe_outcome(engine, project, plan),), [_plan_facts(project, plan)])
 
 
-def _survivor_table(survey: Survey) -> Table:
+def _survivor_table(remains: Remains) -> Table:
     rows = []
-    for survivor in survey.survivors:
+    for survivor in remains.survivors:
         position = ("-", "-", "-")
         if survivor.is_readable:
             position = (f"{survivor.last.term:,}", f"{survivor.last.index:,}", f"{survivor.last.end:,}")
-        remarks = [_condition(survey, survivor)]
-        if survivor is survey.most_advanced:
+        remarks = [_condition(remains, survivor)]
+        if survivor is remains.most_advanced:
             remarks.append("furthest")
         rows.append((str(survivor.node), *position, "; ".join(remarks)))
     return Table(("node", "term", "round", "bytes", "state"), tuple(rows), frozenset({"term", "round", "bytes"}))
 
 
-def _condition(survey: Survey, survivor: Survivor) -> str:
-    if survivor.node in survey.quorum.able_to_vote:
+def _condition(remains: Remains, survivor: Survivor) -> str:
+    if survivor.node in remains.quorum.able_to_vote:
         return "intact"
     return survivor.problem or "not a voting member"
 
 
-def _describe_losses(survey: Survey, salvage: Salvage, lost_acks: int) -> Iterator[str]:
+def _describe_losses(remains: Remains, salvage: Salvage, lost_acks: int) -> Iterator[str]:
     """Yield a sentence for each thing that is kept or lost."""
     size = salvage.log.last.end
-    voters = f"{len(survey.quorum.able_to_vote)} of {plural(len(survey.quorum.voters), 'node')} can still vote"
-    if survey.newer:
-        yield f"{voters}, but with journals that are older than {relative_to_cwd(Path(survey.newer))}."
+    voters = f"{len(remains.quorum.able_to_vote)} of {plural(len(remains.quorum.voters), 'node')} can still vote"
+    if remains.newer:
+        yield f"{voters}, but with journals that are older than {relative_to_cwd(Path(remains.newer))}."
     else:
         yield f"{voters}, which is not a majority."
-    source = "the file alone" if survey.most_advanced is None else f"the journal of node {survey.most_advanced.node}"
+    source = "the file alone" if remains.most_advanced is None else f"the journal of node {remains.most_advanced.node}"
     yield f"Kept: {plural(size, 'byte')} of the file and {plural(len(salvage.log.sessions), 'session')}, from {source}."
-    if salvage.from_file and survey.most_advanced is not None:
+    if salvage.from_file and remains.most_advanced is not None:
         yield f"That includes {plural(salvage.from_file, 'later message')} that only the file has."
     if salvage.undecided:
         yield f"That includes {plural(salvage.undecided, 'message')} that the lost nodes may or may not have decided."
     if salvage.overruled:
         yield f"Left out: {plural(salvage.overruled, 'message')} that the lost nodes replaced with others."
-    for file in survey.files:
+    for file in remains.files:
         if file.size > size:
             yield (
                 f"Left out: the last {plural(file.size - size, 'byte')} of {relative_to_cwd(Path(file.path))}, "
@@ -169,22 +194,21 @@ def _describe_disagreement(disagreement: Disagreement) -> str:
     )
 
 
-def _describe_outcome(project: ComposeProject, plan: RecoveryPlan) -> str:
-    lines = [
+def _describe_outcome(engine: Engine, project: ComposeProject, plan: RecoveryPlan) -> str:
+    diagnosis = diagnose_project(engine, project)
+    return (
         f"Prepared {plural(len(project.nodes), 'new node')} to continue the file at byte {plan.size:,}."
-        f" The old journals are in {relative_to_cwd(old_generation_dir(project, plan))}.",
-        generation_hint(project),
-        f"Start the cluster with `votesync up{project_flags(project)}`.",
-    ]
-    return "\n".join(filter(None, lines))
+        f" The old journals are in {relative_to_cwd(old_generation_dir(project, plan))}.\n"
+        f"{diagnosis if diagnosis.prevents(Intent.WAIT) else diagnosis.next_step}"
+    )
 
 
-def _survey_facts(project: ComposeProject, survey: Survey, salvage: Salvage, lost_acks: int) -> dict[str, Any]:
+def _remains_facts(project: ComposeProject, remains: Remains, salvage: Salvage, lost_acks: int) -> dict[str, Any]:
     return {
         "verb": "recover",
         "project": project.name,
-        "nodes": [_survivor_facts(survey, survivor) for survivor in survey.survivors],
-        "furthest": None if survey.most_advanced is None else survey.most_advanced.node,
+        "nodes": [_survivor_facts(remains, survivor) for survivor in remains.survivors],
+        "furthest": None if remains.most_advanced is None else remains.most_advanced.node,
         "size": salvage.log.last.end,
         "sessions": len(salvage.log.sessions),
         "from_file": salvage.from_file,
@@ -192,13 +216,13 @@ def _survey_facts(project: ComposeProject, survey: Survey, salvage: Salvage, los
         "overruled": salvage.overruled,
         "damaged": [[damaged.start, damaged.stop] for damaged in salvage.damaged],
         "lost_acks": lost_acks,
-        "newer": survey.newer or None,
+        "newer": remains.newer or None,
         "disagreements": [pick_attributes(item, "path", "start", "end", "basis") for item in salvage.evidence.disagreements],
     }
 
 
-def _survivor_facts(survey: Survey, survivor: Survivor) -> dict[str, Any]:
-    facts: dict[str, Any] = {"node": survivor.node, "can_vote": survivor.node in survey.quorum.able_to_vote}
+def _survivor_facts(remains: Remains, survivor: Survivor) -> dict[str, Any]:
+    facts: dict[str, Any] = {"node": survivor.node, "can_vote": survivor.node in remains.quorum.able_to_vote}
     facts |= {"problem": survivor.problem, "term": None, "round": None, "size": None}
     if survivor.is_readable:
         facts |= {"term": survivor.last.term, "round": survivor.last.index, "size": survivor.last.end}

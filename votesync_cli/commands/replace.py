@@ -7,6 +7,8 @@ from typing import Annotated
 
 import typer
 
+from votesync_cli.actions.draft import create_mounted_directories
+from votesync_cli.actions.survey import diagnose_project
 from votesync_cli.deploy.membership import SETTLE_SECONDS, change_members, wait_until_replaceable
 from votesync_cli.deploy.plan import Operation
 from votesync_cli.engines import selection
@@ -15,7 +17,8 @@ from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import TimeoutOption
 from votesync_cli.progress import print_progress
-from votesync_cli.project import journals, project_files
+from votesync_cli.project import journals
+from votesync_cli.project.state import Intent
 from votesync_cli.result import Said
 from votesync_cli.runs import recorder
 
@@ -39,6 +42,7 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
                 f"{service.display_name} has no journal to replace.", "Name a node, by its id: `votesync replace 2`."
             )
 
+        diagnose_project(engine, project).require(Intent.START)
         wait_until_replaceable(engine, project, service.id, min(timeout, SETTLE_SECONDS))
         observed = next((current for current in engine.observe(project) if current.service == service.name), None)
         if observed is not None and observed.host:
@@ -57,8 +61,7 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
             if exists:
                 engine.remove(project, service.name)
             journals.retire_journal(project, service.name, removed_id)
-            for mount in service.volumes:
-                project_files.make_directory(mount.source, project_files.service_user(service))
+            create_mounted_directories(project)
             print_progress(f"Creating {service.name}")
             engine.create(project, service)
 

@@ -6,12 +6,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from node_runtime.errors import RECOVER_HINT
+from votesync_cli.actions.survey import diagnose_project
 from votesync_cli.engines.base import EXITED_STATES, NodeStatus
 from votesync_cli.engines.context import open_project
 from votesync_cli.engines.node_status import query_node_statuses
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import TimeoutOption
 from votesync_cli.project.journals import kept_files_warning
+from votesync_cli.project.state import ORDINARY_STATES, Intent
 from votesync_cli.result import CommandResult, Table
 from votesync_cli.votelog.text import describe_damaged_part, describe_role, format_nodes
 
@@ -28,12 +30,22 @@ def status(global_options: GlobalOptions, timeout: TimeoutOption = 2.0) -> Comma
       votesync status
     """
     with open_project(global_options) as (engine, project):
-        warning = "\n".join(filter(None, [kept_files_warning(project), project.insecure_warning]))
-        return status_table(project.name, query_node_statuses(engine, project, timeout), warning)
+        observed = engine.observe(project)
+        if not observed:
+            diagnose_project(engine, project, observed=observed).require(Intent.WAIT)
+        nodes = query_node_statuses(engine, project, timeout)
+        diagnosis = diagnose_project(engine, project, observed=observed, statuses=nodes)
+    warnings = [kept_files_warning(project), project.insecure_warning]
+    problem = ""
+    if diagnosis.prevents(Intent.WAIT):
+        problem = str(diagnosis)
+    elif diagnosis.state not in ORDINARY_STATES:
+        warnings.append(str(diagnosis))
+    return status_table(project.name, nodes, "\n".join(filter(None, warnings)), problem)
 
 
-def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "") -> CommandResult:
-    """Return a row for each node, a line for each one with problems or faults, and the cluster's `warning`, if any."""
+def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "", problem: str = "") -> CommandResult:
+    """Return a row for each node, a line for each one with problems or faults, and the project's `problem` and `warning`."""
     columns = ("node", "role", *_NUMBERS)
     table = Table(columns, tuple(map(_cells, nodes)), right=frozenset({"node", *_NUMBERS}))
     notes = [_UNITS] if any(node.get("decided") is not None for node in nodes) else []
@@ -48,9 +60,10 @@ def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "") -
             "These nodes report no details. To see their roles and progress, "
             "implement `status` (docs/reference/node-contract.md)."
         )
-    if not has_majority and all(node.get("leader") is None for node in nodes):
+    if problem:
+        notes.append(problem)
+    elif not has_majority and all(node.get("leader") is None for node in nodes):
         stopped = [node for node in nodes if node.state in {*EXITED_STATES, "absent"}]
-        # `up` names `recover` itself if the journals are gone.
         notes.append("Start the nodes with `votesync up`." if stopped else RECOVER_HINT)
     if warning:
         notes.append(warning)

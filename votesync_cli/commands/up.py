@@ -8,14 +8,17 @@ from typing import Annotated
 import typer
 
 from votesync_cli.actions.draft import draft_compose_file
-from votesync_cli.actions.start import StartResult, refuse_second_engine, start_cluster
+from votesync_cli.actions.start import StartResult, choose_intent, start_cluster
+from votesync_cli.actions.survey import diagnose_project
 from votesync_cli.deploy.plan import Operation, effective_operations, plan
 from votesync_cli.deploy.readiness import agreed_leader
 from votesync_cli.engines.base import NodeStatus
 from votesync_cli.engines.context import in_current_directory, open_engine, project_flags, warn_of_project_above
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import ClusterOptions, ForceOption, parse_timeout, starting_option
+from votesync_cli.progress import print_progress
 from votesync_cli.project.services import OUTPUT_FILE, ComposeProject
+from votesync_cli.project.state import Intent, State
 from votesync_cli.result import CommandResult, Said, Table, plural
 from votesync_cli.views.steps import show_steps
 
@@ -64,7 +67,11 @@ def up(
     if dry_run:
         project = draft_compose_file(global_options, cluster, force=force, fresh=fresh).project
         with open_engine(global_options, project) as engine:
-            refuse_second_engine(project, engine)
+            diagnosis = diagnose_project(engine, project)
+            if diagnosis.state is State.OTHER_ENGINE:  # the plan would be for the wrong engine
+                diagnosis.require(Intent.DISCARD)
+            if diagnosis.prevents(choose_intent(engine, fresh=fresh, wait=wait)):
+                print_progress(f"note: `up` would refuse. {diagnosis}")
             steps = plan(project, engine.observe(project), engine.describe_placement(project))
             return describe_plan(project.name, engine.name, steps)
     warn_of_project_above(global_options)

@@ -59,6 +59,11 @@ def plan(
     return tuple(operations)
 
 
+def is_outdated(service: Service, existing: ServiceState) -> bool:
+    """Return whether a service was created with other settings or directories than it would get now."""
+    return existing.is_misplaced or existing.config_hash not in {"", service.config_hash}
+
+
 def _plan_service(service: Service, existing: ServiceState | None, placement: str) -> Operation:
     def step(kind: OperationKind, reason: str) -> Operation:
         return Operation(kind, service.name, service.role, reason)
@@ -69,8 +74,8 @@ def _plan_service(service: Service, existing: ServiceState | None, placement: st
         return step("recreate", existing.problem or "left over from a failed removal")
     if not existing.is_recorded:
         return step("recreate", "running, but votesync's record of it is missing")
-    if existing.config_hash and existing.config_hash != service.config_hash:
-        return step("recreate", "configuration changed")
+    if is_outdated(service, existing):
+        return step("recreate", "the project was moved or restored" if existing.is_misplaced else "configuration changed")
     match existing.state:
         case "running" | "restarting":
             return step("nothing", f"already {existing.state}")

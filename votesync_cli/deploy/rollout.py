@@ -35,6 +35,7 @@ class Rollout:
     deadline: float
     done: list[Operation] = field(default_factory=list)
     before_removal: Callable[[str], None] = lambda _: None
+    after_rollback: Callable[[], None] = lambda: None
     is_upgrade: bool = False
 
     def announce(self, steps: Sequence[Operation]) -> None:

@@ -14,6 +14,7 @@ from typing import Any, Protocol
 from votesync_cli.errors import CommandFailed, TimedOut
 from votesync_cli.project.services import ComposeProject, Service
 
+ACTIVE_STATES = frozenset({"running", "restarting", "paused"})  # states of a service that may hold its files
 EXITED_STATES = frozenset({"exited", "dead"})  # states of a service that no longer runs
 
 
@@ -25,6 +26,9 @@ class ServiceState:
     "" without a healthcheck. `config_hash` identifies the configuration that the service was started with; it is "" if another
     tool started it. `oom_killed` is True if it ran out of memory. `is_recorded` is False if the service runs but the engine has
     lost its record of it. With several hosts, `host` is the one that it runs on, and `problem` says what is wrong there.
+
+    `is_misplaced` is True if it uses other directories than the project's, because the project was moved or restored.
+    `cluster_id` is the identity that a node was started with.
     """
 
     service: str
@@ -41,6 +45,8 @@ class ServiceState:
     is_recorded: bool = True
     host: str | None = None
     problem: str = ""
+    is_misplaced: bool = False
+    cluster_id: str | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,6 @@
-"""Checks that a project's shared file and journals belong together, and moves them aside or removes them.
+"""A project's journals, marker files and outputs: which of them exist, and how they are moved aside or removed.
 
-Nodes refuse a shared file that is not theirs. The same check before the start gives one clear error instead of five logs. A
-fresh start deletes nothing: it moves files aside and says where they went.
+A fresh start deletes nothing: it moves files aside and says where they went.
 """
 
 from __future__ import annotations
@@ -15,12 +14,13 @@ from pathlib import Path
 
 from node_runtime import platform
 from node_runtime.protocol.blocks import KEPT_PREFIX
-from votesync_cli.errors import CheckFailed, EnvironmentFault
+from votesync_cli.errors import EnvironmentFault
 from votesync_cli.progress import print_progress
 from votesync_cli.project.project_files import (
     HISTORY_DIR,
     MARKERS_DIR,
     MEMBERS_FILE,
+    file_size,
     make_directory,
     relative_to_cwd,
     translate_os_errors,
@@ -36,90 +36,47 @@ LOCK = "lock"  # in the data directory; a running node holds a lock on it
 _MAX_NAMED_FILES = 3
 
 
-def check_journals(project: ComposeProject, *, is_running: bool = False, wait: bool = True) -> None:
-    """Check that the nodes can continue with the existing files.
-
-    `is_running` adds `votesync down` to the hints. Without `wait`, a minority may have lost their journals, because `replace`
-    needs the other nodes to start.
-
-    Raises: CheckFailed if output.txt is not theirs, a journal is missing, or the journals are for another number of nodes.
-    """
-    if is_running and project.has_custom_nodes:
-        return  # custom nodes decide what they store, and whether they can continue with it
-    marked_nodes = _marked_nodes(project)
-    output = project.output
-    fresh = [node for node in project.nodes if _is_fresh(node)]
-    down = "`votesync down`, then " if is_running else ""
-    has_output = output.is_file() and output.stat().st_size > 0
-    has_journals = len(fresh) < len(project.nodes)
-    if has_output and not marked_nodes and not has_journals:
-        raise CheckFailed(
-            f"{output} was not written by this cluster, or its journals were taken away.",
-            f"Bring .votesync back (`git stash pop`, a backup). Or continue the file with `votesync recover`. Or run"
-            f" {down}`votesync up --fresh`, which moves the file to output-<UTC time>.txt, or move it yourself.",
-        )
-    without_journal = [node for node in fresh if f"node_{node.id}" in marked_nodes]
-    can_continue = 2 * len(without_journal) < len(project.nodes) and not project.has_custom_nodes
-    if without_journal and (wait or not can_continue):
-        start_over = f"run {down}`votesync up --fresh`, which moves the file aside."
-        if project.has_custom_nodes:
-            remedy = start_over
-        elif can_continue:
-            commands = ", ".join(["`votesync up --no-wait`", *(f"`votesync replace {node.id}`" for node in without_journal)])
-            remedy = f"put a new node in its place: {commands}. To start over, {start_over}"
-        else:
-            remedy = f"continue the file with what is left: `votesync recover`. To start over, {start_over}"
-        raise CheckFailed(
-            f"The journal of {', '.join(node.name for node in without_journal)} is missing, but {output} was written with it.",
-            f"Restore it under .votesync/data, or {remedy}",
-        )
-    members = _recorded_member_count(project)
-    if members is not None and members != len(project.nodes) and has_journals and not project.members_changed:
-        raise CheckFailed(
-            f"The journals belong to a cluster of {members} nodes, not {len(project.nodes)}.",
-            f"Run `votesync up --nodes {members}`, or run"
-            f" {down}`votesync up --nodes {len(project.nodes)} --fresh` to start over.",
-        )
+def find_outputs(project: ComposeProject) -> list[Path]:
+    """Return the shared file and the copies that exist, also those of former members, whichever the compose file names."""
+    shared = project.shared_dir
+    paths = {shared / OUTPUT_FILE, *shared.glob(f"node_*/{OUTPUT_FILE}"), *project.outputs.values()}
+    return sorted(filter(os.path.isfile, paths))
 
 
-def check_majority(project: ComposeProject, running: Collection[str]) -> None:
-    """Check that a majority of the members will run, since only a majority can change the members.
-
-    `running` are the nodes that run now, including those that the compose file no longer has.
-
-    Raises: CheckFailed.
-    """
-    if not project.members_changed:
-        return
-    wanted = {node.name for node in project.nodes}
-    leaving = {path.parent.name for path in (project.state_dir / "data").glob("*/state")} - wanted
-    members = max(_recorded_member_count(project) or 0, len(wanted | leaving))
-    available = len(wanted | {*running})
-    if 2 * available <= members:
-        raise CheckFailed(
-            f"The cluster has {members} nodes, and only a majority of them can change that: {available} are not enough.",
-            f"Run `votesync up --nodes {members}`, then `votesync up --nodes {len(wanted)}`. If the other nodes are gone for"
-            " good, see `votesync recover`. Or start over: add --fresh.",
-        )
+def find_lost_journals(project: ComposeProject) -> tuple[int, ...]:
+    """Return the nodes that have no journal, although their marker files say that they had one."""
+    marked = _marked_nodes(project)
+    return tuple(node.id for node in project.nodes if is_fresh(node) and f"node_{node.id}" in marked)
 
 
-def check_journals_unlocked(project: ComposeProject, running: Collection[str]) -> None:
-    """Check that no other project in this directory uses the journals of the nodes that are not `running`.
+def has_votesync_data(project: ComposeProject) -> bool:
+    """Return whether there are marker files or journals as votesync's node writes them."""
+    return bool(_marked_nodes(project)) or any(project.state_dir.glob("data/*/promised"))
 
-    They could not start then, and --fresh would move the journals away from under the other project.
 
-    Raises: CheckFailed.
-    """
+def find_marked_cluster(shared_dir: Path) -> tuple[str, int] | None:
+    """Return the name and the number of nodes of the cluster that has marker files here, unless there are several."""
+    clusters = {path.name: len(_read_marked_nodes(path)) for path in (shared_dir / MARKERS_DIR).glob("*")}
+    marked = [(name, count) for name, count in clusters.items() if count]
+    return marked[0] if len(marked) == 1 else None
+
+
+def find_other_user(project: ComposeProject, running: Collection[str]) -> str | None:
+    """Return the project that uses the journals of nodes which are not `running`: "" if it is unknown, None if none does."""
     if not any(node.name not in running and _is_locked(node.data_dir) for node in project.nodes):
-        return
-    engine_files = project.state_dir.glob("engine-*")
-    others = sorted({path.name.removeprefix("engine-") for path in engine_files} - {project.name})
-    if others:
-        raise CheckFailed(
-            f"Another cluster ({others[0]}) is using the journals in this directory.",
-            f"Run `votesync down -p {others[0]}` first, or use another directory.",
-        )
-    raise CheckFailed("Another cluster is using the journals in this directory.", "Stop it first, or use another directory.")
+        return None
+    names = {path.name.removeprefix("engine-") for path in project.state_dir.glob("engine-*")}
+    return min(names - {project.name}, default="")
+
+
+def count_members(project: ComposeProject) -> int:
+    """Return how many nodes the journals are for, or 0 if that is unknown. Nodes that have yet to leave are included."""
+    counts = _read_member_counts(project.state_dir)
+    recorded = counts[0] if counts else 0
+    if not project.members_changed:
+        return recorded
+    with_journal = {path.parent.name for path in project.state_dir.glob("data/*/state")}
+    return max(recorded, len(with_journal | {node.name for node in project.nodes}))
 
 
 def record_member_count(project: ComposeProject) -> None:
@@ -137,12 +94,12 @@ def record_member_count(project: ComposeProject) -> None:
 
 def has_lost_member_count(project: ComposeProject) -> bool:
     """Return whether there are journals, but no record of how many nodes they are for."""
-    return not _read_member_counts(project.state_dir) and not all(map(_is_fresh, project.nodes))
+    return not _read_member_counts(project.state_dir) and not all(map(is_fresh, project.nodes))
 
 
 def clear_member_count(project: ComposeProject) -> None:
     """Delete the recorded number of nodes if no node has a journal, so that the next cluster may have any size."""
-    if project.nodes and all(map(_is_fresh, project.nodes)):
+    if project.nodes and all(map(is_fresh, project.nodes)):
         with contextlib.suppress(OSError):
             (project.state_dir / "data" / MEMBERS_FILE).unlink()
 
@@ -222,8 +179,7 @@ def _planned_moves(project: ComposeProject, stamp: str) -> Iterator[tuple[Path, 
     """Yield (source, target) for everything that a fresh start moves aside."""
     shared = project.shared_dir
     state = project.state_dir
-    # The previous cluster may have had more nodes, or copies of the file where this one has none.
-    for output in sorted({shared / OUTPUT_FILE, *shared.glob(f"node_*/{OUTPUT_FILE}"), *project.outputs.values()}):
+    for output in find_outputs(project):
         yield output, output.with_name(f"output-{stamp}.txt")
     yield shared / HISTORY_DIR, shared / f"{HISTORY_DIR}-{stamp}"
     yield _markers_dir(project), state / f"old-{stamp}" / "marks"
@@ -247,9 +203,12 @@ def _markers_dir(project: ComposeProject) -> Path:
 
 
 def _marked_nodes(project: ComposeProject) -> set[str]:
-    """Return the names of the marker files beside the shared file, such as `node_0`, except those of replaced journals."""
+    return _read_marked_nodes(_markers_dir(project))
+
+
+def _read_marked_nodes(directory: Path) -> set[str]:
+    """Return the names of a cluster's marker files, such as `node_0`, except those of replaced journals."""
     names = set[str]()
-    directory = _markers_dir(project)
     if not os.access(directory, os.R_OK):
         return names
     for marker in directory.glob("node_*[0-9]"):
@@ -299,7 +258,7 @@ def mark_recovered(project: ComposeProject, identities: Mapping[str, str]) -> No
         write_file(_markers_dir(project) / name, text)
 
 
-def _is_fresh(node: Service) -> bool:
+def is_fresh(node: Service) -> bool:
     """Return whether a node has never used its data directory. An unreadable directory counts as used."""
     if node.data_dir is None:
         return True
@@ -323,11 +282,6 @@ def _is_locked(directory: Path | None) -> bool:
     return False
 
 
-def _recorded_member_count(project: ComposeProject) -> int | None:
-    counts = _read_member_counts(project.state_dir)
-    return counts[0] if counts else None
-
-
 def _read_member_counts(state_dir: Path) -> list[int]:
     """Return the current and the initial number of nodes, as `record_member_count` wrote them."""
     try:
@@ -347,5 +301,5 @@ def remove_markers(project: ComposeProject) -> None:
 
     They would only prevent a new start.
     """
-    if project.services and not (project.output.exists() and project.output.stat().st_size):
+    if project.services and not any(map(file_size, find_outputs(project))):
         shutil.rmtree(_markers_dir(project), ignore_errors=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import os
+import shutil
 import time
 from collections.abc import Iterable, Iterator
 from pathlib import Path
@@ -84,6 +85,11 @@ def relative_to_cwd(path: Path) -> Path:
     return path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path
 
 
+def file_size(path: Path) -> int:
+    """Return the size of a file, or 0 if there is none."""
+    return path.stat().st_size if os.path.isfile(path) else 0
+
+
 def file_error(path: Path, error: OSError) -> EnvironmentFault:
     """Return the error for a file or directory that cannot be read or written."""
     hint = "Make it writable (it may belong to root), free some disk space, or use another directory."
@@ -130,6 +136,22 @@ def file_starts_with(path: Path, beginning: Path) -> bool:
             if chunk != whole.read(len(chunk)):
                 return False
     return True
+
+
+def complete_file(whole: Path, beginning: Path, owner: tuple[int, int] | None = None) -> None:
+    """Append to the file `beginning` what it lacks of the file `whole`, durably and so that its readers continue.
+
+    Raises: OSError, EnvironmentFault.
+    """
+    make_directory(beginning.parent, owner)
+    is_new = not beginning.exists()
+    with whole.open("rb") as source, beginning.open("ab") as target:
+        source.seek(target.tell())
+        shutil.copyfileobj(source, target)
+    if is_new:
+        chown_to_invoking_user(beginning, owner)
+    platform.sync_path(beginning)
+    platform.sync_path(beginning.parent)
 
 
 def write_file(path: Path, text: str) -> None:

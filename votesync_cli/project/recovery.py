@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
+import shutil
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from votesync_cli.errors import CheckFailed
-from votesync_cli.project.project_files import write_file
+from votesync_cli.project.project_files import translate_os_errors, write_file
 from votesync_cli.project.services import OUTPUT_FILE, ComposeProject, Service
 from votesync_cli.result import plural
 
@@ -62,15 +63,31 @@ def generation_hint(project: ComposeProject) -> str:
     return f'Set GENERATION: "{generation}" in the environment of every node in {project.file.name}.'
 
 
-def check_recovery(project: ComposeProject) -> None:
-    """Check that no recovery is half done, and that the compose file describes the recovered cluster.
+def is_installation_begun(project: ComposeProject) -> bool:
+    """Return whether a recovery has begun to replace the old cluster's files, so that it has to be finished.
 
-    Raises: CheckFailed.
+    Until then its plan binds nobody, because journals may have come back, or nodes may have written more. On other hosts it
+    always does: their journals cannot be examined again once the services are removed.
     """
-    if RecoveryDir(project).plan.exists():
-        raise CheckFailed("`votesync recover` was interrupted.", "Run `votesync recover --yes` to finish it.")
-    if hint := generation_hint(project):
-        raise CheckFailed(f"The cluster was recovered, but {project.file.name} still describes the old one.", hint)
+    staging = RecoveryDir(project)
+    if not os.path.exists(staging.plan):
+        return False
+    with contextlib.suppress(OSError, ValueError, TypeError, KeyError):  # `recover` reports a damaged plan
+        generation = int(json.loads(staging.plan.read_bytes())["generation"])
+        return staging.uploads.exists() or generation <= recorded_generation(project.state_dir)
+    return True
+
+
+def discard_plan(project: ComposeProject) -> None:
+    """Remove what a recovery has prepared, if its installation has not begun.
+
+    Raises: EnvironmentFault.
+    """
+    staging = RecoveryDir(project)
+    if staging.plan.exists() and not is_installation_begun(project):
+        with translate_os_errors(staging.path):
+            staging.plan.unlink()  # first, so that no plan is left without its files
+            shutil.rmtree(staging.path)
 
 
 def read_recoveries(history: Path) -> list[dict[str, Any]]:

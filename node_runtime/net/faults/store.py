@@ -27,12 +27,12 @@ def save_faults(path: str, requests: Requests, now: int) -> None:
         os.replace(f"{path}.tmp", path)
 
 
-def load_faults(path: str, now: int) -> Requests:
-    """Return the stored faults that have not expired, each with its remaining time."""
+def load_faults(path: str, now: int, machine: str | None = None) -> Requests:
+    """Return the stored faults that have not expired, each with its remaining time. `machine` is by default this one."""
     try:
         with open(path, encoding="utf-8") as file:
             stored = json.load(file)
-        if stored["machine"] != socket.gethostname():
+        if stored["machine"] != (machine or socket.gethostname()):
             return []
         elapsed_ms = max(0, now - stored["at"]) / 1000  # the monotonic clock starts over after a reboot
         permanent = []

@@ -5,17 +5,18 @@ The dictionaries are those of the Docker Engine API (`POST /containers/create`, 
 
 from __future__ import annotations
 
+import contextlib
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from pathlib import PurePath
+from pathlib import Path, PurePath
 from typing import Any
 
 from votesync_cli.engines.base import EXITED_STATES, ServiceState
 from votesync_cli.engines.cluster_id import cluster_id_variables
 from votesync_cli.engines.docker import labels
 from votesync_cli.engines.docker.security import security_config
-from votesync_cli.project.path_text import encode_path
+from votesync_cli.project.path_text import decode_path, encode_path
 from votesync_cli.project.services import (
     LOG_DRIVER,
     LOG_OPTIONS,
@@ -198,7 +199,22 @@ def parse_container_state(
         exit_code=state.get("ExitCode") if status in EXITED_STATES else None,
         client_address=client_address,
         oom_killed=bool(state.get("OOMKilled")) and state.get("ExitCode") == _SIGKILL_EXIT_CODE,
+        is_misplaced=service is not None and _is_misplaced(project, service, inspected, reachable),
+        cluster_id=environment.get("CLUSTER_ID"),
     )
+
+
+def _is_misplaced(project: ComposeProject, service: Service, inspected: Mapping[str, Any], reachable: bool) -> bool:
+    """Return whether a container was created in another directory, or still has one that was moved away since it started."""
+    created_in = decode_path((inspected["Config"].get("Labels") or {}).get(labels.WORKING_DIR, ""))
+    if created_in and Path(created_in).resolve() != project.directory.resolve():
+        return True
+    pid = inspected["State"].get("Pid")
+    if not reachable or not pid or service.data_dir is None:
+        return False
+    with contextlib.suppress(OSError):  # only the container's user and root can see its files
+        return not service.data_dir.samefile(f"/proc/{pid}/root{container_environment(inspected).get('DATA_DIR', '/data')}")
+    return False
 
 
 def container_environment(inspected: Mapping[str, Any]) -> dict[str, str]:

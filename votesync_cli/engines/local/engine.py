@@ -324,7 +324,16 @@ def _observe_service(project: ComposeProject, lifecycle: Lifecycle, name: str) -
         pid=current.main.pid if current.main else None,
         exit_code=current.exit_code,
         client_address=client_address,
+        is_misplaced=_is_misplaced(project, record),
+        cluster_id=record.environment.get("CLUSTER_ID"),
     )
+
+
+def _is_misplaced(project: ComposeProject, record: ServiceRecord) -> bool:
+    """Return whether a service has none of the directories that the compose file mounts for it now."""
+    mounts = [mount for service in project.services if service.name == record.service for mount in service.volumes]
+    paths = [Path(record.environment[name]).resolve() for name in ("DATA_DIR", "SHARED_DIR") if name in record.environment]
+    return bool(mounts and paths) and not any(path.is_relative_to(mount.source.resolve()) for path in paths for mount in mounts)
 
 
 def _observe_unrecorded(project: ComposeProject, lifecycle: Lifecycle, name: str) -> ServiceState:

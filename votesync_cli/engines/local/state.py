@@ -77,7 +77,8 @@ def load_state(directory: Path) -> LocalState:
         ) from None
     except OSError as error:
         raise file_error(directory, error) from None
-    if state.directory != str(directory) and (Path(state.directory) / "state.json").exists():
+    original_state_dir = Path(state.directory).parent.parent  # it remains after `down` in the original
+    if state.directory != str(directory) and os.path.exists(original_state_dir):
         return LocalState(str(directory))
     return state
 

@@ -2,24 +2,29 @@
 
 import fcntl
 import os
+import re
 import subprocess
 import sys
 
 import pytest
 
-from node_runtime.disk.data_dir import JOURNAL_DIR, LOCK_NAME
+from node_runtime.disk.data_dir import LOCK_NAME
 from node_runtime.disk.shared_file import MARKER_DIR, OUTPUT_NAME, REPLACED_MARKER
-from node_runtime.disk.state_file import STATE_NAME
 from node_runtime.protocol.config import parse_peers
 from tests.support.cli import python
 from tests.support.files import find_files
+from tests.support.memory_engine import MemoryEngine
 from tests.support.projects import generated
+from tests.support.stopped_cluster import OUTPUT, has_run
 from votesync_cli.actions.draft import draft_compose_file
+from votesync_cli.actions.remove import remove_cluster
+from votesync_cli.actions.survey import diagnose_project
 from votesync_cli.engines import selection
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import ClusterOptions
 from votesync_cli.project import journals, project_files, services
+from votesync_cli.project.state import Intent, State
 
 
 @pytest.fixture
@@ -27,16 +32,8 @@ def project(tmp_path):
     return generated(tmp_path)
 
 
-def has_run(project, output=b""):
-    """What nodes leave behind."""
-    marks = project.shared_dir / MARKER_DIR / project.cluster
-    marks.mkdir(parents=True)
-    (project.shared_dir / OUTPUT_NAME).write_bytes(output)
-    for node in project.nodes:
-        (node.data_dir / JOURNAL_DIR).mkdir(parents=True)
-        (node.data_dir / STATE_NAME).write_bytes(b"state")
-        (marks / f"node_{node.id}").write_bytes(b"mark")
-    journals.record_member_count(project)
+def diagnose(project, running=()):
+    return diagnose_project(MemoryEngine(project, running), project)
 
 
 def test_the_file_names_match_those_of_the_node():
@@ -44,68 +41,43 @@ def test_the_file_names_match_those_of_the_node():
 
 
 def test_a_missing_or_empty_output_belongs_to_no_cluster(project):
-    journals.check_journals(project)
+    assert diagnose(project).state is State.NEW
     project.shared_dir.mkdir()
     (project.shared_dir / OUTPUT_NAME).write_bytes(b"")
-    journals.check_journals(project)
+    assert diagnose(project).state is State.NEW
 
 
-def test_a_foreign_output_is_rejected_with_both_solutions(project):
-    project.shared_dir.mkdir()
-    (project.shared_dir / OUTPUT_NAME).write_bytes(b"mine")
+@pytest.mark.parametrize("name", [OUTPUT_NAME, f"node_4/{OUTPUT_NAME}"])
+def test_a_foreign_output_of_either_mode_is_rejected_with_both_solutions(project, name):
+    (project.shared_dir / name).parent.mkdir(parents=True)
+    (project.shared_dir / name).write_bytes(b"mine")
     with pytest.raises(CheckFailed) as caught:
-        journals.check_journals(project)
-    assert str(project.shared_dir / OUTPUT_NAME) in caught.value.message
-    assert "votesync up --fresh" in caught.value.hint
-    assert "move it yourself" in caught.value.hint
-    assert caught.value.exit_code == 1
-    with pytest.raises(CheckFailed, match="its journals were taken away") as caught:
-        journals.check_journals(project, is_running=True)
-    assert "`votesync down`, then `votesync up --fresh`" in caught.value.hint
+        diagnose(project).require(Intent.START)
+    assert str(project.shared_dir / name) in caught.value.message
+    assert "votesync recover" in caught.value.hint
+    assert "--fresh" in caught.value.hint
 
 
 def test_a_cluster_continues_with_its_own_output(project):
-    has_run(project, b"ours")
-    journals.check_journals(project)
-
-
-def test_invariant_28_a_lost_journal_is_reported(project):
-    has_run(project, b"ours")
-    for path in project.nodes[1].data_dir.iterdir():
-        path.rename(path.with_name(f"lost-{path.name}"))
-    with pytest.raises(CheckFailed, match="journal of cluster_sync_2 is missing"):
-        journals.check_journals(project)
-
-
-def test_a_cluster_starts_without_the_journals_of_a_minority_which_replace_needs(project):
-    has_run(project, b"ours")
-    for node, is_minority in ((project.nodes[2], True), (project.nodes[1], False)):
-        node.data_dir.rename(node.data_dir.with_suffix(".lost"))
-        with pytest.raises(CheckFailed) as caught:
-            journals.check_journals(project)
-        assert ("`votesync up --no-wait`, `votesync replace 2`" in caught.value.hint) is is_minority
-        if is_minority:
-            journals.check_journals(project, wait=False)
-    with pytest.raises(CheckFailed):
-        journals.check_journals(project, wait=False)
+    has_run(project)
+    assert diagnose(project).state is State.STOPPED
 
 
 @pytest.mark.parametrize("nodes", [2, 5])
 def test_invariant_18_a_different_number_of_nodes_is_rejected(project, tmp_path, nodes):
-    has_run(project, b"ours")
+    has_run(project)
     with pytest.raises(CheckFailed) as caught:
-        journals.check_journals(generated(tmp_path, nodes))
+        diagnose(generated(tmp_path, nodes)).require(Intent.APPLY)
     assert "3 nodes" in caught.value.message
-    assert f"--nodes {nodes} --fresh" in caught.value.hint
+    assert "votesync up --nodes 3" in caught.value.hint
 
 
 def test_without_journals_any_number_of_nodes_is_accepted(project, tmp_path):
     journals.record_member_count(project)
     other = generated(tmp_path, 5)
-    journals.check_journals(other)
-    journals.record_member_count(other)
-    has_run(generated(tmp_path, 5), b"ours")
-    journals.check_journals(other)
+    assert diagnose(other).state is State.NEW
+    has_run(other)
+    assert diagnose(other).state is State.STOPPED
 
 
 def draft(directory, nodes, *, from_defaults=False, **more):
@@ -150,14 +122,13 @@ def test_a_minority_does_not_wait_for_a_majority_that_nobody_starts(tmp_path):
     five = draft(tmp_path, 5)
     has_run(five)
     two = draft(tmp_path, 2)
-    with pytest.raises(CheckFailed, match="2 are not enough") as caught:
-        journals.check_majority(two, ())
-    assert "`votesync up --nodes 5`, then `votesync up --nodes 2`" in caught.value.hint
-    journals.check_majority(two, {node.name for node in five.nodes})
+    refusal = diagnose(two)
+    assert "2 are not enough" in refusal.explanation
+    assert re.search("up --nodes 5.*, then .*up --nodes 2", refusal.next_step)
+    assert not diagnose(two, five.nodes).prevents(Intent.WAIT)
     journals.record_member_count(two)
-    with pytest.raises(CheckFailed, match="The cluster has 5 nodes"):  # the change was interrupted before it was complete
-        journals.check_majority(two, ())
-    journals.check_majority(draft(tmp_path, 3), ())
+    assert "The cluster has 5 nodes" in diagnose(two).explanation  # the change was interrupted before it was complete
+    assert not diagnose(draft(tmp_path, 3)).prevents(Intent.WAIT)
 
 
 def test_without_journals_a_cluster_starts_with_any_number_of_nodes(tmp_path):
@@ -167,7 +138,7 @@ def test_without_journals_a_cluster_starts_with_any_number_of_nodes(tmp_path):
 
 
 def test_a_fresh_start_moves_everything_and_deletes_nothing(project):
-    has_run(project, b"ours")
+    has_run(project)
     (project.shared_dir / "history").mkdir()
     (project.shared_dir / "history" / "client_1.jsonl").write_bytes(b"{}")
     before = sorted(path.read_bytes() for path in find_files(project.directory, "**/*") if path.is_file())
@@ -175,13 +146,12 @@ def test_a_fresh_start_moves_everything_and_deletes_nothing(project):
     assert "Moved shared_data/output.txt to shared_data/output-20260101T000000Z.txt." in notes
     after = sorted(path.read_bytes() for path in project.directory.rglob("*") if path.is_file())
     assert after == before
-    assert (project.shared_dir / "output-20260101T000000Z.txt").read_bytes() == b"ours"
-    journals.check_journals(project)
-    journals.check_journals(generated(project.directory, 5))
+    assert (project.shared_dir / "output-20260101T000000Z.txt").read_bytes() == OUTPUT
+    assert diagnose(project).state is diagnose(generated(project.directory, 5)).state is State.NEW
 
 
 def test_a_fresh_start_with_fewer_nodes_leaves_nothing_of_the_others(tmp_path):
-    has_run(generated(tmp_path, 5), b"ours")
+    has_run(generated(tmp_path, 5))
     copy = tmp_path / "shared_data" / "node_4" / OUTPUT_NAME
     copy.parent.mkdir()
     copy.write_bytes(b"a copy from before")
@@ -202,24 +172,24 @@ def test_another_journal_may_take_the_place_of_a_retired_one_though_somebody_rem
 
 
 def test_a_running_cluster_has_to_be_removed_before_a_fresh_start(project):
-    has_run(project, b"ours")
-    with pytest.raises(CheckFailed) as caught:
-        journals.check_journals(generated(project.directory, 5), is_running=True)
-    assert "run `votesync down`, then `votesync up --nodes 5 --fresh`" in caught.value.hint
+    has_run(project)
+    refusal = diagnose(generated(project.directory, 5), project.nodes)
+    assert re.search("run `votesync down.*`, then add --fresh", refusal.next_step)
 
 
 def test_another_cluster_on_the_same_journals_is_reported(project):
-    has_run(project, b"ours")
-    journals.check_journals_unlocked(project, set())
+    has_run(project)
     directory = project.nodes[1].data_dir
     (project.state_dir / "engine-first").write_text("local\n")
     with (directory / LOCK_NAME).open("wb") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # as a node does for as long as it runs
         with pytest.raises(CheckFailed, match=r"Another cluster \(first\) is using") as caught:
-            journals.check_journals_unlocked(project, {project.nodes[0].name})
+            diagnose(project, project.nodes[:1]).require(Intent.DISCARD)
         assert "votesync down -p first" in caught.value.hint
-        journals.check_journals_unlocked(project, {node.name for node in project.nodes})
-    journals.check_journals_unlocked(project, set())
+        with pytest.raises(CheckFailed, match="Another cluster"):
+            remove_cluster(MemoryEngine(), project, volumes=True)
+        assert diagnose(project, project.nodes).state is State.RUNNING
+    assert diagnose(project).state is State.STOPPED
 
 
 def test_a_fresh_start_without_files_is_silent(project):

@@ -1,4 +1,4 @@
-"""Finds out what is left of a cluster, and whether it may be recovered. Nothing here changes the cluster."""
+"""Reads the journals and the copies of the file that are left of a cluster. Nothing here changes them."""
 
 from __future__ import annotations
 
@@ -21,20 +21,18 @@ from node_runtime.recovery.survivors import (
     local_journal,
     most_up_to_date,
 )
-from votesync_cli.engines import selection
-from votesync_cli.engines.base import Engine, NodeStatus, ServiceState
-from votesync_cli.engines.node_status import query_node_statuses
+from votesync_cli.engines.base import Engine, ServiceState
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
 from votesync_cli.progress import print_progress
-from votesync_cli.project.journals import is_superseded
+from votesync_cli.project.journals import find_outputs, is_superseded
 from votesync_cli.project.project_files import file_error
-from votesync_cli.project.recovery import RecoveryDir, current_generation
-from votesync_cli.project.services import OUTPUT_FILE, ComposeProject, Service
+from votesync_cli.project.recovery import current_generation
+from votesync_cli.project.services import ComposeProject, Service
 from votesync_cli.project.spec import node_service_name, parse_node_service_name
 
 
 @dataclass(frozen=True, slots=True)
-class Survey:
+class Remains:
     """The journals and the copies of the file that are left. `configs` are those of the old nodes, by id.
 
     `newer` is the path of a file or journal that shows a majority of intact journals to be an older copy, or empty.
@@ -51,6 +49,11 @@ class Survey:
         """The journal that the new cluster continues; None if none can be read."""
         return most_up_to_date(self.survivors)
 
+    @property
+    def has_messages(self) -> bool:
+        """Whether any journal or file has a message."""
+        return any(survivor.last.end for survivor in self.survivors) or any(file.size for file in self.files)
+
 
 @contextlib.contextmanager
 def convert_recovery_errors(project: ComposeProject) -> Iterator[None]:
@@ -65,13 +68,12 @@ def convert_recovery_errors(project: ComposeProject) -> Iterator[None]:
         raise file_error(Path(error.filename or project.state_dir), error) from None
 
 
-def survey_cluster(engine: Engine, project: ComposeProject) -> Survey:
-    """Examine all journals and copies.
+def read_remains(engine: Engine, project: ComposeProject, observed: Sequence[ServiceState], *, quick: bool = False) -> Remains:
+    """Examine all journals and copies. With `quick`, the journals are read only from their newest checkpoints on.
 
-    Raises: CheckFailed while the cluster can still continue without a recovery (invariant 112); VotesyncError.
+    Raises: VotesyncError.
     """
-    observed = {service.service: service for service in engine.observe(project) if service.role == "node"}
-    _refuse_working_cluster(engine, project, observed)
+    problems = {service.service: service.problem for service in observed}
     configs = {node.id: _config_of(project, node) for node in project.nodes}
     first_config = configs[project.nodes[0].id]
     with tempfile.TemporaryDirectory(prefix="votesync-recover-") as directory, convert_recovery_errors(project):
@@ -79,29 +81,35 @@ def survey_cluster(engine: Engine, project: ComposeProject) -> Survey:
         for problem in engine.fetch_files(project):
             print_progress(problem)
         # The files are measured first, so that nodes which still write cannot make them look newer than the journals.
-        files = [OldFile(LOCAL_DISK, str(path), path.stat().st_size) for path in find_old_outputs(project)]
+        files = [OldFile(LOCAL_DISK, str(path), path.stat().st_size) for path in find_outputs(project)]
         survivors = []
         for node, data_dir in _data_dirs(project).items():
             name = node_service_name(node)
             state_dir = data_dir if states is None else states / name
-            survivor = inspect_journal(local_journal(first_config.cluster_tag, node, str(data_dir), str(state_dir)))
+            journal = local_journal(first_config.cluster_tag, node, str(data_dir), str(state_dir))
+            survivor = inspect_journal(journal, quick=quick)
             if states is None and not survivor.problem and is_superseded(project, node, survivor.identity):
                 survivor.problem = "another journal has replaced this one"
-            if survivor.problem and name in observed and observed[name].problem:
-                survivor.problem = observed[name].problem.removesuffix(".")
+            if survivor.problem and problems.get(name):
+                survivor.problem = problems[name].removesuffix(".")
             survivors.append(survivor)
         quorum = count_voters(survivors, first_config.peers)
-        current_files = [file for file in files if Path(file.path) in project.outputs.values()]
-        survey = Survey(configs, survivors, files, quorum, find_newer_data(survivors, quorum, current_files))
-    _refuse_needless_recovery(survey)
-    return survey
+        newer = find_newer_data(survivors, quorum, files, quick=quick)
+    running = {service.id for service in observed if (service.role, service.state) == ("node", "running")}
+    if any(survivor.node in running and survivor.journal.directory == newer for survivor in survivors):
+        newer = ""  # it may only have been read later than the others
+    return Remains(configs, survivors, files, quorum, newer)
 
 
-def find_old_outputs(project: ComposeProject) -> list[Path]:
-    """Return all copies of the file that exist, also those of former members."""
-    shared = project.shared_dir
-    paths = {shared / OUTPUT_FILE, *shared.glob(f"node_*/{OUTPUT_FILE}"), *project.outputs.values()}
-    return sorted(path for path in paths if path.is_file())
+def find_compacted_bytes(project: ComposeProject) -> int:
+    """Return how many bytes at the start of the file no journal has any more."""
+    ends = []
+    for node in project.nodes:
+        data_dir = str(data_dir_of(node))
+        with contextlib.suppress(NodeError, OSError):  # a journal that is missing or damaged has none of them
+            base = local_journal(_config_of(project, node).cluster_tag, node.id, data_dir, data_dir).load_checkpoints().base
+            ends.append(0 if base is None else base.round.end)
+    return min(ends, default=0)
 
 
 def _data_dirs(project: ComposeProject) -> dict[int, Path]:
@@ -132,42 +140,3 @@ def _config_of(project: ComposeProject, node: Service) -> NodeConfig:
     except ConfigError as error:
         raise UsageError(f"{node.name}: {error}", f"Correct it in {project.file.name}.") from None
     return replace(config, generation=current_generation(project))
-
-
-def _refuse_working_cluster(engine: Engine, project: ComposeProject, observed: Mapping[str, ServiceState]) -> None:
-    """Refuse if the running nodes have a leader, or if journals on other hosts cannot be examined."""
-    if not observed and engine.name in selection.REMOTE_ENGINES:
-        if RecoveryDir(project).uploads.exists():
-            raise CheckFailed("The cluster is already recovered.", "Start it with `votesync up`.")
-        raise CheckFailed(
-            "The journals on other hosts can only be examined through their services, and there are none.",
-            "Run `votesync up --no-wait`, then `votesync recover` again.",
-        )
-    nodes = query_node_statuses(engine, project, 5.0) if observed else ()
-    for node in nodes:
-        if node.is_healthy and _reaches_majority(node):
-            raise CheckFailed(
-                f"The cluster still has a majority: {node.name} is healthy.",
-                "To replace a lost node, run `votesync replace NODE`. If a node has stopped because journals are an older"
-                " copy, run `votesync stop all` first.",
-            )
-
-
-def _reaches_majority(node: NodeStatus) -> bool:
-    """Return whether a node is connected to a majority. It still reports itself healthy for a moment after losing one."""
-    peers = node.get("peers", {}).values()
-    reachable = 1 + sum(1 for peer in peers if peer.get("connected"))  # including the node itself
-    return 2 * reachable > 1 + len(peers)
-
-
-def _refuse_needless_recovery(survey: Survey) -> None:
-    quorum = survey.quorum
-    if quorum.is_reached and not survey.newer:
-        lost = [f"`votesync replace {node}`" for node in quorum.voters if node not in quorum.able_to_vote]
-        hint = "Start the nodes with `votesync up`."
-        if lost:
-            hint = f"Start them with `votesync up --no-wait`, then run {' and '.join(lost)}."
-        count = f"{len(quorum.able_to_vote)} of its {len(quorum.voters)} nodes have intact journals"
-        raise CheckFailed(f"The cluster still has a majority: {count}.", hint)
-    if survey.most_advanced is None and not any(file.size for file in survey.files):
-        raise CheckFailed("There is nothing to recover: no journal and no file is left.", "Run `votesync up --fresh`.")
