@@ -58,7 +58,7 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
     if not nodes:
         raise CommandFailed(
             "No node has an address that clients can use.",
-            "Start them with `votesync up`, or publish them on this machine: votesync up --publish 7000",
+            "Start them with `votesync up`, or publish them on this machine: votesync up --publish 5100",
         )
     if not is_open and not here:
         print_progress(

@@ -64,6 +64,7 @@ def connect_engine(name: str) -> Engine:
     """
     if name not in ENGINES:
         raise UsageError(f"Unknown engine {name!r}.", f"Choose auto, {' or '.join(ENGINES)}.")
+    platform.raise_open_file_limit()  # a large cluster has many ports and logs; local services inherit the limit
     return ENGINES[name]()
 
 

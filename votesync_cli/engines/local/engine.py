@@ -36,7 +36,7 @@ from votesync_cli.engines.base import (
 from votesync_cli.engines.local import logs, services
 from votesync_cli.engines.local.lifecycle import Lifecycle, as_user
 from votesync_cli.engines.local.links import separate_links
-from votesync_cli.engines.local.ports import PortReservations, address_rewriter
+from votesync_cli.engines.local.ports import PortReservations, address_rewriter, check_open_file_limit
 from votesync_cli.engines.local.state import DamagedStateFile, LocalState, PortMap, ServiceRecord, load_state, save_state
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
 from votesync_cli.progress import print_progress
@@ -79,6 +79,7 @@ class LocalEngine(Engine):
             save_state(_engine_dir(project), lifecycle.state)
             if moved := services.describe_moved_ports(project, previous, lifecycle.state.ports):
                 print_progress(moved)
+            check_open_file_limit(lifecycle.state.ports)
 
     def create(self, project: ComposeProject, service: Service) -> None:
         with self._locked_lifecycle(project) as lifecycle:
@@ -244,7 +245,7 @@ class LocalEngine(Engine):
             raise CommandFailed(message, "It may still be starting. See `votesync ps` and the log of the node.") from None
 
     def _assign_ports(self, project: ComposeProject, previous: PortMap) -> PortMap:
-        take = partial(self._reservations.reserve, str(_engine_dir(project)), avoid_time_wait=project.has_custom_nodes)
+        take = partial(self._reservations.choose, str(_engine_dir(project)), avoid_time_wait=project.has_custom_nodes)
         return services.assign_ports([separate_links(project, service) for service in project.services], previous, take)
 
     def _reserve_ports(self, project: ComposeProject, recorded: LocalState, name: str) -> list[int]:
