@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.memory_engine import MemoryEngine
 from tests.support.projects import generated
+from tests.support.waiting import LIMIT
 from tests.unit.cli.deploy.test_membership import members
 from votesync_cli.actions.start import execute_plan, refuse_outage
 from votesync_cli.commands.wait import await_clients
@@ -28,7 +29,7 @@ def engine():
     return MemoryEngine()
 
 
-def up(engine, project, *, limit=20.0, rollback=True, wait=True):
+def up(engine, project, *, limit=LIMIT, rollback=True, wait=True):
     before = engine.observe(project)
     run = Rollout(engine, project, time.monotonic() + limit)
     execute_plan(run, plan(project, before), before, wait=wait, rollback=rollback)
