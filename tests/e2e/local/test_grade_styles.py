@@ -38,7 +38,7 @@ def test_a_correct_node_passes_every_scenario(tmp_path, style):
         tmp_path, "grade", f"python styled_raft.py none {style}", "--seed", "1", "--timeout", "5", "--json", code=None
     )
     *rows, total = map(json.loads, done.stdout.splitlines())
-    assert [row for row in rows if "counterexample" in row] == []
+    assert not (failures := [row for row in rows if "counterexample" in row]), json.dumps(failures, indent=1)
     assert total["outcome"] == "passes"
     exercised = {row["scenario"] for row in rows if "scenario" in row and row["grade"] == "kept"}
     assert sorted({"duplicates", "loss", "reordering"} - exercised) == STYLES[style]

@@ -26,6 +26,7 @@ from buggy_raft import build_raft, raft
 
 ADDRESS = (os.environ["BIND"], int(os.environ["CLUSTER_PORT"]))
 TIMEOUT = 0.5  # seconds to connect and to get a reply
+MAX_WAITING = 8  # messages for one node; on a slow link, a longer queue would outlast the election timeout
 LOOP = asyncio.new_event_loop()
 socketserver.TCPServer.allow_reuse_address = True
 socketserver.TCPServer.request_queue_size = 64
@@ -180,6 +181,11 @@ TRANSPORT = TRANSPORTS[sys.argv[2]]()
 OUTBOXES = {node: queue.SimpleQueue() for node in raft.OTHERS}
 
 
+def send_line(node, line):
+    if OUTBOXES[node].qsize() < MAX_WAITING:
+        OUTBOXES[node].put(json.loads(line))
+
+
 def carry(node):
     """Send the messages for one node. After an error, those that wait are dropped, since Raft repeats what matters."""
     host, port = raft.PEERS[node].rsplit(":", 1)
@@ -218,6 +224,6 @@ raft.HEARTBEAT *= 2
 if "files" in sys.argv:
     raft.JOURNAL = Path("journal.jsonl")
     Path("node.log").write_text("started\n", "utf-8")
-raft.send_line = lambda node, line: OUTBOXES[node].put(json.loads(line))
+raft.send_line = send_line
 NODE = build_raft(sys.argv[1:])
 LOOP.run_until_complete(main())
