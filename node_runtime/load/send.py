@@ -10,17 +10,14 @@ import signal
 import sys
 import time
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
-from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials
+from node_runtime.client.credentials import Access, Credentials
 from node_runtime.client.history import shared_dir
 from node_runtime.client.places import ClusterLocation
 from node_runtime.errors import NodeError
 from node_runtime.load.batch import SIGNAL_EXIT_CODES, print_json
-from node_runtime.load.sender import Sender, new_session_name
-from node_runtime.load.sender import SendJob as Job
+from node_runtime.load.sender import Sender, SendJob, new_session_name
 from node_runtime.protocol.config import HISTORY_DIR, Address, order_nodes_for_client, parse_peers
 from node_runtime.protocol.messages import NodeId
 
@@ -32,7 +29,7 @@ def main(argv: Sequence[str]) -> int:
     options = _parse_arguments(argv)
     first = options.first if options.session else None
     session = options.session or new_session_name()
-    job = Job(session, first, options.timeout, not options.session, options.match_time, options.window)
+    job = SendJob(session, first, options.timeout, not options.session, options.match_time, options.window)
     try:
         location = _locate_nodes(options.node)
         with contextlib.closing(Sender(job, location)) as sender:
@@ -104,27 +101,3 @@ def _read_whole_lines() -> Iterator[bytes]:
         yield lines + line_feed
     if rest:
         yield rest + b"\n"
-
-
-@dataclass(frozen=True)
-class SendJob:
-    """The arguments of `send_lines`."""
-
-    nodes: Sequence[tuple[NodeId, Address]]
-    session: str
-    first: int
-    timeout: float
-    shared_dir: str | None
-    cluster: str | None = None
-    credentials: Credentials = NO_CREDENTIALS
-
-
-async def send_lines(job: SendJob, lines: Any, report: Any) -> None:
-    """The interface that the live page still uses."""
-    history = None if job.shared_dir is None else Path(job.shared_dir, HISTORY_DIR)
-    location = ClusterLocation(Access(job.cluster, tuple(job.nodes), job.credentials), None, history)
-    with contextlib.closing(Sender(Job(job.session, job.first, job.timeout), location)) as sender:
-        sender.connect(3.0)
-        async for line in lines:
-            for reply in sender.send(f"{line}\n".encode(), time.time_ns() // 1000):
-                report(reply)

@@ -12,15 +12,14 @@ import json
 import os
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Protocol
 
 from node_runtime.client.credentials import Access, Credentials
 from node_runtime.client.places import ClusterLocation
 from node_runtime.client.queries import IdentityQuery
 from node_runtime.client.sockets import run_query
 from node_runtime.errors import NodeError
-from node_runtime.load.sender import Replies as Replies
-from node_runtime.load.sender import Sender, SendJob
+from node_runtime.load.sender import Replies, Sender, SendJob
 from node_runtime.protocol.config import parse_peers
 from votesync_cli.actions.access_file import load_access
 from votesync_cli.engines.base import Engine
@@ -201,24 +200,3 @@ def _parse_replies(output: bytes) -> Iterator[dict[str, Any]]:
                     raise CommandFailed(f"Cannot send: {reason}.", "See `votesync status`.")
                 case reply:
                     yield reply
-
-
-class LineBatch(NamedTuple):
-    """The argument of an `exec_route`."""
-
-    data: bytes
-    session: str
-    first: int | None
-    time: int
-    timeout: float
-
-
-def exec_route(engine: Engine, project: ComposeProject, node: str | None, *, failover: bool) -> Callable[[LineBatch], Replies]:
-    """The interface that the live page still uses."""
-
-    def send(batch: LineBatch) -> Replies:
-        job = SendJob(batch.session, batch.first, batch.timeout)
-        with contextlib.closing(ProjectRoute(engine, project, node, job, failover=failover)) as route:
-            return route.send(batch.data, batch.time)
-
-    return send
