@@ -18,7 +18,7 @@ from node_runtime.errors import ClientProtocolError
 from node_runtime.load.batch import run_batch
 from node_runtime.protocol.config import Address, LoadConfig
 from tests.support.gateway_node import FakeNode
-from tests.support.waiting import eventually
+from tests.support.waiting import LIMIT, eventually
 
 
 def texts(node: FakeNode) -> list[str]:
@@ -156,7 +156,7 @@ async def test_a_client_leaves_a_node_without_a_leader():
 async def test_a_client_gives_its_own_node_time_to_start():
     async with FakeNode() as node, FakeNode() as other:
         node.leader = False
-        async with Client([node.address, other.address], "c1", last_seq=0) as client:
+        async with Client([node.address, other.address], "c1", last_seq=0, patience_s=LIMIT) as client:
             pending = asyncio.ensure_future(client.append("a"))
             await eventually(lambda: client._session.failover.failures > 1)
             node.leader = True

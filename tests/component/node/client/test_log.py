@@ -16,7 +16,7 @@ import votesync
 from node_runtime.protocol.blocks import find_text_problem
 from tests.support.cli import ROOT
 from tests.support.cli import votesync as votesync_in
-from tests.support.waiting import until
+from tests.support.waiting import LIMIT, until
 from votesync.log_handler import to_single_line
 from votesync_cli import Cluster
 
@@ -102,7 +102,7 @@ def test_without_any_node_a_message_is_known_not_to_be_written(tmp_path):
         with pytest.raises(votesync.NotWritten, match="no node answers"):
             log.append("lost")
         cluster.start("all")
-        log.append("found", timeout=60)
+        log.append("found", timeout=LIMIT)
         log.close()
         assert b"lost" not in cluster.output.read_bytes()
         assert not cluster.verify().failed
@@ -119,7 +119,7 @@ def test_without_a_majority_the_fate_is_unknown_and_can_be_asked_for_later(tmp_p
             cluster.unpause("all")
             if isinstance(failure.value, votesync.Unknown):
                 until(lambda: log.is_written(failure.value), "the message to be written")
-            log.append("last", timeout=60)
+            log.append("last", timeout=LIMIT)
             texts = [entry.text for entry in log.read()]
         assert texts == ["first", *(["in between"] if isinstance(failure.value, votesync.Unknown) else []), "last"]
         assert not cluster.verify().failed

@@ -182,12 +182,15 @@ async def test_a_writer_continues_in_a_log_that_was_replaced(writer):
 @each_writer
 async def test_a_writer_refuses_another_cluster_at_its_address(writer):
     port = free_port()
+    user = writer(port, session="job")
     async with FakeNode(port=port, cluster_id="first"):
-        user = writer(port, timeout=1, session="job")
-        while not await user.write("here"):  # on a busy machine, the timeout may be too short
-            pass
+        await user.write("here")
     async with FakeNode(port=port, cluster_id="second") as other:
-        assert (await user.write("not there"), other.file) == ([], [])
+        writing = asyncio.create_task(user.write("not there"))
+        await eventually(lambda: other.refused)
+    async with FakeNode(port=port, cluster_id="first") as node:
+        await writing
+    assert (texts(other), texts(node)) == ([], ["not there"])
     await user.call("close")
 
 

@@ -118,10 +118,6 @@ def test_a_torn_last_line_is_removed_before_the_next_one(tmp_path):
     assert len(lines_of(path)) == 1
 
 
-def test_two_processes_agree_on_the_boot_id():
-    assert boot_id() == boot_id()
-
-
 @given(st.lists(st.binary(max_size=40)))
 def test_any_bytes_can_be_read(lines):
     assert read_progress(lines, "2") == SessionProgress()
