@@ -146,6 +146,7 @@ async function connect(live) {
 
 run.update(decodeEmbeddedRun());
 setUpViews();
+player.changed.listen(chooseLayout);
 player.drawn.listen(drawPage);
 showFirstScene();
 if (data.live) connect(data.live);

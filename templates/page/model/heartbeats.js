@@ -43,13 +43,15 @@ export function heartbeatsAt(state, clockMs) {
     const { from, to } = route;
     const receiver = state.nodes[to];
     if (!receiver) continue;
-    const travel = Math.min(MAX_TRAVEL_PERIODS, TRAVEL_PERIODS + route.delayMs / timing.heartbeatMs);
+    const isCut = route.loss >= 1;
+    const delay = isCut ? 0 : route.delayMs / timing.heartbeatMs;
+    const travel = Math.min(MAX_TRAVEL_PERIODS, TRAVEL_PERIODS + delay);
     const isUnheard = receiver.timer !== null; // its log says that no heartbeat came in this time
     let beat = Math.floor(now);
     for (; now - beat < travel; beat--) {
       heartbeats.inFlight.push({ from, to, progress: (now - beat) / travel, isLost: isUnheard || isLost(route, beat) });
     }
-    if (receiver.process !== "running" || receiver.leader !== from || route.loss >= 1) continue;
+    if (receiver.process !== "running" || receiver.leader !== from || isCut) continue;
     while (isLost(route, beat) && now - beat - travel < periodsPerTimeout) beat--;
     const silence = state.held.includes(to) ? 0 : now - beat - travel;
     heartbeats.timers.set(to, Math.max(0, 1 - silence / periodsPerTimeout));

@@ -60,6 +60,20 @@ function listFields(id, snapshot) {
   return [snapshot.nodes[id].votedFor, indexes?.match ?? null, indexes?.next ?? null];
 }
 
+/**
+ * Give a class to the cells of a row that come before a round, and another to that round's cell if `isMarked`.
+ * @param {SVGElement} row
+ * @param {number} round
+ * @param {boolean} isMarked
+ */
+function markCells(row, round, isMarked) {
+  for (const cell of row.querySelectorAll(".cell")) {
+    const number = Number(cell.getAttribute("data-round"));
+    cell.classList.toggle("earlier", number < round);
+    cell.classList.toggle("marked", isMarked && number === round);
+  }
+}
+
 export const logs = {
   svg: findElement("logs", SVGSVGElement),
   drawnKey: "",
@@ -114,7 +128,7 @@ export const logs = {
       setAttributes(g, { "font-size": Math.min(13, rowHeight * 0.75) });
       if (marks.nodes.includes(id)) createShape("rect", { class: "mark", y: -1, width, height: rowHeight, rx: 4 }, g);
       this.drawRow(g, id, snapshot, columns, rowHeight);
-      if (marks.cells?.nodes.includes(id)) g.querySelector(`[data-round="${marks.cells.round}"]`)?.classList.add("marked");
+      if (marks.cells) markCells(g, marks.cells.round, marks.cells.nodes.includes(id));
       if (hasFields) this.drawFields(g, fields[row], fieldWidth, { y: rowHeight / 2 - 1 });
     });
   },

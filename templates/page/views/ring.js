@@ -33,7 +33,7 @@ function buildLink(a, b, parent) {
   const g = createShape("g", { class: "link", "data-link": `${a}-${b}` }, parent);
   const hitArea = createShape("line", { class: "touch" }, g);
   const wire = createShape("line", { class: "wire" }, g);
-  return { g, a, b, wire, hitArea, symbol: createShape("text", { class: "sign" }, g) };
+  return { g, a, b, wire, hitArea, symbol: createShape("text", { class: "sign", "font-size": 18 }, g) };
 }
 
 /**
@@ -178,7 +178,7 @@ export const ring = {
     setAttributes(node.role, { y: r * 1.15 + this.fontSize + 2, "font-size": this.fontSize });
     setAttributes(node.badge, { transform: `translate(${r * 0.8} ${-r * 0.72}) scale(${scale})` });
     setAttributes(node.envelope, { transform: `translate(${-r * 0.82} ${-r * 0.72}) scale(${scale * 1.25})` });
-    setAttributes(node.fault, { x: r * 0.95, y: r * 0.85 });
+    setAttributes(node.fault, { x: r * 1.05, y: r * 0.85, "font-size": clamp(r * 0.38, 9, 18) });
     node.drawnKey = "";
   },
 

@@ -24,9 +24,10 @@ FIND_PROBLEMS = """() => {
   if (document.body.scrollHeight > innerHeight + 1) problems.push('the page scrolls');
   const selector = { ring: '#ring .marked', logs: '#logs .marked', file: '#entries .marked' }[document.body.dataset.subject];
   const marks = [...document.querySelectorAll(selector)].map((mark) => mark.querySelector('.body') ?? mark);
-  const isVerdict = document.getElementById('command').textContent.endsWith('verify');
+  const isDone = document.getElementById('lesson').dataset.state === 'done';
+  const needsMark = isDone && !document.getElementById('command').textContent.endsWith('verify');
   const isLinkInView = (mark) => mark.matches('.link'); // a level one has no height
-  if (!isVerdict && !(marks.length && marks.every((mark) => isLinkInView(mark) || isInView(mark)))) problems.push('no mark');
+  if (needsMark && !(marks.length && marks.every((mark) => isLinkInView(mark) || isInView(mark)))) problems.push('no mark');
   const fontSize = (element) => parseFloat(getComputedStyle(element).fontSize);
   const others = [...document.querySelectorAll('p, pre, code')].filter((other) => other.checkVisibility());
   if (others.some((other) => fontSize(other) > fontSize(document.getElementById('say')))) problems.push('a larger text');
@@ -47,14 +48,16 @@ def start_lesson(page, title):
 
 
 def play_lesson(page, after_step=lambda: None):
-    """Do every step of the lesson that is open, with nothing but Enter."""
+    """Do every step of the lesson that is open, with nothing but Enter, and check its layout before and after."""
     is_last = False
     while not is_last:
         expect(page.locator("#go-on:focus:not([aria-disabled])")).to_have_text("Do it", timeout=PATIENCE)
+        check_layout(page)
         page.keyboard.press("Enter")
         page.wait_for_selector("#lesson:is([data-state=done], [data-state=failed])", timeout=PATIENCE)
         assert page.get_attribute("#lesson", "data-state") == "done", page.inner_text("#caption")
         after_step()
+        check_layout(page)
         is_last = page.inner_text("#go-on:not([aria-disabled])") == "Finish"
         page.keyboard.press("Enter")
     expect(page.locator("#lesson")).to_be_hidden()
@@ -84,7 +87,6 @@ def test_each_step_of_a_lesson_comes_true_on_three_nodes_and_shows_its_point(ope
     def check_step():
         assert "five" not in page.inner_text("#say")
         expect_status(page, cluster)
-        check_layout(page)
         outputs.append(page.inner_text("#output"))
 
     play_lesson(page, check_step)

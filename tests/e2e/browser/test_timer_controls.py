@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from tests.e2e.browser.test_lessons import check_layout, play_lesson, start_lesson
+from tests.e2e.browser.test_lessons import play_lesson, start_lesson
 from tests.e2e.browser.test_live_page import (
     click_action,
     expect_caption,
@@ -103,7 +103,6 @@ def test_figure_8_has_an_old_round_on_a_majority_and_then_overwrites_it(open_pag
         def look_at_logs():
             step = next(steps)
             expect_status(page, cluster)
-            check_layout(page)
             logs[step] = page.evaluate(LOGS)
             marked[step] = sorted(int(term) for term in page.locator("#logs .marked text").all_text_contents())
 
