@@ -93,17 +93,23 @@ class OutputClosed(Exception):
 
 
 class _OutputFile(io.FileIO):
-    """A file or pipe that drops what is written after its reader has gone."""
+    """A file or pipe that drops what is written after its reader has gone.
+
+    Any other error, such as a full disk, is raised only once. Python would report it again when it flushes the stream at exit.
+    """
 
     is_abandoned = False
+    has_failed = False
 
     def write(self, data: Any, /) -> int:
         try:
             return super().write(data)
         except OSError as error:
-            if not platform.is_broken_pipe(error):
+            if platform.is_broken_pipe(error):
+                self.is_abandoned = True
+            elif not self.has_failed:
+                self.has_failed = True
                 raise
-            self.is_abandoned = True
             return len(data)
 
 
