@@ -25,7 +25,7 @@ _TRIMMED_LINE = re.compile(rb"(?m)^(?:Container \d{1,2}|Mensagem: client [\w.:-]
 # Only in these two kinds of lines is it certain that whitespace at the end is padding: a message may end with a space.
 _PADDED_LINE = re.compile(rb"(?m)^(?:Container \d{1,2} |%b)([ \t]+)$" % SEPARATOR[:-1])
 _SPACE_AT_LINE_END = re.compile(rb"(?<![ \t])[ \t]++\n")
-_EMPTY_LINE = re.compile(rb"(?m)^[ \t]*+\n")
+_BLANK_LINE = re.compile(rb"(?m)^[ \t]++$")
 _GZIP = b"\x1f\x8b"
 _OTHER_ARCHIVE = re.compile(rb"PK\x03\x04|BZh[1-9]1AY|\xfd7zXZ|\x28\xb5\x2f\xfd|(?s:.{257})ustar(?:\0|  \0)")
 _UTF16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
@@ -54,26 +54,33 @@ def _needs_normalizing(file: Path) -> bool:
         start = stream.read(_CHUNK)
         stream.seek(max(0, file.stat().st_size - len(SEPARATOR)))
         end = stream.read()
-    if start.startswith((_GZIP, codecs.BOM_UTF8, *_UTF16)) or _OTHER_ARCHIVE.match(start) or b"\r\n" in start:
+    if start.startswith((_GZIP, codecs.BOM_UTF8, *_UTF16)) or _OTHER_ARCHIVE.match(start) or b"\r" in start:
         return True
-    return end != SEPARATOR or any(pattern.search(start) for pattern in (_TRIMMED_HEADER, _PADDED_LINE, _EMPTY_LINE))
+    has_changed_end = end != SEPARATOR and (
+        end.endswith((b"\n\n", SEPARATOR[:-1])) or end.rstrip(b"\n").endswith((b" ", b"\t"))
+    )
+    return has_changed_end or any(pattern.search(start) for pattern in (_TRIMMED_HEADER, _PADDED_LINE))
 
 
 def _write_normalized(source: io.BufferedReader, target: BinaryIO) -> tuple[str, ...]:
     """Copy `source` to `target` in the form that nodes write. Return what was different."""
     differences: dict[str, None] = {}  # used as an ordered set
     paddings: set[bytes] = set()
-    rest = b""
+    rest = trailing_newlines = b""
     for chunk in _read_as_utf8(source, differences):
         lines, newline, rest = (rest + chunk).rpartition(b"\n")
-        target.write(_normalize_lines(lines + newline, paddings, differences))
+        text = trailing_newlines + _normalize_lines(lines + newline, paddings, differences)
+        content = text.rstrip(b"\n")
+        target.write(content)
+        trailing_newlines = text[len(content) :]  # held back, since they may be empty lines at the end
+    if not rest.strip(b" \t") and (rest or len(trailing_newlines) > 1):
+        differences["empty lines at its end"] = None
+        trailing_newlines = trailing_newlines[:1]
+        rest = b""
     if rest.rstrip(b" \t\r") == SEPARATOR[:-1]:
         differences["no newline at its end"] = None
         rest = SEPARATOR
-    elif rest and not rest.strip(b" \t\r"):
-        differences["empty lines"] = None
-        rest = b""
-    target.write(rest)
+    target.write(trailing_newlines + rest)
     return tuple(differences)
 
 
@@ -82,18 +89,20 @@ def _normalize_lines(lines: bytes, paddings: set[bytes], differences: dict[str, 
     if b"\r\n" in lines:
         differences["Windows line ends"] = None
         lines = lines.replace(b"\r\n", b"\n")
-    lines, empty_count = _EMPTY_LINE.subn(b"", lines)
-    if empty_count:
-        differences["empty lines"] = None
     if _TRIMMED_HEADER.search(lines) is not None:
         differences["no trailing spaces"] = None
         lines = _TRIMMED_LINE.sub(rb"\g<0> ", lines)
     paddings.update(_PADDED_LINE.findall(lines))
-    if not paddings:
-        return lines
-    differences["extra whitespace at the ends of lines"] = None
+    if paddings:
+        differences["extra whitespace at the ends of lines"] = None
+        lines = _remove_padding(lines, paddings)
+    return _BLANK_LINE.sub(b"", lines)
+
+
+def _remove_padding(lines: bytes, paddings: set[bytes]) -> bytes:
+    """Remove the padding. Only if it is the same in every line can the spaces at the end of a message be told from it."""
     ending = max(paddings) + b"\n"
-    if len(paddings) == 1 and lines.count(ending) == lines.count(b"\n"):  # so the spaces that a message ends with can stay
+    if len(paddings) == 1 and lines.count(ending) == lines.count(b"\n"):
         return lines.replace(ending, b"\n")
     return _TRIMMED_LINE.sub(rb"\g<0> ", _SPACE_AT_LINE_END.sub(b"\n", lines))
 
@@ -115,7 +124,11 @@ def _read_as_utf8(source: io.BufferedReader | gzip.GzipFile, differences: dict[s
     elif start.startswith(codecs.BOM_UTF8):
         differences["a byte order mark"] = None
         start = start.removeprefix(codecs.BOM_UTF8)
+    has_cr_line_ends = b"\r" in start and b"\n" not in start
+    if has_cr_line_ends:
+        differences["CR as its line ends"] = None
     chunk = start
     while chunk:
-        yield chunk if decoder is None else decoder.decode(chunk).encode()
+        text = chunk if decoder is None else decoder.decode(chunk).encode()
+        yield text.replace(b"\r", b"\n") if has_cr_line_ends else text
         chunk = source.read(_CHUNK)

@@ -272,6 +272,8 @@ class _Scanner:
                 self._close_round(self.offset + len(line) + 1)
         elif line.startswith(b"Mensagem:"):
             yield Malformed(self.line, line[:_QUOTED_BYTES], "a `Mensagem` line without its `Container` line")
+        elif not line.strip():
+            yield Malformed(self.line, line[:_QUOTED_BYTES], "an empty line, which is not a block and not a separator")
         elif line.startswith(b"#") and not line.strip(b"#"):
             yield Malformed(self.line, line[:_QUOTED_BYTES], f"a separator has 56 #, but this line has {len(line)}")
         else:

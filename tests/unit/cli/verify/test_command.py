@@ -102,8 +102,10 @@ def test_json_lines(tmp_path):
         (lambda text: text.encode("utf-8-sig"), "a byte order mark"),
         (lambda text: re.sub(r" +\n", "\n", text).encode(), "no trailing spaces"),
         (lambda text: text.rstrip("\n").encode(), "no newline at its end"),
-        (lambda text: f"{text}\n\n".encode(), "empty lines"),
-        (lambda text: f"\n{text}   \n \t".encode(), "empty lines"),
+        (lambda text: f"{text}\n\n".encode(), "empty lines at its end"),
+        (lambda text: f"{text}   \n".encode(), "empty lines at its end"),
+        (lambda text: f"{text}\n \t".encode(), "empty lines at its end"),
+        (lambda text: text.replace("\n", "\r").encode(), "CR as its line ends"),
         (lambda text: text.replace("\n", " \n").encode(), "extra whitespace at the ends of lines"),
         (lambda text: "".join(f"{line:80}\n" for line in text.splitlines()).encode(), "extra whitespace at the ends of lines"),
         (lambda text: gzip.compress(text.encode()), "gzip compression"),
@@ -118,6 +120,11 @@ def test_a_copy_is_judged_by_what_it_says(tmp_path, change, difference):
     assert "passes 8 of 11 rules" in out
     (tmp_path / MARKER_DIR).mkdir()  # that is where nodes write
     assert "This copy" not in run(tmp_path, file, code=None).stdout
+
+
+def test_an_empty_line_inside_a_copy_is_a_violation_that_is_named(tmp_path):
+    out = run(tmp_path, write_output(tmp_path, file_of(ROUNDS[:1]) + b"\n" + file_of(ROUNDS[1:])), code=1).stdout
+    assert "Line 12: an empty line, which is not a block and not a separator." in out
 
 
 def test_padding_that_is_the_same_in_every_line_leaves_the_spaces_of_a_message(tmp_path):
