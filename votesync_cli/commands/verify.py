@@ -112,6 +112,8 @@ def _check_run(
         return run_evidence, _check_copy(global_options, run_evidence.file, evidence)
     with _show_progress(global_options, run_evidence.size) as progress:
         report = check_file(run_evidence, evidence, progress)
+    if run_evidence.file.exists() and not run_evidence.file.is_file():
+        return run_evidence, report  # a pipe cannot be read again
     can_restore = isinstance(subject, ComposeProject) and not is_remote(global_options, subject) and not overrides.journals
     return run_evidence, diagnose(report, run_evidence.file, evidence, can_restore=can_restore)
 

@@ -138,9 +138,9 @@ class _Checker:
         evidence = self._evidence
         results = [self._framing.finish(), self._order.finish()]
         results.append(self._framing.check_end(end, is_growing=is_growing, recorded_size=evidence.recorded_size or 0))
-        if self._histories:
-            results.append(self._sessions.finish(self._histories.swaps, self._histories.recorded_sessions()))
-            results += self._histories.finish()
+        if histories := self._histories:
+            results += histories.finish()
+            results.append(self._sessions.finish(histories.swaps, histories.recorded_sessions(), histories.disputed_sessions()))
         else:
             results.append(self._sessions.finish(Violations(), ()))
         if self._votes:

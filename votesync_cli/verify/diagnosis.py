@@ -52,37 +52,39 @@ def diagnose(report: Report, path: Path, evidence: Evidence, *, can_restore: boo
     """Return the report on the file at `path` with the causes of its violations, as far as the journals prove them.
 
     With `can_restore`, the file is the one that the nodes write, and the report says how to get it back.
-
-    Raises: OSError.
     """
-    if not report.failed or not evidence.journals or (path.exists() and not path.is_file()):
+    if not report.failed or not evidence.journals or report.size > MAX_FILE_BYTES:
         return report
-    with tempfile.TemporaryDirectory(prefix="votesync-verify-") as directory:
-        decided_path = Path(directory) / "decided.txt"
-        with _open_or_empty(path) as file, decided_path.open("w+b") as target:
-            journals = JournalChecker(file, evidence.journals, FileFacts(report.size))
-            decided = journals.write_decided_file(target, MAX_FILE_BYTES)
-            if decided is None:
-                return report
-            found = _diagnose_files(report, path, evidence, decided)
-        if not found:
-            return report
-        intact = check(decided_path, replace(evidence, copies={}, recorded_size=None, is_original=False))
+    try:
+        with tempfile.TemporaryDirectory(prefix="votesync-verify-") as directory:
+            return _add_causes(report, path, evidence, Path(directory) / "decided.txt", can_restore=can_restore)
+    except OSError as error:  # the verdict stands without its causes, for example on a full disk
+        return replace(report, notes=(*report.notes, f"The file could not be compared with the journals: {error}."))
+
+
+def _add_causes(report: Report, path: Path, evidence: Evidence, decided_path: Path, *, can_restore: bool) -> Report:
+    """Write the decided file to `decided_path`, and return the report with the differences that explain its violations."""
+    with _open_or_empty(path) as file, decided_path.open("w+b") as target:
+        decided = JournalChecker(file, evidence.journals, FileFacts(report.size)).write_decided_file(target, MAX_FILE_BYTES)
+        found = _diagnose_files(report, path, evidence, decided) if decided else []
+    if decided is None or not found:
+        return report
+    intact = check(decided_path, replace(evidence, copies={}, recorded_size=None, is_original=False))
+    failed = {verdict.rule: verdict for verdict in report.failed}
     still_failed = {verdict.rule: verdict for verdict in intact.failed}
     if "agreement" in still_failed and not still_failed["agreement"].damaged:
         return report  # the journals contradict each other, or the part before their base is damaged
-    other_causes = [verdict for verdict in report.failed if verdict.rule in still_failed]
-    other_causes = [still_failed[verdict.rule] if verdict.rule == "agreement" else verdict for verdict in other_causes]
-    if len(other_causes) == len(report.failed) and all(
-        verdict.damaged or verdict.rule != "agreement" for verdict in report.failed
-    ):
+    if all(rule in still_failed and verdict.damaged == still_failed[rule].damaged for rule, verdict in failed.items()):
         return report  # the differences explain nothing: the file is merely behind
+    if "no-loss" in still_failed and "no-loss" not in failed and found[0].cause != Cause.TOO_LONG:
+        return report  # the file has acknowledged messages that the journals lack, so these may be the ones that are wrong
+    other_causes = [verdict if verdict.damaged else failed[rule] for rule, verdict in still_failed.items() if rule in failed]
     passed = {verdict.rule for verdict in intact.verdicts if verdict.status is Status.PASS}
     verdicts = tuple(
         replace(verdict, needs=NEEDS_INTACT_FILE) if verdict in report.unchecked and verdict.rule in passed else verdict
         for verdict in report.verdicts
     )
-    advice = _advise(found, evidence, decided) if can_restore else ""
+    advice = _advise(found, evidence, decided, lacks_messages="no-loss" in still_failed) if can_restore else ""
     return replace(report, verdicts=verdicts, diagnoses=(*found, *diagnose_violations(other_causes)), advice=advice)
 
 
@@ -188,8 +190,11 @@ def _shorten(line: Piece, start: int) -> str:
     return ("…" if start else "") + printable_text(data[start:end]) + ("…" if end < len(data) else "")
 
 
-def _advise(found: Sequence[Diagnosis], evidence: Evidence, decided: DecidedFile) -> str:
-    """Return the commands that restore the damaged files."""
+def _advise(found: Sequence[Diagnosis], evidence: Evidence, decided: DecidedFile, *, lacks_messages: bool) -> str:
+    """Return the commands that restore the damaged files. With `lacks_messages`, acknowledged ones are in no journal."""
+    is_too_long = any(diagnosis.cause == Cause.TOO_LONG for diagnosis in found)
+    if is_too_long and lacks_messages:
+        return "The journals lack acknowledged messages. Keep the file, and continue it:\n  votesync recover"
     files = list(dict.fromkeys(diagnosis.file for diagnosis in found if diagnosis.cause != Cause.TOO_SHORT))
     if not files:
         return "Running nodes restore the missing lines by themselves. To start the nodes:\n  votesync up"
@@ -197,7 +202,7 @@ def _advise(found: Sequence[Diagnosis], evidence: Evidence, decided: DecidedFile
         return "The journals lack the old rounds, and no copy is intact. Restore one from a backup (docs/guides/damage.md)."
     free_names = (name for number in count(1) if not os.path.lexists(name := f"damaged-{number}.txt"))
     lines = ["To get back what was decided, move the file away. The nodes write it again:"]
-    if any(diagnosis.cause == Cause.TOO_LONG for diagnosis in found):
-        lines.insert(0, "To keep these lines, continue the file with `votesync recover`.")
+    if is_too_long:
+        lines = ["To keep these lines, run `votesync recover`. To drop them, move the file away:"]
     lines += [f"  mv {shlex.quote(file)} {name}" for file, name in zip(files, free_names, strict=False)]
     return "\n".join([*lines, "  votesync up"])

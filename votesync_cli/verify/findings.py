@@ -10,6 +10,7 @@ from typing import BinaryIO, NamedTuple
 from votesync_cli.result import escape_text
 from votesync_cli.verify.reader import CHUNK_SIZE, BlockBatch
 from votesync_cli.verify.verdict import Coverage, Place
+from votesync_cli.verify.wording import NEEDS_INTACT_FILE
 
 ZERO_BYTES = re.compile(rb"\0{8,}")
 _MAX_QUOTED_BYTES = 2000
@@ -112,10 +113,14 @@ def join_names(items: Sequence[str], limit: int = 3) -> str:
     return text
 
 
-def describe_missing_histories(sessions: Collection[bytes]) -> str:
-    """Name the histories that would cover the blocks of these sessions, and why they may be missing."""
+def describe_missing_histories(uncovered: Collection[bytes], disputed: Collection[bytes]) -> str:
+    """Name the histories that would cover the blocks of the `uncovered` sessions, and why they may be missing.
+
+    The `disputed` sessions lack no history: the file contradicts theirs.
+    """
+    sessions = {*uncovered} - {*disputed}
     if not sessions:
-        return "at least one block"
+        return NEEDS_INTACT_FILE if uncovered else "at least one block"
     session_names = join_names([printable_text(name) or "(no name)" for name in sorted(sessions)])
     if len(sessions) == 1:
         missing = f"the complete history of session {session_names}"

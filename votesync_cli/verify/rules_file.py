@@ -230,7 +230,7 @@ class SessionOrderChecker:
                     f"session {printable_text(session)} goes from {expected - 1} to {number} at line {batch.line_of(index)}"
                 )
 
-    def finish(self, swaps: Violations, recorded: Collection[bytes]) -> RuleResult:
+    def finish(self, swaps: Violations, recorded: Collection[bytes], disputed: Collection[bytes] = ()) -> RuleResult:
         """Return the result. `swaps` were found with the histories, which have every block of the `recorded` sessions."""
         ordered = self._unnumbered.intersection(recorded)
         uncovered = self._unnumbered - ordered
@@ -245,5 +245,5 @@ class SessionOrderChecker:
         if jumps:
             parts.append(jumps[0])
         coverage = Coverage(len(self._next_number) + len(ordered), len(self._next_number) + len(self._unnumbered), "session")
-        needs = describe_missing_histories(uncovered)
+        needs = describe_missing_histories(uncovered, disputed)
         return RuleResult("session-order", "; ".join(parts), swaps, coverage, needs, remark=next(iter(jumps), ""))

@@ -25,7 +25,6 @@ from votesync_cli.verify.history import NEVER, NO_CLOCK, Histories, Proof, SentM
 from votesync_cli.verify.matching import UNSEEN, Match, MatchKind, SessionMatcher
 from votesync_cli.verify.reader import BlockBatch
 from votesync_cli.verify.verdict import Coverage, Place
-from votesync_cli.verify.wording import NEEDS_INTACT_FILE
 
 _MAX_QUOTED_CHARS = 60  # of a message in a sentence
 _NEEDS_COMMON_CLOCK = "two histories from the same machine and the same `boot`, because other clocks cannot be compared"
@@ -215,6 +214,10 @@ class HistoryChecker:
         """Return the sessions all of whose blocks are recorded messages."""
         return self._sessions.keys() - self._uncovered.keys()
 
+    def disputed_sessions(self) -> set[bytes]:
+        """Return the sessions whose only unrecorded blocks have replaced acknowledged messages. Call `finish` first."""
+        return self._disputed.keys() - (self._uncovered - self._disputed).keys()
+
     def finish(self) -> tuple[RuleResult, ...]:
         """Find acknowledged messages that are missing, and return the results."""
         for session in self._sessions.values():
@@ -224,8 +227,7 @@ class HistoryChecker:
         recorded = self._blocks - self._uncovered.total()
         sessions = plural(len(self._sessions), "session")
         coverage = Coverage(recorded, self._blocks, "message")
-        without_history = self._uncovered - self._disputed
-        needs = NEEDS_INTACT_FILE if self._disputed and not without_history else describe_missing_histories(without_history)
+        needs = describe_missing_histories(self._uncovered.keys(), self.disputed_sessions())
         needs_for_details = needs if self._uncovered or not self._blocks else _NEEDS_ALL_LINES
         if _have_common_clock(histories):
             real_time_detail = f"{plural(acked, 'acknowledgement')} compared with messages sent later"

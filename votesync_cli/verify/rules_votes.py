@@ -46,7 +46,7 @@ class VotesChecker:
             first = self._lines[-1]
             if violation := self._check_round(first, self._starts[-1], end):
                 lines = f"lines {first} to {line}"
-                self._findings.add(f"the round in {lines} {violation}", Place(first, f"({lines})"))
+                self._findings.add(f"the round in {lines} {violation}", Place(first, f"({lines})", last_line=line))
             self._lines.append(line + 1)
             self._starts.append(end)
 

@@ -26,11 +26,20 @@ class Status(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """A quoted line of `source`, or of the checked file if `source` is empty. `line` counts from 1; 0 means unknown."""
+    """A quoted line of `source`, or of the checked file if `source` is empty. `line` counts from 1; 0 means unknown.
+
+    A place with a `last_line` is a range of lines, and its text is no quotation.
+    """
 
     line: int
     text: str
     source: str = ""
+    last_line: int = 0
+
+    @property
+    def lines(self) -> range:
+        """The numbers of its lines."""
+        return range(self.line, (self.last_line or self.line + self.text.count("\n")) + 1)
 
     def to_json(self) -> dict[str, Any]:
         """Return the object for `--json`."""
@@ -279,12 +288,13 @@ def diagnose_violations(failed: Iterable[Verdict]) -> tuple[Diagnosis, ...]:
         example = verdict.counterexample
         if example is None:
             continue
-        places = tuple(place for place in example.places if not (place.source and place.text.startswith("{")))
-        own_places = [place for place in places if not place.source]
-        lines = {place.line + index for place in own_places for index in range(place.text.count("\n") + 1)}
+        lines = {line for place in example.places if not place.source for line in place.lines}
         if lines.isdisjoint(seen_lines):
             more = f" (the first of {verdict.violations:,})" if verdict.violations > 1 else ""
-            quote = Counterexample("", places).quote
+            events = [place for place in example.places if place.source and place.text.startswith("{")]
+            quote = Counterexample(
+                "", tuple(place for place in example.places if not place.last_line and place not in events)
+            ).quote
             diagnoses.append(Diagnosis(verdict.rule, example.what + more, min(lines, default=0), quote.lines, example.hint))
         seen_lines |= lines
     return tuple(diagnoses)

@@ -151,15 +151,29 @@ def test_without_proof_that_a_line_was_written_nobody_is_said_to_have_changed_it
     ]
 
 
-def test_rounds_after_the_journals_may_be_real_messages(tmp_path):
+def test_rounds_after_the_journals_may_be_real_messages(tmp_path, evidence):
     journals = write_journals(tmp_path, ROUNDS[:-1])
     report = diagnosed(tmp_path, GOOD, Evidence(journals=journals))
     assert sentences(report) == [
         "lines 100 to 110 are in no journal: either they were added, or the journals are an older copy"
     ]
     assert "votesync recover" in report.advice
+    report = diagnosed(tmp_path, GOOD, Evidence(evidence.histories, journals=journals))
+    assert report.advice.endswith("Keep the file, and continue it:\n  votesync recover"), "they were acknowledged"
     report = diagnosed(tmp_path, GOOD.replace(FIRST, b""), Evidence(journals=journals[:3]))
     assert sentences(report) == ["2 lines were deleted before line 12"], "the other journals may have the last round"
+
+
+def test_a_file_is_not_blamed_if_the_clients_confirm_it_against_the_journals(tmp_path, evidence):
+    other_rounds = [*ROUNDS[:-1], [(0, "0", 5000, "sent after a backup was restored")]]
+    report = diagnosed(tmp_path, GOOD, Evidence(evidence.histories, journals=write_journals(tmp_path, other_rounds)))
+    assert ([diagnosis.cause for diagnosis in report.causes], report.advice) == (["agreement"], "")
+
+
+def test_the_verdict_stands_if_the_file_cannot_be_read_again(tmp_path, evidence):
+    report = diagnose(check(write_output(tmp_path, GOOD[:-9]), evidence), tmp_path, evidence)
+    assert (report.exit_code, report.diagnoses) == (1, ())
+    assert report.notes[-1].startswith("The file could not be compared with the journals")
 
 
 def test_a_change_in_another_copy_is_named_with_its_file(tmp_path, evidence):
@@ -198,4 +212,7 @@ def test_without_journals_violations_in_the_same_line_are_one_cause(tmp_path, ev
     assert [verdict.rule for verdict in report.failed] == ["no-loss", "no-invention"]
     assert sentences(report) == ['message 2 of session 0, "2", was acknowledged, but line 12 of the file has "7" in its place']
     assert "{" not in render_page_text(report.page)
-    assert not any("histor" in verdict.needs for verdict in report.verdicts if verdict.rule in ("no-duplicate", "real-time"))
+    assert not any("histor" in verdict.needs for verdict in report.verdicts)
+    report = diagnosed(tmp_path, GOOD.replace(FIRST, FIRST + b"hello\n"), replace(evidence, journals=()))
+    assert [verdict.rule for verdict in report.failed] == ["framing", "majority"]
+    assert sentences(report) == ["line 14: not a block and not a separator"]
