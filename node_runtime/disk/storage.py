@@ -136,6 +136,8 @@ class OsStorage:
 
     def fsync_dir(self, path: str) -> None:
         """Flush the entries of a directory to disk."""
+        if not platform.IS_POSIX:
+            return  # Windows cannot open a directory
         handle = _open_with_retry(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
             platform.sync_directory(handle)

@@ -1,13 +1,14 @@
 """Ports for servers that a test starts, stops and starts again."""
 
 import contextlib
-import fcntl
 import socket
 import tempfile
 from collections.abc import Iterator
 from itertools import cycle
 from pathlib import Path
 from typing import IO
+
+from node_runtime.platform import try_lock
 
 _RANGE = 500
 _locks: list[IO[str]] = []
@@ -19,11 +20,11 @@ def _lock_range():
     The system uses ports from 32768 up for outgoing connections, and one of those could take the port of a node that is down.
     """
     for first in range(10_000, 32_500, _RANGE):
-        with contextlib.suppress(OSError):  # locked by another process, or another user's file
+        with contextlib.suppress(OSError):  # another user's file
             lock = (Path(tempfile.gettempdir()) / f"votesync-test-ports-{first}").open("w")
             _locks.append(lock)
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            return first
+            if try_lock(lock.fileno()):
+                return first
     raise AssertionError("all ranges of ports are in use by other tests")
 
 
