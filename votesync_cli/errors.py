@@ -6,10 +6,10 @@ The exit codes are explained in docs/reference/exit-codes.md.
 from __future__ import annotations
 
 import contextlib
+import sys
 from collections.abc import Iterable, Iterator
 from difflib import get_close_matches
 
-from node_runtime import platform
 from node_runtime.errors import RECOVER_HINT as RECOVER_HINT  # 0.3.0 offered it in this module
 
 OPEN_FILES_HINT = "Allow more open files: ulimit -n 8192"
@@ -106,11 +106,10 @@ def check_range(option: str, value: float, least: float, most: float) -> None:
 
 def advise_on_taken_port(port: int) -> str:
     """Return the hint for a port that cannot be published, because another program listens on it."""
-    system = platform.system_name()
-    if system == "macOS" and port in _AIRPLAY_PORTS:
+    if sys.platform == "darwin" and port in _AIRPLAY_PORTS:
         return "On a Mac, that is usually AirPlay Receiver. Publish another port, such as --publish 5100."
-    commands = {"macOS": f"lsof -nP -iTCP:{port} -sTCP:LISTEN", "Windows": f"netstat -ano | findstr :{port}"}
-    command = commands.get(system, f"ss -ltnp 'sport = :{port}'")
+    commands = {"darwin": f"lsof -nP -iTCP:{port} -sTCP:LISTEN", "win32": f"netstat -ano | findstr :{port}"}
+    command = commands.get(sys.platform, f"ss -ltnp 'sport = :{port}'")
     return f"Stop the program that uses it (`{command}` shows it), or publish another port (--publish PORT)."
 
 

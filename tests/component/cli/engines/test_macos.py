@@ -3,6 +3,7 @@
 import errno
 import signal
 import socket
+from types import SimpleNamespace
 
 import psutil
 import pytest
@@ -11,6 +12,7 @@ from node_runtime import platform
 from tests.support.cli import python
 from tests.support.local_projects import is_alive, node, pid_of, project, remove_all, seen, start_all
 from tests.support.ports import RESERVED
+from votesync_cli import errors
 from votesync_cli.engines.docker.sdk_errors import error_from_text
 from votesync_cli.engines.local.listening import unexpected_ports
 from votesync_cli.engines.local.processes import drop_exited, inspect_process, list_descendants, send_signal
@@ -40,6 +42,7 @@ EXITING = [SystemError("returned a result with an exception set"), OSError(0, "U
 @pytest.fixture
 def on_macos(monkeypatch):
     monkeypatch.setattr(platform, "system_name", lambda: "macOS")
+    monkeypatch.setattr(errors, "sys", SimpleNamespace(platform="darwin"))
 
 
 def fail_with(error, monkeypatch, *methods):
