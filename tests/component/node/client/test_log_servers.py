@@ -206,7 +206,8 @@ for number in range({REQUESTS}):
     assert_all_records(new_texts())
 
 
-def test_rq_loses_nothing_although_each_job_ends_with_os_exit(cluster, new_texts, tmp_path):
+@pytest.mark.parametrize("kind", ["Worker", "SpawnWorker"])
+def test_rq_loses_nothing_although_each_job_ends_with_os_exit(cluster, new_texts, tmp_path, kind):
     rq = pytest.importorskip("rq")
     redis = pytest.importorskip("redis")
     if not shutil.which("redis-server"):
@@ -228,7 +229,8 @@ def job(number):
             with redis.Redis("127.0.0.1", port) as connection:
                 for number in range(REQUESTS):
                     rq.Queue(connection=connection).enqueue("jobs.job", number)
-            with running(f"rq worker --burst --url redis://127.0.0.1:{port}", tmp_path, cluster.directory) as worker:
+            command = f"rq worker --burst --worker-class rq.worker.{kind} --url redis://127.0.0.1:{port}"
+            with running(command, tmp_path, cluster.directory) as worker:
                 worker.wait(LIMIT)
         finally:
             server.terminate()
