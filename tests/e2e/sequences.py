@@ -97,12 +97,12 @@ class Operator:
         (self.directory / "compose.override.yml").write_text(json.dumps({"services": services}))
         assert self.run("up", *SIZE, *SETUPS[self.setup]).returncode == 0, self.transcript
         self.identity = self._access()["cluster_id"]
-        self.write()
+        self._wait_and_write()
         self.back_up()
         if self.setup == "compacted":
-            self.write(40, padding=4000)
+            self._wait_and_write(40, padding=4000)
             until(lambda: len({path.parent for path in self.directory.glob(".votesync/data/*/*/*.base")}) == 3, "compaction")
-        self.write()
+        self._wait_and_write()
 
     def end(self):
         if self.directory.exists():
@@ -146,10 +146,16 @@ class Operator:
         if "were rolled back" in done.stderr and before:
             assert self._status().keys() == before.keys(), self.transcript
 
-    def write(self, count=1, padding=0):
-        """Append messages if the cluster says that it can write them."""
-        if self.run("status").returncode:
-            return
+    def write(self):
+        """Append a message if the cluster says that it can write it."""
+        if self.run("status").returncode == 0:
+            self._append(1, 0)
+
+    def _wait_and_write(self, count=1, padding=0):
+        until(lambda: all(self._status().values()), f"all nodes are healthy after:\n{self.transcript}")
+        self._append(count, padding)
+
+    def _append(self, count, padding):
         self._check_file()
         self.has_other_history |= not self.acknowledged <= self._read_file()
         with library.open(self.directory, timeout=LIMIT) as log:
@@ -190,7 +196,7 @@ class Operator:
     def try_backup(self, number):
         """Start a backup where it is, under another name, and remove its cluster again. The project must not notice."""
         backup = self.backups[number % len(self.backups)]
-        before = self._status()
+        before = self._processes()
         self.run("up", "-p", f"{backup.name}-copy", "--no-wait", directory=backup)
         access = self.run("access", "-p", f"{backup.name}-copy", directory=backup)
         self.run("down", "-p", f"{backup.name}-copy", "--no-keep", directory=backup)
@@ -198,7 +204,7 @@ class Operator:
             assert json.loads(access.stdout)["cluster_id"] != self.identity, self.transcript
         else:
             self.identity = None  # the project has left the directory that the backup knows, so the backup may be its heir
-        assert self._status() == before, self.transcript
+        assert self._processes() == before, self.transcript
         self._protect(backup)
 
     def move(self, rename):
@@ -253,6 +259,9 @@ class Operator:
             changes += words != ["recover"]  # without --yes, it only shows what would happen
             assert changes <= MAX_COMMANDS, f"the advice does not end:\n{self.transcript}"
             done = self.command(" ".join(words))
+            if "now in use by another program" in done.stderr:  # another test has taken the port of a stopped node
+                self.run("down")
+                done = self.command(" ".join(words))
             if done.returncode == 0 and (pending or words[0] != "recover"):
                 continue
             pending = advised_commands(done.stdout if done.returncode == 0 else done.stderr.rpartition("votesync: ")[2])
@@ -264,8 +273,7 @@ class Operator:
 
     def check_laws(self):
         if self.follow_advice():
-            until(lambda: all(self._status().values()), "all nodes are healthy")
-            self.write()
+            self._wait_and_write()
             self._check_file()
             self._check_reports()
         else:
@@ -300,6 +308,9 @@ class Operator:
         """Return whether each node is healthy, by id."""
         rows = map(json.loads, self._query("status", "--json").splitlines())
         return {row["node"]: row.get("healthy", False) for row in rows}
+
+    def _processes(self):
+        return {(row["service"], row.get("pid")) for row in map(json.loads, self._query("ps", "--json").splitlines())}
 
     def _access(self):
         return json.loads(self._query("access"))

@@ -16,6 +16,7 @@ from votesync_cli.actions.draft import (
     draft_compose_file,
     save_draft,
 )
+from votesync_cli.actions.remove import stop_all
 from votesync_cli.actions.survey import diagnose_project
 from votesync_cli.deploy.membership import change_members
 from votesync_cli.deploy.plan import Operation, effective_operations, is_outdated, plan
@@ -78,8 +79,8 @@ def start_cluster(
         previous = previous_project(global_options, project)
         rollout.is_upgrade = previous.image != project.image and previous.is_secured == project.is_secured
         save_draft(draft)
-        if before and all(step.kind not in {"recreate", "remove"} for step in steps):
-            rollout.after_rollback = partial(_restore_compose_file, draft, previous)
+        if before:
+            rollout.after_undo = partial(_restore_compose_file, draft, previous)
         recorded_options = {**options, "fresh": True} if fresh else options
         with _explain_failure(engine, project), _record_run(rollout, previous, steps, before, recorded_options):
             nodes = execute_plan(rollout, steps, before, wait=wait, rollback=rollback)
@@ -103,8 +104,11 @@ def prepare_start(engine: Engine, project: ComposeProject, names: Collection[str
 
     Raises: VotesyncError.
     """
-    if any(node.name in names for node in project.nodes):
-        diagnose_project(engine, project, observed=before).require(Intent.START)
+    leaves_misplaced_node = any(node.service not in names for node in _find_misplaced_nodes(before))
+    if leaves_misplaced_node or any(node.name in names for node in project.nodes):
+        diagnosis = diagnose_project(engine, project, observed=before)
+        if leaves_misplaced_node or diagnosis.prevents(Intent.START):
+            raise CheckFailed(diagnosis.explanation, diagnosis.next_step)
     wanted = {service.name: service for service in project.services}
     outdated = [each for each in before if each.service in wanted and is_outdated(wanted[each.service], each)]
     if any(each.role == "node" and each.state in ACTIVE_STATES for each in outdated):
@@ -120,6 +124,11 @@ def prepare_start(engine: Engine, project: ComposeProject, names: Collection[str
         _prepare_engine(rollout, before)
         rollout.execute(steps)
     return recreated
+
+
+def _find_misplaced_nodes(observed: Sequence[ServiceState]) -> list[ServiceState]:
+    """Return the nodes that run on other files than the project's. They must not form a cluster with those that use these."""
+    return [each for each in observed if each.role == "node" and each.is_misplaced and each.state in ACTIVE_STATES]
 
 
 def _record_run(
@@ -242,7 +251,7 @@ def execute_plan(
         if can_roll_back:
             _roll_back(rollout, is_new_project=not before)
             outcome = "the changes were rolled back"
-        raise Interrupted(f"Interrupted: {outcome}.", "Run the command again to try once more.") from None
+        raise Interrupted(f"Interrupted: {outcome}.", "Run the command again.") from None
 
 
 class _Phases(NamedTuple):
@@ -255,12 +264,13 @@ class _Phases(NamedTuple):
 
 
 def _prepare_engine(rollout: Rollout, before: Sequence[ServiceState]) -> None:
-    """Record the engine and the cluster's identity, and create what the services need."""
+    """Record the engine and the cluster's identity, create what the services need, and stop misplaced nodes."""
     selection.record_engine(rollout.project, rollout.engine.name)
     record_cluster_id(rollout.project, before)
     started = time.monotonic()
     rollout.engine.prepare(rollout.project)
     rollout.deadline += time.monotonic() - started  # the time to build an image does not count toward --timeout
+    stop_all(rollout.engine, rollout.project, _find_misplaced_nodes(before))
 
 
 def _split_into_phases(rollout: Rollout, steps: Sequence[Operation]) -> _Phases:
@@ -316,7 +326,6 @@ def _roll_back(rollout: Rollout, *, is_new_project: bool) -> None:
     """Undo the rollout's changes. Raises: Interrupted after a second Ctrl-C."""
     try:
         rollout.roll_back(is_new_project=is_new_project)
-        rollout.after_rollback()
         if is_new_project:
             selection.record_engine(rollout.project, None)
             if rollout.engine.name not in selection.REMOTE_ENGINES:

@@ -103,14 +103,16 @@ def _survey_services(
     faults = {node.node: node.faults for node in statuses} | stored
     held = {node for node, rules in faults.items() for rule in rules if rule["kind"] == "hold" and not rule.get("left_ms")}
     has_election = any(node.get("role") in {"leader", "candidate"} for node in statuses)
+    misplaced = tuple(service.service for service in observed if service.is_misplaced)
+    healthy = [node for node in statuses if node.is_healthy and _reaches_majority(node)]
     return replace(
         survey,
         other_engine=recorded if is_elsewhere else "",
         other_user=journals.find_other_user(project, {each.service for each in observed if each.state in ACTIVE_STATES}),
         has_services=bool(observed),
-        healthy=tuple(node.node for node in statuses if node.is_healthy and _reaches_majority(node)),
+        healthy=tuple(node.node for node in healthy if node.service not in misplaced),
         available=len({node.id for node in project.nodes} | _find_nodes(observed, {"running"})),
-        misplaced=tuple(service.service for service in observed if service.is_misplaced),
+        misplaced=misplaced,
         stored_faults=tuple(sorted({rule["kind"] for rules in stored.values() for rule in rules})),
         are_elections_held=len(held) == len(project.nodes) and not has_election,
     )
@@ -135,6 +137,8 @@ def _survey_journals(
     """Add what the journals contain, if they have to be read."""
     thorough = thorough or remains is not None
     refused = {service.id for service in observed if service.role == "node" and service.exit_code == _REFUSED_DATA}
+    if remains is None and observed and engine.name in selection.REMOTE_ENGINES:
+        return replace(survey, file_size=0, lost=(), has_majority=True)  # this machine has only copies, which may be partial
     if remains is None and not can_read_journals(engine, project):
         return survey
     if survey.is_compacted and not survey.healthy:
@@ -183,4 +187,5 @@ def can_read_journals(engine: Engine, project: ComposeProject) -> bool:
 
 
 def _find_nodes(observed: Sequence[ServiceState], states: Collection[str]) -> set[int]:
-    return {service.id for service in observed if service.role == "node" and service.state in states}
+    """Return the nodes that are in one of these states, on the project's own files."""
+    return {each.id for each in observed if each.role == "node" and each.state in states and not each.is_misplaced}

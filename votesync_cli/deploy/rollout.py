@@ -27,7 +27,8 @@ class Rollout:
     """One run of `up` on an engine. `done` lists the steps executed so far; `deadline` is on the monotonic clock.
 
     `before_removal` is called with the name of each node that is about to be removed. `is_upgrade` is True if the nodes get
-    another version, but no setting that would keep new nodes from talking to old ones.
+    another version, but no setting that would keep new nodes from talking to old ones. `after_undo` is called if a rollback
+    leaves the services as they were before.
     """
 
     engine: Engine
@@ -35,7 +36,7 @@ class Rollout:
     deadline: float
     done: list[Operation] = field(default_factory=list)
     before_removal: Callable[[str], None] = lambda _: None
-    after_rollback: Callable[[], None] = lambda: None
+    after_undo: Callable[[], None] = lambda: None
     is_upgrade: bool = False
 
     def announce(self, steps: Sequence[Operation]) -> None:
@@ -149,9 +150,11 @@ class Rollout:
     def roll_back(self, *, is_new_project: bool) -> None:
         """Undo this run in reverse order. With `is_new_project`, nothing existed before, so the network is removed too."""
         steps = plan_rollback(self.done)
+        actions: list[Callable[[], object]] = [partial(self._execute_step, step) for step in steps]
+        if all(step.kind not in {"recreate", "remove"} for step in self.done):
+            actions.append(self.after_undo)
         if steps:
             print_progress(f"Rolling back {plural(len(steps), 'service')} (--no-rollback keeps them)")
-        actions: list[Callable[[], object]] = [partial(self._execute_step, step) for step in steps]
         if is_new_project:
             actions.append(partial(self.engine.teardown, self.project))
         for action in actions:

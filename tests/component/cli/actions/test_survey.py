@@ -125,6 +125,17 @@ def test_start_recreates_outdated_nodes_unless_others_run_with_the_old_settings(
     assert [call for call in stopped.calls if call.startswith("create")] == ["create cluster_sync_1", "create cluster_sync_3"]
 
 
+def test_nodes_on_the_project_s_files_never_run_beside_misplaced_ones(project):
+    engine = MemoryEngine(project, project.nodes)
+    names = list(engine.services)
+    change(engine, *names, is_misplaced=True)
+    with pytest.raises(CheckFailed, match="moved or restored"):
+        prepare_start(engine, project, names[:1], engine.observe(project))
+    prepare_start(engine, project, names, engine.observe(project))
+    assert [call.split()[0] for call in engine.calls if call.startswith(("stop", "create"))][:3] == ["stop"] * 3
+    assert state_of(project, engine) is State.RUNNING
+
+
 # --- down -v ---
 
 

@@ -53,6 +53,20 @@ def test_a_failed_create_leaves_nothing(engine, project, place):
     assert [call.split()[1] for call in engine.calls if call.startswith("remove")] == made[::-1]
 
 
+@pytest.mark.parametrize(("config_hash", "calls"), [("", 1), ("old", 0)])
+def test_a_rollback_reports_whether_the_services_are_as_before(engine, project, config_hash, calls):
+    up(engine, project)
+    engine.services["cluster_sync_2"] = replace(engine.services["cluster_sync_2"], state="exited", config_hash=config_hash)
+    engine.remove(project, "cluster_sync_3")
+    engine.faults["create cluster_sync_3"] = KeyboardInterrupt()
+    before = engine.observe(project)
+    undone = []
+    run = Rollout(engine, project, time.monotonic() + LIMIT, after_undo=lambda: undone.append(True))
+    with pytest.raises(Interrupted):
+        execute_plan(run, plan(project, before), before, wait=True, rollback=True)
+    assert len(undone) == calls
+
+
 def test_only_changes_of_this_run_are_rolled_back(engine, project):
     up(engine, project)
     engine.remove(project, "cluster_sync_3")
