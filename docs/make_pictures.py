@@ -3,6 +3,7 @@
     make pictures
     python docs/make_pictures.py start      only start.svg, which needs Docker
     python docs/make_pictures.py your-node  only your-node.png: an example node in `votesync live`
+    python docs/make_pictures.py live       only live.png
 
 It runs `votesync` on a pseudo-terminal in a directory of its own and draws what came out, unaltered: `tail.svg` is the
 terminal, `timeline.svg` the rounds around the leader's death, `report.png` the top of the run's report. `live.png` and
@@ -27,6 +28,7 @@ import tempfile
 import termios
 import threading
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
 from playwright.sync_api import Page, sync_playwright
@@ -107,7 +109,7 @@ def main() -> None:
     """Draw all pictures, or only the one that is named."""
     os.environ |= {"TERM": "xterm-256color", "PYTHONPATH": str(HERE.parent), "TTY_INTERACTIVE": "0"}
     os.environ.pop("NO_COLOR", None)
-    drawings = {"start": draw_start, "your-node": draw_example_node, "local": draw_local_runs}
+    drawings = {"start": draw_start, "your-node": draw_example_node, "live": draw_live_page, "local": draw_local_runs}
     for name in sys.argv[1:] or drawings:
         drawings[name]()
 
@@ -146,8 +148,7 @@ def draw_local_runs() -> None:
             session(console)
             quietly("down")
             diagram()
-            pages(Path(place))
-            quietly("down")
+            draw_report(Path(place))
             asyncio.run(top())
         finally:
             quietly("down")
@@ -210,11 +211,17 @@ def diagram() -> None:
     quietly("timeline", "--run", "latest", "--rounds", chosen, "--svg", str(IMAGES / "timeline.svg"))
 
 
-def pages(place: Path) -> None:
-    """The top of the report's page, and the live page with votes on their way; they stay as they are without a browser."""
+def find_browser() -> str | None:
+    """Return the path of Chromium. Without one, say that a picture stays as it is."""
     program = next(filter(None, map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))), None)
     if program is None:
-        print("No chromium is installed, so the pictures of pages stay as they are.", file=sys.stderr)
+        print("No chromium is installed, so the picture of a page stays as it is.", file=sys.stderr)
+    return program
+
+
+def draw_report(place: Path) -> None:
+    """Draw the top of the report's page."""
+    if (program := find_browser()) is None:
         return
     quietly("report", "--run", "latest", "--html", str(place / "report.html"))
     with sync_playwright() as player:
@@ -222,72 +229,75 @@ def pages(place: Path) -> None:
         page = browser.new_page(viewport={"width": 1000, "height": 2120}, device_scale_factor=0.8)
         page.goto((place / "report.html").as_uri())
         page.screenshot(path=IMAGES / "report.png")
-        quietly("up", "--engine", "local", "--nodes", "5", "--rate", "0.3")
-        live = subprocess.Popen([*VOTESYNC, "--json", "live", "--no-open"], stdout=subprocess.PIPE, text=True)
-        assert live.stdout is not None
-        try:
-            watch(browser.new_page(viewport={"width": 1280, "height": 720}), json.loads(live.stdout.readline())["url"])
-        finally:
-            live.terminate()
-            live.wait()
-        browser.close()
 
 
-def draw_example_node() -> None:
-    """Draw Ricart–Agrawala in `votesync live`, when a node leaves its critical section and answers those that waited."""
-    node = f"python '{HERE.parent / 'examples/nodes/ricart_agrawala.py'}'"
+@contextlib.contextmanager
+def open_live_page(program: str, project: str, *up_options: str) -> Iterator[Page]:
+    """Start a cluster of local processes in a directory of its own, and yield its page."""
     with tempfile.TemporaryDirectory() as place, contextlib.chdir(place), sync_playwright() as player:
-        os.environ["COMPOSE_PROJECT_NAME"] = "ricart_agrawala"
-        quietly("up", "--engine", "local", "--nodes", "4", "--node", node)
+        os.environ["COMPOSE_PROJECT_NAME"] = project
+        quietly("up", "--engine", "local", *up_options)
         live = subprocess.Popen([*VOTESYNC, "--json", "live", "--no-open"], stdout=subprocess.PIPE, text=True)
         assert live.stdout is not None
         try:
-            browser = player.chromium.launch(executable_path=shutil.which("chromium"))
-            page = browser.new_page(viewport={"width": 1280, "height": 720})
+            page = player.chromium.launch(executable_path=program).new_page(viewport={"width": 1280, "height": 720})
+            page.set_default_timeout(90_000)
             page.goto(json.loads(live.stdout.readline())["url"])
-            page.wait_for_selector("#proof:not([hidden]):not(.open)", timeout=90_000)
-            page.wait_for_function(
-                """() => {
-                  const { player, run, animationOf } = votesync;
-                  for (const exchange of run.rounds.slice(4).filter(({ holds }) => holds.length === 4)) {
-                    const { arrows, holds: [first] } = animationOf(exchange);
-                    const answers = arrows.filter(({ from, startMs }) => from === first.node && startMs >= first.endMs);
-                    if (answers.length < 3 || answers[2].startMs > answers[0].startMs) continue;
-                    player.goTo(exchange, answers[0].startMs + 480);
-                    return true;
-                  }
-                }""",
-                timeout=90_000,
-            )
-            page.wait_for_function("() => !votesync.player.isFrameRequested")
-            page.screenshot(path=IMAGES / "your-node.png")
+            yield page
         finally:
             live.terminate()
             live.wait()
             quietly("down")
 
 
-def watch(page: Page, url: str) -> None:
-    """The live page after a leader has died and a message was typed, while the votes on the next round are on their way."""
-    page.goto(url)
-    page.wait_for_function("() => votesync.run.rounds.length > 2")
-    page.get_by_text("Kill the leader").click()
-    page.wait_for_function("() => votesync.run.presentState().canDecide && votesync.run.moments.some((m) => m.kind === 'down')")
-    page.fill("#text", "Hello, class")
-    page.press("#text", "Enter")
-    page.wait_for_selector("#entries .mine", timeout=90_000)
-    page.wait_for_selector("#proof:not([hidden]):not(.open)", timeout=90_000)
-    page.evaluate("""() => {
-      const { player, run, animationOf } = votesync;
-      const typed = run.rounds.findIndex(({ lines }) => lines.some(({ text }) => text === "Hello, class"));
-      const round = run.rounds[typed + 1] ?? run.rounds[typed];
-      const votes = animationOf(round).arrows.filter(({ kind }) => kind === "vote");
-      player.goTo(round, Math.min(...votes.map(({ startMs, endMs }) => (startMs + endMs) / 2)));
-      document.activeElement.blur();
-    }""")
-    page.mouse.move(0, 0)
-    page.wait_for_timeout(300)
-    page.screenshot(path=IMAGES / "live.png")
+def draw_example_node() -> None:
+    """Draw Ricart–Agrawala in `votesync live`, when a node leaves its critical section and answers those that waited."""
+    node = f"python '{HERE.parent / 'examples/nodes/ricart_agrawala.py'}'"
+    if (program := find_browser()) is None:
+        return
+    with open_live_page(program, "ricart_agrawala", "--nodes", "4", "--node", node) as page:
+        page.wait_for_selector("#proof:not([hidden]):not(.open)")
+        page.wait_for_function(
+            """() => {
+              const { player, run, animationOf } = votesync;
+              for (const exchange of run.rounds.slice(4).filter(({ holds }) => holds.length === 4)) {
+                const { arrows, holds: [first] } = animationOf(exchange);
+                const answers = arrows.filter(({ from, startMs }) => from === first.node && startMs >= first.endMs);
+                if (answers.length < 3 || answers[2].startMs > answers[0].startMs) continue;
+                player.goTo(exchange, answers[0].startMs + 480);
+                return true;
+              }
+            }""",
+        )
+        page.wait_for_function("() => !votesync.player.isFrameRequested")
+        page.screenshot(path=IMAGES / "your-node.png")
+
+
+def draw_live_page() -> None:
+    """Draw the live page after a leader has died and a message was typed, while the votes on a round are on their way."""
+    if (program := find_browser()) is None:
+        return
+    with open_live_page(program, "votesync", "--nodes", "5", "--messages", "1000", "--rate", "0.3") as page:
+        page.wait_for_function("() => votesync.run.rounds.length > 2")
+        page.get_by_text("Kill the leader").click()
+        page.wait_for_function(
+            "() => votesync.run.presentState().canDecide && votesync.run.moments.some((m) => m.kind === 'down')"
+        )
+        page.fill("#text", "Hello, class")
+        page.press("#text", "Enter")
+        page.wait_for_selector("#entries .mine")
+        page.wait_for_selector("#proof:not([hidden]):not(.open)")
+        page.evaluate("""() => {
+          const { player, run, animationOf } = votesync;
+          const typed = run.rounds.findIndex(({ lines }) => lines.some(({ text }) => text === "Hello, class"));
+          const round = run.rounds[typed + 1] ?? run.rounds[typed];
+          const votes = animationOf(round).arrows.filter(({ kind }) => kind === "vote");
+          player.goTo(round, Math.min(...votes.map(({ startMs, endMs }) => (startMs + endMs) / 2)));
+          document.activeElement.blur();
+        }""")
+        page.mouse.move(0, 0)
+        page.wait_for_timeout(300)
+        page.screenshot(path=IMAGES / "live.png")
 
 
 def quietly(*words: str) -> str:

@@ -19,7 +19,8 @@ from urllib.parse import urlsplit
 import typer
 from starlette.types import ASGIApp
 
-from node_runtime.protocol.config import ConfigError, read_tunables
+from node_runtime.errors import ConfigError
+from node_runtime.protocol.config import read_tunables
 from votesync_cli.actions.pages import render_page_data, render_whole_run
 from votesync_cli.commands.up import up
 from votesync_cli.engines.base import Engine

@@ -63,9 +63,9 @@ export const messages = {
       if (state === "waiting" || !this.own.has(id)) continue;
       player.stopAwaiting(this.own.get(id) ?? null);
       this.own.delete(id);
-      if (state !== "written") notice.showAboutPresent(reason, 8000);
+      if (state !== "written") notice.show(reason, 8000);
       else if (round) this.showWritten(round, text);
-      else notice.showAboutPresent(`“${text}” is written.`, 8000);
+      else notice.show(`“${text}” is written.`, 8000);
     }
     player.requestFrame();
   },

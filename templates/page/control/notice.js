@@ -1,27 +1,28 @@
 // A text that takes the place of the caption for a few seconds, such as the reason why an action was refused.
 
+import { data } from "../model/data.js";
 import { run } from "../model/run.js";
 import { player } from "./player.js";
 
 /** @import { Picture } from "./player.js" */
 
+const DURATION_MS = 5000;
+
 export const notice = {
   text: "",
   timer: 0,
-  /**
-   * What the picture showed when the notice appeared, if the notice is only true as long as that lasts.
-   * @type {{ summary: string, moment: number | undefined } | null}
-   */
-  shownWith: null,
+  lastMoment: -1, // the start of the newest one when the notice appeared
+  summary: "", // of the state of the cluster, if the notice is true only as long as that lasts
 
   /**
    * @param {string} text
    * @param {number} [durationMs]
    */
-  show(text, durationMs = 5000) {
+  show(text, durationMs = DURATION_MS) {
     clearTimeout(this.timer);
     this.text = text;
-    this.shownWith = null;
+    this.lastMoment = run.moments.at(-1)?.start ?? -1;
+    this.summary = "";
     this.timer = setTimeout(() => this.hide(), durationMs);
     player.requestFrame();
   },
@@ -31,26 +32,25 @@ export const notice = {
    * @param {string} text
    * @param {number} [durationMs]
    */
-  showAboutPresent(text, durationMs = 5000) {
+  showAboutPresent(text, durationMs = DURATION_MS) {
     const { summary } = run.presentState();
     if (player.picture?.snapshot.summary !== summary) player.goLive();
     this.show(text, durationMs);
-    this.shownWith = { summary, moment: run.moments.at(-1)?.start };
+    this.summary = summary;
   },
 
   hide() {
     this.text = "";
-    this.shownWith = null;
     player.requestFrame();
   },
 
   /**
-   * Remove a notice about the cluster if the picture has another leader, or shows a later event.
+   * Remove the notice if the picture shows a later event, or another state than the one that it is about.
    * @param {Picture} picture
    */
   expire({ scene, snapshot }) {
-    if (!this.shownWith) return;
-    const isLaterMoment = scene.kind !== "round" && scene.start > (this.shownWith.moment ?? -1);
-    if (isLaterMoment || snapshot.summary !== this.shownWith.summary) this.hide();
+    if (!this.text) return;
+    const isLaterMoment = data.live && scene.kind !== "round" && scene.start > this.lastMoment;
+    if (isLaterMoment || (this.summary && snapshot.summary !== this.summary)) this.hide();
   },
 };

@@ -5,6 +5,7 @@ import { notice } from "./notice.js";
 import { player } from "./player.js";
 import { welcome } from "./welcome.js";
 
+const CONFLICT = 409; // the status of a request that does not fit the state of the cluster
 const NO_EFFECT_MS = 4000; // if an action has changed nothing after this time, the server's reply is shown as the caption
 
 export const server = {
@@ -50,7 +51,8 @@ export const server = {
       });
       const reply = await response.json();
       if (response.ok) return reply;
-      notice.showAboutPresent(reply.text);
+      if (response.status === CONFLICT) notice.showAboutPresent(reply.text);
+      else notice.show(reply.text);
     } catch {
       notice.show("The server does not answer. Is `votesync live` still running?");
     }

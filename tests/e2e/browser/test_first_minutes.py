@@ -103,7 +103,10 @@ def test_a_refusal_goes_when_the_picture_gets_another_leader(open_page, made):
 
 @pytest.mark.long
 def test_heartbeats_reset_the_timers_unless_a_fault_stops_them(open_page, tmp_path):
-    with Cluster(3, directory=tmp_path / "idle", election_min=3000, election_max=4000) as cluster, serve(cluster) as server:
+    with (
+        Cluster(3, directory=tmp_path / "idle", election_min_ms=3000, election_max_ms=4000) as cluster,
+        serve(cluster) as server,
+    ):
         page = open_as_presenter(open_page, server)
         page.wait_for_selector("body[data-present=true] #ring .node.leading", timeout=PATIENCE)
         leader = page.get_attribute("#ring .node.leading", "data-node")

@@ -185,7 +185,7 @@ def test_a_message_to_the_smaller_side_waits_until_the_cluster_is_healed(page, c
 @pytest.mark.long
 def test_a_leader_that_is_cut_off_appends_a_round_which_is_overwritten(page, cluster):
     heal(page, cluster)
-    page.evaluate("(ms) => votesync.notice.showAboutPresent('An earlier notice must not hide the captions.', ms)", PATIENCE)
+    page.evaluate("(ms) => votesync.notice.show('An earlier notice must not hide the captions.', ms)", PATIENCE)
     page.locator("#ring .node.leading").click()
     page.locator("#menu").get_by_text("Cut it off, and send it a message").click()
     expect_caption(page, "but reaches only one of three nodes")
