@@ -6,6 +6,7 @@ from tests.mutants.mutant import Mutant
 
 WRITERS = "tests/simulation/test_writers.py"
 SESSION = "tests/unit/node/client/test_session.py"
+BEHAVIORS = "tests/component/node/client/test_log_behaviors.py"
 INTAKE = "tests/unit/node/core/test_intake.py"
 
 MUTANTS = (
@@ -64,5 +65,13 @@ MUTANTS = (
         "elif type(message.block) is TimedBlock:",
         "elif False:",
         (INTAKE,),
+    ),
+    Mutant(
+        "send writes without an identity",
+        "58",
+        "load/sender.py",
+        "writer=writer, follows_leader=False",
+        "follows_leader=False",
+        (f"{BEHAVIORS}::test_invariant_58_overlapping_writers_of_one_name_and_text_get_a_line_each",),
     ),
 )
