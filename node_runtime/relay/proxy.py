@@ -31,6 +31,7 @@ from node_runtime.relay.traffic import Message, Route, Traffic, TrafficLog, Traf
 POLL_S = 0.02  # between checks whether a node that is down is listening again
 LISTENING_POLL_S = 0.2  # between checks of a node that listens, unless one of its connections ends
 NEW_NODE_S = 3.0  # how long it may take to learn the IP address of a node that has just started
+REPEAT_S = 2.0  # how long the connection of a repeated message waits for a reply
 BACKLOG = 4096
 BUSY_ATTEMPTS = 10  # unanswered attempts to connect to a node (half a second), after which its callers have to wait too
 MAX_HELD = 256 * 1024  # bytes of a connection that a cut holds back, above which its sender is paused
@@ -310,6 +311,21 @@ async def _join(relay: Relay, route: Route, caller: socket.socket, callee: socke
     first.join(second)
 
 
+async def _repeat(relay: Relay, route: Route, data: bytes) -> None:
+    """Deliver a message once more, on a connection of its own. The reply is discarded."""
+    node = relay.nodes[route[1]]
+    if node.ip is None or relay.blocks_handshake(route):
+        return
+    with contextlib.suppress(OSError):  # the node is gone, or does not close the connection
+        async with asyncio.timeout(REPEAT_S):
+            reader, writer = await asyncio.open_connection(node.ip, node.address.port)
+            with contextlib.closing(writer):
+                writer.write(data)
+                writer.write_eof()
+                relay.meter.count_repeated(route, data)
+                await reader.read(MAX_HELD)
+
+
 class _Endpoint(asyncio.Protocol):
     """The relay's socket to one node, which is the source of `route`."""
 
@@ -331,6 +347,7 @@ class _Endpoint(asyncio.Protocol):
         """Start forwarding in both directions between this endpoint and another."""
         forward = _Stream(self._relay, self._route, self.transport, other.transport)
         backward = _Stream(self._relay, other._route, other.transport, self.transport)
+        forward.may_repeat = True
         forward.reverse = backward
         backward.reverse = forward
         self.stream = other.reverse_stream = forward
@@ -370,14 +387,19 @@ class _Endpoint(asyncio.Protocol):
 
 
 class _Piece(NamedTuple):
-    """A chunk of a stream, and the message that begins with it, if any."""
+    """A chunk of a stream, and the message that begins with it, if any. `is_free`: it may be repeated or overtaken there."""
 
     chunk: Chunk
     message: Message | None
+    is_free: bool
 
 
 class _Stream:
-    """One direction of a connection: forwards data from `source` to `target`, as the faults of the link allow."""
+    """One direction of a connection: forwards data from `source` to `target`, as the faults of the link allow.
+
+    As long as the two directions take turns, the connection is a dialogue, in which a reply belongs to the request before it.
+    No message is repeated or overtaken within a dialogue. If it has only one request, that can be repeated on a new connection.
+    """
 
     reverse: _Stream
 
@@ -392,6 +414,10 @@ class _Stream:
         self._waiting = deque[_Piece]()  # received, but not yet checked against the faults
         self._waiting_bytes = 0
         self._delayed = DelayQueue(self.resume)  # waiting for its delay to pass
+        self.may_repeat = False  # it comes from the caller, and has had no message yet
+        self._is_dialogue = True
+        self._has_sent_last = False
+        self._to_repeat: bytes | None = None  # if no other message follows
         self._latest_due = 0  # tick at which all that is delayed will have been forwarded
         self._earliest_due = 0  # tick before which nothing may be forwarded, since it would land inside of another message
         self._unfinished: Message | None = None  # is recorded when the rest of it has come
@@ -411,7 +437,12 @@ class _Stream:
 
     def _add_chunk(self, chunk: Chunk) -> None:
         message = self._relay.meter.count_sent(self._route, chunk.data) if chunk.is_first else None
-        self._waiting.append(_Piece(chunk, message))
+        if message is not None:
+            if self._has_sent_last:
+                self._is_dialogue = self.reverse._is_dialogue = False
+            self._has_sent_last = True
+            self.reverse._has_sent_last = False
+        self._waiting.append(_Piece(chunk, message, is_free=chunk.is_whole and not self._is_dialogue))
         self._waiting_bytes += len(chunk.data)
         if message is not None and self._is_cut(message.sent):
             self._relay.meter.count_held(message)
@@ -427,7 +458,7 @@ class _Stream:
     def drop(self) -> None:
         """Discard all data, because the target has closed."""
         self._relay.streams.discard(self)
-        self._record_unfinished()
+        self._conclude()
         self._waiting.clear()
         self._delayed.clear()
         self._gate.drop()
@@ -473,10 +504,10 @@ class _Stream:
             self._add_chunk(Chunk(partial_line))
         self._waiting_bytes = 0
         while self._waiting:
-            chunk, message = self._waiting.popleft()
-            delays = self._plan_delays(chunk, now)
+            chunk, message, is_free = self._waiting.popleft()
+            delays = self._plan_delays(chunk, now, is_free=is_free)
             for delay in delays:
-                self._delay(chunk, now + delay)
+                self._delay(chunk.data, now + delay, is_free=is_free)
             if message is not None:
                 self._record_unfinished()
                 self._unfinished = message
@@ -488,24 +519,26 @@ class _Stream:
             if not delays and not chunk.is_whole:
                 self._reset()
 
-    def _plan_delays(self, chunk: Chunk, now: int) -> list[int]:
-        """Return the delay of each copy of a chunk. An HTTP message can be lost or overtaken, but not repeated."""
+    def _plan_delays(self, chunk: Chunk, now: int, *, is_free: bool) -> list[int]:
+        """Return the delay of each copy of a chunk that is forwarded on this connection."""
         _, target = self._route
-        begins_http = self._splitter.is_http and chunk.is_first
-        delays = self._faults.plan_delays(target, now, is_whole=chunk.is_whole or begins_http)
-        if chunk.is_whole:
+        is_message = chunk.is_whole or (self._splitter.is_http and chunk.is_first)
+        delays = self._faults.plan_delays(target, now, is_whole=is_message)
+        self._to_repeat = chunk.data if self.may_repeat and chunk.is_whole and len(delays) > 1 else None
+        self.may_repeat = False
+        if is_free:
             return delays
-        if chunk.is_first and self._faults.has_message_faults(target):
-            self._relay.meter.traffic[self._route].spared += not begins_http or len(delays) > 1
+        if chunk.is_first and self._faults.has_message_faults(target) and (not is_message or len(delays) > 1):
+            self._relay.meter.traffic[self._route].spared += 1
         return delays[:1]
 
-    def _delay(self, chunk: Chunk, due: int) -> None:
-        """Forward a chunk at tick `due`, or later if it would otherwise overtake or interrupt what is not a whole message."""
-        if not chunk.is_whole:
+    def _delay(self, data: bytes, due: int, *, is_free: bool) -> None:
+        """Forward data at tick `due`, or later if that is needed to keep what is not free in its place."""
+        if not is_free:
             self._earliest_due = max(due, self._latest_due)
         due = max(due, self._earliest_due)
         self._latest_due = max(due, self._latest_due)
-        self._delayed.put(due, chunk.data)
+        self._delayed.put(due, data)
 
     def _record_unfinished(self) -> None:
         if self._unfinished is not None:
@@ -513,8 +546,15 @@ class _Stream:
             self._relay.meter.count_forwarded(self._unfinished, self._unfinished_delays, is_throttled=is_throttled)
             self._unfinished = None
 
+    def _conclude(self) -> None:
+        """Do what had to wait for the end of the stream."""
+        self._record_unfinished()
+        if self._to_repeat is not None:
+            self._relay.spawn(_repeat(self._relay, self._route, self._to_repeat))
+            self._to_repeat = None
+
     def _reset(self) -> None:
-        """Reset the connection at both ends, which is how a network loses a message that is part of a dialogue."""
+        """Reset the connection at both ends, since an HTTP message cannot be left out of it."""
         self.drop()
         self.reverse.drop()
         for transport in self._source, self._target:
@@ -526,7 +566,7 @@ class _Stream:
         streams = self._relay.streams
         is_first_call = self in streams
         streams.discard(self)
-        self._record_unfinished()
+        self._conclude()
         if self._source.is_closing() or self.reverse not in streams:
             self._target.close()
         elif is_first_call:

@@ -149,6 +149,10 @@ class TrafficMeter:
             traffic.delayed += 1
         self._record(message, fate, delays)
 
+    def count_repeated(self, route: Route, data: bytes) -> None:
+        """Count a message that the relay delivers once more, after its first copy has been counted."""
+        self.count_forwarded(Message(next(self._numbers), route, data[:MAX_CONTENT], len(data), steady_ticks()), [0, 0])
+
     def _record(self, message: Message, fate: str, delays: Sequence[int]) -> None:
         if self._log is not None:
             self._log.add(lambda: _describe_message(message, fate, delays))

@@ -55,7 +55,7 @@ class Traffic:
         if self.totals["dropped"]:
             return f"The links dropped {self.totals['dropped']} of the nodes' messages: a node may still be waiting for one."
         if self.totals["duplicated"]:
-            return f"The links delivered {self.totals['duplicated']} messages twice, so a request may have got two replies."
+            return f"The links delivered {self.totals['duplicated']} messages twice: a node may have acted on both copies."
         return ""
 
 

@@ -125,7 +125,7 @@ async def test_a_datagram_arrives_from_the_address_in_peers_unless_a_cut_drops_i
     [
         (("drop", 100), b"a line\n", "dropped", "dropped", 0),
         (("drop", 100), b"no line", "spared", None, 1),
-        (("dup", 100), b"a line\n", "duplicated", "duplicated", 2),
+        (("dup", 100), b"a line\n", "spared", None, 1),  # it may be a request or a greeting
         (("delay", 5), b"no line", "delayed", "delayed", 1),
         (("cut", None), b"a line\n", "held", "held", 0),
     ],
@@ -145,6 +145,18 @@ async def test_what_a_fault_does_to_a_message_is_counted_and_recorded(fault, dat
     record = json.loads(written[0].splitlines()[0])
     assert (record["from"], record["to"], record["text"]) == (0, 1, data.decode())
     assert (record.get("fate"), len(record["arrives"])) == (fate, copies)
+
+
+async def test_a_repeated_message_is_recorded_with_both_copies():
+    written = []
+    async with Link(TrafficLog(written.append)) as link, link.node():
+        _, writer = await link.call()
+        link.fault("dup", 0, 1, amount=100)
+        writer.write(b"message 1\nmessage 2\n")
+        await eventually(lambda: written)
+        writer.close()
+    record = json.loads(written[0].splitlines()[1])
+    assert (record["text"], record["fate"], len(record["arrives"])) == ("message 2\n", "duplicated", 2)
 
 
 @pytest.mark.parametrize("pack", [bytes, lambda data: b"\x20\0\0\0" + zlib.compress(data)])

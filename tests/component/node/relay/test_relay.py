@@ -164,6 +164,32 @@ async def test_whole_lines_are_lost_repeated_or_overtaken(kind, amount):
         assert link.relay.traffic[0, 1].messages == len(sent)
 
 
+async def test_no_request_gets_two_replies():
+    async with Link() as link, link.node():
+        reader, writer = await link.call()
+        link.fault("dup", 0, 1, amount=100)
+        link.fault("dup", 1, 0, amount=100)
+        for number in range(20):
+            writer.write(b"request %d\n" % number)
+            assert await reader.readline() == b"request %d\n" % number
+        writer.write_eof()
+        assert await reader.read() == b""
+        writer.close()
+        assert (link.relay.traffic[0, 1].duplicated, link.relay.traffic[0, 1].spared) == (0, 20)
+
+
+async def test_the_only_message_of_a_connection_is_repeated_on_another_one():
+    async with Link() as link, link.node():
+        reader, writer = await link.call()
+        link.fault("dup", 0, 1, amount=100)
+        writer.write(b"vote 1\n")
+        writer.write_eof()
+        assert await reader.read() == b"vote 1\n"
+        writer.close()
+        await eventually(lambda: link.ends == 2)
+        assert (link.heard, link.relay.traffic[0, 1].duplicated) == (b"vote 1\n" * 2, 1)
+
+
 HTTP_REQUEST = b"POST /vote HTTP/1.1\r\nContent-Length: 8\r\n\r\n<a>\n</a>"
 
 
