@@ -124,7 +124,7 @@ class MessageSplitter:
         return chunks
 
     def _split_http(self, data: bytes) -> list[Chunk]:
-        chunks = []
+        chunks: list[Chunk] = []
         while data:
             is_first = self._http.is_between_messages
             length = self._http.consume(data)
