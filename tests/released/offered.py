@@ -34,6 +34,13 @@ CLIENT = (
     "Unknown",
     "NoClusterError",
     "LogReplaced",
+    "ClientError",
+    "AccessError",
+    "ClientProtocolError",
+    "Closed",
+    "Timeout",
+    "ReadUnavailable",
+    "ReadDenied",
 )
 # Members that the library's own parts call on each other. They have no underscore, but no page has ever named them.
 UNDOCUMENTED = {"AsyncLog": {"writer", "locator"}, "Client": {"is_connected", "seq_of", "stop", "withdraw"}}
