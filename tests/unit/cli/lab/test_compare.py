@@ -10,7 +10,7 @@ from votesync_cli.lab.compare.results import Comparison, Contender, ContenderRes
 
 
 def test_a_python_file_stands_for_its_command_and_tells_its_theory():
-    program = str(ROOT / "examples" / "nodes" / "ricart_agrawala.py")
+    program = (ROOT / "examples" / "nodes" / "ricart_agrawala.py").as_posix()
     quoted = shlex.quote(program)
     own, plain, run, other = list_contenders([program, f"python3 -u {quoted} --fast", "./a.out"])
     assert own == BUILTIN_NODE

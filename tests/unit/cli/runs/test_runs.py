@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from tests.support.posix import needs_symlinks
 from votesync_cli.errors import UsageError
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.runs import store
@@ -86,6 +87,7 @@ def test_a_project_sees_only_its_own_open_runs(tmp_path):
     assert store.current_run(project) == mine
 
 
+@needs_symlinks
 def test_latest_is_a_relative_link_and_optional(tmp_path):
     made(tmp_path, NOON)
     newest = made(tmp_path, NOON + HOUR)
@@ -97,6 +99,7 @@ def test_latest_is_a_relative_link_and_optional(tmp_path):
     assert latest.path == moved / newest.name
 
 
+@needs_symlinks
 def test_an_external_latest_is_not_followed_and_a_regular_file_is_left_alone(tmp_path):
     other = made(tmp_path / "other", NOON + HOUR)
     place = tmp_path / "runs"
@@ -245,6 +248,7 @@ def test_prune_keeps_open_runs_and_runs_with_foreign_files(tmp_path):
     assert len(store.all_runs(tmp_path)) == 3
 
 
+@needs_symlinks
 def test_prune_removes_the_runs_but_no_targets_of_links_in_them(tmp_path):
     place, precious = tmp_path / "runs", tmp_path / "precious"
     (precious / "deep").mkdir(parents=True)

@@ -3,11 +3,13 @@
 import contextlib
 import json
 from dataclasses import asdict
+from pathlib import Path
 
 import pytest
 
 from tests.compose.cases import CASES, NODE, keys, over
 from tests.compose.real import ANSWERS, project_directory
+from tests.support.posix import needs_symlinks
 from votesync_cli.durations import parse_duration
 from votesync_cli.errors import ComposeFileError, VotesyncError
 from votesync_cli.project.compose.file import load
@@ -42,8 +44,9 @@ def test_a_file_means_what_compose_makes_of_it(tmp_path, name):
     else:
         project = read(directory, environment)
         (service,) = project.services
-        as_json = json.dumps({"project": project.name, **asdict(service)}, default=str)
-        assert json.loads(as_json.replace(str(tmp_path), "/cases")) == expected_service(answer)
+        as_json = json.dumps({"project": project.name, **asdict(service)}, default=Path.as_posix)
+        portable = as_json.replace(tmp_path.as_posix(), "/cases").replace(f'"{tmp_path.drive}/', '"/')
+        assert json.loads(portable) == expected_service(answer)
         assert [case.note in note for note in project.notes] == ([True] if case.note else []), project.notes
 
 
@@ -137,6 +140,7 @@ def test_the_conversion_of_windows_paths_is_asked_for_in_the_shell_or_in_the_env
     assert read(tmp_path, environment).converts_windows_paths
 
 
+@needs_symlinks
 def test_a_directory_keeps_the_name_that_it_was_reached_by_and_its_containers(tmp_path):
     real, link = tmp_path / "real", tmp_path / "Link"
     real.mkdir()

@@ -8,6 +8,7 @@ import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.support.posix import needs_posix_paths
 from tests.support.projects import parse
 from votesync_cli.errors import ComposeFileError, UsageError
 from votesync_cli.project.compose.file import authorship, render
@@ -77,7 +78,7 @@ def test_a_cluster_that_anyone_can_use_has_a_warning(shape, warned):
     for service in project.services:
         for name in ("TLS_CA", "TLS_CERT", "TLS_KEY", "CLIENT_TOKEN_FILE"):
             path = service.environment.get(name)
-            assert path is None or str(service.host_path(path)).startswith("/somewhere/.votesync/tls/")
+            assert path is None or service.host_path(path).is_relative_to("/somewhere/.votesync/tls")
 
 
 def test_the_file_has_nothing_that_an_old_compose_rejects():
@@ -189,6 +190,7 @@ RELEASED = {  # the beginnings of the hashes that its containers have
 
 
 @pytest.mark.parametrize("version", RELEASED)
+@needs_posix_paths
 def test_no_container_is_recreated_because_votesync_is_newer(version):
     project = read((Path(__file__).parent / f"released/compose-{version}.yml").read_text("utf-8"))
     assert project.notes == ()
