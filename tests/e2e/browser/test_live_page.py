@@ -17,10 +17,10 @@ from tests.support.waiting import until
 from votesync_cli import Cluster
 
 PATIENCE = 90_000  # milliseconds, on a busy machine
-# What is drawn of each node, in the words of `status`.
+# What is drawn of each node, in the words of `status --json`.
 DRAWN = """() => Object.fromEntries([...document.querySelectorAll('#ring .node')].map((node) => {
   const cells = document.querySelectorAll(`#logs [data-log="${node.dataset.node}"] .cell`);
-  const label = node.querySelector('.role').textContent;
+  const label = node.querySelector('.role').textContent.replace('pre-candidate', 'candidate');
   const term = Number(node.querySelector('.term').textContent.replace(/\\D/g, ''));
   const last = Number(cells[cells.length - 1]?.dataset.round);
   return [node.dataset.node, ['down', 'frozen'].includes(label) ? [label] : [label, term, last]];
