@@ -182,10 +182,9 @@ def install_recovery(
             authority_of(project).renew(node.id)
     record = {"generation": plan.generation, "at": plan.stamp, "size": plan.size, "lost_acks": plan.lost_acks}
     recovery.record_recovery(project.shared_dir / HISTORY_DIR, record)
+    journals.record_member_count(project)  # the draft takes the initial members from it
     draft = draft_compose_file(global_options, {}, force=False)
     save_draft(draft)
-    if journals.has_lost_member_count(draft.project):
-        journals.record_member_count(draft.project)
     with convert_recovery_errors(project):
         staging.plan.unlink()
         platform.sync_path(staging.path)

@@ -106,7 +106,7 @@ def find_compacted_bytes(project: ComposeProject) -> int:
     ends = []
     for node in project.nodes:
         data_dir = str(data_dir_of(node))
-        with contextlib.suppress(NodeError, OSError):  # a journal that is missing or damaged has none of them
+        with contextlib.suppress(NodeError, UsageError, OSError):  # a journal that is missing or damaged has none of them
             base = local_journal(_config_of(project, node).cluster_tag, node.id, data_dir, data_dir).load_checkpoints().base
             ends.append(0 if base is None else base.round.end)
     return min(ends, default=0)

@@ -17,6 +17,7 @@ from votesync_cli.engines import selection
 from votesync_cli.engines.base import ACTIVE_STATES, Engine, NodeStatus, ServiceState
 from votesync_cli.engines.context import project_flags
 from votesync_cli.engines.node_status import query_node_statuses
+from votesync_cli.errors import VotesyncError
 from votesync_cli.project import journals, recovery
 from votesync_cli.project.compose.file import authorship, read_text
 from votesync_cli.project.project_files import file_size, relative_to_cwd
@@ -150,7 +151,10 @@ def _survey_journals(
             return survey
         from votesync_cli.actions.remains import read_remains
 
-        remains = read_remains(engine, project, observed, quick=True)
+        try:
+            remains = read_remains(engine, project, observed, quick=True)
+        except VotesyncError:  # such as a newer format, which the nodes report themselves
+            return survey
     # The journal of a node that is writing may look damaged, or newer than the others.
     trusted = set(survey.healthy) if thorough else _find_nodes(observed, ACTIVE_STATES)
     able = {*remains.quorum.able_to_vote, *trusted}

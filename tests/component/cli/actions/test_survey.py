@@ -168,6 +168,13 @@ def test_a_project_of_another_name_is_recovered_from_its_file_alone(project, tmp
     assert state_of(restored, thorough=True) is State.STOPPED
 
 
+def test_a_cluster_that_has_grown_keeps_its_initial_members_when_all_journals_are_lost(project):
+    run(project, "generate", "--nodes", "4", "--clients", "0")
+    shutil.rmtree(project.state_dir / "data")
+    run(project, "recover", "--yes")
+    assert read_project(GlobalOptions(file=project.file)).settings["first"] == 3
+
+
 def interrupt_recovery(project, monkeypatch, step):
     """Move two journals away, and interrupt `recover` when it calls the function `step`."""
 
