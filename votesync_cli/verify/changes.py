@@ -177,34 +177,44 @@ def _find_first_change(now: list[Piece], decided: list[Piece]) -> tuple[Change, 
     offset = decided[0].offset
     if WINDOW in (len(now), len(decided)) and {*now_keys} & {*decided_keys} <= {SEPARATOR}:
         return Change(Cause.DIFFERENT, line, offset, 0, _split_lines(now[:1]), _split_lines(decided[:1])), 0, 0
-    # The longest match is the most certain one. The first change ends at the longest match that has no other before it.
-    matcher = SequenceMatcher(None, now_keys, decided_keys, autojunk=False)
-    now_count = len(now)
-    decided_count = len(decided)
-    reach = 0
-    while (match := matcher.find_longest_match(0, now_count, 0, decided_count)).size:
-        now_count = match.a
-        decided_count = match.b
-        reach = max(match.a, match.b) + match.size
-    reordered = _count_reordered(now_keys, decided_keys)
-    if reordered and reordered + _count_equal(now[reordered:], decided[reordered:]) >= reach:
-        return _describe_reordering(now[:reordered], decided[:reordered]), reordered, reordered
-    if not reach:  # this is the end of the file, which may lack further rounds
+    now_count, decided_count, reach = _find_first_match(now_keys, decided_keys)
+    for length in _find_reordered(now_keys, decided_keys):
+        if length + _count_equal(now[length:], decided[length:]) >= reach:  # it explains at least as much as that match
+            return _describe_reordering(now[:length], decided[:length]), length, length
+    if not reach and SEPARATOR in decided_keys[:-1]:  # this is the end of the file, which lacks further rounds
         decided_count = min(now_count, decided_count)
     return _describe_replacement(line, offset, now[:now_count], decided[:decided_count]), now_count, decided_count
 
 
-def _count_reordered(now: Sequence[bytes], decided: Sequence[bytes]) -> int:
-    """Return the length of the shortest start in which both have the same pieces, in any order; 0 if there is none."""
+def _find_first_match(now: Sequence[bytes], decided: Sequence[bytes]) -> tuple[int, int, int]:
+    """Return where two windows match again, in each, and how far that match reaches; 0 if there is none.
+
+    The longest match is the most certain one, and of equally long ones that at the end of both files. The search continues
+    before it.
+    """
+    matcher = SequenceMatcher(None, now, decided, autojunk=False)
+    now_count = len(now)
+    decided_count = len(decided)
+    reach = 0
+    while (match := matcher.find_longest_match(0, now_count, 0, decided_count)).size:
+        size = match.size
+        is_end = not reach and max(now_count, decided_count) < WINDOW and now[-size:] == decided[-size:]
+        now_count = now_count - size if is_end else match.a
+        decided_count = decided_count - size if is_end else match.b
+        reach = max(now_count, decided_count) + size
+    return now_count, decided_count, reach
+
+
+def _find_reordered(now: Sequence[bytes], decided: Sequence[bytes]) -> Iterator[int]:
+    """Yield the length of each start in which both have the same pieces in another order, the shortest first."""
     surplus = Counter[bytes]()
     unmatched = 0
     for length, (left, right) in enumerate(zip(now, decided, strict=False), 1):
         for key, step in ((left, 1), (right, -1)):
             unmatched += abs(surplus[key] + step) - abs(surplus[key])
             surplus[key] += step
-        if not unmatched:
-            return length
-    return 0
+        if not unmatched and left != right:
+            yield length
 
 
 def _describe_reordering(now: Sequence[Piece], decided: Sequence[Piece]) -> Change:

@@ -125,6 +125,8 @@ def _diagnose_file(
             if change.cause is Cause.TOO_LONG and not decided.is_whole:
                 continue  # other journals may have these rounds
             cause = change.cause
+            if cause is Cause.CHANGED and len(change.now) > len(change.decided) and not decided.is_whole:
+                cause = Cause.DIFFERENT  # the extra lines may be rounds that only other journals have
             original = 0
             if cause in (Cause.ADDED, Cause.TOO_LONG):
                 original = find_original(change.now, read_pieces(file, size))

@@ -3,7 +3,7 @@
 1. An honest run never fails, whatever evidence is missing or given twice.
 2. A corrupted run fails if its evidence is complete.
 3. More evidence never turns FAIL into PASS.
-4. A diagnosis names the change that was really made, and its line.
+4. A diagnosis names the line that was really changed, and with complete evidence also the kind of change.
 """
 
 from __future__ import annotations
@@ -105,8 +105,12 @@ class Trial:
         found = [diagnosis for diagnosis in report.diagnoses if diagnosis.file]
         self._outcome.counts[f"law 4, {evidence} evidence" if found else f"no diagnosis, {evidence} evidence"] += 1
         line = changes.first_different_line(run.file, self._recording.run.file)
-        is_right = len(found) == 1 and found[0].cause in changes.CAUSES[corrupt] and abs(found[0].line - line) <= 1
-        if found and not is_right:
+        if not found:
+            return
+        causes = changes.CAUSES[corrupt] | (set() if self._recording.has_all_journals else {"different"})
+        is_named = len(found) == 1 and found[0].cause in causes
+        # Without the last rounds, a round that was moved or removed looks like another change in the same line.
+        if abs(found[0].line - line) > 1 or (evidence == "complete" and not is_named):
             self._report(4, f"{corrupt.__name__} in line {line}, {evidence} evidence: {[cause.what for cause in found]}")
 
     def _is_provable(self, run: Run) -> bool:
