@@ -147,8 +147,9 @@ class Operator:
             assert self._status().keys() == before.keys(), self.transcript
 
     def write(self):
-        """Append a message if the cluster says that it can write it."""
-        if self.run("status").returncode == 0:
+        """Append a message if `status` says that all is well."""
+        status = self.run("status")
+        if status.returncode == 0 and not advised_commands(status.stdout):
             self._append(1, 0)
 
     def _wait_and_write(self, count=1, padding=0):

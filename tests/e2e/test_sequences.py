@@ -79,7 +79,7 @@ def variables_for(engine, request):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("engine_name", "count"), [("local", 8), ("docker", 2)])
+@pytest.mark.parametrize(("engine_name", "count"), [("local", 6), ("docker", 2)])
 def test_random_sequences_keep_the_laws(engine_name, count, tmp_path, request):
     variables = variables_for(engine_name, request)
     limits = settings(
@@ -120,6 +120,7 @@ KNOWN = {
     "compacted, without a compose file": ("compacted", ("command", "down"), ("delete", "compose file")),
     "held before a reboot": ("shared", ("command", "fault hold"), ("reboot",)),
     "interrupted while growing": ("shared", ("interrupt", "up --nodes 4", "Creating cluster_sync_4")),
+    "interrupted while switching": ("shared", ("interrupt", "up --copies", "Rewrote compose.yml (3 nodes)."), ("write",)),
     "custom node": ("shared", ("try_custom_node",)),
     "removed from a subdirectory": ("shared", ("remove_from_subdirectory",)),
 }

@@ -34,7 +34,7 @@ from votesync_cli.project.project_files import relative_to_cwd, write_file
 from votesync_cli.project.recovery import discard_plan
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.project.spec import node_service_name, parse_node_service_name
-from votesync_cli.project.state import ORDINARY_STATES, Intent, State
+from votesync_cli.project.state import Intent, State
 from votesync_cli.runs import recorder
 
 _LOCK_WAIT = 10.0  # seconds that `start` waits for another command that changes the project
@@ -152,7 +152,7 @@ def _explain_failure(engine: Engine, project: ComposeProject) -> Iterator[None]:
     except (CheckFailed, CommandFailed, TimedOut) as error:
         with contextlib.suppress(VotesyncError):  # the first error matters more
             diagnosis = diagnose_project(engine, project, thorough=True)
-            if diagnosis.state not in ORDINARY_STATES:
+            if diagnosis.prevents(Intent.WAIT) or diagnosis.state is State.FAULTS_STORED:
                 error.hint = str(diagnosis)
         raise
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from votesync_cli.actions.draft import read_last_run_settings
 from votesync_cli.chaos.inject import read_stored_faults
+from votesync_cli.deploy.plan import is_outdated
 from votesync_cli.engines import selection
 from votesync_cli.engines.base import ACTIVE_STATES, Engine, NodeStatus, ServiceState
 from votesync_cli.engines.context import project_flags
@@ -105,6 +106,7 @@ def _survey_services(
     held = {node for node, rules in faults.items() for rule in rules if rule["kind"] == "hold" and not rule.get("left_ms")}
     has_election = any(node.get("role") in {"leader", "candidate"} for node in statuses)
     misplaced = tuple(service.service for service in observed if service.is_misplaced)
+    running = {service.service: service for service in observed if service.state == "running"}
     healthy = [node for node in statuses if node.is_healthy and _reaches_majority(node)]
     return replace(
         survey,
@@ -114,6 +116,7 @@ def _survey_services(
         healthy=tuple(node.node for node in healthy if node.service not in misplaced),
         available=len({node.id for node in project.nodes} | _find_nodes(observed, {"running"})),
         misplaced=misplaced,
+        outdated=tuple(node.name for node in project.nodes if node.name in running and is_outdated(node, running[node.name])),
         stored_faults=tuple(sorted({rule["kind"] for rules in stored.values() for rule in rules})),
         are_elections_held=len(held) == len(project.nodes) and not has_election,
     )

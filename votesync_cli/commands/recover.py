@@ -30,7 +30,7 @@ from votesync_cli.progress import print_progress
 from votesync_cli.project.project_files import HISTORY_DIR, relative_to_cwd
 from votesync_cli.project.recovery import RecoveryDir
 from votesync_cli.project.services import ComposeProject
-from votesync_cli.project.state import RECOVERABLE_STATES, Intent, State
+from votesync_cli.project.state import ORDINARY_STATES, RECOVERABLE_STATES, Diagnosis, Intent, State
 from votesync_cli.result import CommandResult, PagePart, Table, plural
 from votesync_cli.verify.findings import printable_text
 
@@ -82,7 +82,7 @@ def _read_recoverable(engine: Engine, project: ComposeProject) -> Remains:
     diagnosis = diagnose_project(engine, project, observed=observed)
     diagnosis.require(Intent.DISCARD)
     if diagnosis.state is State.RECOVERY_UNFINISHED or diagnosis.is_serving:
-        raise CheckFailed(diagnosis.explanation, diagnosis.next_step)
+        raise _refusal(diagnosis)
     if not observed and engine.name in selection.REMOTE_ENGINES:
         if RecoveryDir(project).uploads.exists():
             raise CheckFailed("The cluster is already recovered.", "Start it with `votesync up`.")
@@ -93,8 +93,14 @@ def _read_recoverable(engine: Engine, project: ComposeProject) -> Remains:
     remains = read_remains(engine, project, observed)
     diagnosis = diagnose_project(engine, project, observed=observed, remains=remains)
     if diagnosis.state not in RECOVERABLE_STATES or diagnosis.is_serving:
-        raise CheckFailed(diagnosis.explanation, diagnosis.next_step)
+        raise _refusal(diagnosis)
     return remains
+
+
+def _refusal(diagnosis: Diagnosis) -> CheckFailed:
+    is_reason = diagnosis.prevents(Intent.WAIT) or diagnosis.state in ORDINARY_STATES
+    prefix = "" if is_reason else "The cluster still has a majority. "
+    return CheckFailed(prefix + diagnosis.explanation, diagnosis.next_step)
 
 
 def _preview(project: ComposeProject, remains: Remains) -> CommandResult:

@@ -43,6 +43,7 @@ class State(Enum):
     MINORITY_LOST = "minority lost", Intent.WAIT
     ELECTIONS_HELD = "elections held", Intent.WAIT
     MISPLACED = "misplaced", None
+    OUTDATED = "outdated", None
     FAULTS_STORED = "faults stored", None
     RUNNING = "running", None
     STOPPED = "stopped", None
@@ -78,6 +79,7 @@ class Survey:
     healthy: tuple[int, ...] = ()
     available: int = 0  # nodes of the compose file, plus others that still run
     misplaced: tuple[str, ...] = ()  # services that use other directories than the project's
+    outdated: tuple[str, ...] = ()  # running nodes with other settings than the compose file's
     stored_faults: tuple[str, ...] = ()  # the kinds of faults with which stopped nodes would start again
     are_elections_held: bool = False  # there is no leader, and no node will ask for votes
 
@@ -251,6 +253,9 @@ def _find_obstacles(survey: Survey, advice: _Advice) -> Iterator[Diagnosis]:
     if survey.misplaced:
         explanation = f"{survey.misplaced[0]} was created before the project was moved or restored, and has other directories."
         yield Diagnosis(State.MISPLACED, explanation, f"Run {advice.up()}, which recreates it.")
+    if survey.outdated:
+        explanation = f"{survey.outdated[0]} runs with older settings than the compose file, which other commands go by."
+        yield Diagnosis(State.OUTDATED, explanation, f"Run {advice.up()}, which recreates it.")
     if survey.stored_faults:
         explanation = f"Stopped nodes start again with their faults: {', '.join(survey.stored_faults)}."
         yield Diagnosis(State.FAULTS_STORED, explanation, f"To end them, run {advice.command('fault heal')}.")

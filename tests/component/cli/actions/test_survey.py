@@ -94,6 +94,11 @@ def test_custom_nodes_do_not_start_on_the_data_of_votesync_s_nodes(project):
     assert state_of(custom, MemoryEngine(custom, custom.services)) is State.STOPPED, "they may be built on votesync's"
 
 
+def test_nodes_that_still_write_the_shared_file_after_a_switch_to_copies_are_reported(project):
+    copies = generated(project.directory, cluster=project.cluster, copies=True)
+    assert state_of(copies, MemoryEngine(project, project.nodes)) is State.OUTDATED
+
+
 def test_the_faults_of_stopped_nodes_are_found_listed_and_healed(project, stopped):
     for node in project.nodes:
         assert state_of(project, stopped) is (State.FAULTS_STORED if node.id else State.STOPPED)

@@ -29,7 +29,7 @@ CHOICES = [
     [{}, {"lost": (1,)}, {"lost": (0, 1), "has_majority": False, "is_recovery_prepared": True}, {"has_majority": False}],
     [{}, COMPACTED, COMPACTED | {"has_copies": False}, COMPACTED | {"compacted_bytes": 200}],
     [{"members": 3}, {"members": 4}, {"members": 4, "is_resized": True}, {"members": 7, "is_resized": True}],
-    [{}, {"are_elections_held": True}, {"misplaced": ("cluster_sync_1",)}, {"stored_faults": ("cut",)}],
+    [{}, {"are_elections_held": True}, {"misplaced": ("node",)}, {"outdated": ("node",)}, {"stored_faults": ("cut",)}],
 ]
 
 
