@@ -125,6 +125,12 @@ class TemporaryCluster(Cluster):
         results = self._call(apply_action, "start", [str(node) for node in which], check=False)
         return [int(result.facts["id"]) for result in results]
 
+    def start_paused(self, node: int) -> None:
+        """Start a node, and pause it before its program has got far. Raises: VotesyncError."""
+        with open_project(self._global_options) as (engine, project):
+            self.start(node)
+            engine.pause(project, node_service_name(node))
+
     def request_links(self, op: str) -> Mapping[str, Any]:
         """Send a request to the service that holds the links between the nodes. Raises: VotesyncError."""
         with self.open_links() as request:

@@ -137,7 +137,7 @@ class Steering:
             self._faults.inject(f"kill {old}")
             for client in self._clients.values():
                 client.close_ended_connections()
-            self._trial_cluster.start_staggered([late, old], election_timeout / 4)  # `late` has to time out first
+            self._trial_cluster.start_staggered([late, old], election_timeout / 3)  # `late` has to time out first
             self._start(_join([late, old]))
             self._await_heartbeats([(late, old)])
             self._offer_message(late, self._setup.failover_after)

@@ -151,16 +151,22 @@ class TrialCluster:
         assert sys.platform != "win32"
         for pid in self._program_pids.get(node, ()):
             with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGSTOP if is_frozen else signal.SIGCONT)
+                if is_frozen:
+                    os.kill(pid, signal.SIGSTOP)
+                else:  # `pause` also stops processes whose parent has exited
+                    os.killpg(os.getpgid(pid), signal.SIGCONT)
 
     def start_staggered(self, nodes: Sequence[int], gap: float) -> None:
-        """Start killed nodes `gap` seconds apart, with nothing else in between. One whose ports are blocked stays down."""
-        began = time.monotonic()
-        for position, node in enumerate(nodes):
-            time.sleep(max(0.0, began + position * gap - time.monotonic()))
-            with contextlib.suppress(EnvironmentFault):  # the fault `start` waits for them
-                self.cluster.start(node)
+        """Let the programs of killed local nodes begin `gap` seconds apart, however long it takes to start a process."""
+        for node in nodes:
+            # One whose ports are blocked stays down, until the fault `start` has waited for them.
+            with contextlib.suppress(EnvironmentFault, CommandFailed):
+                self.cluster.start_paused(node)
                 self._killed.discard(node)
+        self._refresh_nodes()
+        for node in nodes:
+            self.set_frozen(node, is_frozen=False)
+            time.sleep(gap)
 
     def _apply_action(self, command: str, selector: str) -> InjectedFault:
         """Act on those nodes that are in the right state: some may have ended by themselves."""
