@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Any
 
 from votesync_cli.analysis.bench import build_bench_result
@@ -220,7 +220,7 @@ def sample_results() -> dict[str, Result]:
             timeline_table(
                 [TimelineRow(10.0, "chaos", "delay 2 80 ± 20 ms starts at 2"), TimelineRow(11.25, "node 0", "leads term 2")], []
             ),
-            Path(".votesync/chaos/run-7"),
+            PurePosixPath(".votesync/chaos/run-7"),
         ),
         "chaos_plan": CommandResult(
             ("Seed 7: 5 faults.", schedule_table(draw_chaos_plan(7, 4.0, 5, 5, ("kill", "delay", "skew")))), []

@@ -9,13 +9,14 @@ import pytest
 
 from tests.compose.cases import CASES, NODE, keys, over
 from tests.compose.real import ANSWERS, project_directory
-from tests.support.posix import needs_symlinks
+from tests.support.posix import needs_posix_paths, needs_symlinks
 from votesync_cli.durations import parse_duration
 from votesync_cli.errors import ComposeFileError, VotesyncError
 from votesync_cli.project.compose.file import load
 from votesync_cli.project.compose.sources import find_sources
 
 RECORDED = json.loads(ANSWERS.read_text("utf-8"))
+POSIX_CASES = {"COMPOSE_FILE", "a volume in the home directory"}  # Windows has another separator, and ignores HOME
 
 
 def read(directory, environment):
@@ -27,7 +28,9 @@ def test_every_case_has_an_answer():
     assert list(RECORDED) == list(CASES), "to record them again: python -m tests.compose.real"
 
 
-@pytest.mark.parametrize("name", CASES)
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=needs_posix_paths) if name in POSIX_CASES else name for name in CASES]
+)
 def test_a_file_means_what_compose_makes_of_it(tmp_path, name):
     case = CASES[name]
     answer = RECORDED[name]
