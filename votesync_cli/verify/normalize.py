@@ -40,13 +40,14 @@ def normalized_file(file: Path) -> Iterator[tuple[Path, tuple[str, ...]]]:
     if file.is_file() and not _needs_normalizing(file):
         yield file, ()
         return
-    with file.open("rb") as source, tempfile.NamedTemporaryFile(prefix="votesync-verify-") as target:
+    with file.open("rb") as source, tempfile.TemporaryDirectory(prefix="votesync-verify-") as directory:
+        copy = Path(directory) / "normalized"  # Windows could not open a NamedTemporaryFile a second time
         try:
-            differences = _write_normalized(source, target)  # type: ignore[arg-type]  # it has all methods of a BinaryIO
+            with copy.open("w+b") as target:
+                differences = _write_normalized(source, target)
         except (gzip.BadGzipFile, EOFError, zlib.error) as error:
             raise UsageError(f"{file} is compressed with gzip, but damaged: {error}.", "Get another copy of it.") from error
-        target.flush()
-        yield Path(target.name), differences
+        yield copy, differences
 
 
 def _needs_normalizing(file: Path) -> bool:

@@ -45,7 +45,7 @@ def both(session: str, seqs: range, node: int = 0, time: int = 50) -> list[dict[
 
 def put(path: Path, *lines: dict[str, Any]) -> Path:
     """As another language spells JSON: with blanks, escapes and its own order of fields."""
-    path.write_text("".join(json.dumps(dict(reversed(line.items()))) + "\n" for line in lines), "utf-8")
+    path.write_text("".join(json.dumps(dict(reversed(line.items()))) + "\n" for line in lines), "utf-8", newline="\n")
     return path
 
 
