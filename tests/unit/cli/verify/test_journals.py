@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from node_runtime.disk.journal import Journal
-from node_runtime.disk.storage import OsStorage
 from node_runtime.protocol.messages import GENESIS, Member, Message, Policy, Round
 from node_runtime.protocol.round_codec import encode_member_round, encode_round
 from tests.support.files import find_files
+from tests.support.portable_storage import PortableStorage
 from tests.support.verify_builders import blocks, closed_round, file_of, good_rounds, report, verdicts, write_output
 from tests.support.vote_builders import load_logs, logs_of
 from votesync_cli.result import CommandResult
@@ -47,7 +47,7 @@ def write(
 ) -> Path:
     """A journal with these rounds; with `cut`, those were there first and are replaced."""
     place = directory / f"cluster_sync_{node + 1}"
-    journal = Journal.open(OsStorage(), str(place), TAG, node, 65536, lambda *_: None, range(nodes))
+    journal = Journal.open(PortableStorage(), str(place), TAG, node, 65536, lambda *_: None, range(nodes))
     if cut:
         journal.append(0, list(cut), 0, 0)
     journal.append(0, list(rounds), decided, synced)
