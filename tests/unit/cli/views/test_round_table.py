@@ -21,7 +21,7 @@ from votesync_cli.votelog.voters import VoterHistory
 
 def make_output(maker, width, stream, file=None):
     data = bytes(maker.file) if file is None else file
-    console = Console(file=stream, width=width, color_system=None)
+    console = Console(file=stream, width=width, color_system=None, legacy_windows=False)
     voters = VoterHistory()
     voters.add(0, range(maker.nodes))
     table = MessageTable(console, voters, partial(read_messages, lambda offset, length: data[offset:][:length]), UTC)
