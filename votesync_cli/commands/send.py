@@ -23,7 +23,7 @@ from node_runtime.protocol.messages import MAX_TIME
 from votesync_cli import completions
 from votesync_cli.actions.input_lines import read_input_lines
 from votesync_cli.actions.sending import ProjectRoute, Route, open_access_route
-from votesync_cli.engines.context import open_project
+from votesync_cli.engines.context import open_project, warn_of_project_above
 from votesync_cli.errors import Interrupted, UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import TimeoutOption
@@ -98,6 +98,7 @@ def send(
         if access is not None:
             route = open_access_route(access, node, job, failover=failover)
         else:
+            warn_of_project_above(global_options)
             engine, project = stack.enter_context(open_project(global_options))
             route = ProjectRoute(engine, project, node, job, failover=failover)
         stack.callback(route.close)

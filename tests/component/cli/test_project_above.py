@@ -5,7 +5,7 @@ import pytest
 from tests.support.cli import votesync
 
 CHANGING = ["down", "kill 0", "start all", "fault hold", "fault heal", "replace 0", "recover --yes", "bench"]
-CHANGING += ["runs prune --keep 0 --yes"]
+CHANGING += ["runs prune --keep 0 --yes", "send text"]
 
 
 @pytest.fixture
