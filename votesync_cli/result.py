@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -19,6 +20,14 @@ _UNSAFE_CHARACTERS = re.compile(
 def escape_text(text: str) -> str:
     """Replace the characters that could control a terminal or mislead a reader by escapes such as `\\x1b`."""
     return _UNSAFE_CHARACTERS.sub(lambda match: match["flag"] or ascii(match[0])[1:-1], text)
+
+
+def shorten_path(path: os.PathLike[str]) -> str:
+    """Return a path relative to the current directory, or as it is if it lies on another drive of Windows."""
+    try:
+        return os.path.relpath(path)
+    except ValueError:
+        return os.fspath(path)
 
 
 def plural(count: int, noun: str) -> str:

@@ -17,6 +17,7 @@ from votesync_cli.progress import print_progress
 from votesync_cli.project.compose import file as files
 from votesync_cli.project.compose.sources import DEFAULT_FILE, ComposeSources, find_sources
 from votesync_cli.project.services import ComposeProject, Service
+from votesync_cli.result import shorten_path
 
 
 def compose_sources(global_options: GlobalOptions) -> ComposeSources:
@@ -89,7 +90,7 @@ def project_flags(project: ComposeProject) -> str:
     sources = find_sources(None, os.environ)
     file_flag = ""
     if project.files != sources.files:
-        file_flag = f" --file {platform.shell_quote(os.path.relpath(project.file))}"
+        file_flag = f" --file {platform.shell_quote(shorten_path(project.file))}"
         sources = find_sources(project.file, os.environ)
     name_flag = ""
     if project.name != files.read_project_name(sources):

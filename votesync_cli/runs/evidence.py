@@ -21,6 +21,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
 from votesync_cli.project.project_files import HISTORY_DIR, relative_to_cwd
 from votesync_cli.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject
+from votesync_cli.result import shorten_path
 from votesync_cli.runs import store
 from votesync_cli.runs.extent import file_size, files_in, measure_extent
 from votesync_cli.runs.logs import LINKS_LOG, ClusterLogs, LogFiles, read_file_lines
@@ -199,7 +200,7 @@ class RunEvidence:
             label = "Vote logs of earlier rounds:" if cluster_exists else "Vote logs: recorded"
             self.notes.append(f"{label} run {names}.")
         elif not cluster_exists and (last := store.latest_run(project.state_dir / store.RUNS)) is not None:
-            path = os.path.relpath(last.path / store.VOTES)
+            path = shorten_path(last.path / store.VOTES)
             self.notes.append(f"The vote logs of run {last.name} do not cover this file. To use them anyway: --votes {path}")
 
     # --- for the checker ---

@@ -15,7 +15,7 @@ from itertools import count, islice, takewhile
 from pathlib import Path
 from typing import BinaryIO
 
-from votesync_cli.result import plural
+from votesync_cli.result import plural, shorten_path
 from votesync_cli.verify.changes import Cause, Change, Piece, find_changes, find_original, read_pieces
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.findings import ZERO_BYTES, printable_text
@@ -136,7 +136,7 @@ def _diagnose_file(
                     cause = Cause.ADDED
             what = _describe_change(change._replace(cause=cause), original, is_written=is_written)
             hint = _LEFTOVER_HINT if change.cause is Cause.TOO_LONG and was_repaired else ""
-            yield Diagnosis(cause, what, change.line, _quote_change(change), hint, os.path.relpath(path))
+            yield Diagnosis(cause, what, change.line, _quote_change(change), hint, shorten_path(path))
 
 
 def _name_lines(first: int, line_count: int) -> str:
