@@ -47,11 +47,11 @@ TOO_MUCH = {
 def test_too_much_is_refused_with_the_limit_and_in_little_memory(tmp_path, name):
     case, message = TOO_MUCH[name]
     environment = case.write(tmp_path)
-    files = ":".join(str(tmp_path / file) for file in case.files if file.endswith(".yml"))
+    files = "|".join(str(tmp_path / file) for file in case.files if file.endswith(".yml"))
     tracemalloc.start()
     try:
         with pytest.raises(ComposeFileError) as caught:
-            load(find_sources(None, {**environment, "COMPOSE_FILE": files}))
+            load(find_sources(None, {**environment, "COMPOSE_FILE": files, "COMPOSE_PATH_SEPARATOR": "|"}))
         peak = tracemalloc.get_traced_memory()[1]
     finally:
         tracemalloc.stop()

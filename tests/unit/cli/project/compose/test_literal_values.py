@@ -14,11 +14,12 @@ from votesync_cli.project.spec import ClusterSpec
 @pytest.mark.parametrize("text", ["bo 10:30", "Ke$ha", "${HOME}:$$", 'a"b, {c} #d', "x:/y:ro", "Inês 🗳"])
 def test_any_text_stays_text(tmp_path, text, private_dirs):
     command = shlex.join([f"NO={text}", "ID=9", "python", text, "A=b"])
-    spec = ClusterSpec(cluster="c", nodes=1, node=command, node_dir=f"/class/{text}", private_dirs=private_dirs)
+    folder = f"{tmp_path.anchor}class/{text}"
+    spec = ClusterSpec(cluster="c", nodes=1, node=command, node_dir=folder, private_dirs=private_dirs)
     project = load(ComposeSources((tmp_path / "compose.yml",), {}), text=render(spec))
     (node,) = project.nodes
     assert node.command == ("python", text, "A=b")
     assert (node.environment["NO"], node.environment["ID"]) == (text, "0")
-    assert (node.volumes[-1].source, node.volumes[-1].read_only) == (Path("/class", text), True)
+    assert (node.volumes[-1].source, node.volumes[-1].read_only) == (Path(folder), True)
     assert project.settings["node_dir"] == spec.node_dir
     assert project.notes == ()
