@@ -4,7 +4,7 @@
 /** @typedef {string | Node | (string | Node)[]} Content */
 /** @typedef {[number, number]} Point */
 
-const SVG_NAMESPACE = /** @type {"http://www.w3.org/2000/svg"} */ (document.querySelector("svg")?.namespaceURI);
+const SVG_NAMESPACE = document.querySelector("svg")?.namespaceURI ?? null; // so that the page names no address
 
 /**
  * Return the element of page.html that has this id and this class.
@@ -121,7 +121,7 @@ export function moveFocusByKey(event, elements) {
  * @param {string | number} [text]
  */
 export function createShape(tag, attributes, parent = null, text = "") {
-  const element = document.createElementNS(SVG_NAMESPACE, tag);
+  const element = /** @type {SVGElement} */ (document.createElementNS(SVG_NAMESPACE, tag));
   setAttributes(element, attributes);
   element.textContent = String(text);
   parent?.append(element);
