@@ -51,7 +51,7 @@ def test_the_commands_of_the_readme_work_on_a_clean_clone(tmp_path, request, eng
         printed = {}
         for command in commands():
             if command.startswith("votesync up"):
-                assert "ended with 3" in shell.run("votesync verify\necho ended with $?"), "the demo's file is not found here"
+                assert "There is no shared_data/output.txt" in shell.run("votesync verify"), "the demo has left nothing here"
             watched = f"timeout --signal=INT 20 {command}" if command == "votesync tail" else f"{command}\necho ended with $?"
             printed[command] = shell.run(watched)
             assert "ended with 0" in printed[command] or command == "votesync tail", printed[command]
