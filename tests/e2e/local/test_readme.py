@@ -9,6 +9,7 @@ import subprocess
 import pytest
 
 from tests.e2e.local.tour import ROOT, Shell
+from tests.support.waiting import LIMIT
 
 PAGE = (ROOT / "README.md").read_text("utf-8")
 BLOCK = re.compile(r"(?ms)^```sh\n(.*?)^```")
@@ -53,7 +54,7 @@ def test_the_commands_of_the_readme_work_on_a_clean_clone(tmp_path, request, eng
             if command.startswith("votesync up"):
                 assert "There is no shared_data/output.txt" in shell.run("votesync verify"), "the demo has left nothing here"
             watched = f"timeout --signal=INT 20 {command}" if command == "votesync tail" else f"{command}\necho ended with $?"
-            printed[command] = shell.run(watched)
+            printed[command] = shell.run(watched, seconds=5 * LIMIT)  # `make demo` also installs the packages
             assert "ended with 0" in printed[command] or command == "votesync tail", printed[command]
         assert f"5 nodes and 5 clients on the {engine_name} engine" in printed["votesync up --nodes 5"]
         assert re.search(r"leads term", printed["votesync tail"]), "the election after the kill"

@@ -146,16 +146,16 @@ class Shell:
         os.close(terminal)
         self._blocks = 0
 
-    def run(self, commands):
+    def run(self, commands, seconds=LIMIT):
         """Run a block; returns what a person sees, without progress."""
         self._blocks += 1
         end = f"--- end of block {self._blocks} ---"
         assert self._bash.stdin is not None
         self._bash.stdin.write(f"{commands}\necho '{end}'\n".encode())
         self._bash.stdin.flush()
-        seen, limit = b"", time.monotonic() + LIMIT
+        seen, limit = b"", time.monotonic() + seconds
         while end.encode() not in seen:
-            assert time.monotonic() < limit, f"not done after {LIMIT:g} s: {commands}\n{seen.decode(errors='replace')}"
+            assert time.monotonic() < limit, f"not done after {seconds:g} s: {commands}\n{seen.decode(errors='replace')}"
             if select.select([self._main], [], [], 0.2)[0]:
                 seen += os.read(self._main, 65536)
         lines = seen.decode().replace("\r\n", "\n").split(end)[0].splitlines()
