@@ -6,7 +6,7 @@ from tests.released import record
 from tests.released.replay import RELEASES, cases
 from tests.released.versions import ROOT
 
-VARYING = {".counters", ".order.clients"}  # their keys are what has happened so far, and the names of sessions
+VARYING = {".counters", ".votes.states", ".order.clients"}  # their keys are what has happened so far, or names of sessions
 
 
 def find_lost_fields(then, today):
