@@ -14,7 +14,7 @@ from votesync_cli.analysis.lookup import explain_round
 from votesync_cli.analysis.snapshot import DEFAULT_ROUNDS, ClusterSnapshot, RoundMeter, build_snapshot
 from votesync_cli.analysis.timeline.diagram import DiagramScope, Timeline, draw_timeline
 from votesync_cli.engines.base import Engine
-from votesync_cli.engines.idle_clients import idle_clients_reason
+from votesync_cli.engines.idle_clients import idle_clients_line
 from votesync_cli.engines.node_status import query_node_statuses
 from votesync_cli.errors import VotesyncError
 from votesync_cli.global_options import GlobalOptions
@@ -50,7 +50,7 @@ def take_cluster_snapshot(engine: Engine, project: ComposeProject, history_secon
         meter.add_items(stream.close())
     except VotesyncError:  # the nodes' status is still useful without logs
         meter = RoundMeter()
-    return build_snapshot(project.name, nodes, meter, time.time(), idle_clients_reason(engine, project))
+    return build_snapshot(project.name, nodes, meter, time.time(), idle_clients_line(engine, project))
 
 
 def _start_of_history(engine: Engine, project: ComposeProject, seconds: float) -> float:
@@ -99,8 +99,8 @@ class ClusterControls:
                     sampler.update_rate(time.monotonic())
                 self.project = project = follower.project
                 nodes = query_node_statuses(engine, project, max(2.0, self.interval))
-                idle_reason = "" if meter.recent_rounds(time.time()) else idle_clients_reason(engine, project)
-                yield build_snapshot(project.name, nodes, meter, time.time(), idle_reason)
+                idle_hint = "" if meter.recent_rounds(time.time()) else idle_clients_line(engine, project)
+                yield build_snapshot(project.name, nodes, meter, time.time(), idle_hint)
 
     def act(self, command: str, nodes: Sequence[int]) -> Iterable[Result]:
         """Run a command on nodes. `cut` cuts the link between two nodes; `partition` isolates the nodes."""

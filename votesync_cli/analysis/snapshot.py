@@ -121,7 +121,7 @@ class CurrentTurn(NamedTuple):
 class ClusterSnapshot:
     """Everything that `top` shows. `waiting` lists the writers after the current turn; rates are per second.
 
-    `idle_reason` says why no client sends anything, if none does.
+    `idle_hint` says why no client sends anything, if none does, and how to change that.
     """
 
     project: str
@@ -141,7 +141,7 @@ class ClusterSnapshot:
     faults: tuple[tuple[int, FaultRule], ...]
     cluster_events: tuple[ClusterEvent, ...]
     rounds: tuple[RoundView, ...] = ()
-    idle_reason: str = ""
+    idle_hint: str = ""
     view: str = "top"
 
     @property
@@ -235,7 +235,7 @@ def _describe_writer(snapshot: ClusterSnapshot) -> str:
 
 
 def build_snapshot(
-    project: str, nodes: tuple[NodeStatus, ...], meter: RoundMeter, now: float, idle_reason: str = ""
+    project: str, nodes: tuple[NodeStatus, ...], meter: RoundMeter, now: float, idle_hint: str = ""
 ) -> ClusterSnapshot:
     """Combine the status of the nodes with the statistics; `now` is in Unix seconds."""
     statuses = [(node.node, node.status) for node in nodes if node.status]
@@ -266,7 +266,7 @@ def build_snapshot(
         faults=tuple((node.node, FaultRule.parse(row)) for node in nodes for row in node.faults),
         cluster_events=tuple(meter.cluster_events),
         rounds=tuple(meter.rounds),
-        idle_reason=idle_reason,
+        idle_hint=idle_hint,
     )
 
 

@@ -33,13 +33,26 @@ def idle_clients_hint(engine: Engine, project: ComposeProject) -> str:
     reason = idle_clients_reason(engine, project)
     if not reason:
         return ""
-    suggestions = []
-    if project.clients:
-        suggestions.append(("start clients", "each sends its messages once more"))
-    suggestions.append(('send "some text"', "send a line yourself"))
     flags = project_flags(project)
     width = 16 + len(flags)
     lines = [f"{reason} To see more (Ctrl-C ends this view):"]
-    for command, effect in suggestions:
+    for command, effect in _list_suggestions(project):
         lines.append(f"  votesync {command + flags:<{width}}  {effect}")
     return "\n".join(lines)
+
+
+def idle_clients_line(engine: Engine, project: ComposeProject) -> str:
+    """Return the same in one line, with only the first command."""
+    reason = idle_clients_reason(engine, project)
+    if not reason:
+        return ""
+    command, _ = _list_suggestions(project)[0]
+    return f"{reason} To see more: votesync {command}"
+
+
+def _list_suggestions(project: ComposeProject) -> list[tuple[str, str]]:
+    """Return the commands that send more messages, each with its effect."""
+    suggestions = [('send "some text"', "send a line yourself")]
+    if project.clients:
+        suggestions.insert(0, ("start clients", "each sends its messages once more"))
+    return suggestions

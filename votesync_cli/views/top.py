@@ -22,7 +22,6 @@ from votesync_cli.votelog.wording import describe_group, group_similar_events
 
 MAX_ROUNDS_WIDTH = 110  # a wider table of rounds would add details that nobody can read while it scrolls
 DEFAULT_HEIGHT = 40  # lines, if the output is not a terminal
-IDLE_HINT = "To see more: votesync start clients"
 NUMBER_COLUMNS = frozenset({"node", "term", "missed", "queue", "lag"})
 
 
@@ -74,8 +73,8 @@ def headline_lines(snapshot: ClusterSnapshot) -> list[str]:
         f"time to quorum: {vote_times}",
         _describe_writer(snapshot),
     ]
-    if snapshot.idle_reason:
-        headline.append(f"{snapshot.idle_reason} {IDLE_HINT}")
+    if snapshot.idle_hint:
+        headline.append(snapshot.idle_hint)
     return headline
 
 
@@ -101,8 +100,8 @@ def _describe_state(snapshot: ClusterSnapshot) -> Iterator[str]:
         yield f"node {node.node}: {_describe_role(node)}, {health}"
     faults = describe_cluster_faults((node, replace(rule, left_ms=None)) for node, rule in snapshot.faults)
     yield from page.page_in_words(f"fault: {fault}" for fault in faults or ["none"])
-    if snapshot.idle_reason:
-        yield from page.page_in_words([f"{snapshot.idle_reason} {IDLE_HINT}"])
+    if snapshot.idle_hint:
+        yield from page.page_in_words([snapshot.idle_hint])
 
 
 def _describe_leader(snapshot: ClusterSnapshot) -> str:

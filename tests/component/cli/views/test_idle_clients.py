@@ -7,7 +7,7 @@ from tests.support.following import follower_of
 from tests.support.memory_engine import MemoryEngine
 from tests.support.projects import generated
 from tests.support.waiting import LIMIT
-from votesync_cli.engines.idle_clients import idle_clients_hint, idle_clients_reason
+from votesync_cli.engines.idle_clients import idle_clients_hint, idle_clients_line, idle_clients_reason
 from votesync_cli.views.follow import follow_logs
 from votesync_cli.votelog.sampling import Sampler
 
@@ -22,6 +22,7 @@ def test_a_cluster_is_quiet_once_all_clients_have_finished(tmp_path):
     engine.stop(project, "client_2")
     assert idle_clients_reason(engine, project) == "All 2 clients have finished."
     assert "  votesync start clients -p demo " in idle_clients_hint(engine, project), "the command finds this cluster"
+    assert idle_clients_line(engine, project) == "All 2 clients have finished. To see more: votesync start clients"
     engine.kill(project, "client_2")
     assert idle_clients_reason(engine, project) == "No client is running (1 of 2 have finished)."
 
@@ -31,6 +32,8 @@ def test_without_clients_only_sending_is_suggested(tmp_path):
     assert advice.startswith("This cluster has no clients.")
     assert "votesync send" in advice
     assert "start clients" not in advice
+    line = idle_clients_line(MemoryEngine(), generated(tmp_path, 2, clients=0))
+    assert line == 'This cluster has no clients. To see more: votesync send "some text"'
 
 
 def test_the_reason_for_a_silence_is_said_after_each_last_round(capsys):
