@@ -193,7 +193,7 @@ def _name_message(ack: Mapping[str, Any]) -> str:
 
 def _describe_position(ack: Mapping[str, Any]) -> str:
     if ack.get("round") is None:
-        return "already written"
+        return "written"  # by a custom node, or long ago
     if ack.get("offset") is None:
         return f"round {ack['round']}"
     return f"round {ack['round']}, byte {ack['offset']}"
