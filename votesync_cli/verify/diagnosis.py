@@ -189,7 +189,9 @@ def _shorten(line: Piece, start: int) -> str:
         start -= 1
     while data[end : end + 1] and data[end] & 0xC0 == 0x80 and end < start + 2 * _MAX_QUOTED_BYTES:
         end += 1
-    return ("…" if start else "") + printable_text(data[start:end]) + ("…" if end < len(data) else "")
+    prefix = "…" if start else ""
+    suffix = "…" if end < len(data) else ""
+    return prefix + printable_text(data[start:end]) + suffix
 
 
 def _advise(found: Sequence[Diagnosis], evidence: Evidence, decided: DecidedFile, *, lacks_messages: bool) -> str:
