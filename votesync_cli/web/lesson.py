@@ -15,12 +15,14 @@ from typing import Any
 
 from votesync_cli.actions.faults import start_fault
 from votesync_cli.chaos.fault_parser import FAULT_KINDS
+from votesync_cli.engines.context import open_project
+from votesync_cli.engines.node_status import query_node_statuses
 from votesync_cli.engines.polling import poll_for
 from votesync_cli.errors import CommandFailed, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.demo.figure_8 import FIGURE_8
 from votesync_cli.lab.demo.scenarios import SCENARIOS, VERIFY_STEP
-from votesync_cli.lab.demo.steps import Command, Setup, Step, is_healthy
+from votesync_cli.lab.demo.steps import Command, Setup, StatusCheck, Step, is_healthy
 from votesync_cli.votelog.cluster_state import ClusterState
 from votesync_cli.web import runner
 from votesync_cli.web.hub import EventHub
@@ -112,10 +114,24 @@ class LessonRunner:
             has_succeeded = is_matched and code == command.exit_code
             if is_matched:
                 break
+        if has_succeeded and command.status_check is not None:
+            try:
+                has_succeeded = self._await_status(command.status_check)
+            except VotesyncError as error:
+                return False, f"{error.message} {error.hint}"
         if has_succeeded and command.state_check is not None:
             time.sleep(LOG_DELAY)  # the state from before the command proves nothing
             has_succeeded = any(command.state_check(self._watcher.feed.state) for _ in poll_for(STEP_TIMEOUT))
         return has_succeeded, output[-MAX_OUTPUT:]
+
+    def _await_status(self, check: StatusCheck) -> bool:
+        """Ask the nodes for their status until it passes a check. Return whether it did. Raises: VotesyncError."""
+        with open_project(self._global_options) as (engine, project):
+            for _ in poll_for(STEP_TIMEOUT):
+                nodes = query_node_statuses(engine, project, STEP_TIMEOUT)
+                if all(node.status for node in nodes) and check({str(node.node): node.status or {} for node in nodes}):
+                    return True
+        return False
 
     def _show(self, state: str, **result: Any) -> None:
         step = self._steps[self._number]

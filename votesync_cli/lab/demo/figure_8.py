@@ -8,6 +8,9 @@ Only the page plays this scenario, since it is about the picture of the logs.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from typing import Any
+
 from votesync_cli.errors import CommandFailed
 from votesync_cli.lab.demo.steps import Command, Focus, Scenario, Setup, StateCheck, Step, is_healthy
 from votesync_cli.votelog.cluster_state import ClusterState, term_at
@@ -97,10 +100,18 @@ def _plan_overwriting(setup: Setup) -> list[Step]:
 
 def _elect_and_cut_off(node: str, slow_voters: list[str], partition: str, check: StateCheck) -> list[Command]:
     """Return the commands that elect a node, and split the network before its first round reaches the `slow_voters`."""
+
+    # The nodes are asked directly, because their logs may arrive later than the leader's ballot.
+    def has_won(statuses: Mapping[str, Mapping[str, Any]]) -> bool:
+        return statuses[node].get("role") == "leader"
+
+    def was_cut_in_time(statuses: Mapping[str, Mapping[str, Any]]) -> bool:
+        return all(statuses[voter].get("leader") != int(node) for voter in slow_voters)
+
     return [
         Command(f"votesync fault delay {node}:{','.join(slow_voters)} {SLOW_LINK_SECONDS}s"),
-        Command(f"votesync fault timeout {node}", state_check=lambda state: int(node) in state.leaders),
-        Command(f"votesync fault partition {partition}", state_check=check),
+        Command(f"votesync fault timeout {node}", status_check=has_won),
+        Command(f"votesync fault partition {partition}", status_check=was_cut_in_time, state_check=check),
     ]
 
 

@@ -3,27 +3,30 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import Any
 
 from votesync_cli.analysis.timeline.captions import spell_number
 from votesync_cli.votelog.cluster_state import ClusterState
 
 StateCheck = Callable[[ClusterState], bool]
+StatusCheck = Callable[[Mapping[str, Mapping[str, Any]]], bool]  # gets the status of each node, by id
 
 
 @dataclass(frozen=True, slots=True)
 class Command:
     """A command that the user could also type. It must exit with `exit_code`, and its output must match `pattern`.
 
-    Its effect on the cluster may come later. The page waits until the cluster's state passes `state_check`. The terminal shows
-    the vote log's `events` until they match `event_pattern`. A command that `is_read_only` is repeated until its output
-    matches.
+    Its effect on the cluster may come later. The page waits until the nodes' answers pass `status_check`, and the state from
+    their logs, which is some seconds old, passes `state_check`. The terminal shows the vote log's `events` until they match
+    `event_pattern`. A command that `is_read_only` is repeated until its output matches.
     """
 
     line: str
     pattern: str = ""
     exit_code: int = 0
+    status_check: StatusCheck | None = None
     state_check: StateCheck | None = None
     events: tuple[str, ...] = ()
     event_pattern: str = ""
