@@ -38,7 +38,7 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
     run = None
     if record and has_nodes:
         report_activity("Recording the run")
-        run = recorder.finish_run(engine, project)
+        run = recorder.finish_run(engine, project, services)
         report_activity("")
     if volumes:
         for line in engine.discard_remote_data(project):

@@ -28,6 +28,7 @@ class ServiceState:
     lost its record of it. With several hosts, `host` is the one that it runs on, and `problem` says what is wrong there.
 
     `is_misplaced` is True if it uses other directories than the project's, because the project was moved or restored.
+    `has_other_files` is True if these are known to be other files, not the project's under an old path.
     `cluster_id` is the identity that a node was started with.
     """
 
@@ -46,6 +47,7 @@ class ServiceState:
     host: str | None = None
     problem: str = ""
     is_misplaced: bool = False
+    has_other_files: bool = False
     cluster_id: str | None = None
 
 

@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 from node_runtime.client.history import now_mono
 from node_runtime.platform import sync_path
 from votesync_cli.deploy.plan import Operation
-from votesync_cli.engines.base import Engine
+from votesync_cli.engines.base import Engine, ServiceState
 from votesync_cli.errors import CommandFailed
 from votesync_cli.progress import print_progress
 from votesync_cli.project import project_files
@@ -185,10 +185,16 @@ def record_manual_action(project: ComposeProject, command: str, target: str) -> 
 # --- gathering ---
 
 
-def finish_run(engine: Engine, project: ComposeProject) -> store.Run | None:
-    """Gather all evidence right before the services are removed, and end the run; None if that fails."""
+def finish_run(engine: Engine, project: ComposeProject, observed: Sequence[ServiceState] = ()) -> store.Run | None:
+    """Gather all evidence right before the services are removed, and end the run; None if that fails.
+
+    If the services were stopped for that, `observed` is their state before.
+    """
     with store.warn_on_failure("the run is not recorded"):
-        return record_run(engine, project, end=True)
+        # After a backup took the directory's place, their logs have rounds that the project has not. No later run may use them.
+        unrelated = [service.service for service in observed or engine.observe(project) if service.has_other_files]
+        run = record_run(engine, project, end=True)
+        return store.write_run(replace(run, cut_logs=(*run.cut_logs, *unrelated))) if unrelated else run
     return None
 
 

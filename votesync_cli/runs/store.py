@@ -80,7 +80,7 @@ class Run:
     begins_at: int = 0  # the offset from which it continued that file
     final: bool = False  # the evidence was gathered right before the cluster was removed
     dropped: bool = False  # `down` removed the cluster without gathering anything
-    cut_logs: tuple[str, ...] = ()  # the services whose logs are incomplete
+    cut_logs: tuple[str, ...] = ()  # the services whose logs are incomplete, or are about other files
     copies: Mapping[int, int] = field(default_factory=dict)  # how much of the file each node's copy had
     generation: int = 0  # how often the cluster had been recovered
     lengths: Mapping[str, int] = field(default_factory=dict)  # its part of the files that it shares with later runs

@@ -4,6 +4,7 @@ import os
 import re
 import signal
 import socket
+import subprocess
 
 import pytest
 
@@ -49,6 +50,26 @@ def test_up_publishes_ports_and_down_removes_everything_but_the_data(make_cluste
     assert owners == {int(cluster.project.services[0].user.partition(":")[0])}, "all files belong to the user who ran `up`"
     cluster.cli("down", "-v")
     assert not journal.exists()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_removed_first", [False, True])
+def test_a_backup_that_takes_the_place_of_a_running_project_passes_verify(make_cluster, tmp_path, is_removed_first):
+    cluster = make_cluster("swapped")
+    cluster.cli("up", "--engine", "docker", "--nodes", "3", "--clients", "0")
+    cluster.cli("send", "in the backup")
+    cluster.cli("pause", "all")
+    subprocess.run(["cp", "-a", cluster.directory, tmp_path / "backup"], check=True)
+    cluster.cli("unpause", "all")
+    cluster.cli("send", "only in the original")
+    cluster.directory.rename(tmp_path / "original")
+    (tmp_path / "backup").rename(cluster.directory)
+    if is_removed_first:
+        cluster.cli("down")
+    cluster.cli("up", "--engine", "docker")
+    cluster.cli("send", "in its place")
+    assert cluster.cli("file", "--messages").stdout.splitlines() == ["in the backup", "in its place"]
+    assert "FAIL" not in cluster.cli("verify").stdout
 
 
 @pytest.mark.long

@@ -187,6 +187,7 @@ def parse_container_state(
     if role == "node":
         port = environment.get("PORT") or str(CLIENT_PORT + int(service_id))
         client_address = _client_address(project, inspected, port, reachable)
+    has_other_files = service is not None and reachable and _has_other_data_dir(service, inspected)
     return ServiceState(
         service=str(container_labels.get(labels.SERVICE, "")),
         role=role,
@@ -199,18 +200,22 @@ def parse_container_state(
         exit_code=state.get("ExitCode") if status in EXITED_STATES else None,
         client_address=client_address,
         oom_killed=bool(state.get("OOMKilled")) and state.get("ExitCode") == _SIGKILL_EXIT_CODE,
-        is_misplaced=service is not None and _is_misplaced(project, service, inspected, reachable),
+        is_misplaced=has_other_files or (service is not None and _was_created_elsewhere(project, inspected)),
+        has_other_files=has_other_files,
         cluster_id=environment.get("CLUSTER_ID"),
     )
 
 
-def _is_misplaced(project: ComposeProject, service: Service, inspected: Mapping[str, Any], reachable: bool) -> bool:
-    """Return whether a container was created in another directory, or still has one that was moved away since it started."""
+def _was_created_elsewhere(project: ComposeProject, inspected: Mapping[str, Any]) -> bool:
+    """Return whether a container was created in another directory than the project's."""
     created_in = decode_path((inspected["Config"].get("Labels") or {}).get(labels.WORKING_DIR, ""))
-    if created_in and Path(created_in).resolve() != project.directory.resolve():
-        return True
+    return bool(created_in) and Path(created_in).resolve() != project.directory.resolve()
+
+
+def _has_other_data_dir(service: Service, inspected: Mapping[str, Any]) -> bool:
+    """Return whether a running container on this machine has another directory than its service has now."""
     pid = inspected["State"].get("Pid")
-    if not reachable or not pid or service.data_dir is None:
+    if not pid or service.data_dir is None:
         return False
     with contextlib.suppress(OSError):  # only the container's user and root can see its files
         return not service.data_dir.samefile(f"/proc/{pid}/root{container_environment(inspected).get('DATA_DIR', '/data')}")

@@ -107,6 +107,14 @@ def test_a_finished_run_has_all_evidence(lab, engine):
     assert (run.path / "output.txt").read_text() == BLOCK * 3
 
 
+def test_no_run_continues_the_vote_logs_of_nodes_that_had_other_files(lab, engine):
+    recorder.open_run(lab, "memory", {}, RunStart(NOON, 0))
+    engine.services["cluster_sync_1"] = replace(engine.services["cluster_sync_1"], has_other_files=True)
+    run = recorder.finish_run(engine, lab)
+    assert "votes/cluster_sync_1.log" in files(run), "the log is not lost"
+    assert store.continued_runs(recorder.open_run(lab, "memory", {}, RunStart(store.now(), run.size))) == []
+
+
 def test_a_run_whose_cluster_has_grown_is_complete(lab, engine):
     recorder.open_run(replace(lab, services=lab.nodes[:1]), "memory", {}, RunStart(NOON, 0))
     run = recorder.finish_run(engine, lab)
