@@ -62,6 +62,8 @@ def open_run(project: ComposeProject, engine: str, up_options: Mapping[str, Any]
     for old in earlier_runs:
         if old.ended is None:
             store.write_run(replace(old, ended=start.time))  # its cluster disappeared without `down`
+    # Even if the file is still empty, the nodes of a run that ends now write their first rounds into that run's logs.
+    has_earlier_rounds = bool(start.size) or start.ended_run is not None
     run = store.write_run(
         store.Run(
             path=store.create_run_directory(directory, start.time),
@@ -70,7 +72,7 @@ def open_run(project: ComposeProject, engine: str, up_options: Mapping[str, Any]
             nodes=len(project.nodes),
             clients=len(project.clients),
             started=start.time,
-            continues=earlier_runs[-1].name if earlier_runs and start.size else "",
+            continues=earlier_runs[-1].name if earlier_runs and has_earlier_rounds else "",
             begins_at=start.size or 0,
             generation=current_generation(project),
         )

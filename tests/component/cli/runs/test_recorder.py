@@ -269,6 +269,15 @@ def test_nodes_that_a_failed_change_leaves_have_a_run(lab, engine, *, is_left):
     assert following is None or [run.name for run in store.continued_runs(following)] == [first.name]
 
 
+def test_a_run_continues_one_whose_file_was_still_empty_when_its_nodes_were_replaced(lab, engine):
+    lab.output.write_text("")
+    first = recorder.open_run(lab, "memory", {}, RunStart(NOON, 0))
+    begun = recorder.prepare_run_start(engine, lab, [Operation("recreate", "cluster_sync_2", "node")], is_new_cluster=False)
+    with recorder.open_run_afterwards(engine, lab, {}, begun):
+        lab.output.write_text(BLOCK)
+    assert [run.name for run in store.continued_runs(store.current_run(lab))] == [first.name]
+
+
 def test_the_last_log_lines_of_a_recreated_node_belong_to_the_old_run(lab, engine):
     recorder.open_run(lab, engine.name, {}, RunStart(NOON))
     again = [Operation("recreate", one.name, "node", "configuration changed") for one in lab.nodes]
