@@ -79,7 +79,9 @@ def graded(directory, node, scenario, *words, code):
     ids=lambda value: value.rpartition("/")[2][:40],
 )
 def test_a_classic_mistake_is_named_with_its_cause(tmp_path, node, scenario, promise, cause):
-    _, stories, _ = graded(tmp_path, node, scenario, "--timeout", "3", code=1)
+    # A short timeout saves the wait for missing answers. But it also limits the time in which two writers can meet.
+    timeout = () if scenario == "minority-cut" else ("--timeout", "3")
+    _, stories, _ = graded(tmp_path, node, scenario, *timeout, code=1)
     assert cause in stories.get(promise, ""), stories
 
 
