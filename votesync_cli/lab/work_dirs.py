@@ -65,7 +65,8 @@ def _copy_entry(entry: Path, copy: Path) -> None:
     elif entry.is_dir():
         make_directory(copy)
     elif entry.is_file():
-        shutil.copy2(entry, copy)
+        shutil.copyfile(entry, copy)  # `copy2` needs a call of Windows that Wine lacks
+        shutil.copystat(entry, copy)
         chown_to_invoking_user(copy)
     else:
         raise shutil.SpecialFileError(entry)
