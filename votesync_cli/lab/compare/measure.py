@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
 from node_runtime.protocol.block_parser import BODY_START
 from votesync_cli.analysis.report.clients import OrderReader, summarize_clients
 from votesync_cli.analysis.stats import compute_distribution, jain_index
-from votesync_cli.engines.polling import wait_until
+from votesync_cli.engines.polling import poll_for, wait_until
+from votesync_cli.errors import CommandFailed
 from votesync_cli.lab.cluster import Cluster
 from votesync_cli.lab.compare.results import Contender, Cost
 from votesync_cli.lab.testbed import TemporaryCluster
@@ -15,19 +19,20 @@ from votesync_cli.verify.check import check
 from votesync_cli.verify.history import Histories
 
 WRITE_TIMEOUT = 10.0  # seconds to wait for acknowledged entries, since some nodes answer before they write
+STATUS_TIMEOUT = 60.0
 
 
 def measure_cost(contender: Contender, nodes: int, messages: int, engine: str | None = None) -> Cost:
     """Measure the cost of an entry while one client per node sends `messages` messages, one at a time.
 
-    Raises: TimedOut if they are not all acknowledged.
+    Raises: TimedOut if they are not all acknowledged; CommandFailed if a node has exited.
     """
     with TemporaryCluster(nodes, contender.node, engine) as cluster:
-        before = _count_peer_messages(cluster)
+        before = count_peer_messages(cluster.status)
         with cluster.load(nodes, messages) as load:
             pass
         wait_until(lambda: _count_entries(cluster) >= load.acked, WRITE_TIMEOUT, 0.05)
-        sent = _count_peer_messages(cluster) - before
+        sent = count_peer_messages(cluster.status) - before
         run_evidence = RunEvidence.from_file("compare", cluster.output, EvidenceOverrides(history=cluster.history))
         evidence = read_for_checker(run_evidence)
         histories = evidence.histories or Histories()
@@ -48,9 +53,19 @@ def measure_cost(contender: Contender, nodes: int, messages: int, engine: str | 
     )
 
 
-def _count_peer_messages(cluster: Cluster) -> int:
-    """Return how many messages the nodes have sent each other."""
-    return sum(int(node["sent"]) for node in cluster.status())
+def count_peer_messages(read_status: Callable[[], Sequence[Mapping[str, Any]]]) -> int:
+    """Return how many messages the nodes have sent each other. On a busy machine, a node may miss a request for its status.
+
+    Raises: CommandFailed if a node has exited, or keeps missing them.
+    """
+    for _ in poll_for(STATUS_TIMEOUT):
+        nodes = read_status()
+        silent = [node for node in nodes if "sent" not in node]
+        if not silent:
+            return sum(int(node["sent"]) for node in nodes)
+        if any(node["state"] != "running" for node in silent):
+            break
+    raise CommandFailed(f"Node {silent[0]['node']} does not answer.", "Check the program with `votesync grade`.")
 
 
 def _count_entries(cluster: Cluster) -> int:
