@@ -38,6 +38,7 @@ class FakeNode:
         self.most_queued = 0
         self.questions = 0
         self._queued: dict[str, int] = {}
+        self._blocks: dict[tuple[str, int], bytes] = {}  # by session and number
         self._round = 0
         self._size = 0
         config = NodeConfig(node, cluster, Address("127.0.0.1", port), Address("127.0.0.1", 0), {}, "", "", **settings)
@@ -74,13 +75,15 @@ class FakeNode:
         for message, client in self.queue:
             row: tuple[int, int | None, int | None] = (message.seq, 1, 0)
             is_new = message.seq == self.last.get(message.session, 0) + 1
+            earlier = self._blocks.get((message.session, message.seq))
             if is_new:
                 row = (message.seq, self._round, self._size)
                 self.last[message.session] = message.seq
                 self.file.append(message)
+                self._blocks[message.session, message.seq] = message.block
                 self.content += message.block
                 self._size += len(message.block)
-            elif not any(is_same_message(message.block, old.block) for old in self.file if old.session == message.session):
+            elif earlier is None or not is_same_message(message.block, earlier):
                 client.failed(message.session, message.seq, "conflict", "this number has another message", False)
                 continue
             rows.setdefault((message.session, client, not is_new), []).append(row)
