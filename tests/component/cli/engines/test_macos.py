@@ -54,7 +54,9 @@ def fail_with(error, monkeypatch, *methods):
 
 
 def test_services_get_more_open_files_than_the_shell_has(tmp_path):
-    assert python("-c", UNDER_LIMITS, str(tmp_path), "1", "256", "1000").stdout == "1000\n"
+    *notes, limit = python("-c", UNDER_LIMITS, str(tmp_path), "1", "256", "1000").stdout.splitlines()
+    assert limit == "1000"
+    assert not any("open files" in note for note in notes)  # there is one about ports if another program has them
 
 
 def test_a_limit_that_cannot_be_raised_is_named(tmp_path):
