@@ -116,7 +116,7 @@ def test_an_engine_without_drive_letters_gets_converted_paths(base_image, tmp_pa
     ("command", "result"),
     [
         ("demo vote", " 11 rules ("),
-        ("grade --scenario dead-node --seed 1", "keeps 9 promises and breaks none"),
+        ("grade --scenario dead-node --seed 1", "A minority of the nodes may fail kept in 1 scenario"),
         (r"compare .\central_lock.py --nodes 3 --messages 5 --scenario one-client", "survives survives"),
     ],
 )
