@@ -118,7 +118,7 @@ smoke: $(TESTS) ## Run the tests of the slow suites that are marked as smoke
 
 ##@ Before a release
 
-long: $(TESTS) ## Run all that a change need not pass: the targets below, one after the other; about 80 minutes on two cores
+long: $(TESTS) ## Run all that a change need not pass: the targets below, one after the other; about two and a half hours on two cores
 	@$(BIN)/python -m tests.run_all $(LONG)
 
 $(SERVERS): $(TESTS) requirements-servers.txt
