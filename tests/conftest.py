@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 import pytest
-from hypothesis import HealthCheck, settings
+from hypothesis import HealthCheck, Phase, settings
 
 from tests.support.waiting import LIMIT
 from votesync_cli.errors import EnvironmentFault
@@ -15,6 +15,8 @@ from votesync_cli.progress import redirect_progress
 # The time for an example depends on the load of the machine, so neither running nor generating it has a deadline.
 settings.register_profile("votesync", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("votesync")
+# For a mutant, any failing example will do, and the search for the smallest one can take minutes.
+settings.register_profile("mutants", settings.get_profile("votesync"), phases=[Phase.explicit, Phase.generate])
 
 os.environ.pop("COLUMNS", None)  # workers have it, and it would be the width of every output
 

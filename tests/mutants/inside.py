@@ -66,7 +66,9 @@ def main(arguments: list[str]) -> int:
         return seeds(int(arguments[1]), int(arguments[2]), float(arguments[3]))
     import pytest
 
-    return int(pytest.main(["-x", "-q", "--no-header", "-p", "no:cacheprovider", *arguments[1:]]))
+    return int(
+        pytest.main(["-x", "-q", "--no-header", "-p", "no:cacheprovider", "--hypothesis-profile=mutants", *arguments[1:]])
+    )
 
 
 if __name__ == "__main__":

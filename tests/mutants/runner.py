@@ -17,7 +17,7 @@ from tests.mutants.mutant import Mutant
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 COPIED = ("node_runtime", "votesync", "votesync_cli", "templates", "tests", "pyproject.toml")
-TEST_SECONDS = 120
+TEST_SECONDS = 600  # only ends a test that hangs; a busy machine needs minutes for the slowest
 BASELINE_SECONDS = 1200  # all tests in one go, maybe on a busy machine
 HANG = "(hang)"  # in place of the name of a test or a checker
 _FAILED = re.compile(r"^(?:FAILED|ERROR) (\S+)", re.MULTILINE)

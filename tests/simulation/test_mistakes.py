@@ -46,17 +46,6 @@ def test_invariants_115_and_116_and_117_random_mistakes_keep_the_law_of_repair(s
     run_mistakes(seed)
 
 
-@pytest.mark.long
-def test_the_mistakes_of_many_seeds_keep_the_law_and_meet_every_outcome():
-    seen = Counter()
-    for seed in range(8, 300):
-        outcome = run_mistakes(seed)
-        seen.update(refused=bool(outcome.refusals), started=outcome.is_running and not outcome.salvage)
-        if outcome.salvage:
-            seen.update(str(basis) for _, basis in disagreements(outcome))
-    assert all(seen[name] for name in ("refused", "started", Basis.CHECKSUM, Basis.MAJORITY, Basis.GUESS)), seen
-
-
 @pytest.mark.parametrize("is_eager", [False, True])
 @pytest.mark.parametrize("layout", ["copies", "shared"])
 def test_invariant_116_nodes_with_older_journals_stop_and_a_recovery_continues_the_file(request, layout, is_eager):
@@ -165,3 +154,15 @@ def test_invariant_117_a_flipped_bit_where_the_journal_has_the_round_costs_no_la
     disks = shared.restore([OLD, LOST, LOST], [NEW])
     disks.files[0] = flip(shared.file, text_offset(shared, number))
     assert has_everything(shared, shared.continue_from(disks))
+
+
+@pytest.mark.long
+def test_the_mistakes_of_many_seeds_keep_the_law_and_meet_every_outcome():
+    """This test comes last, so that the quick ones can notice a mutant within its time limit."""
+    seen = Counter()
+    for seed in range(8, 300):
+        outcome = run_mistakes(seed)
+        seen.update(refused=bool(outcome.refusals), started=outcome.is_running and not outcome.salvage)
+        if outcome.salvage:
+            seen.update(str(basis) for _, basis in disagreements(outcome))
+    assert all(seen[name] for name in ("refused", "started", Basis.CHECKSUM, Basis.MAJORITY, Basis.GUESS)), seen
