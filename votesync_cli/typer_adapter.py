@@ -23,6 +23,7 @@ from typing import Any
 import typer
 from typer.core import TyperCommand, TyperGroup
 
+from votesync_cli.advice import ProjectFlags, advise_for
 from votesync_cli.errors import OPEN_FILES_HINT, EnvironmentFault, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
@@ -215,7 +216,8 @@ def _as_callback(function: CommandFunction) -> Callable[..., None]:
         for group in own:
             if members := groups[group.name]:
                 values[group.name] = group.annotation(**{member.name: values.pop(member.name) for member in members})
-        raise typer.Exit(_run(function, ctx.obj, values))
+        with advise_for(ProjectFlags(ctx.obj.project, ctx.obj.file, ctx.obj.engine)):
+            raise typer.Exit(_run(function, ctx.obj, values))
 
     text = inspect.cleandoc(function.__doc__ or "")
     call.__doc__ = text.replace("Examples:", "\b\nExamples:")  # \b: Click keeps these lines as they are
