@@ -32,6 +32,10 @@ NEWER_REQUESTS = [  # each list on a connection of its own
         {"op": "append", "session": "timed", "seq": 1, "time": 2, "message": "same"},
     ],
     [{"op": "hello", "session": "taken", "writer": "first"}],
+    [
+        {"op": "hello", "session": "placed", "offsets": True},
+        {"op": "append", "session": "placed", "seq": 1, "time": 1, "message": "where"},
+    ],
 ]
 
 
@@ -193,6 +197,7 @@ def play_secured(version):
     version.run("stop 0 --json")
     with (version.project / "shared_data/node_0/output.txt").open("a", encoding="utf-8") as file:
         file.write("a line that no client sent\n")
+    version.run("verify shared_data/node_0/output.txt --json", codes=(1,))
     version.run_each("""
         start 0 --json
         send --node 0 --no-failover 'after the repair' --json
