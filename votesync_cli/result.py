@@ -8,6 +8,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
+from node_runtime.protocol.formatting import plural as plural
+
 _UNSAFE_CHARACTERS = re.compile(
     r"(?P<flag>\U0001f3f4[\U000e0061-\U000e007a]{4,6}\U000e007f)"  # a flag such as Scotland's, which may contain tags
     r"|[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]"  # control characters, line breaks and bytes that are not UTF-8
@@ -28,11 +30,6 @@ def shorten_path(path: os.PathLike[str]) -> str:
         return os.path.relpath(path)
     except ValueError:
         return os.fspath(path)
-
-
-def plural(count: int, noun: str) -> str:
-    """Return a count with its noun: `1 block`, `12,000 blocks`."""
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,15 +11,14 @@ from collections.abc import Callable, Sequence
 from datetime import tzinfo
 from typing import Literal, NamedTuple
 
-from votesync_cli.result import plural
+from node_runtime.protocol import sentences
 from votesync_cli.views.terminal import UNLIMITED_WIDTH
 from votesync_cli.votelog.events import ClusterEvent
 from votesync_cli.votelog.rounds import VOTE_KINDS, RoundView, VoteView
-from votesync_cli.votelog.text import format_count, format_duration, format_nodes, format_time_of_day, spell_out_symbols
+from votesync_cli.votelog.text import format_count, format_duration, format_time_of_day, spell_out_symbols
 from votesync_cli.votelog.wording import describe_group, describe_rejection, event_severity, group_similar_events
 
 VOTE_SYMBOLS = {"yes": "✓", "late": "~", "no": "✗", "silent": "·"}
-VOTE_PHRASES = {"yes": "voted yes", "late": "voted yes after the decision", "silent": "did not answer"}
 SILENT = VoteView("silent")
 LEGEND = "✓ yes  ~ late yes  ✗ no  · no answer  2(0) node 0 wrote for node 2"
 DELAY_LEGEND = "  2+9ms two messages, 9ms after the first of the round"
@@ -252,9 +251,9 @@ class SentenceRenderer:
 
     def row(self, view: RoundView) -> list[StyledLine]:
         """Return the sentence for a round: who proposed what, who voted how, and who wrote it."""
-        term = "" if view.term is None else f", term {view.term}"
-        summary = "; ".join([*_describe_vote(view), *_describe_writes(view), *describe_outcome(view)])
-        return [(spell_out_symbols(f"{format_time_of_day(view.ts, self._zone)[:8]} round {view.round}{term}: {summary}"), "")]
+        phrases = [*_describe_vote(view), *_describe_writes(view), *describe_outcome(view)]
+        sentence = sentences.build_round_sentence(view.round, view.term, phrases)
+        return [(spell_out_symbols(f"{format_time_of_day(view.ts, self._zone)[:8]} {sentence}"), "")]
 
     def event_lines(self, items: Sequence[ClusterEvent]) -> list[StyledLine]:
         """Return the events between two rounds."""
@@ -270,35 +269,15 @@ class SentenceRenderer:
 
 def _describe_vote(view: RoundView) -> list[str]:
     """Return phrases about the proposal of a round and the votes on it."""
-    messages = "? messages" if view.count is None else plural(view.count, "message")
-    proposal = f"proposed {messages}"
-    if view.leader is not None:
-        proposal = f"node {view.leader} {proposal}"
-    if view.messages:
-        shares = ", ".join(f"{share.message_count} from node {node}" for node, share in sorted(view.messages.items()))
-        proposal += f" ({shares})"
-    phrases = [proposal]
+    shares = {node: share.message_count for node, share in view.messages.items()}
+    phrases = [sentences.describe_proposal(view.leader, view.count, shares)]
     for kind in VOTE_KINDS:
-        nodes = sorted(node for node, vote in view.votes.items() if vote.kind == kind)
-        if kind == "no":
-            phrases += _describe_no_votes(view)
-        elif nodes:
-            phrases.append(f"{format_nodes(nodes)} {VOTE_PHRASES[kind]}")
-    if view.quorum_us is not None:
-        phrases.append(f"majority after {format_duration(view.quorum_us)}")
-    return phrases
+        nodes = [node for node, vote in view.votes.items() if vote.kind == kind]
+        phrases += _describe_no_votes(view) if kind == "no" else sentences.describe_voters(kind, nodes)
+    return phrases + sentences.describe_majority(view.quorum_us)
 
 
 def _describe_writes(view: RoundView) -> list[str]:
     """Return phrases about who wrote a round, and where."""
-    phrases = []
-    if view.turns:
-        names = []
-        for turn in view.turns:
-            in_place_of = "" if turn.stand_in is None else f" in place of node {turn.owner}"
-            names.append(f"node {turn.writer}{in_place_of}")
-        unlisted = f" and {view.unlisted} more" if view.unlisted else ""
-        phrases.append(f"written by {' then '.join(names)}{unlisted}")
-    if view.start is not None and view.end is not None:
-        phrases.append(f"bytes {view.start:,} to {view.end:,}")
-    return phrases + _describe_attempts(view)
+    turns = [(turn.owner, turn.stand_in) for turn in view.turns]
+    return sentences.describe_writes(turns, view.unlisted, view.start, view.end) + _describe_attempts(view)

@@ -1,7 +1,8 @@
 """Describes the events of the vote log in English. Does no I/O.
 
 `describe_event` returns a phrase that follows the name of a node, as in a diagram. `describe_group` returns a whole sentence
-about what one or several nodes logged, as in `tail`. `describe_in_past_tense` is for `explain`.
+about what one or several nodes logged, as in `tail`. `describe_in_past_tense` is for `explain`. The sentences that nodes
+print too are in `node_runtime/protocol/sentences.py`.
 """
 
 from __future__ import annotations
@@ -13,11 +14,12 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from node_runtime.protocol import sentences
 from votesync_cli.result import plural
 from votesync_cli.votelog import events
 from votesync_cli.votelog.events import ClusterEvent, Event
 from votesync_cli.votelog.faults import merge_cuts
-from votesync_cli.votelog.text import describe_damaged_part, format_duration, format_list, format_nodes
+from votesync_cli.votelog.text import format_duration, format_nodes
 
 MAX_NAMED_WRITERS = 8  # in the description of a grant
 SAME_REPAIR_SECONDS = 1.0  # events of a node about the same bytes of the file that are this close tell of one repair
@@ -65,72 +67,24 @@ REJECTION_REASONS = {
     "members": "the change of members is not allowed",
 }
 
-# In these templates, `e` is the event, `s` is "s" for one node and empty for several, and `because` is ": <reason>" or empty.
+# The phrases of routine events, which no node prints. `sentences.fill_phrase` explains the fields.
 _PHRASES: dict[type[Event], str] = {
-    events.Start: "starts with rounds up to {e.last} in its journal",
-    events.Stop: "stop{s}{because}",
     events.PeerUp: "connected to node {e.peer}",
-    events.PeerDown: "lost node {e.peer}{because}",
     events.Voted: "vote{s} for node {e.candidate}",
     events.Follow: "follow{s} node {e.leader}",
-    events.StepDown: "steps down{because}",
     events.State: "is now {e.role}; its log ends with round {e.last}",
-    events.Restored: "recovered its journal up to round {e.last}",
-    events.Refused: "rejected input on its {e.port} port{because}",
-    events.Fault: "{e.detail}",
-    events.Heal: "{e.fault} healed",
-    events.Repair: "checked the file up to byte {e.end:,}, rewrote {e.changed:,} bytes",
-    events.FileError: "cannot use the shared file: {e.error}",
-    events.FileRecovered: "can use the shared file again",
-    events.Kept: "kept bytes {e.start:,} to {e.end:,} of the file, which are not in the log, in {e.file}",
-    events.RolledBack: "finds that node {e.peer} has lost rounds up to {e.confirmed}, and sends them again",
     events.Checkpoint: "made a checkpoint of round {e.last}",
-    events.CheckpointDelayed: "cannot write a checkpoint: {e.error}",
     events.Compacted: "compacted its journal up to round {e.last}",
-    events.Installed: "caught up to round {e.last} with the checkpoint of node {e.source}",
-    events.Level: "raises the log to level {e.level}: journals may be compacted",
 }
 
 
 def describe_event(event: Event, *, several_nodes: bool = False) -> str:
     """Describe what happened, without node, time and round. `several_nodes` selects the plural."""
-    s = "" if several_nodes else "s"
-    if isinstance(event, events.Start) and event.last == 0:
-        return "starts with an empty journal"
     if isinstance(event, events.State) and event.role == "candidate":  # the event is the same for votes and pre-votes
         return f"is now campaigning; its log ends with round {event.last}"
     if template := _PHRASES.get(type(event)):
-        return template.format(e=event, s=s, because=_reason_suffix(getattr(event, "reason", "")))
-    match event:
-        case events.Election(forced=True):
-            return f"time{s} out on request, and start{s} a pre-vote"
-        case events.Election(pre=True):
-            return f"start{s} a pre-vote"
-        case events.Election():
-            return f"start{s} an election"
-        case events.Leader():
-            voters = f" by {format_nodes(event.votes)}" if event.votes else ""
-            return f"is elected leader{voters}"
-        case events.Damage():
-            return f"found damage in {describe_damaged_part(event.part, event.start, event.end)}"
-        case events.Repaired():
-            return f"repaired {describe_damaged_part(event.part, event.start, event.end)}"
-        case events.NoQuorum():
-            return f"has no majority and rejected {plural(event.waiting, 'waiting message')}"
-        case events.Dropped():
-            return f"could not write {plural(event.count, 'event')} to the vote log"
-        case events.Thinned():
-            return f"had {plural(event.count, 'older event')} removed from its vote log, which had grown too long"
-        case events.Members():
-            text = f"proposes a new list of members: {format_list(event.voters)}"
-            if event.learners:
-                text += f"; {format_nodes(event.learners)} will vote after catching up"
-            return text
-        case events.Handover(ok=True):
-            return f"hands leadership over to node {event.to}"
-        case events.Handover():
-            return f"remains leader because node {event.to} did not take over"
-    return _describe_round_event(event)
+        return sentences.fill_phrase(template, event, several_nodes=several_nodes)
+    return sentences.build_phrase(event, several_nodes=several_nodes) or _describe_round_event(event)
 
 
 def describe_rejection(reason: str) -> str:
@@ -212,7 +166,7 @@ def describe_in_past_tense(event: Event) -> str | None:
         case events.Election(pre=False):
             return f"{subject} started an election in term {event.term}"
         case events.StepDown():
-            return f"{subject} stepped down{_reason_suffix(event.reason)}"
+            return f"{subject} stepped down{sentences.format_reason(event.reason)}"
         case events.PeerDown():
             return f"{subject} lost node {event.peer}"
         case events.Fault():
@@ -247,10 +201,6 @@ def _describe_past_grant(grant: events.Grant) -> str:
     if absent_owners := _absent_owners(grant):
         text += f", in place of {format_nodes(absent_owners)}"
     return text
-
-
-def _reason_suffix(reason: str) -> str:
-    return f": {reason}" if reason else ""
 
 
 # --- groups of similar events ---
@@ -324,37 +274,9 @@ def describe_group(group: EventGroup) -> str:
 def _build_sentence(event: ClusterEvent, nodes: Sequence[int]) -> str:
     subject = format_nodes(nodes)
     is_plural = len(nodes) > 1
-    match event:
-        case events.Start(recovering=True):
-            return f"{subject} started with its journal damaged after round {event.last:,}"
-        case events.Start(last=0):
-            return f"{subject} started with an empty journal"
-        case events.Start() if is_plural:
-            return f"{subject} started with rounds up to {event.last:,} in their journals"
-        case events.Start():
-            return f"{subject} started with rounds up to {event.last:,} in its journal"
-        case events.PeerUp():
-            return f"{subject} {'are' if is_plural else 'is'} {describe_event(event)}"
-        case events.Leader():
-            voters = f" with the votes of {format_list(event.votes)}" if event.votes else ""
-            after = f" after {format_duration(event.took_us)}" if event.took_us is not None else ""
-            return f"{subject} leads term {event.term}{voters}{after}"
-        case events.Timeout():
-            waited = format_duration(event.waited_us)
-            return f"turn {event.turn} of round {event.round} stalled: no answer from node {event.writer} for {waited}"
-        case events.Repair(changed=0):
-            return f"{subject} found the file correct up to byte {event.end:,}"
-        case events.Repair():
-            return f"{subject} wrote {event.changed:,} bytes from its log to the file, now correct up to byte {event.end:,}"
-        case events.Repaired(part="file"):
-            return f"{subject} repaired the file: bytes {event.start:,} to {event.end:,} were missing or wrong"
-        case events.Refused():
-            return f"{subject} {describe_event(event)} ({event.count} so far)"
-        case events.Fault():
-            return f"{subject}: fault injected: {event.detail}"
-        case events.Heal():
-            return f"{subject}: fault healed: {event.fault}"
-    return f"{subject} {describe_event(event, several_nodes=is_plural)}"
+    if isinstance(event, events.PeerUp):
+        return f"{subject} {'are' if is_plural else 'is'} {describe_event(event)}"
+    return sentences.build_sentence(event, nodes) or f"{subject} {describe_event(event, several_nodes=is_plural)}"
 
 
 def event_severity(item: ClusterEvent) -> str:
