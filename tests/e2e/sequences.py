@@ -44,7 +44,11 @@ SMALL_FILES = {"environment": {"CHECKPOINT_BYTES": "32768", "SEGMENT_BYTES": "65
 def advised_commands(output):
     """Return the commands that an output suggests for continuing with the data. `recover` is the last resort."""
     text = " ".join(output.split()).partition("To start over")[0]
-    commands = [command.split() for command in dict.fromkeys(COMMAND.findall(text)) if "--fresh" not in command]
+    commands = [
+        re.sub(r" --engine \w+", "", command).split()
+        for command in dict.fromkeys(COMMAND.findall(text))
+        if "--fresh" not in command
+    ]
     if any(words[0] in {"replace", "fault"} or "--yes" in words for words in commands):
         return [words for words in commands if words != ["recover"]]
     return commands

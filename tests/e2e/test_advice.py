@@ -163,7 +163,7 @@ def test_journals_that_another_project_uses_are_continued_after_its_removal(proj
     messages = write_twice(project)
     try:
         project.up("-p", "other")
-        assert "`votesync down -p other`" in " ".join(project.up(code=1).stderr.split())
+        assert "`votesync down -p other" in " ".join(project.up(code=1).stderr.split())
     finally:
         project.cli("down", "-p", "other")
     check_continues(project, messages)

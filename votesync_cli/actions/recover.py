@@ -26,6 +26,7 @@ from votesync_cli.actions.recover_histories import count_lost_acks, find_sent_li
 from votesync_cli.actions.remains import Remains, convert_recovery_errors, data_dir_of
 from votesync_cli.actions.remove import remove_cluster
 from votesync_cli.actions.survey import diagnose_project
+from votesync_cli.advice import format_command
 from votesync_cli.engines import selection
 from votesync_cli.engines.base import Engine
 from votesync_cli.errors import CheckFailed
@@ -73,7 +74,7 @@ def read_plan(project: ComposeProject) -> RecoveryPlan | None:
     try:
         return RecoveryPlan(**json.loads(path.read_bytes()))
     except (OSError, ValueError, TypeError) as error:
-        raise CheckFailed(f"Cannot read {path}: {error}.", "Remove it, and run `votesync recover` again.") from None
+        raise CheckFailed(f"Cannot read {path}: {error}.", f"Remove it, and run {format_command('recover')} again.") from None
 
 
 # --- the first phase ---

@@ -18,6 +18,7 @@ from votesync_cli.actions.draft import (
 )
 from votesync_cli.actions.remove import stop_all
 from votesync_cli.actions.survey import diagnose_project
+from votesync_cli.advice import format_command
 from votesync_cli.deploy.membership import change_members
 from votesync_cli.deploy.plan import Operation, effective_operations, is_outdated, plan
 from votesync_cli.deploy.rolling_update import disruptive_steps, roll_update
@@ -34,7 +35,7 @@ from votesync_cli.project.project_files import relative_to_cwd, write_file
 from votesync_cli.project.recovery import discard_plan
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.project.spec import node_service_name, parse_node_service_name
-from votesync_cli.project.state import Intent, State
+from votesync_cli.project.state import Intent, ProjectState
 from votesync_cli.runs import recorder
 
 _LOCK_WAIT = 10.0  # seconds that `start` waits for another command that changes the project
@@ -152,7 +153,7 @@ def _explain_failure(engine: Engine, project: ComposeProject) -> Iterator[None]:
     except (CheckFailed, CommandFailed, TimedOut) as error:
         with contextlib.suppress(VotesyncError):  # the first error matters more
             diagnosis = diagnose_project(engine, project, thorough=True)
-            if diagnosis.prevents(Intent.WAIT) or diagnosis.state is State.FAULTS_STORED:
+            if diagnosis.prevents(Intent.WAIT) or diagnosis.state is ProjectState.FAULTS_STORED:
                 error.hint = str(diagnosis)
         raise
 
@@ -173,7 +174,8 @@ def _warn_of_frozen_outputs(project: ComposeProject) -> None:
     current = relative_to_cwd(project.outputs[project.nodes[0].id])
     reason = "each node has its own copy" if project.has_copies else "the nodes share one file"
     print_progress(
-        f"warning: No node writes {', '.join(frozen)} any more, because {reason}. Read {current} or `votesync file` instead."
+        f"warning: No node writes {', '.join(frozen)} any more, because {reason}."
+        f" Read {current} or {format_command('file')} instead."
     )
 
 
@@ -196,7 +198,7 @@ def refuse_outage(steps: Sequence[Operation], before: Sequence[ServiceState]) ->
         name, problem = next(iter(unreachable.items()))
         raise CommandFailed(
             f"The nodes have to be recreated, but {name} would not come back: {problem}",
-            "Wait until it can, or continue without it: `votesync up --no-wait`.",
+            f"Wait until it can, or continue without it: {format_command('up --no-wait')}.",
         )
 
 
@@ -205,13 +207,14 @@ def _prepare_data(engine: Engine, project: ComposeProject, before: Sequence[Serv
     diagnosis = diagnose_project(engine, project, observed=before)
     diagnosis.require(intent)
     if intent is not Intent.DISCARD:
-        if diagnosis.state is State.FAULTS_STORED:
+        if diagnosis.state is ProjectState.FAULTS_STORED:
             print_progress(f"note: {diagnosis}")
         discard_plan(project)
         return
     if before:
         raise CommandFailed(
-            f"--fresh requires that the cluster is removed, but {project.name} still exists.", "Run `votesync down` first."
+            f"--fresh requires that the cluster is removed, but {project.name} still exists.",
+            f"Run {format_command('down')} first.",
         )
     for line in (*journals.move_aside(project, journals.timestamp()), *engine.discard_remote_data(project)):
         print_progress(line)
@@ -331,4 +334,6 @@ def _roll_back(rollout: Rollout, *, is_new_project: bool) -> None:
             if rollout.engine.name not in selection.REMOTE_ENGINES:
                 journals.clear_member_count(rollout.project)
     except KeyboardInterrupt:
-        raise Interrupted("Interrupted again: some services are left.", "Run `votesync down` to remove them.") from None
+        raise Interrupted(
+            "Interrupted again: some services are left.", f"Run {format_command('down')} to remove them."
+        ) from None

@@ -12,18 +12,18 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from votesync_cli.actions.draft import read_last_run_settings
+from votesync_cli.advice import format_command
 from votesync_cli.chaos.inject import read_stored_faults
 from votesync_cli.deploy.plan import is_outdated
 from votesync_cli.engines import selection
 from votesync_cli.engines.base import ACTIVE_STATES, Engine, NodeStatus, ServiceState
-from votesync_cli.engines.context import project_flags
 from votesync_cli.engines.node_status import query_node_statuses
 from votesync_cli.errors import VotesyncError
 from votesync_cli.project import journals, recovery
 from votesync_cli.project.compose.file import authorship, read_text
 from votesync_cli.project.project_files import file_size, relative_to_cwd
 from votesync_cli.project.services import ComposeProject
-from votesync_cli.project.state import Diagnosis, Survey, decide_state
+from votesync_cli.project.state import ProjectDiagnosis, Survey, decide_state
 
 if TYPE_CHECKING:
     from votesync_cli.actions.remains import Remains
@@ -40,7 +40,7 @@ def diagnose_project(
     statuses: Sequence[NodeStatus] | None = None,
     thorough: bool = False,
     remains: Remains | None = None,
-) -> Diagnosis:
+) -> ProjectDiagnosis:
     """Survey a project, and return its state. What the caller has already looked up is not looked up again.
 
     With `thorough` or `remains`, every journal is read, and a node whose journal has any problem counts as lost.
@@ -62,12 +62,11 @@ def _survey_files(project: ComposeProject, observed: Sequence[ServiceState]) -> 
     generation_hint = recovery.generation_hint(project)
     is_saved = project.file.exists()
     if generation_hint and is_saved and authorship(read_text(project.file)) == "ours":
-        generation_hint = f"Run `votesync up{project_flags(project)}`, which updates it."
+        generation_hint = f"Run {format_command('up')}, which updates it."
     lost = journals.find_lost_journals(project)
     return Survey(
         name=project.name,
         nodes=len(project.nodes),
-        flags=project_flags(project),
         is_saved=is_saved,
         has_custom_nodes=project.has_custom_nodes,
         has_copies=project.has_copies,

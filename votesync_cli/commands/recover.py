@@ -20,9 +20,10 @@ from votesync_cli.actions.recover_histories import count_lost_acks, find_sent_li
 from votesync_cli.actions.remains import Remains, convert_recovery_errors, read_remains
 from votesync_cli.actions.remove import stop_all
 from votesync_cli.actions.survey import diagnose_project
+from votesync_cli.advice import format_command
 from votesync_cli.engines import selection
 from votesync_cli.engines.base import Engine
-from votesync_cli.engines.context import open_engine, project_flags, warn_of_project_above
+from votesync_cli.engines.context import open_engine, warn_of_project_above
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import pick_attributes
@@ -30,7 +31,7 @@ from votesync_cli.progress import print_progress
 from votesync_cli.project.project_files import HISTORY_DIR, relative_to_cwd
 from votesync_cli.project.recovery import RecoveryDir
 from votesync_cli.project.services import ComposeProject
-from votesync_cli.project.state import ORDINARY_STATES, RECOVERABLE_STATES, Diagnosis, Intent, State
+from votesync_cli.project.state import ORDINARY_STATES, RECOVERABLE_STATES, Intent, ProjectDiagnosis, ProjectState
 from votesync_cli.result import CommandResult, PagePart, Table, plural
 from votesync_cli.verify.findings import printable_text
 
@@ -58,9 +59,11 @@ def recover(global_options: GlobalOptions, yes: YesOption = False) -> CommandRes
         warn_of_project_above(global_options)
     project, options = read_or_draft_project(global_options)
     if project.has_custom_nodes:
-        raise UsageError("Only votesync's own nodes can be recovered.", "To start over, run `votesync up --fresh`.")
+        raise UsageError("Only votesync's own nodes can be recovered.", f"To start over, run {format_command('up --fresh')}.")
     if not platform.IS_POSIX:
-        raise EnvironmentFault("Journals can only be written on Linux, macOS or WSL.", "Run `votesync recover` in WSL.")
+        raise EnvironmentFault(
+            "Journals can only be written on Linux, macOS or WSL.", f"Run {format_command('recover')} in WSL."
+        )
     with selection.project_lock(project):
         plan = read_plan(project)
         with open_engine(replace(global_options, engine=plan.engine) if plan else global_options, project) as engine:
@@ -81,14 +84,14 @@ def _read_recoverable(engine: Engine, project: ComposeProject) -> Remains:
     observed = engine.observe(project)
     diagnosis = diagnose_project(engine, project, observed=observed)
     diagnosis.require(Intent.DISCARD)
-    if diagnosis.state is State.RECOVERY_UNFINISHED or diagnosis.is_serving:
+    if diagnosis.state is ProjectState.RECOVERY_UNFINISHED or diagnosis.is_serving:
         raise _refusal(diagnosis)
     if not observed and engine.name in selection.REMOTE_ENGINES:
         if RecoveryDir(project).uploads.exists():
-            raise CheckFailed("The cluster is already recovered.", "Start it with `votesync up`.")
+            raise CheckFailed("The cluster is already recovered.", f"Start it with {format_command('up')}.")
         raise CheckFailed(
             "The journals on other hosts can only be examined through their services, and there are none.",
-            "Run `votesync up --no-wait`, then `votesync recover` again.",
+            f"Run {format_command('up --no-wait')}, then {format_command('recover')} again.",
         )
     remains = read_remains(engine, project, observed)
     diagnosis = diagnose_project(engine, project, observed=observed, remains=remains)
@@ -97,7 +100,7 @@ def _read_recoverable(engine: Engine, project: ComposeProject) -> Remains:
     return remains
 
 
-def _refusal(diagnosis: Diagnosis) -> CheckFailed:
+def _refusal(diagnosis: ProjectDiagnosis) -> CheckFailed:
     is_reason = diagnosis.prevents(Intent.WAIT) or diagnosis.state in ORDINARY_STATES
     prefix = "" if is_reason else "The cluster still has a majority. "
     return CheckFailed(prefix + diagnosis.explanation, diagnosis.next_step)
@@ -112,7 +115,7 @@ def _preview(project: ComposeProject, remains: Remains) -> CommandResult:
     alternative = "If the other nodes can come back, wait for them: then nothing is lost."
     if remains.newer:
         alternative = "If you still have the newer journals, put them back."
-    advice = f"Nothing was changed. {alternative} Otherwise run `votesync recover --yes{project_flags(project)}`."
+    advice = f"Nothing was changed. {alternative} Otherwise run {format_command('recover --yes')}."
     page: tuple[PagePart, ...] = (_survivor_table(remains), *_describe_losses(remains, salvage, lost_acks), advice)
     return CommandResult(page, [_remains_facts(project, remains, salvage, lost_acks) | {"recovered": False}])
 

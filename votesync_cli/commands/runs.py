@@ -9,6 +9,7 @@ from typing import Annotated
 import typer
 
 from votesync_cli import completions
+from votesync_cli.advice import format_command, format_command_line
 from votesync_cli.engines.context import compose_sources, open_engine, read_project_or_empty, warn_of_project_above
 from votesync_cli.errors import CommandFailed, UsageError
 from votesync_cli.global_options import GlobalOptions
@@ -89,7 +90,7 @@ def keep(
         if not any(service.role == "node" for service in engine.observe(project)):
             raise CommandFailed(
                 f"Project {project.name} has no nodes on the {engine.name} engine.",
-                "Start them with `votesync up`, or list the recorded runs with `votesync runs`.",
+                f"Start them with {format_command('up')}, or list the recorded runs with {format_command('runs')}.",
             )
         try:
             run = recorder.record_run(engine, project, budget=CopyBudget.unlimited() if whole else None)
@@ -154,7 +155,7 @@ def prune(
       votesync runs prune --older-than 2w --yes
     """
     if keep is None and older_than is None:
-        raise UsageError("Specify which runs to remove.", "For example: votesync runs prune --keep 10")
+        raise UsageError("Specify which runs to remove.", f"For example: {format_command_line('runs prune --keep 10')}")
     age = parse_age(older_than) if older_than is not None else None
     runs_dir = find_runs_directory(compose_sources(global_options))
     total = len(store.all_runs(runs_dir))
@@ -176,6 +177,6 @@ def _find_run(runs_dir: Path, name: str) -> store.Run:
     run = store.read_run(directory.resolve())
     if run is None:
         raise UsageError(
-            f"{name} is not a recorded run: it has no {store.RUN_FILE}.", "`votesync runs` lists the recorded runs."
+            f"{name} is not a recorded run: it has no {store.RUN_FILE}.", f"{format_command('runs')} lists the recorded runs."
         )
     return run

@@ -7,6 +7,7 @@ from typing import Any
 
 from node_runtime.errors import RECOVER_HINT
 from votesync_cli.actions.survey import diagnose_project
+from votesync_cli.advice import format_command
 from votesync_cli.engines.base import EXITED_STATES, NodeStatus
 from votesync_cli.engines.context import open_project
 from votesync_cli.engines.node_status import query_node_statuses
@@ -64,7 +65,7 @@ def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "", p
         notes.append(problem)
     elif not has_majority and all(node.get("leader") is None for node in nodes):
         stopped = [node for node in nodes if node.state in {*EXITED_STATES, "absent"}]
-        notes.append("Start the nodes with `votesync up`." if stopped else RECOVER_HINT)
+        notes.append(f"Start the nodes with {format_command('up')}." if stopped else RECOVER_HINT)
     if warning:
         notes.append(warning)
     rows = [_to_json(project, node) for node in nodes]

@@ -10,15 +10,16 @@ import typer
 from votesync_cli.actions.draft import draft_compose_file
 from votesync_cli.actions.start import StartResult, choose_intent, start_cluster
 from votesync_cli.actions.survey import diagnose_project
+from votesync_cli.advice import format_command_line
 from votesync_cli.deploy.plan import Operation, effective_operations, plan
 from votesync_cli.deploy.readiness import agreed_leader
 from votesync_cli.engines.base import NodeStatus
-from votesync_cli.engines.context import in_current_directory, open_engine, project_flags, warn_of_project_above
+from votesync_cli.engines.context import in_current_directory, open_engine, warn_of_project_above
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import ClusterOptions, ForceOption, parse_timeout, starting_option
 from votesync_cli.progress import print_progress
 from votesync_cli.project.services import OUTPUT_FILE, ComposeProject
-from votesync_cli.project.state import Intent, State
+from votesync_cli.project.state import Intent, ProjectState
 from votesync_cli.result import CommandResult, Said, Table, plural
 from votesync_cli.views.steps import show_steps
 
@@ -68,7 +69,7 @@ def up(
         project = draft_compose_file(global_options, cluster, force=force, fresh=fresh).project
         with open_engine(global_options, project) as engine:
             diagnosis = diagnose_project(engine, project)
-            if diagnosis.state is State.OTHER_ENGINE:  # the plan would be for the wrong engine
+            if diagnosis.state is ProjectState.OTHER_ENGINE:  # the plan would be for the wrong engine
                 diagnosis.require(Intent.DISCARD)
             if diagnosis.prevents(choose_intent(engine, fresh=fresh, wait=wait)):
                 print_progress(f"note: `up` would refuse. {diagnosis}")
@@ -122,16 +123,15 @@ def _summarize(started: StartResult) -> Said:
 
 def _format_next_steps(project: ComposeProject) -> list[str]:
     """Return `NEXT_STEPS` as aligned lines that can be pasted for this project."""
-    flags = project_flags(project)
     output_name = f"*/{OUTPUT_FILE}" if project.has_copies else OUTPUT_FILE
     # Custom nodes need not report which of them is the leader, so suggest an id for them.
     node = len(project.nodes) - 1 if project.has_custom_nodes else "leader"
     values = {"node": node, "file": f"{project.shared_dir.name}/{output_name}", "duration": _describe_duration(project)}
-    width = max(len(command) for command, _ in NEXT_STEPS) + len(flags)
+    width = max(len(format_command_line(command)) for command, _ in NEXT_STEPS)
     lines = []
     for command, description in NEXT_STEPS:
-        arguments = command.format(**values) + flags
-        lines.append(f"  votesync {arguments:<{width}}  {description.format(**values)}")
+        line = format_command_line(command.format(**values))
+        lines.append(f"  {line:<{width}}  {description.format(**values)}")
     return lines
 
 

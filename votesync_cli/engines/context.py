@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from node_runtime import platform
+from votesync_cli.advice import format_command
 from votesync_cli.engines import selection
 from votesync_cli.engines.base import Engine, ServiceState, no_such_service_error
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
@@ -139,7 +140,8 @@ def running_nodes(engine: Engine, project: ComposeProject) -> list[Service]:
     nodes = [node for node in project.nodes if node.name in running]
     if not nodes:
         raise CommandFailed(
-            f"Project {project.name} has no running nodes on the {engine.name} engine.", "Start them with `votesync up`."
+            f"Project {project.name} has no running nodes on the {engine.name} engine.",
+            f"Start them with {format_command('up')}.",
         )
     return nodes
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from enum import Enum, IntEnum
 from typing import NamedTuple
 
+from votesync_cli.advice import format_command, quote_word
 from votesync_cli.errors import CheckFailed, CommandFailed
 from votesync_cli.project.spec import node_service_name
 
@@ -24,7 +25,7 @@ class Intent(IntEnum):
     WAIT = 4  # `up`, which needs every node to become healthy
 
 
-class State(Enum):
+class ProjectState(Enum):
     """The states of a project, in the order of their rules. `prevents` is the first intent that a state refuses."""
 
     OTHER_ENGINE = "other engine", Intent.DISCARD
@@ -54,8 +55,8 @@ class State(Enum):
         self.prevents = prevents
 
 
-RECOVERABLE_STATES = frozenset({State.FILE_ONLY, State.MAJORITY_LOST, State.JOURNALS_OLDER})
-ORDINARY_STATES = frozenset({State.RUNNING, State.STOPPED, State.NEW})
+RECOVERABLE_STATES = frozenset({ProjectState.FILE_ONLY, ProjectState.MAJORITY_LOST, ProjectState.JOURNALS_OLDER})
+ORDINARY_STATES = frozenset({ProjectState.RUNNING, ProjectState.STOPPED, ProjectState.NEW})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,7 +66,6 @@ class Survey:
     # the compose file
     name: str
     nodes: int
-    flags: str = ""  # the options with which a command finds the project
     is_saved: bool = True  # False if the compose file is only a draft
     has_custom_nodes: bool = False
     has_copies: bool = False
@@ -98,10 +98,10 @@ class Survey:
     compacted_bytes: int = 0  # the beginning of the file that no journal has any more
 
 
-class Diagnosis(NamedTuple):
+class ProjectDiagnosis(NamedTuple):
     """The state of a project, why it is in it, and what to do next. `is_serving` is True while a node is healthy."""
 
-    state: State
+    state: ProjectState
     explanation: str
     next_step: str
     is_serving: bool = False
@@ -116,7 +116,7 @@ class Diagnosis(NamedTuple):
         Raises: CheckFailed, CommandFailed.
         """
         if self.prevents(intent):
-            error_class = CommandFailed if self.state is State.OTHER_ENGINE else CheckFailed
+            error_class = CommandFailed if self.state is ProjectState.OTHER_ENGINE else CheckFailed
             raise error_class(self.explanation, self.next_step)
 
     def __str__(self) -> str:
@@ -130,9 +130,6 @@ class _Advice:
 
     survey: Survey
 
-    def command(self, words: str) -> str:
-        return f"`votesync {words}{self.survey.flags}`"
-
     def up(self, options: str = "", nodes: int = 0) -> str:
         """Return `up`, with the settings that the journals need and the compose file does not have."""
         survey = self.survey
@@ -142,20 +139,20 @@ class _Advice:
             options += " --copies --keep recent"
         if nodes:
             options = f" --nodes {nodes}{options}"
-        return self.command(f"up{options}")
+        return format_command(f"up{options}")
 
     @property
     def start_over(self) -> str:
-        down = f"run {self.command('down')}, then " if self.survey.has_services else ""
-        return f"To start over, {down}add --fresh to `votesync up`: it moves the data aside."
+        down = f"run {format_command('down')}, then " if self.survey.has_services else ""
+        return f"To start over, {down}add --fresh to {format_command('up')}: it moves the data aside."
 
     @property
     def recover(self) -> str:
-        stop = f"{self.command('stop all')}, then " if self.survey.healthy else ""
-        return f"Or continue with what is left: run {stop}{self.command('recover')}. {self.start_over}"
+        stop = f"{format_command('stop all')}, then " if self.survey.healthy else ""
+        return f"Or continue with what is left: run {stop}{format_command('recover')}. {self.start_over}"
 
 
-def decide_state(survey: Survey) -> Diagnosis:
+def decide_state(survey: Survey) -> ProjectDiagnosis:
     """Return the state of a surveyed project, with one explanation and one next step."""
     advice = _Advice(survey)
     rules = (_find_conflicts, _find_lost_data, _find_wrong_settings, _find_obstacles, _describe_ordinary_state)
@@ -163,25 +160,25 @@ def decide_state(survey: Survey) -> Diagnosis:
     return first._replace(is_serving=bool(survey.healthy))
 
 
-def _find_conflicts(survey: Survey, advice: _Advice) -> Iterator[Diagnosis]:
+def _find_conflicts(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosis]:
     """Yield the states in which something else has a claim on the data."""
     if engine := survey.other_engine:
-        step = f"Omit --engine, or run {advice.command(f'down --engine {engine}')} first."
-        yield Diagnosis(State.OTHER_ENGINE, f"Project {survey.name} already exists on the {engine} engine.", step)
+        step = f"Omit --engine, or run {format_command(f'down --engine {engine}')} first."
+        yield ProjectDiagnosis(ProjectState.OTHER_ENGINE, f"Project {survey.name} already exists on the {engine} engine.", step)
     if survey.other_user is not None:
         name = f" ({survey.other_user})" if survey.other_user else ""
-        stop = f"Run `votesync down -p {survey.other_user}`" if survey.other_user else "Stop it"
+        stop = f"Run {format_command(f'down -p {quote_word(survey.other_user)}')}" if survey.other_user else "Stop it"
         explanation = f"Another cluster{name} is using the journals in this directory."
-        yield Diagnosis(State.IN_USE, explanation, f"{stop} first, or use another directory.")
+        yield ProjectDiagnosis(ProjectState.IN_USE, explanation, f"{stop} first, or use another directory.")
     if survey.is_recovery_unfinished:
-        step = f"Run {advice.command('recover --yes')} to finish it."
-        yield Diagnosis(State.RECOVERY_UNFINISHED, "A recovery was interrupted.", step)
+        step = f"Run {format_command('recover --yes')} to finish it."
+        yield ProjectDiagnosis(ProjectState.RECOVERY_UNFINISHED, "A recovery was interrupted.", step)
     if survey.has_custom_nodes and survey.is_written_by_votesync:
         explanation = "The data in this directory was written by votesync's own nodes, which yours cannot continue."
-        yield Diagnosis(State.OTHER_IMPLEMENTATION, explanation, f"Use another directory. {advice.start_over}")
+        yield ProjectDiagnosis(ProjectState.OTHER_IMPLEMENTATION, explanation, f"Use another directory. {advice.start_over}")
 
 
-def _find_lost_data(survey: Survey, advice: _Advice) -> Iterator[Diagnosis]:
+def _find_lost_data(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosis]:
     """Yield the states in which the file and the journals do not belong together."""
     is_file_alone = survey.file_size > 0 and not survey.has_journals
     orphaned = f"{survey.file} was not written by this cluster, or its journals were taken away."
@@ -189,11 +186,13 @@ def _find_lost_data(survey: Survey, advice: _Advice) -> Iterator[Diagnosis]:
     if survey.has_custom_nodes:
         if not survey.has_services and (is_file_alone or survey.lost):  # custom nodes that run decide for themselves
             explanation = orphaned if is_file_alone else f"{missing}."
-            yield Diagnosis(State.CUSTOM_DATA_LOST, explanation, f"Restore .votesync from a backup. {advice.start_over}")
+            yield ProjectDiagnosis(
+                ProjectState.CUSTOM_DATA_LOST, explanation, f"Restore .votesync from a backup. {advice.start_over}"
+            )
         return
     if survey.file_size < survey.compacted_bytes:
-        yield Diagnosis(
-            State.BACKUP_NEEDED,
+        yield ProjectDiagnosis(
+            ProjectState.BACKUP_NEEDED,
             f"The journals are compacted up to byte {survey.compacted_bytes:,}, and no copy of the file goes beyond byte"
             f" {survey.file_size:,}.",
             f"Restore a backup of {survey.file} that is at least that long, or a backup of the whole project."
@@ -201,76 +200,82 @@ def _find_lost_data(survey: Survey, advice: _Advice) -> Iterator[Diagnosis]:
         )
     if not survey.has_majority and not survey.has_journals and not survey.file_size:
         explanation = "There is nothing to recover: no journal and no file is left."
-        yield Diagnosis(State.BACKUP_NEEDED, explanation, f"Restore a backup of the project. {advice.start_over}")
+        yield ProjectDiagnosis(ProjectState.BACKUP_NEEDED, explanation, f"Restore a backup of the project. {advice.start_over}")
     if is_file_alone:
-        yield Diagnosis(State.FILE_ONLY, orphaned, f"Bring .votesync back (`git stash pop`, a backup). {advice.recover}")
+        yield ProjectDiagnosis(
+            ProjectState.FILE_ONLY, orphaned, f"Bring .votesync back (`git stash pop`, a backup). {advice.recover}"
+        )
     if not survey.has_majority:
         explanation = f"{missing}, so that no majority can vote."
         if survey.is_recovery_prepared:
             explanation += " A recovery was interrupted before it changed anything."
-        yield Diagnosis(State.MAJORITY_LOST, explanation, f"Restore them under .votesync/data. {advice.recover}")
+        yield ProjectDiagnosis(ProjectState.MAJORITY_LOST, explanation, f"Restore them under .votesync/data. {advice.recover}")
     if survey.newer:
         explanation = f"The journals are an older copy: {survey.newer} has messages that most of them lack."
-        yield Diagnosis(State.JOURNALS_OLDER, explanation, f"Put the newer ones back. {advice.recover}")
+        yield ProjectDiagnosis(ProjectState.JOURNALS_OLDER, explanation, f"Put the newer ones back. {advice.recover}")
 
 
-def _find_wrong_settings(survey: Survey, advice: _Advice) -> Iterator[Diagnosis]:
+def _find_wrong_settings(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosis]:
     """Yield the states in which the compose file does not fit the journals."""
     if survey.is_compacted and not survey.has_copies:
         explanation = "The journals are compacted, so each node needs its own copy of the file."
-        yield Diagnosis(State.COPIES_NEEDED, explanation, f"Run {advice.up()}.")
+        yield ProjectDiagnosis(ProjectState.COPIES_NEEDED, explanation, f"Run {advice.up()}.")
     if survey.generation_hint:
         explanation = "The cluster was recovered, but the compose file still describes the old one."
-        yield Diagnosis(State.OLD_GENERATION, explanation, survey.generation_hint)
+        yield ProjectDiagnosis(ProjectState.OLD_GENERATION, explanation, survey.generation_hint)
     members = survey.members
     if not survey.has_journals or not members or (survey.has_custom_nodes and survey.has_services):
         return
     if not survey.is_resized and members != survey.nodes:
         explanation = f"The journals belong to a cluster of {members} nodes, not {survey.nodes}."
-        yield Diagnosis(State.OTHER_SIZE, explanation, f"Run {advice.up(nodes=members)}. {advice.start_over}")
+        yield ProjectDiagnosis(ProjectState.OTHER_SIZE, explanation, f"Run {advice.up(nodes=members)}. {advice.start_over}")
     if 2 * survey.available <= members:
-        yield Diagnosis(
-            State.TOO_FEW_NODES,
+        yield ProjectDiagnosis(
+            ProjectState.TOO_FEW_NODES,
             f"The cluster has {members} nodes, and only a majority of them can change that: {survey.available} are not enough.",
             f"Run {advice.up(nodes=members)}, then {advice.up(nodes=survey.nodes)}. {advice.start_over}",
         )
 
 
-def _find_obstacles(survey: Survey, advice: _Advice) -> Iterator[Diagnosis]:
+def _find_obstacles(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosis]:
     """Yield the states in which the cluster can start, but perhaps not all of its nodes can work."""
     if survey.lost and not survey.has_custom_nodes:
-        commands = [advice.command(f"replace {node}") for node in survey.lost]
+        commands = [format_command(f"replace {node}") for node in survey.lost]
         if not survey.healthy:
             commands.insert(0, advice.up(" --no-wait"))
-        yield Diagnosis(
-            State.MINORITY_LOST,
+        yield ProjectDiagnosis(
+            ProjectState.MINORITY_LOST,
             f"The journal of {_name_nodes(survey.lost)} is missing or unusable, but the cluster still has a majority.",
             f"Restore it under .votesync/data, or put a new node in its place: {', '.join(commands)}. {advice.start_over}",
         )
-    heal = f"Run {advice.command('fault heal')}, then {advice.up()}."
+    heal = f"Run {format_command('fault heal')}, then {advice.up()}."
     if survey.are_elections_held:
-        yield Diagnosis(State.ELECTIONS_HELD, "No leader can be elected: `fault hold` holds every election timer.", heal)
+        yield ProjectDiagnosis(
+            ProjectState.ELECTIONS_HELD, "No leader can be elected: `fault hold` holds every election timer.", heal
+        )
     if survey.misplaced:
         explanation = f"{survey.misplaced[0]} was created before the project was moved or restored, and has other directories."
-        yield Diagnosis(State.MISPLACED, explanation, f"Run {advice.up()}, which recreates it.")
+        yield ProjectDiagnosis(ProjectState.MISPLACED, explanation, f"Run {advice.up()}, which recreates it.")
     if survey.outdated:
         explanation = f"{survey.outdated[0]} runs with older settings than the compose file, which other commands go by."
-        yield Diagnosis(State.OUTDATED, explanation, f"Run {advice.up()}, which recreates it.")
+        yield ProjectDiagnosis(ProjectState.OUTDATED, explanation, f"Run {advice.up()}, which recreates it.")
     if survey.stored_faults:
         explanation = f"Stopped nodes start again with their faults: {', '.join(survey.stored_faults)}."
-        yield Diagnosis(State.FAULTS_STORED, explanation, f"To end them, run {advice.command('fault heal')}.")
+        yield ProjectDiagnosis(ProjectState.FAULTS_STORED, explanation, f"To end them, run {format_command('fault heal')}.")
 
 
-def _describe_ordinary_state(survey: Survey, advice: _Advice) -> Iterator[Diagnosis]:
+def _describe_ordinary_state(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosis]:
     if survey.healthy:
         explanation = f"The cluster still has a majority: node {survey.healthy[0]} is healthy."
-        yield Diagnosis(State.RUNNING, explanation, "To replace a lost node, run `votesync replace NODE`.")
+        yield ProjectDiagnosis(
+            ProjectState.RUNNING, explanation, f"To replace a lost node, run {format_command('replace NODE')}."
+        )
     start = f"Start the nodes with {advice.up()}."
     if survey.has_journals:
         members = survey.members or survey.nodes
         explanation = f"The cluster still has a majority: {members} of its {members} nodes have intact journals."
-        yield Diagnosis(State.STOPPED, explanation, start)
-    yield Diagnosis(State.NEW, "There is nothing to recover: no node has written anything.", start)
+        yield ProjectDiagnosis(ProjectState.STOPPED, explanation, start)
+    yield ProjectDiagnosis(ProjectState.NEW, "There is nothing to recover: no node has written anything.", start)
 
 
 def _name_nodes(nodes: tuple[int, ...]) -> str:

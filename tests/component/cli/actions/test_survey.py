@@ -20,7 +20,7 @@ from votesync_cli.engines.context import read_project
 from votesync_cli.errors import CheckFailed
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.project.recovery import RecoveryDir
-from votesync_cli.project.state import Intent, State
+from votesync_cli.project.state import Intent, ProjectState
 
 
 @pytest.fixture
@@ -64,23 +64,23 @@ def test_invariant_28_a_lost_journal_is_reported(project):
     assert diagnosis.prevents(Intent.WAIT)
     assert not diagnosis.prevents(Intent.APPLY), "`replace` needs the other nodes"
     shutil.rmtree(project.nodes[1].data_dir)
-    assert state_of(project) is State.MAJORITY_LOST
+    assert state_of(project) is ProjectState.MAJORITY_LOST
 
 
 def test_two_lost_journals_are_noticed_without_marker_files(project):
     for path in (project.shared_dir, project.nodes[0].data_dir, project.nodes[1].data_dir):
         shutil.rmtree(path)
-    assert state_of(project) is State.MAJORITY_LOST
+    assert state_of(project) is ProjectState.MAJORITY_LOST
 
 
 def test_the_journal_of_a_node_that_refused_to_start_is_read(project, stopped):
     (project.nodes[1].data_dir / "state").write_bytes(b"x" * 8192)
-    assert state_of(project, stopped) is State.STOPPED
+    assert state_of(project, stopped) is ProjectState.STOPPED
     change(stopped, "cluster_sync_2", exit_code=1)
-    assert state_of(project, stopped) is State.MINORITY_LOST
+    assert state_of(project, stopped) is ProjectState.MINORITY_LOST
 
 
-@pytest.mark.parametrize(("messages", "state"), [(3, State.STOPPED), (4, State.JOURNALS_OLDER)])
+@pytest.mark.parametrize(("messages", "state"), [(3, ProjectState.STOPPED), (4, ProjectState.JOURNALS_OLDER)])
 def test_a_longer_file_of_the_other_mode_is_compared_with_the_journals(project, messages, state):
     project.output.write_bytes(file_with(1))
     (project.shared_dir / "node_1").mkdir()
@@ -90,25 +90,25 @@ def test_a_longer_file_of_the_other_mode_is_compared_with_the_journals(project, 
 
 def test_custom_nodes_do_not_start_on_the_data_of_votesync_s_nodes(project):
     custom = generated(project.directory, cluster=project.cluster, node="python my_node.py")
-    assert state_of(custom) is State.OTHER_IMPLEMENTATION
-    assert state_of(custom, MemoryEngine(custom, custom.services)) is State.STOPPED, "they may be built on votesync's"
+    assert state_of(custom) is ProjectState.OTHER_IMPLEMENTATION
+    assert state_of(custom, MemoryEngine(custom, custom.services)) is ProjectState.STOPPED, "they may be built on votesync's"
 
 
 def test_nodes_that_still_write_the_shared_file_after_a_switch_to_copies_are_reported(project):
     copies = generated(project.directory, cluster=project.cluster, copies=True)
-    assert state_of(copies, MemoryEngine(project, project.nodes)) is State.OUTDATED
+    assert state_of(copies, MemoryEngine(project, project.nodes)) is ProjectState.OUTDATED
 
 
 def test_the_faults_of_stopped_nodes_are_found_listed_and_healed(project, stopped):
     for node in project.nodes:
-        assert state_of(project, stopped) is (State.FAULTS_STORED if node.id else State.STOPPED)
+        assert state_of(project, stopped) is (ProjectState.FAULTS_STORED if node.id else ProjectState.STOPPED)
         save_faults(f"{node.data_dir}/faults", [{"kind": "hold", "from": [node.id]}], 0)
-    assert state_of(project, stopped) is State.ELECTIONS_HELD
-    assert state_of(project) is State.STOPPED, "new services start without them"
+    assert state_of(project, stopped) is ProjectState.ELECTIONS_HELD
+    assert state_of(project) is ProjectState.STOPPED, "new services start without them"
     assert [row["kind"] for row in inject.active_faults(stopped, project).rows] == ["hold"] * 3
     healed = inject.heal_nodes(stopped, project, ["hold"])
     assert (healed.page, healed.exit_code) == (("Healed hold.",), 0)
-    assert state_of(project, stopped) is State.STOPPED
+    assert state_of(project, stopped) is ProjectState.STOPPED
 
 
 # --- start ---
@@ -138,7 +138,7 @@ def test_nodes_on_the_project_s_files_never_run_beside_misplaced_ones(project):
         prepare_start(engine, project, names[:1], engine.observe(project))
     prepare_start(engine, project, names, engine.observe(project))
     assert [call.split()[0] for call in engine.calls if call.startswith(("stop", "create"))][:3] == ["stop"] * 3
-    assert state_of(project, engine) is State.RUNNING
+    assert state_of(project, engine) is ProjectState.RUNNING
 
 
 # --- down -v ---
@@ -170,7 +170,7 @@ def test_a_project_of_another_name_is_recovered_from_its_file_alone(project, tmp
     votesync(tmp_path / "restored", "recover", "--yes", "--engine", "local")
     restored = read_project(GlobalOptions(file=tmp_path / "restored" / "compose.yml"))
     assert (restored.cluster, len(restored.nodes)) == (project.cluster, 3)
-    assert state_of(restored, thorough=True) is State.STOPPED
+    assert state_of(restored, thorough=True) is ProjectState.STOPPED
 
 
 def test_a_cluster_that_has_grown_keeps_its_initial_members_when_all_journals_are_lost(project):
@@ -199,7 +199,7 @@ def test_a_plan_that_has_changed_nothing_does_not_bind_when_the_journals_are_bac
     assert "was interrupted" in run(project, "up", code=1).stderr
     for node in project.nodes[:2]:
         (project.directory / node.name).rename(node.data_dir)
-    assert state_of(project) is State.STOPPED
+    assert state_of(project) is ProjectState.STOPPED
     assert "still has a majority" in run(project, "recover", "--yes", code=1).stderr
 
 
@@ -209,7 +209,7 @@ def test_messages_that_the_file_got_after_the_plan_are_recovered_too(project, mo
     project.output.write_bytes(file_with(5))
     assert json.loads(run(project, "recover", "--yes", "--json").stdout)["size"] == len(file_with(5))
     assert project.output.read_bytes() == file_with(5)
-    assert state_of(read_project(GlobalOptions(file=project.file)), thorough=True) is State.STOPPED
+    assert state_of(read_project(GlobalOptions(file=project.file)), thorough=True) is ProjectState.STOPPED
 
 
 def test_a_file_of_the_other_mode_that_does_not_fit_is_moved_aside(project):
@@ -218,4 +218,4 @@ def test_a_file_of_the_other_mode_that_does_not_fit_is_moved_aside(project):
     (project.shared_dir / "node_0").mkdir()
     (project.shared_dir / "node_0" / "output.txt").write_bytes(b"x" * len(OUTPUT) + b"junk" + OUTPUT)
     assert "Moved shared_data/node_0/output.txt" in run(project, "recover", "--yes").stderr
-    assert state_of(read_project(GlobalOptions(file=project.file)), thorough=True) is State.STOPPED
+    assert state_of(read_project(GlobalOptions(file=project.file)), thorough=True) is ProjectState.STOPPED

@@ -24,7 +24,7 @@ from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import ClusterOptions
 from votesync_cli.project import journals, project_files, services
-from votesync_cli.project.state import Intent, State
+from votesync_cli.project.state import Intent, ProjectState
 
 
 @pytest.fixture
@@ -41,10 +41,10 @@ def test_the_file_names_match_those_of_the_node():
 
 
 def test_a_missing_or_empty_output_belongs_to_no_cluster(project):
-    assert diagnose(project).state is State.NEW
+    assert diagnose(project).state is ProjectState.NEW
     project.shared_dir.mkdir()
     (project.shared_dir / OUTPUT_NAME).write_bytes(b"")
-    assert diagnose(project).state is State.NEW
+    assert diagnose(project).state is ProjectState.NEW
 
 
 @pytest.mark.parametrize("name", [OUTPUT_NAME, f"node_4/{OUTPUT_NAME}"])
@@ -60,7 +60,7 @@ def test_a_foreign_output_of_either_mode_is_rejected_with_both_solutions(project
 
 def test_a_cluster_continues_with_its_own_output(project):
     has_run(project)
-    assert diagnose(project).state is State.STOPPED
+    assert diagnose(project).state is ProjectState.STOPPED
 
 
 @pytest.mark.parametrize("nodes", [2, 5])
@@ -75,9 +75,9 @@ def test_invariant_18_a_different_number_of_nodes_is_rejected(project, tmp_path,
 def test_without_journals_any_number_of_nodes_is_accepted(project, tmp_path):
     journals.record_member_count(project)
     other = generated(tmp_path, 5)
-    assert diagnose(other).state is State.NEW
+    assert diagnose(other).state is ProjectState.NEW
     has_run(other)
-    assert diagnose(other).state is State.STOPPED
+    assert diagnose(other).state is ProjectState.STOPPED
 
 
 def draft(directory, nodes, *, from_defaults=False, **more):
@@ -147,7 +147,7 @@ def test_a_fresh_start_moves_everything_and_deletes_nothing(project):
     after = sorted(path.read_bytes() for path in project.directory.rglob("*") if path.is_file())
     assert after == before
     assert (project.shared_dir / "output-20260101T000000Z.txt").read_bytes() == OUTPUT
-    assert diagnose(project).state is diagnose(generated(project.directory, 5)).state is State.NEW
+    assert diagnose(project).state is diagnose(generated(project.directory, 5)).state is ProjectState.NEW
 
 
 def test_a_fresh_start_with_fewer_nodes_leaves_nothing_of_the_others(tmp_path):
@@ -188,8 +188,8 @@ def test_another_cluster_on_the_same_journals_is_reported(project):
         assert "votesync down -p first" in caught.value.hint
         with pytest.raises(CheckFailed, match="Another cluster"):
             remove_cluster(MemoryEngine(), project, volumes=True)
-        assert diagnose(project, project.nodes).state is State.RUNNING
-    assert diagnose(project).state is State.STOPPED
+        assert diagnose(project, project.nodes).state is ProjectState.RUNNING
+    assert diagnose(project).state is ProjectState.STOPPED
 
 
 def test_a_fresh_start_without_files_is_silent(project):

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from votesync_cli.project.state import ORDINARY_STATES, RECOVERABLE_STATES, Intent, State, Survey, decide_state
+from votesync_cli.advice import ProjectFlags, advise_for
+from votesync_cli.project.state import ORDINARY_STATES, RECOVERABLE_STATES, Intent, ProjectState, Survey, decide_state
 
 ROOT = Path(__file__).resolve().parents[4]
 COMMAND = re.compile(r"`votesync (\w+)")
@@ -38,8 +39,9 @@ def decisions():
     surveys = []
     for parts in itertools.product(*CHOICES):
         fields = {name: value for part in parts for name, value in part.items()}
-        surveys.append(Survey(name="lab", nodes=3, available=3, file="output.txt", flags=" -p lab", **fields))
-    return [(survey, decide_state(survey)) for survey in surveys]
+        surveys.append(Survey(name="lab", nodes=3, available=3, file="output.txt", **fields))
+    with advise_for(ProjectFlags(project="lab")):
+        return [(survey, decide_state(survey)) for survey in surveys]
 
 
 @pytest.fixture(scope="module")
@@ -48,10 +50,10 @@ def diagnoses(decisions):
 
 
 def test_every_state_is_reached_and_is_in_the_table_in_this_order(diagnoses):
-    assert {diagnosis.state for diagnosis in diagnoses} == set(State)
+    assert {diagnosis.state for diagnosis in diagnoses} == set(ProjectState)
     table = (ROOT / "docs/internals/project-states.md").read_text("utf-8")
     rows = re.findall(r"^\| \d+ \| ([a-z ]+) \|.*\| ([a-z]+) \|$", table, re.MULTILINE)
-    assert rows == [(state.label, state.prevents.name.lower() if state.prevents else "nothing") for state in State]
+    assert rows == [(state.label, state.prevents.name.lower() if state.prevents else "nothing") for state in ProjectState]
 
 
 def test_a_lesser_problem_never_hides_a_greater_one(decisions):
@@ -90,13 +92,13 @@ def test_the_advice_never_names_a_command_that_would_refuse(diagnoses):
     for diagnosis in diagnoses:
         advice = diagnosis.next_step.partition("To start over")[0]
         commands = COMMAND.findall(advice)
-        can_recover = diagnosis.state in RECOVERABLE_STATES or diagnosis.state is State.RECOVERY_UNFINISHED
+        can_recover = diagnosis.state in RECOVERABLE_STATES or diagnosis.state is ProjectState.RECOVERY_UNFINISHED
         assert ("recover" in commands) == can_recover, diagnosis
         if diagnosis.state in RECOVERABLE_STATES and diagnosis.is_serving:
             assert commands[0] == "stop", diagnosis
         if "replace" in commands:
             assert not diagnosis.prevents(Intent.APPLY), diagnosis
-        if "`votesync up -p lab`" in advice and diagnosis.state is not State.ELECTIONS_HELD:
+        if "`votesync up -p lab`" in advice and diagnosis.state is not ProjectState.ELECTIONS_HELD:
             assert not diagnosis.prevents(Intent.WAIT), diagnosis
 
 
