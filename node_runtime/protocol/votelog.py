@@ -21,10 +21,15 @@ EVENTS: dict[str, tuple[str, ...]] = {
     "stop": ("reason",),
     "peer_up": ("peer",),
     "peer_down": ("peer", "reason"),
-    "election": ("pre", "forced"),  # this node started an election (pre: a pre-vote; forced: by the fault `timeout`)
-    "voted": ("candidate",),  # this node voted in an election
+    # This node started an election (pre: a pre-vote; forced: by the fault `timeout`), and asked these peers.
+    # Here and below, skipped = equal events that were left out before this one, and timeout_us = its election timeout.
+    "election": ("pre", "forced", "asked", "timeout_us", "skipped"),
+    "voted": ("candidate", "timeout_us"),  # this node voted in an election
+    "pre_voted": ("candidate", "for_term", "skipped"),  # it granted a pre-vote
+    "vote_refused": ("candidate", "for_term", "pre", "reason", "rival", "skipped"),  # see VOTE_REFUSALS
+    "vote_received": ("voter", "for_term", "pre", "granted", "skipped"),  # an answer to its request arrived
     "leader": ("votes", "took_us"),  # this node won; votes = ids
-    "follow": ("leader",),  # this node heard a new leader
+    "follow": ("leader", "timeout_us"),  # this node heard a new leader
     "step_down": ("reason",),
     "state": (
         "role",
@@ -67,6 +72,20 @@ EVENTS: dict[str, tuple[str, ...]] = {
     "thinned": ("count", "last"),  # a supervisor removed events of this node here, because its log had become too long
     "fault": ("fault", "detail"),
     "heal": ("fault",),
+}
+
+# Why a node refuses a vote or a pre-vote, by the `reason` of `vote_refused`. The templates use the fields of the event.
+VOTE_REFUSALS = {
+    "leader": "node {rival} still leads",
+    "term": "it is already in term {term}",
+    "voted": "it has already voted for node {rival}",
+    "just_voted": "it has just voted, and that election may still be won",
+    "campaigning": "it is asking for pre-votes itself",
+    "older_log": "the log of node {candidate} ends in an older term than its own",
+    "shorter_log": "the log of node {candidate} is shorter than its own",
+    "lacks_decided": "the log of node {candidate} lacks decided rounds",
+    "recovering": "its journal is damaged",
+    "joining": "it is not a member yet",
 }
 
 MAX_TURNS = 64  # a `grant` or `turn` event lists at most this many turns; `more` counts the rest

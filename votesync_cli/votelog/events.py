@@ -95,18 +95,23 @@ class ClusterEvent(Event):
 
     @property
     def is_routine(self) -> bool:
-        """Whether it is routine: votes of an election, PreVotes, links that come up, a check that found nothing to repair."""
+        """Whether it is routine: votes of an election, PreVotes, links that come up, a check that found nothing to repair.
+
+        A refused PreVote is routine if it only came too early or too late, which happens in most elections.
+        """
         match self:
             case Election(forced=True):
                 return False
+            case PreVoted() | VoteReceived() | VoteRefused(pre=True, reason="leader" | "term" | "just_voted"):
+                return True
             case Voted() | Follow() | PeerUp() | Election(pre=True) | Repair(changed=0) | Checkpoint() | Compacted() | State():
                 return True
         return False
 
     @property
     def involved_nodes(self) -> frozenset[int]:
-        """The node that logged it and any peer, leader, candidate or writer that it names."""
-        named = (getattr(self, name, None) for name in ("peer", "leader", "candidate", "writer", "to"))
+        """The node that logged it and any peer, leader, candidate, voter or writer that it names."""
+        named = (getattr(self, name, None) for name in ("peer", "leader", "candidate", "voter", "writer", "to"))
         return frozenset({self.node, *(node for node in named if isinstance(node, int))})
 
     def to_json(self) -> dict[str, Any]:
@@ -258,17 +263,63 @@ class PeerDown(ClusterEvent):
 class Election(ClusterEvent):
     """A node starts an election, or with `pre` a PreVote, which only asks whether it could win.
 
-    `forced` means that the fault `timeout` has made its timer expire.
+    `forced` means that the fault `timeout` has made its timer expire. `asked` are the peers that it sends a request to.
+    Here and in the events below, `timeout_us` is the election timeout that the node has just drawn, and `skipped` counts the
+    equal events that it has left out before this one. Versions up to 0.5.0 log none of these three.
     """
 
     pre: bool = False
     forced: bool = False
+    asked: tuple[int, ...] = ()
+    timeout_us: int | None = None
+    skipped: int = 0
+
+    @property
+    def for_term(self) -> int:
+        """The term that the node wants to lead."""
+        return self.term + 1 if self.pre else self.term
 
 
 class Voted(ClusterEvent):
     """A node votes in an election."""
 
     candidate: int
+    timeout_us: int | None = None
+
+
+class PreVoted(ClusterEvent):
+    """A node answers that it would vote for `candidate` in the term `for_term`."""
+
+    candidate: int
+    for_term: int
+    skipped: int = 0
+
+
+class VoteRefused(ClusterEvent):
+    """A node refuses a vote, or with `pre` a PreVote. `rival` is the node that it follows or has voted for instead."""
+
+    candidate: int
+    for_term: int
+    pre: bool = False
+    reason: str = ""
+    rival: int | None = None
+    skipped: int = 0
+
+    @property
+    def explanation(self) -> str:
+        """Why it refuses, as a clause in which "it" is the voter. A reason that is not known here is returned as it is."""
+        template = votelog.VOTE_REFUSALS.get(self.reason)
+        return template.format(candidate=self.candidate, rival=self.rival, term=self.term) if template else self.reason
+
+
+class VoteReceived(ClusterEvent):
+    """The answer of `voter` has reached a node that asked for a vote, or with `pre` for a PreVote."""
+
+    voter: int
+    for_term: int
+    pre: bool = False
+    granted: bool = False
+    skipped: int = 0
 
 
 class Leader(ClusterEvent):
@@ -282,6 +333,7 @@ class Follow(ClusterEvent):
     """A node follows a new leader."""
 
     leader: int
+    timeout_us: int | None = None
 
 
 class StepDown(ClusterEvent):
@@ -482,11 +534,19 @@ def _decode_leniently(line: str | bytes) -> Event | None:
                 row[field_info.name] = FaultRule.parse(row[field_info.name])
             elif field_info.type is bool:
                 row[field_info.name] = bool(value)
-            elif not field_info.required and field_info.type is not Any and not isinstance(value, field_info.type):
+            elif not field_info.required and not _has_type(value, field_info.type):
                 row[field_info.encode_name] = field_info.default
         return msgspec.convert(row, EVENT_TYPES[row["event"]], str_keys=True)
     except (msgspec.ValidationError, AttributeError, KeyError, TypeError, ValueError):
         return None
+
+
+def _has_type(value: object, expected: Any) -> bool:
+    try:
+        msgspec.convert(value, expected, str_keys=True)
+    except msgspec.ValidationError:
+        return False
+    return True
 
 
 def _check_version(node: int, version: object) -> None:

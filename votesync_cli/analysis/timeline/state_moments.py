@@ -30,7 +30,9 @@ _COMPARED_ROUNDS = 256  # more than a leader can have undecided
 # Events that get no note: other topics cover them, or they are too frequent.
 _ELECTION_EVENTS = events.Election | events.Voted | events.Leader | events.Follow
 _FAULT_EVENTS = events.Start | events.Stop | events.Fault | events.Heal | events.PeerDown
-_NO_NOTE = _ELECTION_EVENTS | _FAULT_EVENTS | events.Refused | events.Dropped | events.Thinned | events.Timeout
+_NO_NOTE = (
+    _ELECTION_EVENTS | events.VoteRefused | _FAULT_EVENTS | events.Refused | events.Dropped | events.Thinned | events.Timeout
+)
 
 
 class Message(NamedTuple):
