@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from votesync_cli.actions.start import prepare_start
+from votesync_cli.advice import format_command
 from votesync_cli.chaos.fault_parser import ROLES
 from votesync_cli.chaos.inject import resolve_role
 from votesync_cli.deploy.exits import explain_exit, find_failed_starts
@@ -78,7 +79,8 @@ def apply_action(global_options: GlobalOptions, command: str, nodes: Sequence[st
     """
     action = ACTIONS[command]
     with open_project(global_options) as (engine, project):
-        selected = [_select_services(engine, project, text) for text in nodes]
+        typed = [project.to_service_name(text) for text in nodes]
+        selected = [_select_services(engine, project, text) for text in typed]
         targets = {service.name: service for services in selected for service in services}
         named_directly = {services[0].name for services in selected if len(services) == 1}
 
@@ -108,8 +110,8 @@ def apply_action(global_options: GlobalOptions, command: str, nodes: Sequence[st
                 del outcomes[service.service]
                 errors[service.service] = explain_exit(engine, project, service, command)
     if not errors and not any(outcomes.values()):
-        raise CommandFailed(f"There is nothing to {command}.", "See `votesync ps`.")
-    return _report_outcomes(project, command, filter(None, outcomes.values()), list(errors.values()), nodes)
+        raise CommandFailed(f"There is nothing to {command}.", f"See {format_command('ps')}.")
+    return _report_outcomes(project, command, filter(None, outcomes.values()), list(errors.values()), typed)
 
 
 def _report_outcomes(
@@ -137,7 +139,7 @@ def _report_outcomes(
 
 def _wrong_state_error(command: str, service: Service, state: str) -> CommandFailed:
     remedy = "unpause" if state in _PAUSED else "start"
-    hint = f"Run `votesync {remedy} {service.name}` first."
+    hint = f"Run {format_command(f'{remedy} {service.name}')} first."
     return CommandFailed(f"Cannot {command} {service.display_name}: it is {no_response_reason(state)}.", hint)
 
 
@@ -150,6 +152,7 @@ def _select_services(engine: Engine, project: ComposeProject, text: str) -> list
         return list(project.clients)
     if text in ROLES:
         return [project.find_service(str(node)) for node in resolve_role(engine, project, text)]
-    if all(service.name != text for service in project.services) and (suggestion := nearest(text, (*ROLES, _CLIENTS))):
+    is_known = text in project.other_services or any(service.name == text for service in project.services)
+    if not is_known and (suggestion := nearest(text, (*ROLES, _CLIENTS))):
         raise UsageError(f"There is no service {text!r} in {project.file.name}.", f"Did you mean {suggestion}?")
     return [project.find_service(text)]

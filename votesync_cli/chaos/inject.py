@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
@@ -22,6 +23,8 @@ from votesync_cli.votelog.text import format_nodes
 T = TypeVar("T")
 
 RESPONSE_TIMEOUT_S = 2.0  # seconds that a node may take to respond
+
+_NAME = re.compile(r"[\w.-]*\w")  # within an argument such as `a,b->c`
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +60,7 @@ def inject_fault(
     Raises: UsageError, CommandFailed if the cluster allows no faults or a node refuses.
     """
     nodes = [node.id for node in project.nodes]
+    words = [_NAME.sub(lambda name: project.to_service_name(name[0]), word) for word in words]
     injection = parse_fault(words, nodes, lambda role: resolve_role(engine, project, role))
     if not allows_faults(project):
         raise CommandFailed("Fault injection is off.", "Turn it on with `votesync up --faults`; the cluster keeps its data.")

@@ -12,7 +12,9 @@ from votesync_cli.engines import selection
 from votesync_cli.engines.context import compose_sources, open_engine, read_project_or_empty, warn_of_project_above
 from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.progress import print_progress
 from votesync_cli.project import journals
+from votesync_cli.project.services import describe_other_services
 from votesync_cli.result import Said, plural
 from votesync_cli.views.steps import show_steps
 
@@ -39,6 +41,8 @@ def down(
     lock = selection.project_lock(project, 10.0) if project.state_dir.is_dir() else contextlib.nullcontext()
     with lock, show_steps(global_options), open_engine(global_options, project) as engine:
         result = remove_cluster(engine, project, record=keep, volumes=volumes)
+    if project.other_services:
+        print_progress(f"note: {describe_other_services(project.other_services)}")
     removed = result.services
     run = result.run
     if volumes:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from itertools import pairwise
@@ -179,6 +180,7 @@ class ComposeProject:
 
     `settings` is the content of `x-votesync`; `notes` are warnings about parts of the file that votesync ignores. The files in
     `overrides` take precedence over `file`. Paths are as in docker compose: absolute, with symlinks not resolved.
+    `other_services` names the services that are not part of the cluster. They are not in `services`, so no command sees them.
     """
 
     name: str
@@ -189,6 +191,7 @@ class ComposeProject:
     notes: tuple[str, ...] = ()
     overrides: tuple[Path, ...] = ()
     converts_windows_paths: bool = False  # COMPOSE_CONVERT_WINDOWS_PATHS, from the shell or from `.env`
+    other_services: tuple[str, ...] = ()
 
     @property
     def files(self) -> tuple[Path, ...]:
@@ -306,10 +309,18 @@ class ComposeProject:
         for service in self.services:
             if service.name == name:
                 return service
+        if name in self.other_services:
+            raise UsageError(f"{name} is neither a node nor a client.", "Use `docker compose` for it.")
         raise UsageError(f"There is no service {name!r} in {self.file.name}.", f"Services: {_abbreviate_names(self.services)}.")
 
+    def to_service_name(self, text: str) -> str:
+        """Return the service's name if `text` names one of the project's containers, or else `text` itself."""
+        names = {*self.other_services, *(service.name for service in self.services)}
+        name = parse_container_name(self.name, text)
+        return name if name in names and text not in names else text
+
     def find_service(self, text: str) -> Service:
-        """Return the service that `text` names: a node id or a service name.
+        """Return the service that `text` names: a node id, a service name or a container name.
 
         Raises: UsageError.
         """
@@ -318,10 +329,10 @@ class ComposeProject:
                 if node.id == int(text):
                     return node
             raise UsageError(f"There is no node {text} in {self.file.name}.", f"Node ids go from 0 to {len(self.nodes) - 1}.")
-        return self.service(text)
+        return self.service(self.to_service_name(text))
 
     def find_node(self, text: str) -> Service:
-        """Return the node that `text` names: a node id or a service name.
+        """Return the node that `text` names: a node id, a service name or a container name.
 
         Raises: UsageError.
         """
@@ -334,6 +345,22 @@ class ComposeProject:
 def role_of_command(command: Sequence[str]) -> Role | None:
     """Which of votesync's own programs a command runs, if any."""
     return next((role for role in get_args(Role) if ("node_runtime", role) in pairwise(command)), None)
+
+
+def parse_container_name(project: str, text: str) -> str | None:
+    """Return the service in the name that `docker ps` shows for a container of this project, or None for any other text.
+
+    That is `lab-client_1-1` with votesync and Compose v2, `lab_client_1_1` with v1, and `lab_client_1.1.<task>` on a swarm.
+    """
+    match = re.fullmatch(re.escape(project) + r"(?:-(.+)-1|_(.+)_1|_(.+)\.1\.[0-9a-z]{25})", text)
+    return None if match is None else next(filter(None, match.groups()))
+
+
+def describe_other_services(names: Sequence[str]) -> str:
+    """Return the sentence with which `up` and `down` say that they leave these services alone. Empty if there are none."""
+    if not names:
+        return ""
+    return f"Left to `docker compose`, as neither node nor client: {', '.join(names)}."
 
 
 def _without_empty_newer_fields(fields: list[tuple[str, Any]]) -> dict[str, Any]:

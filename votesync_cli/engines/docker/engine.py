@@ -11,6 +11,7 @@ from typing import Any
 
 from docker.api.client import APIClient
 
+from votesync_cli.advice import format_command
 from votesync_cli.engines.base import (
     Engine,
     ExecResult,
@@ -107,7 +108,7 @@ class DockerEngine(Engine):
         image = find_image(self._api, service.image)
         if image is None:
             raise EnvironmentFault(
-                f"The image {service.image} does not exist.", "Start the cluster with `votesync up`, which builds it."
+                f"The image {service.image} does not exist.", f"Start the cluster with {format_command('up')}, which builds it."
             )
         hashes = self._get_compose_hashes(project, service.name)
         compose_hash = hashes[0] if hashes else service.config_hash
@@ -220,7 +221,7 @@ class DockerEngine(Engine):
                 self._has_direct_access = True
                 return answer
             if self._has_direct_access:  # direct access works, so `docker exec` would fail too, only more slowly
-                raise CommandFailed(f"{name} does not respond: it is starting or stopping.", "See `votesync ps`.")
+                raise CommandFailed(f"{name} does not respond: it is starting or stopping.", f"See {format_command('ps')}.")
         return ask_through_exec(
             lambda command: exec_in_container(self._api, container, name, command, b"", timeout), name, request
         )

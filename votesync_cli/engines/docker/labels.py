@@ -1,8 +1,8 @@
 """Which containers and networks belong to a project, according to the labels of docker compose and votesync, never by name.
 
 Two directories can have the same name, and another compose file can use the same project name. A container is *ours* only
-if it was started from this directory and is a service of this file or was started by votesync. Everything else is left
-alone.
+if it was started from this directory and is a node or client of this file or was started by votesync. Everything else is
+left alone.
 """
 
 from __future__ import annotations
@@ -94,6 +94,8 @@ def is_ours(project: ComposeProject, summary: Mapping[str, Any]) -> bool:
     labels = summary.get("Labels") or {}
     if other_directory(project, labels) is not None:
         return False
+    if labels.get(SERVICE) in project.other_services:
+        return ROLE in labels  # votesync started it while the service was still a node or a client
     is_in_file = labels.get(SERVICE) in {service.name for service in project.services}
     return ROLE in labels or is_in_file or "node_runtime" in str(summary.get("Command", "")).split()
 

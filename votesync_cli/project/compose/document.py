@@ -5,11 +5,12 @@ Scalars, variables and further files are read as docker compose reads them. Unli
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any, NoReturn
 
 import yaml
 
+from votesync_cli.advice import format_command
 from votesync_cli.errors import ComposeFileError
 from votesync_cli.project.compose.limits import MAX_CHARACTERS, SIMPLIFY_HINT, TOO_MUCH_TEXT
 from votesync_cli.project.compose.merging import KeyPath, MergeConflict, Tagged, merge_values, strip_tags
@@ -18,13 +19,17 @@ from votesync_cli.project.compose.variables import ExpansionTooLarge, UnsetVaria
 from votesync_cli.project.compose.yaml_nodes import NO_BREAK_SPACE, UNQUOTED, USE_PLAIN_SPACES, YamlError, parse_documents
 from votesync_cli.project.old_versions import remove_version_guard
 
-FIX_LINE_HINT = "Fix that line, or recreate the file with `votesync generate --force`."
 FLATTEN_HINT = "Write everything into one file: `docker compose config > all.yml`, then add `--file all.yml`."
 
 _NO_COMPOSE_FILE = "this is not a compose file: it has no `services:`."
 _IS_RESET_BY_TAG = {"!reset": True, "!override": False}
 _STANDARD_TAGS = frozenset({"tag:yaml.org,2002:" + kind for kind in ("int", "float", "bool", "null")})
 _BINARY_TAG = "tag:yaml.org,2002:binary"
+
+
+def fix_line_hint() -> str:
+    """Return the hint for an error that has no better one."""
+    return f"Fix that line, or recreate the file with {format_command('generate --force')}."
 
 
 class ComposeDocument:
@@ -46,18 +51,24 @@ class ComposeDocument:
                 except MergeConflict as conflict:
                     self.fail(conflict.path, f"`{conflict}` has a different type than in {self._parts[0].name}.")
             if not self._parts:  # only override files may be empty
-                raise ComposeFileError(name, 1, _NO_COMPOSE_FILE, FIX_LINE_HINT)
+                raise ComposeFileError(name, 1, _NO_COMPOSE_FILE, fix_line_hint())
         self.data: dict[str, Any] = strip_tags(raw)
 
-    @property
-    def unset_variables(self) -> dict[str, tuple[str, int]]:
-        """The variables that are used without a default and are not set, each with a file and a line that use it."""
-        locations = {}
+    def find_unset_variables(self, ignored_services: Collection[str]) -> dict[str, tuple[str, int]]:
+        """Return the variables that are used without a default and are not set, each with a file and a line that use it."""
+        locations: dict[str, tuple[str, int]] = {}
         for part in self._parts:
-            for name, path in part.unset.items():
-                _, line = part.find(path)
-                locations[name] = part.name, line
+            for name, path in part.unset:
+                if name not in locations and _service_at(path) not in ignored_services:
+                    _, line = part.find(path)
+                    locations[name] = part.name, line
         return locations
+
+    def require_variables(self, service: str) -> None:
+        """Raise ComposeFileError if a service requires a variable that is not set, as in `${NAME:?}`."""
+        for part in self._parts:
+            if service in part.variable_errors:
+                raise part.variable_errors[service]
 
     @property
     def settings(self) -> Mapping[str, Any]:
@@ -78,9 +89,14 @@ class ComposeDocument:
         """Return the line of the value at `path`."""
         return self.locate(path)[1]
 
-    def fail(self, path: KeyPath, problem: str, hint: str = FIX_LINE_HINT) -> NoReturn:
+    def fail(self, path: KeyPath, problem: str, hint: str = "") -> NoReturn:
         """Raise ComposeFileError for the value at `path`."""
-        raise ComposeFileError(*self.locate(path), problem, hint)
+        raise ComposeFileError(*self.locate(path), problem, hint or fix_line_hint())
+
+
+def _service_at(path: KeyPath) -> str | None:
+    """Return the service that a path leads into, if any."""
+    return str(path[1]) if len(path) > 1 and path[0] == "services" else None
 
 
 def _read_documents(name: str, text: str, environment: Mapping[str, str] | None) -> list[_YamlDocument]:
@@ -88,7 +104,7 @@ def _read_documents(name: str, text: str, environment: Mapping[str, str] | None)
     try:
         roots = parse_documents(text)
     except YamlError as error:
-        raise ComposeFileError(name, error.line, error.problem, error.hint or FIX_LINE_HINT) from None
+        raise ComposeFileError(name, error.line, error.problem, error.hint or fix_line_hint()) from None
     parts = []
     characters = 0
     for root in roots:
@@ -96,7 +112,7 @@ def _read_documents(name: str, text: str, environment: Mapping[str, str] | None)
             parts.append(_YamlDocument(root, name, environment, characters))
             characters = parts[-1].characters
         elif root.value != "":
-            raise ComposeFileError(name, root.start_mark.line + 1, _NO_COMPOSE_FILE, FIX_LINE_HINT)
+            raise ComposeFileError(name, root.start_mark.line + 1, _NO_COMPOSE_FILE, fix_line_hint())
     return parts
 
 
@@ -109,7 +125,8 @@ class _YamlDocument:
     def __init__(self, root: yaml.Node, name: str, environment: Mapping[str, str] | None, characters: int) -> None:
         self.name = name
         self.characters = characters
-        self.unset: dict[str, KeyPath] = {}
+        self.unset: list[tuple[str, KeyPath]] = []
+        self.variable_errors: dict[str, ComposeFileError] = {}  # by service; they count only for those of the cluster
         self._root = root
         self._environment = environment
         self._keys: dict[int, dict[str, tuple[int, yaml.Node]]] = {}  # by the id of a mapping's node
@@ -128,8 +145,8 @@ class _YamlDocument:
             depth += 1
         return depth, line
 
-    def _fail(self, line: int, problem: str, hint: str = FIX_LINE_HINT) -> NoReturn:
-        raise ComposeFileError(self.name, line, problem, hint)
+    def _fail(self, line: int, problem: str, hint: str = "") -> NoReturn:
+        raise ComposeFileError(self.name, line, problem, hint or fix_line_hint())
 
     def _convert(self, node: yaml.Node, path: KeyPath) -> Any:
         """Convert a YAML node to Python data, and substitute its variables."""
@@ -158,9 +175,14 @@ class _YamlDocument:
         if not isinstance(value, str) or self._environment is None or "$" not in value:
             return value
         try:
-            return substitute_variables(value, self._environment.get, lambda name: self.unset.setdefault(name, path))
+            return substitute_variables(value, self._environment.get, lambda name: self.unset.append((name, path)))
         except UnsetVariable as error:
-            self._fail(self.find(path)[1], f"{error}.", f"Set {error.name} and try again.")
+            failure = ComposeFileError(self.name, self.find(path)[1], f"{error}.", f"Set {error.name} and try again.")
+            service = _service_at(path)
+            if service is None:
+                raise failure from None
+            self.variable_errors.setdefault(service, failure)
+            return value
         except ValueError as error:
             hint = SIMPLIFY_HINT if isinstance(error, ExpansionTooLarge) else "Use `$$` for a literal `$`."
             self._fail(self.find(path)[1], f"{error}.", hint)

@@ -8,21 +8,22 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
 from typing import Literal, get_args
 
+from votesync_cli.advice import format_command
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
-from votesync_cli.project.compose.document import FIX_LINE_HINT, FLATTEN_HINT, ComposeDocument
+from votesync_cli.project.compose.document import FLATTEN_HINT, ComposeDocument, fix_line_hint
 from votesync_cli.project.compose.ignored_keys import notes_on_service
 from votesync_cli.project.compose.parser import is_active, read_service
 from votesync_cli.project.compose.sources import UTF16_BOMS, ComposeSources, normalize_newlines, read_bytes
 from votesync_cli.project.compose.validation import check_services, unknown_variables
 from votesync_cli.project.compose.variables import UnsetVariable, substitute_variables
 from votesync_cli.project.old_versions import add_version_guard
-from votesync_cli.project.services import LOG_DRIVER, LOG_OPTIONS, ComposeProject, Role, Service
+from votesync_cli.project.services import LOG_DRIVER, LOG_OPTIONS, ComposeProject, Role, Service, describe_other_services
 from votesync_cli.project.spec import ClusterSpec, client_service_name, node_service_name, project_name
 
 _HEADER = (
@@ -34,6 +35,9 @@ _NAME_KEY = re.compile(r"""\bname["']?[ \t]*:""")
 _NAME_LINE = re.compile(r"^name[ \t]*:.*$", re.MULTILINE)
 _SURROGATE_PAIR = re.compile(r"\\u(d[89ab][0-9a-f]{2})\\u(d[c-f][0-9a-f]{2})")
 _TRUE = frozenset({"1", "t", "true", "y", "yes", "on"})
+
+# Top-level keys that have an effect only on the services that name their entries.
+_RESOURCE_KEYS = frozenset({"configs", "models", "networks", "secrets", "volumes"})
 
 _ROLES = get_args(Role)  # in the order in which services start
 
@@ -139,7 +143,7 @@ def load(sources: ComposeSources, project: str | None = None, text: str | None =
         source = ComposeDocument(*files, environment=environment)
         return _disable_faults_if_exposed(_build_project(source, sources, name, environment))
     except ComposeFileError as error:
-        if error.hint == FIX_LINE_HINT and error.file != sources.main.name:
+        if error.hint == fix_line_hint() and error.file != sources.main.name:
             error.hint = "Fix that line."  # `generate` rewrites only the first file
         raise
 
@@ -188,11 +192,11 @@ def read_text(path: Path) -> str:
         return normalize_newlines(data.decode("utf-16" if data.startswith(UTF16_BOMS) else "utf-8-sig"))
     except FileNotFoundError:
         raise UsageError(
-            f"There is no {path}.", "Change to the directory of your cluster, or start one here with `votesync up`."
+            f"There is no {path}.", f"Change to the directory of your cluster, or start one here with {format_command('up')}."
         ) from None
     except UnicodeDecodeError as error:
         line = error.object.count(b"\n", 0, error.start) + 1
-        hint = "Save it as UTF-8, or recreate it with `votesync generate --force`."
+        hint = f"Save it as UTF-8, or recreate it with {format_command('generate --force')}."
         raise ComposeFileError(path.name, line, "the file is not UTF-8 text.", hint) from None
     except OSError as error:
         raise EnvironmentFault(
@@ -208,9 +212,12 @@ def _build_project(
     if not isinstance(source.data.get("services"), dict) or not source.data["services"]:
         source.fail(("services",), "the file has no services.")
     active = [service for service in source.data["services"] if is_active(source, service, environment)]
-    services = [read_service(source, service, sources.directory, environment) for service in active]
-    check_services(source, services)
-    notes = tuple(filter(None, (sources.note, *_notes_on_services(source, services), *_notes_on_file(source, name))))
+    by_name = {service: read_service(source, service, sources.directory, environment) for service in active}
+    services = [service for service in by_name.values() if service is not None]
+    others = tuple(service for service in active if by_name[service] is None)
+    check_services(source, services, others)
+    notes = [sources.note, *_notes_on_services(source, services, others), *_notes_on_file(source, name, others)]
+    notes.append(describe_other_services(others))
     services.sort(key=lambda service: (_ROLES.index(service.role), service.id))
     return ComposeProject(
         name=name,
@@ -218,7 +225,8 @@ def _build_project(
         file=sources.main,
         services=tuple(services),
         settings=source.settings,
-        notes=notes,
+        notes=tuple(filter(None, notes)),
+        other_services=others,
         overrides=sources.files[1:],
         converts_windows_paths=environment.get("COMPOSE_CONVERT_WINDOWS_PATHS", "").lower() in _TRUE,
     )
@@ -239,30 +247,38 @@ def _without_faults(service: Service) -> Service:
     return replace(service, environment={name: value for name, value in service.environment.items() if name != "FAULTS"})
 
 
-def _notes_on_services(source: ComposeDocument, services: Iterable[Service]) -> Iterator[str]:
+def _notes_on_services(source: ComposeDocument, services: Iterable[Service], others: Collection[str]) -> Iterator[str]:
     """Yield a note for each part of a service that votesync ignores; one for a line that several services share."""
     services_by_note: dict[tuple[str, int, str], list[str]] = {}
     for service in services:
         notes = list(notes_on_service(source.data["services"][service.name], service))
         notes += [(("environment", key), f"the variable {key} has no effect.") for key in unknown_variables(service)]
+        awaited = [name for name in service.depends_on if name in others]
+        notes += [(("depends_on", name), f"votesync does not wait for {name}.") for name in awaited]
         for path, note in notes:
             file, line = source.locate(("services", service.name, *path))
             services_by_note.setdefault((file, line, note), []).append(service.name)
     for (file, line, note), names in services_by_note.items():
         other_count = len(set(names)) - 1
-        others = f" and {other_count} more" if other_count else ""
-        yield f"{file}:{line}: {names[0]}{others}: {note}"
+        more = f" and {other_count} more" if other_count else ""
+        yield f"{file}:{line}: {names[0]}{more}: {note}"
 
 
-def _notes_on_file(source: ComposeDocument, name: str) -> Iterator[str]:
-    """Yield a note for each top-level key that votesync ignores, and for each variable that is not set."""
+def _notes_on_file(source: ComposeDocument, name: str, others: Collection[str]) -> Iterator[str]:
+    """Yield a note for each top-level key that votesync ignores, and for each variable that is not set.
+
+    What only the `others` can use gets no note.
+    """
     default_network = {"default": {"name": f"{name}_default"}}  # as `docker compose config` writes it
     for key, value in source.data.items():
         if key in {"services", "version", "name"} or key.startswith("x-"):
             continue
         if key == "networks" and value == default_network:
             continue
+        changes_default_network = key == "networks" and isinstance(value, dict) and "default" in value
+        if others and key in _RESOURCE_KEYS and not changes_default_network:
+            continue
         file, line = source.locate((key,))
         yield f"{file}:{line}: votesync ignores `{key}`."
-    for variable, (file, line) in source.unset_variables.items():
+    for variable, (file, line) in source.find_unset_variables(others).items():
         yield f"{file}:{line}: the variable {variable} is not set, so it is empty."

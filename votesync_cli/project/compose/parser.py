@@ -1,10 +1,12 @@
 """Converts the services of a compose file from YAML to `Service`; each error names its line.
 
-Only what votesync acts on is read. `ignored_keys` finds the rest, so that no edit is silently dropped.
+Only what votesync acts on is read. `ignored_keys` finds the rest, so that no edit is silently dropped. Of a service that is
+neither a node nor a client, only enough is read to know that.
 """
 
 from __future__ import annotations
 
+import contextlib
 import os
 import posixpath
 import re
@@ -14,8 +16,9 @@ from pathlib import Path
 from typing import Any, NoReturn, TypeVar
 
 from votesync_cli.durations import parse_duration
+from votesync_cli.errors import VotesyncError
 from votesync_cli.project.compose import merging
-from votesync_cli.project.compose.document import FIX_LINE_HINT, FLATTEN_HINT, ComposeDocument
+from votesync_cli.project.compose.document import FLATTEN_HINT, ComposeDocument
 from votesync_cli.project.compose.limits import MAX_PORTS
 from votesync_cli.project.compose.ports import parse_ports
 from votesync_cli.project.compose.scalars import format_scalar
@@ -29,6 +32,7 @@ _REMOTE_CONTEXT = re.compile(r"[a-z][a-z-]+://|git@|github\.com/")
 _QUOTED = re.compile(r"""\\.|'[^']*'|"(?:[^"\\]|\\.)*\"""", re.DOTALL)
 _MOUNT = re.compile(r"((?:[./~]|[A-Za-z]:[\\/])[^:]*):(/[^:]*)(?::([^:]*))?\Z")
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*\Z")
+_NO_IMAGE = "has no `image` and no `build`"
 _UNLIMITED = -1
 _LONGEST_DURATION = 2**63 / 1e9  # seconds; the Docker Engine counts nanoseconds in 64 bits
 
@@ -178,7 +182,7 @@ class _Fields:
         self.path = path
         self.raw = raw
 
-    def fail(self, problem: str, *path: str | int, hint: str = FIX_LINE_HINT) -> NoReturn:
+    def fail(self, problem: str, *path: str | int, hint: str = "") -> NoReturn:
         """Report an error at `path` in this mapping."""
         self.source.fail((*self.path, *path), f"{self.service}: {problem}.", hint)
 
@@ -215,8 +219,10 @@ class _Fields:
             self.fail(f"`{path[0]}` is {_describe_value(value)}, but it must be {error}", *path)
 
 
-def read_service(source: ComposeDocument, name: str, directory: Path, environment: Mapping[str, str]) -> Service:
-    """Read one service. Relative paths start from `directory`; `environment` supplies variables that have no value.
+def read_service(source: ComposeDocument, name: str, directory: Path, environment: Mapping[str, str]) -> Service | None:
+    """Read one service. Return None if it is not part of the cluster.
+
+    Relative paths start from `directory`; `environment` supplies variables that have no value.
 
     Raises: ComposeFileError.
     """
@@ -227,17 +233,22 @@ def read_service(source: ComposeDocument, name: str, directory: Path, environmen
     if not isinstance(raw, dict):
         source.fail(path, f"{name} is {_describe_value(raw)}, but a service has to be a mapping.")
     fields = _Fields(source, name, path, raw)
+    role = _read_role(fields, directory, environment)
+    if role is None:
+        if raw.keys().isdisjoint({"image", "build", "extends", "provider"}):  # such as an override for a node that is gone
+            fields.fail(_NO_IMAGE)
+        return None
+    source.require_variables(name)
     if "extends" in raw:
         fields.fail("votesync does not read `extends`", "extends", hint=FLATTEN_HINT)
     simple = {key: fields.get(key, convert) for key, convert in _SIMPLE_KEYS.items()}
     build = _read_build(fields, directory, environment)
     if not simple["image"] and build is None:
-        fields.fail("has no `image` and no `build`")
+        fields.fail(_NO_IMAGE)
     simple["image"] = simple["image"] or f"{environment['COMPOSE_PROJECT_NAME']}-{name}"
     mounts = fields.items("volumes", lambda item: _parse_mount(item, directory, environment))
     variables = _read_environment(fields, directory, environment)
     command = simple.pop("command") or ()
-    role = _read_role(fields, command, variables)
     return Service(
         name=name,
         role=role,
@@ -305,14 +316,15 @@ def _env_files(fields: _Fields, directory: Path, environment: Mapping[str, str])
             entry.fail(f"there is no file {raw['path']}")
 
 
-def _read_role(fields: _Fields, command: tuple[str, ...], variables: Mapping[str, str]) -> Role:
-    """Return the role of a service: that of votesync's program which it runs, or "node" for any program with PEERS."""
-    if role := role_of_command(command):
+def _read_role(fields: _Fields, directory: Path, environment: Mapping[str, str]) -> Role | None:
+    """Return the role of votesync's program that a service runs, "node" for any program with ID and PEERS, or else None."""
+    if role := role_of_command(fields.get("command", _parse_command) or ()):
         return role
-    if "PEERS" in variables:
-        return "node"
-    problem = "it is neither a node, which has PEERS in its environment, nor one of votesync's clients"
-    return fields.fail(problem, "command", hint="Move other services to a compose file of their own.")
+    variables = set(fields.pairs("environment"))
+    with contextlib.suppress(VotesyncError):  # reported later, if the service is a node
+        variables.update(_read_environment(fields, directory, environment))
+    may_have_peers = "PEERS" in variables or "extends" in fields.raw
+    return "node" if "ID" in variables and may_have_peers else None
 
 
 def _read_id(fields: _Fields, variables: Mapping[str, str]) -> int:

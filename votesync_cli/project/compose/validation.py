@@ -10,7 +10,7 @@ from typing import NoReturn, TypeVar
 
 from node_runtime.errors import ConfigError
 from node_runtime.protocol.config import TUNABLES, Address, LinksConfig, LoadConfig, NodeConfig, format_peers
-from votesync_cli.project.compose.document import FIX_LINE_HINT, ComposeDocument
+from votesync_cli.project.compose.document import ComposeDocument
 from votesync_cli.project.services import Service
 
 _NODE_VARIABLES = (
@@ -32,15 +32,16 @@ LinkAddresses = Mapping[tuple[int, int], Address]  # (from, to) -> the address t
 T = TypeVar("T", NodeConfig, LoadConfig, LinksConfig)
 
 
-def check_services(source: ComposeDocument, services: Sequence[Service]) -> None:
-    """Check every service against the others.
+def check_services(source: ComposeDocument, services: Sequence[Service], others: Sequence[str]) -> None:
+    """Check the services of the cluster against each other. `others` names the rest.
 
     Raises: ComposeFileError for the first problem.
     """
     nodes = [service for service in services if service.role == "node"]
     clients = [service for service in services if service.role == "client"]
     if not nodes:
-        source.fail(("services",), "the file has no node service.")
+        hint = "Name the cluster's file with --file. A node has ID and PEERS in its environment."
+        source.fail(("services",), "the file has no node service.", hint)
     _check_unique(source, nodes, "ID")
     configs = {node.name: _parse_config(source, node, NodeConfig.from_env) for node in nodes}
     links = _check_links(source, services, configs)
@@ -56,7 +57,7 @@ def check_services(source: ComposeDocument, services: Sequence[Service]) -> None
     names = {service.name for service in services}
     for service in services:
         for name in service.depends_on:
-            if name not in names:
+            if name not in names and name not in others:
                 problem = f"{service.name}: `depends_on` names {name!r}, which does not exist."
                 source.fail(("services", service.name, "depends_on", name), problem)
 
@@ -68,7 +69,7 @@ def unknown_variables(service: Service) -> list[str]:
     return [name for name in service.environment if name not in _VARIABLES[service.role]]
 
 
-def _fail(source: ComposeDocument, service: Service, variable: str, problem: str, hint: str = FIX_LINE_HINT) -> NoReturn:
+def _fail(source: ComposeDocument, service: Service, variable: str, problem: str, hint: str = "") -> NoReturn:
     source.fail(("services", service.name, "environment", variable), f"{service.name}: {problem}.", hint)
 
 

@@ -231,7 +231,6 @@ WRONG = [
     ("read_only: true", "read_only: 3", "read_only: 3", "`read_only` is 3"),
     ("mem_limit: 512m", "mem_limit: much", "mem_limit: much", "`mem_limit` is 'much'"),
     ("stop_grace_period: 5s", "stop_grace_period: soon", "soon", "`stop_grace_period` is 'soon'"),
-    ('command: ["python", "-m", "node_runtime", "client"]', "command: redis", "command: redis", "neither"),
     ('volumes: ["./shared_data:/shared"]', "volumes: [named:/shared]", "volumes: [named", "directories on this machine"),
     (
         "./.votesync/data/cluster_sync_2:/data",
