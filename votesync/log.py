@@ -21,7 +21,7 @@ from node_runtime.client import background
 from node_runtime.client.async_driver import AsyncDriver, run_query_async
 from node_runtime.client.calls import Append, AwaitCalls, Call, Cancel, Closed, Flush
 from node_runtime.client.credentials import AccessError
-from node_runtime.client.places import Locator, NoClusterError, Where
+from node_runtime.client.places import NoClusterError, Where
 from node_runtime.client.queries import WrittenQuery
 from node_runtime.client.session import Message
 from node_runtime.client.sockets import run_query
@@ -35,6 +35,7 @@ from votesync.read_async import AsyncReader
 from votesync.read_blocking import read_entries
 from votesync.read_cursor import Cursor
 from votesync.reports import log_record
+from votesync.settings import HistoryOption, create_settings, resolve_history
 
 DEFAULT_TIMEOUT_S = 30.0  # seconds
 _NO_LIMIT = 365 * 86400.0  # for `timeout=None`
@@ -62,13 +63,16 @@ class Unknown(ClientError):
         self.seq = seq
 
 
-def open(where: Where = None, *, session: str | None = None, timeout: float = DEFAULT_TIMEOUT_S, history: bool = True) -> Log:
+def open(
+    where: Where = None, *, session: str | None = None, timeout: float = DEFAULT_TIMEOUT_S, history: HistoryOption = True
+) -> Log:
     """Open the log of a cluster.
 
     `where` is a project directory, an access file, or addresses (`host:port,host:port`). The default is $VOTESYNC, or else the
     current directory. `session` is the writer's name in the file; by default it gets a new one. If another writer uses the name
     too, one of them continues as `<name>.<number>`. `timeout` is the default for each call, in seconds. With `history`, the log
-    records what it sends next to the shared file, if that is on this machine, so that `votesync verify` can check it.
+    records what it sends next to the shared file, if that is on this machine, so that `votesync verify` can check it. In a
+    container, `history` has to name the directory where it sees `shared_data/history`.
 
     Raises: NoClusterError, AccessError; ValueError for an invalid session name.
     """
@@ -78,7 +82,7 @@ def open(where: Where = None, *, session: str | None = None, timeout: float = DE
 
 
 def open_async(
-    where: Where = None, *, session: str | None = None, timeout: float = DEFAULT_TIMEOUT_S, history: bool = True
+    where: Where = None, *, session: str | None = None, timeout: float = DEFAULT_TIMEOUT_S, history: HistoryOption = True
 ) -> AsyncLog:
     """Like `open`, for asyncio: `async with votesync.open_async() as log: await log.append("…")`."""
     log = AsyncLog(where, session=session, timeout=timeout, history=history)
@@ -199,11 +203,16 @@ class AsyncLog:
     """A log for one event loop at a time; see `open`."""
 
     def __init__(
-        self, where: Where = None, *, session: str | None = None, timeout: float = DEFAULT_TIMEOUT_S, history: bool = True
+        self,
+        where: Where = None,
+        *,
+        session: str | None = None,
+        timeout: float = DEFAULT_TIMEOUT_S,
+        history: HistoryOption = True,
     ) -> None:
         self.timeout = _NO_LIMIT if timeout is None else timeout
-        self.locator = Locator(where)
-        self._settings = LogSettings(self.locator, session, history)
+        self._settings = create_settings(where, session, history)
+        self.locator = self._settings.locator
         self._current: _AsyncWriter | None = None
         self._followers: weakref.WeakSet[AsyncReader] = weakref.WeakSet()
         self._finalizer: weakref.finalize[[], AsyncLog] | None = None  # ends the session if the program forgets this log
@@ -346,9 +355,15 @@ class Log:
     """A log for programs without asyncio; see `open`. Threads may share it, and it can be pickled for other processes."""
 
     def __init__(
-        self, where: Where = None, *, session: str | None = None, timeout: float = DEFAULT_TIMEOUT_S, history: bool = True
+        self,
+        where: Where = None,
+        *,
+        session: str | None = None,
+        timeout: float = DEFAULT_TIMEOUT_S,
+        history: HistoryOption = True,
     ) -> None:
-        self._settings = LogSettings(Locator(where), session, history)
+        self._history = resolve_history(history)
+        self._settings = create_settings(where, session, self._history)
         self._timeout = _NO_LIMIT if timeout is None else timeout
         self._drivers: PerProcess[_BlockingWriter] = PerProcess()
         self._followers: weakref.WeakSet[Cursor] = weakref.WeakSet()
@@ -358,7 +373,7 @@ class Log:
     def __reduce__(self) -> tuple[Any, ...]:
         settings = self._settings
         where = settings.locator.where
-        return _received, (self._key, settings.opener_pid, where, settings.session, self._timeout, settings.keeps_history)
+        return _received, (self._key, settings.opener_pid, where, settings.session, self._timeout, self._history)
 
     def _new_driver(self) -> _BlockingWriter:
         driver = self._drivers.create(partial(_BlockingWriter, self._settings))
@@ -478,7 +493,7 @@ _logs_by_key: weakref.WeakValueDictionary[str, Log] = weakref.WeakValueDictionar
 
 
 @lru_cache(maxsize=64)
-def _received(key: str, opener: int, where: str, session: str | None, timeout: float, history: bool) -> Log:
+def _received(key: str, opener: int, where: str, session: str | None, timeout: float, history: HistoryOption) -> Log:
     """Unpickle a log. A worker process gets the same object with each task, so that it writes in one session."""
     log = _logs_by_key.get(key) or Log(where, session=session, timeout=timeout, history=history)
     log._key = key

@@ -11,12 +11,13 @@ from collections.abc import Callable
 from functools import partial
 
 from node_runtime.client.calls import Append, Call, Closed
-from node_runtime.client.places import Locator, Where
+from node_runtime.client.places import Where
 from node_runtime.client.writer import LOGGER, LogSettings
 from votesync.blocking import BlockingDriver, PerProcess
 from votesync.ending import INTERRUPTED, exit_hooks
 from votesync.records import to_single_line
 from votesync.reports import ClusterHandler, report_loss, reporting_threads
+from votesync.settings import HistoryOption, create_settings
 
 __all__ = ["CAPACITY", "LogHandler", "to_single_line"]
 
@@ -123,9 +124,9 @@ class LogHandler(ClusterHandler):
         level: int = logging.NOTSET,
         capacity: int = CAPACITY,
         session: str | None = None,
-        history: bool = True,
+        history: HistoryOption = True,
     ) -> None:
-        self._settings = LogSettings(Locator(where), session, history)
+        self._settings = create_settings(where, session, history)
         self._capacity = capacity
         self._queues: PerProcess[_RecordQueue] = PerProcess()
         self._dropped_offset = 0
