@@ -12,14 +12,11 @@ import socket
 import sys
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
 
 from node_runtime.clock import steady_ticks
 from node_runtime.protocol.config import Address
+from node_runtime.relay.links import LinkTable
 from node_runtime.relay.traffic import Route
-
-if TYPE_CHECKING:
-    from node_runtime.relay.proxy import Relay
 
 MAX_RETURN_PORTS = 256  # the one that was used longest ago is closed
 MAX_DELAYED = 4 * 1024 * 1024  # bytes; further datagrams are dropped, as by a router whose queue is full
@@ -32,13 +29,13 @@ Sender = tuple[str, int]  # IP address and port
 class DatagramLinks:
     """The UDP sockets of a relay."""
 
-    def __init__(self, relay: Relay) -> None:
-        self._relay = relay
+    def __init__(self, table: LinkTable) -> None:
+        self._table = table
         self._loop = asyncio.get_running_loop()
         self._sockets: dict[Address, socket.socket] = {}
         self._return_ports: dict[tuple[Route, Sender], socket.socket] = {}
         self._delayed_bytes = 0
-        for address in dict.fromkeys(relay.links.values()):
+        for address in dict.fromkeys(table.links.values()):
             try:
                 self._sockets[address] = self._bind(address, partial(self._receive, address))
             except OSError as error:  # most nodes use only TCP
@@ -72,19 +69,19 @@ class DatagramLinks:
         sock.close()
 
     def _receive(self, address: Address, data: bytes, sender: Sender) -> None:
-        if (route := self._relay.find_route(address, sender[0])) is not None:
+        if (route := self._table.find_route(address, sender[0])) is not None:
             self._forward(route, data, sender)
         else:
-            self._relay.spawn(self._receive_from_new_node(address, data, sender))
+            self._table.spawn(self._receive_from_new_node(address, data, sender))
 
     async def _receive_from_new_node(self, address: Address, data: bytes, sender: Sender) -> None:
-        if (route := await self._relay.wait_for_route(address, sender[0])) is not None:
+        if (route := await self._table.wait_for_route(address, sender[0])) is not None:
             self._forward(route, data, sender)
 
     def _forward(self, route: Route, data: bytes, sender: Sender) -> None:
         source, target = route
-        nodes = self._relay.nodes
-        way_back = self._relay.links.get((target, source))
+        nodes = self._table.nodes
+        way_back = self._table.links.get((target, source))
         with contextlib.suppress(OSError):  # no file descriptor is left, so the datagram is lost
             if sender[1] == nodes[source].address.port and way_back in self._sockets:
                 sock = self._sockets[way_back]
@@ -97,7 +94,7 @@ class DatagramLinks:
         sock = self._return_ports.pop((route, sender), None)
         if sock is None:
             source, target = route
-            entrance = self._sockets[self._relay.links[route]]
+            entrance = self._sockets[self._table.links[route]]
             host, _ = entrance.getsockname()
             sock = self._bind(Address(host, 0), lambda answer, _: self._send((target, source), entrance, sender, answer))
         self._return_ports[route, sender] = sock
@@ -114,14 +111,17 @@ class DatagramLinks:
                 sock.sendto(data, receiver)
 
         source, target = route
-        meter = self._relay.meter
+        meter = self._table.meter
         meter.traffic[route].datagrams += 1
         meter.traffic[route].bytes += len(data)
         message = meter.count_sent(route, data)
-        delays = self._relay.faults[source].plan_delays(target, steady_ticks())
+        now = steady_ticks()
+        delays = self._table.faults[source].plan_delays(target, now)
         if self._delayed_bytes > MAX_DELAYED and any(delays):
             delays = []
         meter.count_forwarded(message, delays)
+        if delays:
+            meter.count_arrival(route, now + delays[0])
         for delay in delays:
             self._delayed_bytes += len(data)
             if delay:

@@ -30,7 +30,7 @@ Route = tuple[NodeId, NodeId]  # from, to
 
 @dataclass(slots=True)
 class Traffic:
-    """What has been sent over one link, and what its faults have done (docs/reference/protocols.md)."""
+    """What has been sent over one link, and what its faults have done (docs/internals/node-protocols.md)."""
 
     messages: int = 0
     bytes: int = 0
@@ -42,6 +42,9 @@ class Traffic:
     held: int = 0
     blocked: int = 0
     spared: int = 0
+    resets: int = 0
+    overtaking: int = 0
+    line_faults: int = 0
     names_own_address: bool = False
 
 
@@ -112,6 +115,7 @@ class TrafficMeter:
         self.traffic = {route: Traffic() for route in itertools.permutations(peers, 2)}
         self._own_addresses = {node: str(address).encode() for node, address in peers.items()}
         self.before_message: Callable[[], None] = lambda: None  # records what the nodes printed before they sent it
+        self._latest_arrivals = dict.fromkeys(self.traffic, 0)
         self._log = log
         self._numbers = itertools.count(1)
 
@@ -149,8 +153,14 @@ class TrafficMeter:
             traffic.delayed += 1
         self._record(message, fate, delays)
 
+    def count_arrival(self, route: Route, due: int) -> None:
+        """Count data that will arrive at tick `due` if it overtakes earlier data of its link."""
+        self.traffic[route].overtaking += due < self._latest_arrivals[route]
+        self._latest_arrivals[route] = max(due, self._latest_arrivals[route])
+
     def count_repeated(self, route: Route, data: bytes) -> None:
-        """Count a message that the relay delivers once more, after its first copy has been counted."""
+        """Count a line that the relay delivers once more, after its first copy has been counted."""
+        self.traffic[route].line_faults += 1
         self.count_forwarded(Message(next(self._numbers), route, data[:MAX_CONTENT], len(data), steady_ticks()), [0, 0])
 
     def _record(self, message: Message, fate: str, delays: Sequence[int]) -> None:

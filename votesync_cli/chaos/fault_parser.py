@@ -138,7 +138,11 @@ class _FaultParser:
         return self._make_link_fault(links_text, f"{amount:,.10g} Mbit/s", amount=amount)
 
     def parse_drop(self, words: list[str]) -> Injection:
-        """Parse links and a percentage. Both are optional."""
+        """Parse links and a percentage. Both are optional, as is the word `transport`."""
+        if "transport" in words:
+            plain = self.parse_drop([word for word in words if word != "transport"])
+            requests = tuple(request | {"transport": True} for request in plain.requests)
+            return Injection(self.kind, requests, f"{plain.template} (transport only)", plain.groups)
         usage = f"{self.kind} takes nodes or a link, and a percentage such as 10%"
         links_text, text = self._split_arguments(
             words, lambda word: word if word.endswith("%") else None, usage, _DEFAULT_PERCENTAGE

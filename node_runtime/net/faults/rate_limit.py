@@ -102,9 +102,13 @@ class ThrottledTransport(asyncio.WriteTransport):
             return
         self._buffer += data
         self._limiter.add(self)
-        if len(self._buffer) > self._limiter.buffer_limit():
+        if self.is_full():
             self._has_paused = True
             self._writer.pause_writing()
+
+    def is_full(self) -> bool:
+        """Return whether so much is buffered that the writer should pause."""
+        return bool(self._buffer) and len(self._buffer) > self._limiter.buffer_limit()
 
     def buffered_bytes(self) -> int:
         """Return the number of bytes that the link has not carried yet."""
@@ -118,7 +122,7 @@ class ThrottledTransport(asyncio.WriteTransport):
             self._transport.write(data)
         if not self._buffer:
             self._limiter.discard(self)
-        if not self._buffer or (self._has_paused and len(self._buffer) <= self._limiter.buffer_limit()):
+        if not self._buffer or (self._has_paused and not self.is_full()):
             self._has_paused = False
             self._writer.resume_writing()
         return len(data)

@@ -20,7 +20,7 @@ _MESSAGE_KINDS = frozenset({"drop", "dup", "reorder"})
 MAX_RULES = 256
 _REORDER_DELAY = (2_000, 20_000)  # ticks for which a reordered message is held back
 _DUPLICATE_DELAY = (0, 5_000)  # ticks after which the second copy of a duplicated message follows
-_FIELDS = {"op", "kind", "from", "to", "amount", "jitter", "for_ms", "seed"}
+_FIELDS = {"op", "kind", "from", "to", "amount", "jitter", "for_ms", "seed", "transport"}
 # kind -> unit, minimum and maximum of `amount`; None: the kind takes no amount
 _AMOUNT: dict[str, tuple[str, float, float] | None] = {
     "cut": None,
@@ -44,7 +44,10 @@ class FaultError(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class FaultRequest:
-    """A requested fault. `sources` and `targets` are node ids. The unit of `amount` and `jitter` depends on the kind."""
+    """A requested fault. `sources` and `targets` are node ids. The unit of `amount` and `jitter` depends on the kind.
+
+    `is_transport`: between custom nodes, it does only what can happen to their transport, and leaves single lines alone.
+    """
 
     kind: str
     sources: frozenset[NodeId]
@@ -53,6 +56,7 @@ class FaultRequest:
     jitter: float = 0.0
     for_ms: float | None = None
     seed: int | None = None
+    is_transport: bool = False
 
     @classmethod
     def parse(cls, request: Mapping[str, Any], nodes: Iterable[NodeId]) -> FaultRequest:
@@ -75,6 +79,8 @@ class FaultRequest:
             raise FaultError(f"{_with_article(kind)} has no jitter. Only a delay takes one.")
         if kind == "timeout" and request.get("for_ms") is not None:
             raise FaultError("a timeout happens once, so it has no for_ms.")
+        if "transport" in request and (kind not in _MESSAGE_KINDS or not isinstance(request["transport"], bool)):
+            raise FaultError("transport must be true or false, and only drop, dup and reorder take it.")
         amount = _parse_amount(request, kind)
         sources = _parse_nodes(request, "from", all_nodes)
         targets = _parse_nodes(request, "to", all_nodes)
@@ -82,7 +88,7 @@ class FaultRequest:
         for_ms = None
         if request.get("for_ms") is not None:
             for_ms = _parse_number(request, "for_ms", 1, 86_400_000, "milliseconds", None)
-        return cls(kind, sources, targets, amount, jitter, for_ms, _parse_seed(request))
+        return cls(kind, sources, targets, amount, jitter, for_ms, _parse_seed(request), request.get("transport", False))
 
 
 @dataclass(slots=True)
@@ -102,6 +108,10 @@ class FaultRule:
     def triggers(self) -> bool:
         """Decide at random whether the fault hits the next message. Its amount is the probability in percent."""
         return self.rng.random() * 100 < self.fault.amount
+
+    def draw_hold(self) -> int:
+        """Return for how many ticks the fault holds the next message back so that others overtake it; 0 if it does not."""
+        return self.rng.randint(*_REORDER_DELAY) if self.fault.kind == "reorder" and self.triggers() else 0
 
     def has_expired(self, now: int) -> bool:
         """Return whether the fault's time is up."""
@@ -130,6 +140,8 @@ class FaultRule:
             request["amount"] = fault.amount
         if fault.kind == "delay":
             request["jitter"] = fault.jitter
+        if fault.is_transport:
+            request["transport"] = True
         if fault.seed is not None:
             request["seed"] = fault.seed
         if self.until is not None:
@@ -213,25 +225,22 @@ class LinkFaults:
         self._expire(now)
         return any(rule.fault.kind == "cut" and peer in rule.sends_to for rule in self._rules)
 
-    def has_message_faults(self, peer: NodeId) -> bool:
-        """Return whether individual messages to `peer` may be dropped, duplicated or reordered."""
-        return any(rule.fault.kind in _MESSAGE_KINDS and peer in rule.sends_to for rule in self._rules)
+    def rules_to(self, peer: NodeId, now: int) -> list[FaultRule]:
+        """Return the active rules for what is sent to `peer`."""
+        return [rule for rule in self.rules(now) if peer in rule.sends_to]
 
-    def plan_delays(self, peer: NodeId, now: int, *, is_whole: bool = True) -> list[int]:
+    def plan_delays(self, peer: NodeId, now: int, rules: Iterable[FaultRule] | None = None) -> list[int]:
         """Return the delay in ticks for each copy of a message to `peer`: [] drops it, and [0] sends it normally.
 
-        Delayed messages keep their order, as on one TCP connection; only `reorder` and `dup` change it. If `is_whole` is
-        false, the data is only part of a message and can only be delayed.
+        Delayed messages keep their order, as on one TCP connection; only `reorder` and `dup` change it. If `rules` are
+        given, only they apply.
         """
-        self._expire(now)
         delay = 0
         reorder_delay = 0
         duplicates = 0
         duplicate_delay = 0
-        for rule in self._rules:
+        for rule in self.rules_to(peer, now) if rules is None else rules:
             kind = rule.fault.kind
-            if peer not in rule.sends_to or (not is_whole and kind != "delay"):
-                continue
             if kind == "cut" or (kind == "drop" and rule.triggers()):
                 return []
             if kind == "delay":
@@ -240,8 +249,8 @@ class LinkFaults:
             elif kind == "dup" and rule.triggers():
                 duplicates += 1
                 duplicate_delay = rule.rng.randint(*_DUPLICATE_DELAY)
-            elif kind == "reorder" and rule.triggers():
-                reorder_delay = rule.rng.randint(*_REORDER_DELAY)
+            elif hold := rule.draw_hold():
+                reorder_delay = hold
         due = max(now + delay, self._last_due.get(peer, 0))
         if due > now:
             self._last_due[peer] = due

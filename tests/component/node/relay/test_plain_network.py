@@ -124,7 +124,8 @@ async def test_a_datagram_arrives_from_the_address_in_peers_unless_a_cut_drops_i
     ("fault", "data", "counter", "fate", "copies"),
     [
         (("drop", 100), b"a line\n", "dropped", "dropped", 0),
-        (("drop", 100), b"no line", "spared", None, 1),
+        (("drop", 100), b"no line", "dropped", "dropped", 0),
+        (("dup", 100), b"no line", "spared", None, 1),
         (("dup", 100), b"a line\n", "spared", None, 1),  # it may be a request or a greeting
         (("delay", 5), b"no line", "delayed", "delayed", 1),
         (("cut", None), b"a line\n", "held", "held", 0),

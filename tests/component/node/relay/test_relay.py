@@ -27,6 +27,7 @@ class Link:
         self.relay = Relay(self.peers, {(0, 1): self.begin}, log)
         self.heard = bytearray()
         self.ends = 0
+        self.writers = []
 
     async def __aenter__(self):
         self.relay.start()
@@ -43,7 +44,7 @@ class Link:
         server.close()
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._last = writer
+        self.writers.append(writer)
         while data := await reader.read(65536):
             self.heard += data
             writer.write(data)
@@ -52,7 +53,7 @@ class Link:
 
     def hang_up(self) -> None:
         """Node 1 closes its last connection, whatever still comes."""
-        self._last.transport.abort()
+        self.writers[-1].transport.abort()
 
     async def call(self) -> Streams:
         """Connect as soon as the link lets node 0."""
@@ -144,9 +145,8 @@ async def test_whole_lines_are_lost_repeated_or_overtaken(kind, amount):
             _, writer = await link.call()
             link.fault(kind, 0, 1, amount=amount)
             for line in sent:
-                writer.write(line[:4])
-                await writer.drain()
-                writer.write(line[4:])
+                writer.write(line)
+                await asyncio.sleep(0)
             writer.write_eof()
             await eventually(lambda: link.ends == 1)
             writer.close()
@@ -162,6 +162,7 @@ async def test_whole_lines_are_lost_repeated_or_overtaken(kind, amount):
         else:
             assert sorted(lines) == sorted(sent)
         assert link.relay.traffic[0, 1].messages == len(sent)
+        assert link.relay.traffic[0, 1].line_faults
 
 
 async def test_no_request_gets_two_replies():
@@ -188,6 +189,7 @@ async def test_the_only_message_of_a_connection_is_repeated_on_another_one():
         writer.close()
         await eventually(lambda: link.ends == 2)
         assert (link.heard, link.relay.traffic[0, 1].duplicated) == (b"vote 1\n" * 2, 1)
+        assert link.relay.traffic[0, 1].line_faults == 1
 
 
 HTTP_REQUEST = b"POST /vote HTTP/1.1\r\nContent-Length: 8\r\n\r\n<a>\n</a>"
@@ -250,18 +252,22 @@ async def test_a_narrow_link_with_a_delay_reads_on_before_it_runs_dry(waiting, r
         link.fault("rate", 0, 1, amount=8)
         link.fault("delay", 0, 1, amount=500)
         stream._gate.write(bytes(waiting))
-        assert stream._source.is_reading() == reads
+        stream.resume()
+        assert stream.source.is_reading() == reads
         writer.close()
 
 
 async def test_room_on_a_narrow_link_does_not_let_more_through_to_a_node_that_reads_nothing():
     async with Link() as link, link.node():
         writer, stream = await forth(link)
+        await eventually(lambda: link.writers)
+        link.writers[0].transport.pause_reading()
+        stream.reverse.source.write(bytes(50_000_000))  # more than the kernel takes
         link.fault("rate", 0, 1, amount=8)
-        stream.set_blocked(True)
-        stream.push(b"y")
-        await eventually(lambda: link.heard == b"y")
-        assert not stream._source.is_reading()
+        stream.data_received(b"y")
+        await eventually(lambda: not stream._gate.buffered_bytes())
+        assert not stream.source.is_reading()
+        link.hang_up()
         writer.close()
 
 
@@ -269,7 +275,7 @@ async def test_a_delay_keeps_the_order_of_bytes_that_are_no_messages():
     async with Link() as link, link.node():
         reader, writer = await link.call()
         link.fault("delay", 0, 1, amount=30)
-        link.fault("drop", 0, 1, amount=100)
+        link.fault("reorder", 0, 1, amount=100)
         data = [bytes([0, number]) for number in range(100)]
         started = steady_ticks()
         for chunk in data:

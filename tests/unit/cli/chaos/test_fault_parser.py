@@ -227,3 +227,10 @@ def test_the_cuts_of_a_partition_are_listed_as_a_partition():
 
 def test_the_command_line_knows_the_same_kinds_as_the_nodes():
     assert set(FAULT_KINDS) == {"partition", *KINDS}
+
+
+@pytest.mark.parametrize("words", ["drop transport", "dup 1 transport 30%", "reorder 0<->1 30% transport"])
+def test_the_word_transport_reaches_every_request(words):
+    plain = parse(words.replace("transport", ""))
+    assert parse(words).requests == tuple(request | {"transport": True} for request in plain.requests)
+    assert parse(words).describe() == f"{plain.describe()} (transport only)"

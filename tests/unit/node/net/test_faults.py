@@ -191,6 +191,8 @@ def test_faults_of_disks_and_clients_disturb_their_node_only():
         ({"kind": "cut", "for_ms": "soon"}, "for_ms is 'soon'"),
         ({"kind": "cut", "seed": -1}, "seed is -1"),
         ({"kind": "cut", "seed": 1.5}, "seed is 1.5"),
+        ({"kind": "cut", "transport": True}, "only drop, dup and reorder take it"),
+        ({"kind": "drop", "amount": 5, "transport": "yes"}, "transport must be true or false"),
         ({"kind": "cut", "seconds": 5}, "unknown field 'seconds'"),
         ({"kind": ["cut"]}, "kind is"),
         ({"kind": "skew", "amount": 5, "to": [1]}, "a skew has no `to`"),
@@ -227,6 +229,14 @@ def test_the_panel_starts_lists_and_heals():
     assert [fault["id"] for fault in panel.handle({"op": "heal"}, 15 * MS)["healed"]] == [1]
     assert panel.handle({"op": "heal"}, 15 * MS) == {"ok": True, "healed": []}
     assert faults.plan_delays(1, 15 * MS) == [0]
+
+
+def test_a_fault_of_the_transport_is_still_one_after_a_restart():
+    before, _, _ = panel_of()
+    before.handle({"op": "fault", "kind": "drop", "amount": 10, "transport": True}, 0)
+    after, faults, _ = panel_of()
+    after.restore(before.requests(0), 0)
+    assert [rule.fault.is_transport for rule in faults.rules(0)] == [True]
 
 
 def test_the_panel_answers_invalid_requests_with_an_error():
