@@ -65,6 +65,7 @@ def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> E
         recorded_size=recorded.size if recorded and recorded.messages is not None else None,
         is_running=recorded is not None or (isinstance(run_evidence.logs, ClusterLogs) and run_evidence.logs.is_growing),
         is_original=run_evidence.is_original,
+        has_custom_nodes=run_evidence.logs.has_links,
     )
 
 

@@ -38,6 +38,7 @@ class Evidence:
     recorded_size: int | None = None  # the size of the file when the run was recorded
     is_running: bool = False  # the nodes may have been writing while the evidence was collected
     is_original: bool = False  # all nodes write this very file, so it must have everything that they logged as written
+    has_custom_nodes: bool = False  # their blocks may name the node that wrote them, and not the one that the client asked
 
 
 def check(
@@ -72,7 +73,9 @@ class _Checker:
         self._framing = FramingChecker()
         self._order = RoundOrderChecker()
         self._sessions = SessionOrderChecker()
-        self._histories = HistoryChecker(evidence.histories) if evidence.histories else None
+        self._histories = None
+        if evidence.histories:
+            self._histories = HistoryChecker(evidence.histories, allows_any_node=evidence.has_custom_nodes)
         self._votes = VotesChecker(evidence.votes) if evidence.votes else None
 
     def run(

@@ -49,10 +49,14 @@ class _Substitute(NamedTuple):
 
 
 class HistoryChecker:
-    """Checks all four rules in one pass, and finds the `swaps` for `session-order`."""
+    """Checks all four rules in one pass, and finds the `swaps` for `session-order`.
 
-    def __init__(self, histories: Histories) -> None:
+    With `allows_any_node`, a block may name a node that its client did not send the message to.
+    """
+
+    def __init__(self, histories: Histories, *, allows_any_node: bool = False) -> None:
         self._histories = histories
+        self._allows_any_node = allows_any_node
         self._sessions = {name: SessionMatcher(history) for name, history in histories.sessions.items()}
         self._latest: dict[int, _LatestSent] = {}  # by clock
         self._substitutes: dict[tuple[bytes, int], _Substitute] = {}  # by session and index
@@ -170,7 +174,7 @@ class HistoryChecker:
         if is_refused:
             place = locate_block(batch, block)
             self._inventions.add(f"line {place.line} contains a message that was permanently rejected", place)
-        elif node == history.nodes[index] or node in history.nodes_of(index):
+        elif self._allows_any_node or node == history.nodes[index] or node in history.nodes_of(index):
             return
         elif history.proofs[index] == Proof.EVERY_ATTEMPT:
             place = locate_block(batch, block)
