@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any
 
 from node_runtime.protocol.formatting import describe_damaged_part, format_duration, format_list, format_nodes, plural
+from node_runtime.protocol.votelog import VOTE_REFUSALS
 
 _VOTE_PHRASES = {"yes": "voted yes", "late": "voted yes after the decision", "silent": "did not answer"}
 _PHRASES = {
@@ -41,6 +42,13 @@ def format_reason(reason: str) -> str:
     return f": {reason}" if reason else ""
 
 
+def describe_refused_vote(event: Any) -> str:
+    """Return what follows "refuses" for a `vote_refused` event. A reason that is not known here is shown as it is."""
+    template = VOTE_REFUSALS.get(event.reason)
+    reason = template.format(candidate=event.candidate, rival=event.rival, term=event.term) if template else event.reason
+    return f"node {event.candidate} its {'pre-vote' if event.pre else 'vote'} for term {event.for_term}{format_reason(reason)}"
+
+
 def build_phrase(event: Any, *, several_nodes: bool = False) -> str | None:
     """Return the phrase that follows the name of a node. None for the events of a round, and for routine kinds of events."""
     s = "" if several_nodes else "s"
@@ -51,6 +59,8 @@ def build_phrase(event: Any, *, several_nodes: bool = False) -> str | None:
             return f"time{s} out on request, and start{s} a pre-vote"
         case "election":
             return f"start{s} a pre-vote" if event.pre else f"start{s} an election"
+        case "vote_refused":
+            return f"refuses {describe_refused_vote(event)}"
         case "leader":
             voters = f" by {format_nodes(event.votes)}" if event.votes else ""
             return f"is elected leader{voters}"

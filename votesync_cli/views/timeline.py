@@ -32,7 +32,9 @@ MIN_TEXT_WIDTH = 40
 MAX_LANE_WIDTH = 8
 MIN_LANE_WIDTH = 2
 # These events get no line of their own, because the arrows and bars of other lines show them.
-IMPLIED_KINDS = frozenset({"vote", "turn", "grant", "ballot", "voted", "follow", "state", "peer_up"})
+IMPLIED_KINDS = frozenset(
+    {"vote", "turn", "grant", "ballot", "voted", "pre_voted", "vote_received", "follow", "state", "peer_up"}
+)
 PROBLEM_KINDS = frozenset({"timeout", "step_down", "peer_down", "no_quorum", "refused", "fault", "stop", "fail", "unknown"})
 
 

@@ -31,6 +31,7 @@ _COMBINED_TYPES = (
     events.PeerDown,
     events.PeerUp,
     events.Voted,
+    events.PreVoted,
     events.Follow,
     events.Fault,
     events.Heal,
@@ -44,6 +45,8 @@ _KEY_FIELDS = (
     "peer",
     "leader",
     "candidate",
+    "voter",
+    "granted",
     "reason",
     "last",
     "recovering",
@@ -55,7 +58,16 @@ _KEY_FIELDS = (
     "start",
     "end",
 )
-_NEUTRAL_TYPES = (events.Start, events.Election, events.Repair, events.Members, events.Handover, events.Installed, events.Level)
+_NEUTRAL_TYPES = (
+    events.Start,
+    events.Election,
+    events.VoteRefused,
+    events.Repair,
+    events.Members,
+    events.Handover,
+    events.Installed,
+    events.Level,
+)
 
 
 # Why a follower votes no, by the `reason` in its log.
@@ -71,6 +83,7 @@ REJECTION_REASONS = {
 _PHRASES: dict[type[Event], str] = {
     events.PeerUp: "connected to node {e.peer}",
     events.Voted: "vote{s} for node {e.candidate}",
+    events.PreVoted: "would vote for node {e.candidate} in term {e.for_term}",
     events.Follow: "follow{s} node {e.leader}",
     events.State: "is now {e.role}; its log ends with round {e.last}",
     events.Checkpoint: "made a checkpoint of round {e.last}",
@@ -82,6 +95,9 @@ def describe_event(event: Event, *, several_nodes: bool = False) -> str:
     """Describe what happened, without node, time and round. `several_nodes` selects the plural."""
     if isinstance(event, events.State) and event.role == "candidate":  # the event is the same for votes and pre-votes
         return f"is now campaigning; its log ends with round {event.last}"
+    if isinstance(event, events.VoteReceived):
+        answer = "gets" if event.granted else "is refused"
+        return f"{answer} the {'pre-vote' if event.pre else 'vote'} of node {event.voter} for term {event.for_term}"
     if template := _PHRASES.get(type(event)):
         return sentences.fill_phrase(template, event, several_nodes=several_nodes)
     return sentences.build_phrase(event, several_nodes=several_nodes) or _describe_round_event(event)
@@ -165,6 +181,8 @@ def describe_in_past_tense(event: Event) -> str | None:
             return f"{subject} was elected leader of term {event.term}"
         case events.Election(pre=False):
             return f"{subject} started an election in term {event.term}"
+        case events.VoteRefused() if not event.is_routine:
+            return f"{subject} refused {sentences.describe_refused_vote(event)}"
         case events.StepDown():
             return f"{subject} stepped down{sentences.format_reason(event.reason)}"
         case events.PeerDown():
