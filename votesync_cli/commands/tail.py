@@ -28,7 +28,7 @@ from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import RunOption, parse_point_in_time
 from votesync_cli.progress import print_progress
-from votesync_cli.project.services import ComposeProject
+from votesync_cli.project.services import ComposeProject, parse_container_name
 from votesync_cli.project.spec import parse_node_id
 from votesync_cli.runs.evidence import RunEvidence
 from votesync_cli.runs.following import ClusterFollower, start_of_last_rounds
@@ -302,7 +302,8 @@ def _select_in_run(run_evidence: RunEvidence, names: Sequence[str], events: froz
     if not nodes:
         raise Inconclusive(f"Run {run_evidence.title} has no vote logs.", "See what it has: votesync runs show")
     end = run_evidence.run.kept.timestamp() if run_evidence.run and run_evidence.run.kept else time.time()
-    node_ids = frozenset(_find_recorded_node(name, nodes) for name in names)
+    project = run_evidence.run.project if run_evidence.run else ""
+    node_ids = frozenset(_find_recorded_node(parse_container_name(project, name) or name, nodes) for name in names)
     start = parse_point_in_time(since, end) if since else None
     return Selection(node_ids, events, start)
 
