@@ -2,18 +2,23 @@
 
 A suggested command repeats the `-p`, `--file` and `--engine` of the command that is running. Pasted into the same shell, it
 therefore finds the same project. Code that suggests a command for another project, such as the one of a demo, passes a
-`ProjectFlags` of its own.
+`ProjectFlags` of its own. A test fails for a command that is written out anywhere else.
 """
 
 from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Iterator
+import re
+from collections.abc import Iterator, Sequence
+from contextvars import ContextVar
 from dataclasses import dataclass
 from pathlib import Path
 
 from node_runtime import platform
+
+# A suggested command in a text: in backticks, or from a colon or an indentation to the end of the line or a wide gap.
+COMMAND_PATTERN = re.compile(r"`votesync [^`]+`|(?:(?<=: )|(?<=  ))votesync(?: \S+)+")
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,23 +30,30 @@ class ProjectFlags:
     engine: str | None = None
 
 
-# A command's threads make advice too, so this is not a context variable. The last entry counts.
-_selected = [ProjectFlags()]
+_of_this_thread: ContextVar[ProjectFlags] = ContextVar("project_flags")
+_of_open_blocks = [ProjectFlags()]  # the threads that a command starts have no context, and use the last entry
 
 
 @contextlib.contextmanager
 def advise_for(flags: ProjectFlags) -> Iterator[None]:
     """Add these options to the commands that are suggested during the block."""
-    _selected.append(flags)
+    token = _of_this_thread.set(flags)
+    _of_open_blocks.append(flags)
     try:
         yield
     finally:
-        _selected.remove(flags)
+        _of_open_blocks.remove(flags)
+        _of_this_thread.reset(token)
+
+
+def get_project_flags() -> ProjectFlags:
+    """Return the options that suggested commands get now."""
+    return _of_this_thread.get(_of_open_blocks[-1])
 
 
 def format_command_line(words: str, flags: ProjectFlags | None = None) -> str:
     """Return `votesync` with these words and the options that select the project. An option among the words is not repeated."""
-    flags = flags or _selected[-1]
+    flags = flags or get_project_flags()
     options = {"-p": flags.project, "--file": flags.file, "--engine": flags.engine}
     added = [f"{name} {quote_word(value)}" for name, value in options.items() if value and name not in words.split()]
     return " ".join(["votesync", words, *added])
@@ -50,6 +62,18 @@ def format_command_line(words: str, flags: ProjectFlags | None = None) -> str:
 def format_command(words: str, flags: ProjectFlags | None = None) -> str:
     """Return the same in backticks, for use in a sentence."""
     return f"`{format_command_line(words, flags)}`"
+
+
+def format_command_list(steps: Sequence[tuple[str, str]], flags: ProjectFlags | None = None) -> list[str]:
+    """Return an indented line for each pair of a command's words and its effect, with the effects aligned."""
+    commands = [format_command_line(words, flags) for words, _ in steps]
+    width = max(map(len, commands))
+    return [f"  {command:<{width}}  {effect}" for command, (_, effect) in zip(commands, steps, strict=True)]
+
+
+def add_project_flags(text: str) -> str:
+    """Add the options to the commands in backticks in a text that was written without them, by a node or as a constant."""
+    return re.sub(r"`votesync ([^`]+)`", lambda match: format_command(match[1]), text)
 
 
 def quote_word(word: str | os.PathLike[str]) -> str:

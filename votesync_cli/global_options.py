@@ -7,6 +7,8 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
+from votesync_cli.advice import ProjectFlags
+
 
 @dataclass(frozen=True, slots=True)
 class GlobalOptions:
@@ -18,6 +20,11 @@ class GlobalOptions:
     json: bool = False
     no_color: bool = False
     plain: bool = False  # output for screen readers: no symbols, tables or redrawing
+
+    @property
+    def project_flags(self) -> ProjectFlags:
+        """The options that suggested commands repeat."""
+        return ProjectFlags(self.project, self.file, None if self.engine == "auto" else self.engine)
 
     @property
     def can_redraw(self) -> bool:

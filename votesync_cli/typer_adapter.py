@@ -23,7 +23,7 @@ from typing import Any
 import typer
 from typer.core import TyperCommand, TyperGroup
 
-from votesync_cli.advice import ProjectFlags, advise_for
+from votesync_cli.advice import advise_for, format_command
 from votesync_cli.errors import OPEN_FILES_HINT, EnvironmentFault, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
@@ -216,7 +216,7 @@ def _as_callback(function: CommandFunction) -> Callable[..., None]:
         for group in own:
             if members := groups[group.name]:
                 values[group.name] = group.annotation(**{member.name: values.pop(member.name) for member in members})
-        with advise_for(ProjectFlags(ctx.obj.project, ctx.obj.file, ctx.obj.engine)):
+        with advise_for(ctx.obj.project_flags):
             raise typer.Exit(_run(function, ctx.obj, values))
 
     text = inspect.cleandoc(function.__doc__ or "")
@@ -249,7 +249,7 @@ def _run(function: CommandFunction, global_options: GlobalOptions, own: dict[str
         return next((code for code in exit_codes if code), 0)
     except OutputClosed:
         return 0
-    except BrokenPipeError as error:  # of a socket or a child process; Typer would take it for stdout and say nothing
+    except OSError as error:  # Typer would take the broken pipe of a socket or a child process for stdout, and say nothing
         return _report_crash(error)
 
 
@@ -308,7 +308,9 @@ def _explain_os_error(error: OSError) -> EnvironmentFault | None:
             os.getcwd()
         except FileNotFoundError:
             return EnvironmentFault("The current directory no longer exists.", "Change to another one: cd ~")
-        fault = EnvironmentFault(f"There is no {error.filename}.", "Check its name, or start a cluster with `votesync up`.")
+        fault = EnvironmentFault(
+            f"There is no {error.filename}.", f"Check its name, or start a cluster with {format_command('up')}."
+        )
     else:
         fault = EnvironmentFault(f"Cannot open {error.filename}: {error.strerror}.", "Check its name and permissions.")
     return fault if error.filename else None

@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+from votesync_cli.advice import COMMAND_PATTERN
+
 SNAPSHOT_DIR = Path(__file__).parents[1] / "unit" / "snapshots"
 
 
@@ -20,8 +22,9 @@ def assert_matches(name: str, text: str) -> None:
 def assert_view_matches(name, render):
     """Assert that a view fits narrow and wide terminals, and matches its snapshot at 80 columns.
 
-    `render` takes the width.
+    `render` takes the width. A line with nothing but a command may be longer, since the terminal wraps it without a newline.
     """
     for width in (60, 80, 120):
-        assert max(map(len, render(width).splitlines())) <= width
+        lines = [line for line in render(width).splitlines() if not COMMAND_PATTERN.fullmatch(f"  {line.strip(' .,;:')}", 2)]
+        assert max(map(len, lines)) <= width
     assert_matches(f"{name}_80", render(80))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from node_runtime.client.credentials import Access, AccessError, read_access
+from votesync_cli.advice import format_command
 from votesync_cli.errors import UsageError
 
 
@@ -17,4 +18,6 @@ def load_access(file: Path) -> Access:
         return read_access(str(file))
     except AccessError as error:
         problem = str(error)
-        raise UsageError(f"{problem[:1].upper()}{problem[1:]}.", "Create one with `votesync access > FILE`.") from None
+        raise UsageError(
+            f"{problem[:1].upper()}{problem[1:]}.", f"Create one with {format_command('access > FILE')}."
+        ) from None

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from votesync_cli.advice import format_command
 from votesync_cli.analysis.timeline.custom import OVERLAP_RULE, align_with_verdict, draw_custom_run
 from votesync_cli.analysis.timeline.diagram import WHOLE_RUN, DiagramScope, Timeline, draw_timeline
 from votesync_cli.analysis.timeline.page import assemble_page, encode_data
@@ -31,7 +32,7 @@ def read_recording(run_evidence: RunEvidence, index: VoteLogIndex, rounds: range
         return custom
     recording = index.read_rounds(rounds)
     if not recording.events:
-        hint = "Name a recorded run (--run latest) or log files (--votes), or start a cluster with `votesync up`."
+        hint = f"Name a recorded run (--run latest) or log files (--votes), or start a cluster with {format_command('up')}."
         raise Inconclusive("There are no vote logs.", hint)
     if with_messages:
         add_histories(recording, run_evidence.history_lines())

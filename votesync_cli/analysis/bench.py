@@ -10,6 +10,7 @@ from typing import Any
 
 from node_runtime.protocol.block_parser import BLOCK_START, ROUND_END
 from node_runtime.protocol.messages import MAX_MESSAGE
+from votesync_cli.advice import format_command
 from votesync_cli.errors import CommandFailed, check_range
 from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.result import CommandResult, PagePart, Table
@@ -111,7 +112,7 @@ def build_bench_result(project: str, nodes: int, writer: str, report: Mapping[st
     sent = report["acked"] + report["unknown"]
     if report.get("noted", sent) < sent:
         left_out = f"{sent - report['noted']:,} of {sent:,}"
-        parts += ["", f"`votesync verify` cannot check {left_out} messages: the history is full."]
+        parts += ["", f"{format_command('verify')} cannot check {left_out} messages: the history is full."]
     row = {"verb": "bench", "project": project, "nodes": nodes, "writer": writer, **report}
     has_succeeded = report["messages"] and not report["unknown"]
     return CommandResult(parts, [row], 0 if has_succeeded else 1)
@@ -152,5 +153,5 @@ def parse_load_report(code: int, stdout: bytes, stderr: bytes) -> Mapping[str, A
     reason = error_lines[-1] if error_lines else f"exit code {code} and no output"
     raise CommandFailed(
         f"The load generator failed: {reason}.",
-        "Is the cluster up (`votesync status`)? If the nodes run an older image, run `votesync up` again.",
+        f"Is the cluster up ({format_command('status')})? If the nodes run an older image, run {format_command('up')} again.",
     )

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from node_runtime import platform
 from node_runtime.client.history import now_mono
+from votesync_cli.advice import format_command
 from votesync_cli.chaos.fault_parser import FAULT_KINDS
 from votesync_cli.chaos.inject import nodes_with_role, send_to_all_nodes
 from votesync_cli.chaos.plan import TARGET_ROLES, PlannedFault, fault_requests, select_targets, starts_and_ends
@@ -66,7 +67,7 @@ class ChaosRun:
                 self._inject_all()
             except KeyboardInterrupt:
                 message = "Interrupted: the faults are healed, and the cluster keeps running."
-                raise Interrupted(message, "Run `votesync verify` to check what it wrote.") from None
+                raise Interrupted(message, f"Run {format_command('verify')} to check what it wrote.") from None
             finally:
                 self.undo()
 
@@ -97,7 +98,7 @@ class ChaosRun:
         try:
             send_to_all_nodes(self.engine, self.project, [{"op": "heal"}])
         except VotesyncError as error:
-            print_progress(f"Some faults could not be healed: {error.message} Run `votesync fault heal`.")
+            print_progress(f"Some faults could not be healed: {error.message} Run {format_command('fault heal')}.")
 
     # --- one fault ---
 

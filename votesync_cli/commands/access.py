@@ -16,6 +16,7 @@ import typer
 
 from node_runtime import platform
 from votesync_cli.actions.survey import diagnose_project
+from votesync_cli.advice import format_command, format_command_line
 from votesync_cli.engines import selection
 from votesync_cli.engines.base import ServiceState
 from votesync_cli.engines.cluster_id import read_cluster_id
@@ -53,16 +54,18 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
         nodes = dict(client_addresses(project, services, host, is_open=is_open))
         if not services:
             diagnosis = diagnose_project(engine, project, observed=services)
-            hint = str(diagnosis) if diagnosis.prevents(Intent.WAIT) else "Start one: votesync up"
+            hint = str(diagnosis) if diagnosis.prevents(Intent.WAIT) else f"Start one: {format_command_line('up')}"
             raise CommandFailed(f"Project {project.name} has no cluster.", hint)
     if not nodes:
         raise CommandFailed(
             "No node has an address that clients can use.",
-            "Start them with `votesync up`, or publish them on this machine: votesync up --publish 5100",
+            f"Start them with {format_command('up')},"
+            f" or publish them on this machine: {format_command_line('up --publish 5100')}",
         )
     if not is_open and not here:
         print_progress(
-            "These addresses work on this machine only. To let others connect, use Docker: votesync up --listen 0.0.0.0"
+            f"These addresses work on this machine only."
+            f" To let others connect, use Docker: {format_command_line('up --listen 0.0.0.0')}"
         )
     facts: dict[str, object] = {
         "cluster": project.cluster,

@@ -17,6 +17,7 @@ from node_runtime.net.faults.rules import LOCAL_KINDS
 from node_runtime.protocol.messages import MAX_NODES
 from votesync_cli import completions
 from votesync_cli.actions.start import start_cluster
+from votesync_cli.advice import format_command
 from votesync_cli.chaos import evaluation
 from votesync_cli.chaos.fault_parser import FAULT_KINDS
 from votesync_cli.chaos.inject import RESPONSE_TIMEOUT_S, allows_faults
@@ -103,7 +104,7 @@ def chaos(
     if not allows_faults(project) and not set(FAULT_KINDS).isdisjoint(fault_kinds):
         raise CommandFailed(
             f"Fault injection is off in project {project.name}.",
-            "Start it with `votesync up --faults`, or use --kinds kill,pause,stop,client.",
+            f"Start it with {format_command('up --faults')}, or use --kinds kill,pause,stop,client.",
         )
     with open_engine(global_options, project) as engine:
         if project.has_custom_nodes:
@@ -155,7 +156,7 @@ def require_all_nodes_running(project: ComposeProject, services: Sequence[Servic
         if state != "running":
             down.append(f"{node.display_name} {state}")
     if down:
-        raise CommandFailed(f"Some nodes are not running: {', '.join(down)}.", "Run `votesync up` to start them.")
+        raise CommandFailed(f"Some nodes are not running: {', '.join(down)}.", f"Run {format_command('up')} to start them.")
 
 
 def _run_chaos(
@@ -172,7 +173,7 @@ def _run_chaos(
     run.execute()
     print_progress("All faults are healed. Waiting for the nodes to write everything.")
     undrained = evaluation.wait_for_recovery(engine, project, traffic, drain_timeout)
-    print_progress("The clients are stopped, the nodes keep running. `votesync up` restarts the clients.")
+    print_progress(f"The clients are stopped, the nodes keep running. {format_command('up')} restarts the clients.")
     run_evidence = RunEvidence.from_project(project, engine, wait_seconds=RESPONSE_TIMEOUT_S)
     report = _verify(run_evidence)
     logs = evaluation.vote_events(run_evidence.logs.lines_by_node(), since)

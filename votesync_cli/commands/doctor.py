@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from node_runtime import platform
+from votesync_cli.advice import format_command
 from votesync_cli.engines import selection
 from votesync_cli.engines.context import compose_file_path, read_project
 from votesync_cli.engines.local.ports import has_wildcard_server, is_port_free
@@ -163,7 +164,7 @@ def _check_hosts() -> list[Check]:
 def _check_compose_file(global_options: GlobalOptions) -> Check:
     path = compose_file_path(global_options)
     if not path.exists():
-        return Check("compose file", True, f"no {path.name} yet; `votesync up` writes one", needed=False)
+        return Check("compose file", True, f"no {path.name} yet; {format_command('up')} writes one", needed=False)
     try:
         project = read_project(global_options)
     except VotesyncError as error:

@@ -15,6 +15,7 @@ import typer
 from votesync.entries import Entry, EntryParser, LogReplaced
 from votesync.read_cursor import Cursor
 from votesync.read_file import read_chunk
+from votesync_cli.advice import ProjectFlags, format_command, format_command_line
 from votesync_cli.engines.base import Engine
 from votesync_cli.engines.context import is_remote, lines_from_chunks, open_engine, read_project
 from votesync_cli.engines.polling import POLL_INTERVAL
@@ -131,10 +132,14 @@ def _read_from_nodes(access: Path, cursor: Cursor, *, follow: bool) -> Chunks:
     try:
         yield from read_chunks(locator, cursor, follow=follow, timeout=NETWORK_TIMEOUT_S)
     except TimeoutError as error:
-        hint = "Check on the cluster's machine that a majority runs: `votesync status`. If it is gone: `votesync recover`."
+        hint = (
+            f"Check on the cluster's machine that a majority runs: {format_command('status', ProjectFlags())}."
+            f" If it is gone: {format_command('recover', ProjectFlags())}."
+        )
         raise TimedOut(str(error), hint) from None
     except FileNotFoundError as error:  # includes `ReadDenied`
-        raise CommandFailed(str(error), "On the cluster's machine, `votesync file` reads the file itself.") from None
+        hint = f"On the cluster's machine, {format_command('file', ProjectFlags())} reads the file itself."
+        raise CommandFailed(str(error), hint) from None
 
 
 def _read_project_file(global_options: GlobalOptions, project: ComposeProject, cursor: Cursor, *, follow: bool) -> Chunks:
@@ -162,7 +167,9 @@ def _read_project_file(global_options: GlobalOptions, project: ComposeProject, c
             yield b""
             time.sleep(POLL_INTERVAL)
     if not cursor.position and not project.output.exists():
-        raise Inconclusive(f"There is no {project.output} yet.", "It appears with the first message: votesync send hello")
+        raise Inconclusive(
+            f"There is no {project.output} yet.", f"It appears with the first message: {format_command_line('send hello')}"
+        )
     if not cursor.is_within(end):
         raise _truncated_error(project)
 

@@ -9,6 +9,7 @@ import typer
 
 from votesync_cli.actions.draft import create_mounted_directories
 from votesync_cli.actions.survey import diagnose_project
+from votesync_cli.advice import format_command
 from votesync_cli.deploy.membership import SETTLE_SECONDS, change_members, wait_until_replaceable
 from votesync_cli.deploy.plan import Operation
 from votesync_cli.engines import selection
@@ -39,7 +40,7 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
         service = project.find_node(node)
         if project.has_custom_nodes:
             raise UsageError(
-                f"{service.display_name} has no journal to replace.", "Name a node, by its id: `votesync replace 2`."
+                f"{service.display_name} has no journal to replace.", f"Name a node, by its id: {format_command('replace 2')}."
             )
 
         diagnose_project(engine, project).require(Intent.START)

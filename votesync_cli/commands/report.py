@@ -11,6 +11,7 @@ from typing import Annotated
 import typer
 
 from votesync_cli.actions.pages import read_windows, save_page
+from votesync_cli.advice import format_command
 from votesync_cli.analysis.report.clients import ClientSummary, OrderReader, summarize_clients
 from votesync_cli.analysis.report.markdown import render_markdown
 from votesync_cli.analysis.report.model import ReportEvidence, RunReport, build_report
@@ -81,7 +82,7 @@ def compute_report(run_evidence: RunEvidence) -> RunReport:
     if not (run_evidence.file.is_file() or histories or recording.events):
         raise Inconclusive(
             "Nothing to report: there is no output.txt, no client history and no vote log.",
-            "Start a cluster with `votesync up`, or name a recorded run with --run.",
+            f"Start a cluster with {format_command('up')}, or name a recorded run with --run.",
         )
     client_stats = summarize_clients(histories, recording.base) if histories else None
     order = OrderReader(histories, client_stats.sends if client_stats else {})

@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from votesync_cli import completions
-from votesync_cli.advice import format_command, format_command_line
+from votesync_cli.advice import format_command, format_command_line, quote_word
 from votesync_cli.engines.context import compose_sources, open_engine, read_project_or_empty, warn_of_project_above
 from votesync_cli.errors import CommandFailed, UsageError
 from votesync_cli.global_options import GlobalOptions
@@ -73,7 +73,7 @@ def show(global_options: GlobalOptions, run: RunArgument = store.LATEST) -> Comm
     listed = RunSummary.from_run(record, store.latest_run(runs_dir) if record.path.parent == runs_dir else None)
     # How the suggested commands name this run: as the user did, unless that was only a prefix of its name.
     is_exact = Path(run).exists() or (listed.latest and run == store.LATEST)
-    run_argument = run if is_exact else record.name
+    run_argument = quote_word(run) if is_exact else record.name
     actions = tuple(parse_json_lines(read_file_lines(*files_in(record.path / store.MANUAL_ACTIONS))))
     return run_details(listed, settings, store.read_verdict(record.path), actions, files, run_argument)
 

@@ -16,6 +16,7 @@ from votesync_cli.actions.pages import (
     render_whole_run,
     save_page,
 )
+from votesync_cli.advice import format_command_line
 from votesync_cli.analysis.lookup import describe_coverage
 from votesync_cli.analysis.timeline.diagram import WHOLE_RUN, DiagramScope, Timeline
 from votesync_cli.analysis.timeline.shiviz import render_shiviz as as_shiviz
@@ -177,7 +178,9 @@ def _read_verdict_file(path: Path) -> list[dict[str, Any]]:
     try:
         return read_verdict(path.read_text(encoding="utf-8").splitlines())
     except ValueError:
-        raise UsageError(f"{path} is not a verdict.", "To create one: votesync verify --json > verdict.jsonl") from None
+        raise UsageError(
+            f"{path} is not a verdict.", f"To create one: {format_command_line('verify --json > verdict.jsonl')}"
+        ) from None
 
 
 def _show_diagram(diagram: Timeline, global_options: GlobalOptions) -> Timeline | int:

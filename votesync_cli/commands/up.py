@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Annotated
 
 import typer
@@ -10,7 +11,7 @@ import typer
 from votesync_cli.actions.draft import draft_compose_file
 from votesync_cli.actions.start import StartResult, choose_intent, start_cluster
 from votesync_cli.actions.survey import diagnose_project
-from votesync_cli.advice import format_command_line
+from votesync_cli.advice import advise_for, format_command_list, get_project_flags
 from votesync_cli.deploy.plan import Operation, effective_operations, plan
 from votesync_cli.deploy.readiness import agreed_leader
 from votesync_cli.engines.base import NodeStatus
@@ -76,7 +77,7 @@ def up(
             steps = plan(project, engine.observe(project), engine.describe_placement(project))
             return describe_plan(project.name, engine.name, steps)
     warn_of_project_above(global_options)
-    with show_steps(global_options):
+    with show_steps(global_options), advise_for(global_options.project_flags):
         started = start_cluster(
             global_options, cluster, force=force, timeout=timeout, wait=wait, rollback=rollback, fresh=fresh
         )
@@ -127,12 +128,8 @@ def _format_next_steps(project: ComposeProject) -> list[str]:
     # Custom nodes need not report which of them is the leader, so suggest an id for them.
     node = len(project.nodes) - 1 if project.has_custom_nodes else "leader"
     values = {"node": node, "file": f"{project.shared_dir.name}/{output_name}", "duration": _describe_duration(project)}
-    width = max(len(format_command_line(command)) for command, _ in NEXT_STEPS)
-    lines = []
-    for command, description in NEXT_STEPS:
-        line = format_command_line(command.format(**values))
-        lines.append(f"  {line:<{width}}  {description.format(**values)}")
-    return lines
+    steps = [(command.format(**values), description.format(**values)) for command, description in NEXT_STEPS]
+    return format_command_list(steps, replace(get_project_flags(), engine=None))  # `up` has recorded the engine
 
 
 def _describe_duration(project: ComposeProject) -> str:

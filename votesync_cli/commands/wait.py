@@ -10,6 +10,7 @@ from typing import Annotated
 import typer
 
 from node_runtime.protocol.config import has_default_rate
+from votesync_cli.advice import format_command
 from votesync_cli.engines.base import EXITED_STATES, Engine, ServiceState, no_such_service_error
 from votesync_cli.engines.context import last_lines, open_project
 from votesync_cli.engines.node_status import not_working_reason
@@ -41,7 +42,9 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None) -> Comman
     """
     with open_project(global_options) as (engine, project):
         if not project.clients:
-            raise Inconclusive(f"{project.file.name} has no clients to wait for.", "Send messages with `votesync send`.")
+            raise Inconclusive(
+                f"{project.file.name} has no clients to wait for.", f"Send messages with {format_command('send')}."
+            )
         deadline = float("inf") if timeout is None else time.monotonic() + timeout
         ended = await_clients(engine, project, deadline)
         failed = [client.service for client in ended if client.exit_code != 0]
@@ -83,7 +86,7 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
     if len(running) > 4:
         names += " …"
     message = " ".join([f"Timed out waiting for {names}.", *sorted(idle_reasons)])
-    raise TimedOut(message, "See `votesync status`, or wait longer with --timeout.")
+    raise TimedOut(message, f"See {format_command('status')}, or wait longer with --timeout.")
 
 
 def request_full_speed(engine: Engine, project: ComposeProject, names: Sequence[str]) -> None:

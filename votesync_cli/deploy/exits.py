@@ -6,6 +6,7 @@ import time
 from collections.abc import Collection
 
 from node_runtime.protocol import votelog
+from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.engines.base import EXITED_STATES, Engine, ServiceState
 from votesync_cli.engines.context import last_lines
 from votesync_cli.engines.node_status import ask_node
@@ -49,17 +50,21 @@ def explain_exit(engine: Engine, project: ComposeProject, service: ServiceState,
     if service.oom_killed:
         return EnvironmentFault(
             f"{service.service} was killed: out of memory.",
-            "Raise its `mem_limit` in the compose file, or free some memory, and run `votesync up` again.",
+            f"Raise its `mem_limit` in the compose file, or free some memory, and run {format_command('up')} again.",
         )
     if service.problem:
-        return EnvironmentFault(f"{service.service} cannot start: {service.problem}", f"Then run `votesync {command}` again.")
+        return EnvironmentFault(
+            f"{service.service} cannot start: {service.problem}", f"Then run {format_command(command)} again."
+        )
     lines = last_lines(engine, project, service.service)
     lines = [line for line in lines if votelog.decode(line) is None] or lines  # events would bury the reason
     excerpt = "".join(f"\n  {service.service} | {line}" for line in lines) or " (none)"
+    if not project.has_custom_nodes:
+        excerpt = add_project_flags(excerpt)
     code = "" if service.exit_code is None else f" with exit code {service.exit_code}"
     is_environment = service.exit_code == _ENVIRONMENT_EXIT_CODE
     error_class = EnvironmentFault if is_environment else CommandFailed
     return error_class(
         f"{service.service} exited{code}. Its last lines:{excerpt}",
-        f"Fix the cause and run `votesync {command}` again; `votesync doctor` checks this machine.",
+        f"Fix the cause and run {format_command(command)} again; {format_command('doctor')} checks this machine.",
     )

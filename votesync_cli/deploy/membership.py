@@ -12,6 +12,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from node_runtime.errors import RECOVER_HINT
+from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.engines.base import Engine, NodeStatus
 from votesync_cli.engines.node_status import query_node_statuses
 from votesync_cli.engines.polling import POLL_INTERVAL, poll_for, wait_until
@@ -96,7 +97,8 @@ def wait_until_replaceable(engine: Engine, project: ComposeProject, replaced: in
             return
     raise CommandFailed(
         f"Cannot replace node {replaced} now: it is healthy, but {risk}.",
-        f"Start or replace that node first. To replace node {replaced} anyway, run `votesync stop {replaced}` before.",
+        f"Start or replace that node first."
+        f" To replace node {replaced} anyway, run {format_command(f'stop {replaced}')} before.",
     )
 
 
@@ -148,10 +150,9 @@ def change_members(
         check()
     hint = "Run the command again to continue, or allow more time with --timeout."
     if members is None:
-        hint += f" {RECOVER_HINT}"
-    raise TimedOut(
-        f"The change of members is not complete: {progress or 'waiting for a leader'} ({problem.rstrip('.')}).", hint
-    )
+        hint += f" {add_project_flags(RECOVER_HINT)}"
+    problem = add_project_flags(problem.rstrip("."))
+    raise TimedOut(f"The change of members is not complete: {progress or 'waiting for a leader'} ({problem}).", hint)
 
 
 def _retire_removed_nodes(project: ComposeProject, node_ids: Collection[int], retire: Callable[[int], None]) -> None:

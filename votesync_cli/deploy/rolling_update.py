@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Sequence
 
+from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.deploy.plan import Operation
 from votesync_cli.deploy.rollout import Rollout
 from votesync_cli.engines.base import NodeStatus
@@ -75,8 +76,9 @@ def _wait_for_members(run: Rollout, *, wait: bool) -> Sequence[NodeStatus]:
             return ()
     reason = lagging[0].problem or lagging[0].get("why") or "it is still catching up"
     raise TimedOut(
-        f"{lagging[0].service} has not rejoined the cluster: {reason.rstrip('.')}.",
-        "Run `votesync up` again to continue, or add --no-wait to recreate the others anyway (docs/guides/upgrades.md).",
+        f"{lagging[0].service} has not rejoined the cluster: {add_project_flags(reason.rstrip('.'))}.",
+        f"Run {format_command('up')} again to continue,"
+        " or add --no-wait to recreate the others anyway (docs/guides/upgrades.md).",
     )
 
 

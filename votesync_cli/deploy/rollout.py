@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from node_runtime.errors import RECOVER_HINT
+from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.deploy.exits import explain_exit
 from votesync_cli.deploy.membership import transfer_leadership
 from votesync_cli.deploy.plan import Operation, plan_rollback
@@ -122,15 +123,16 @@ class Rollout:
                     f"The journals of {', '.join(damaged)} are incomplete, which takes a majority of others to repair."
                     " Perhaps they were copied while the nodes were writing (a backup, `git stash`).",
                     "Restore a copy that was made while all nodes were paused or stopped (docs/guides/backup.md), continue with"
-                    " what is left (`votesync recover`), or start over (`votesync up --fresh`). Neither deletes anything.",
+                    f" what is left ({format_command('recover')}), or start over ({format_command('up --fresh')})."
+                    " Neither deletes anything.",
                 )
             if progress != str(unmet[0]):
                 progress = str(unmet[0])
                 report_activity(f"Waiting for {progress}", f"Waiting for {progress} …")
         reason = f" ({unmet[0].reason.rstrip('.')})" if unmet[0].condition == "answer" else ""
-        hint = "Allow more time with --timeout, or run `votesync up --no-wait` and see `votesync status`."
+        hint = f"Allow more time with --timeout, or run {format_command('up --no-wait')} and see {format_command('status')}."
         if all(node.get("leader") is None for node in nodes):
-            hint += f" {RECOVER_HINT}"
+            hint += f" {add_project_flags(RECOVER_HINT)}"
         raise TimedOut(f"The cluster is not ready: timed out waiting for {progress}{reason}.", hint)
 
     def check_alive(self, role: str) -> None:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from votesync_cli.advice import format_command_line, format_command_list
 from votesync_cli.engines.base import EXITED_STATES, Engine
-from votesync_cli.engines.context import project_flags
 from votesync_cli.errors import VotesyncError
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import plural
@@ -33,12 +33,7 @@ def idle_clients_hint(engine: Engine, project: ComposeProject) -> str:
     reason = idle_clients_reason(engine, project)
     if not reason:
         return ""
-    flags = project_flags(project)
-    width = 16 + len(flags)
-    lines = [f"{reason} To see more (Ctrl-C ends this view):"]
-    for command, effect in _list_suggestions(project):
-        lines.append(f"  votesync {command + flags:<{width}}  {effect}")
-    return "\n".join(lines)
+    return "\n".join([f"{reason} To see more (Ctrl-C ends this view):", *format_command_list(_list_suggestions(project))])
 
 
 def idle_clients_line(engine: Engine, project: ComposeProject) -> str:
@@ -47,7 +42,7 @@ def idle_clients_line(engine: Engine, project: ComposeProject) -> str:
     if not reason:
         return ""
     command, _ = _list_suggestions(project)[0]
-    return f"{reason} To see more: votesync {command}"
+    return f"{reason} To see more: {format_command_line(command)}"
 
 
 def _list_suggestions(project: ComposeProject) -> list[tuple[str, str]]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from votesync_cli.advice import format_command
 from votesync_cli.engines.base import Engine, NodeStatus, ServiceState
 from votesync_cli.engines.polling import query_in_parallel
 from votesync_cli.errors import CommandFailed
@@ -58,7 +59,7 @@ def observe_nodes(engine: Engine, project: ComposeProject) -> list[ServiceState]
     nodes = {service.service: service for service in engine.observe(project) if service.role == "node"}
     if not nodes:
         raise CommandFailed(
-            f"Project {project.name} has no nodes on the {engine.name} engine.", "Start them with `votesync up`."
+            f"Project {project.name} has no nodes on the {engine.name} engine.", f"Start them with {format_command('up')}."
         )
     return [nodes.get(node.name) or ServiceState(node.name, "node", node.id, "absent") for node in project.nodes]
 
@@ -66,8 +67,8 @@ def observe_nodes(engine: Engine, project: ComposeProject) -> list[ServiceState]
 def not_working_reason(service: ServiceState) -> str:
     """Return why a service that has not exited is not working, and on which host. Empty if it is working."""
     reasons = {
-        "paused": f"it is paused: `votesync unpause {service.service}`",
-        "created": "it was never started: `votesync up`",
+        "paused": f"it is paused: {format_command(f'unpause {service.service}')}",
+        "created": f"it was never started: {format_command('up')}",
         "restarting": "it is restarting",
     }
     reason = service.problem or reasons.get(service.state, "")

@@ -29,6 +29,7 @@ from node_runtime import platform
 from node_runtime.protocol.config import Address, LoadConfig, order_nodes_for_client, parse_peers
 from votesync_cli.actions.faults import heal_faults, start_fault
 from votesync_cli.actions.services import apply_action
+from votesync_cli.advice import ProjectFlags, advise_for, format_command_line, quote_word
 from votesync_cli.chaos.inject import FaultDone
 from votesync_cli.commands.down import down
 from votesync_cli.commands.ps import ps
@@ -98,7 +99,8 @@ class Cluster:
         failed = isinstance(error, Exception)
         self.close(keep=True if failed else None)
         if error is not None and failed:
-            error.add_note(f"The run is kept: cd {platform.shell_quote(str(self.directory))} && votesync verify")
+            verify_line = format_command_line("verify", ProjectFlags())
+            error.add_note(f"The run is kept: cd {quote_word(self.directory)} && {verify_line}")
 
     def up(self) -> Said:
         """Start the cluster, or the parts of it that are down, and wait until it is ready."""
@@ -270,7 +272,7 @@ class Cluster:
     def _call(self, command: Callable[..., Any], *args: Any, **options: Any) -> Any:
         """Call a command's function and return its result. An iterator of results becomes a list."""
         try:
-            with redirect_progress(PROGRESS.info):
+            with redirect_progress(PROGRESS.info), advise_for(self._global_options.project_flags):
                 outcome = command(self._global_options, *args, **options)
                 return list(outcome) if isinstance(outcome, Iterator) else outcome
         except VotesyncError as error:

@@ -20,8 +20,6 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from node_runtime import platform
-
 if TYPE_CHECKING:
     from votesync_cli.lab.cluster import Cluster
 
@@ -109,6 +107,7 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
 
 def _failure_sections(cluster: Cluster) -> Iterator[tuple[str, str]]:
     """Yield the title and the text of each section for pytest's report."""
+    from votesync_cli.advice import ProjectFlags, format_command_line, quote_word
     from votesync_cli.errors import VotesyncError
     from votesync_cli.views.page import render_page_text
 
@@ -127,4 +126,4 @@ def _failure_sections(cluster: Cluster) -> Iterator[tuple[str, str]]:
             excerpt = f"{error.message} {error.hint}"
         if excerpt.strip():
             yield f"votesync {title}", excerpt.strip("\n")
-    yield "recorded run", f"cd {platform.shell_quote(str(cluster.directory))} && votesync report --run latest"
+    yield "recorded run", f"cd {quote_word(cluster.directory)} && {format_command_line('report --run latest', ProjectFlags())}"

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
 from node_runtime.platform import sync_path
+from votesync_cli.advice import format_command
 from votesync_cli.errors import EnvironmentFault, UsageError
 from votesync_cli.project.project_files import chown_to_invoking_user
 from votesync_cli.runs import store
@@ -135,7 +136,7 @@ def unpack_archive(archive: Path) -> Path:
         run = Path(directory.name) / _extract(archive, Path(directory.name))
     except (tarfile.TarError, EOFError, gzip.BadGzipFile, zlib.error) as error:
         directory.cleanup()
-        hint = "Name an archive written by `votesync runs pack`, a directory, or a recorded run."
+        hint = f"Name an archive written by {format_command('runs pack')}, a directory, or a recorded run."
         raise UsageError(f"{archive} is not an archive of a votesync run: {error}.", hint) from None
     except OSError as error:
         directory.cleanup()

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from votesync_cli.advice import format_command, format_command_line
 from votesync_cli.project.services import OUTPUT_FILE
 from votesync_cli.result import CommandResult, PagePart, Table
 from votesync_cli.runs import store
@@ -68,19 +69,18 @@ def size_notice(directory: Path, limit: int = LARGE_TOTAL_BYTES) -> str:
         return ""
     return (
         f"The {len(runs):,} recorded runs take {format_size(size)}. To see which could be removed, run"
-        f" `votesync runs prune --keep {min(len(runs) // 2, 5)}`; add --yes to remove them."
+        f" {format_command(f'runs prune --keep {min(len(runs) // 2, 5)}')}; add --yes to remove them."
     )
 
 
 def run_listing(directory: str, rows: Sequence[RunSummary]) -> CommandResult:
     """Return a row for each run, oldest first, and notes on incomplete runs and on `latest`."""
     if not rows:
-        return CommandResult(
-            (f"No runs are recorded in {directory}. `votesync up` starts one, and `votesync down` records it.",), ()
-        )
+        how = f"{format_command('up')} starts one, and {format_command('down')} records it."
+        return CommandResult((f"No runs are recorded in {directory}. {how}",), ())
     notes = []
     if any(row.run.missing for row in rows):
-        notes.append("* incomplete: see `votesync runs show RUN`")
+        notes.append(f"* incomplete: see {format_command('runs show RUN')}")
     notes += [f"`latest` refers to run {row.run.name}." for row in rows[:-1] if row.latest]
     columns = ("run", "project", "nodes", "engine", "state", "messages", "verdict", "size")
     table = Table(columns, tuple(row.cells() for row in rows), frozenset({"nodes", "messages", "size"}))
@@ -114,10 +114,9 @@ def run_details(
         evidence,
     ]
     if run.kept is not None:
-        page += [
-            "Next:",
-            *(f"  votesync {command} --run {run_argument}" for command in ("explain 2", "timeline", "tail", "verify")),
-        ]
+        page.append("Next:")
+        for command in ("explain 2", "timeline", "tail", "verify"):
+            page.append("  " + format_command_line(f"{command} --run {run_argument}"))
     sizes = [{"name": name, "bytes": size} for name, size in files]
     return CommandResult(
         page, [summary.to_json() | {"settings": settings, "verdicts": verdict, "deeds": actions, "files": sizes}]
@@ -129,7 +128,7 @@ _STATE_DESCRIPTIONS = {
     "kept": "kept: its cluster was removed and its evidence recorded",
     "half": "half: recording was interrupted, so the files may be inconsistent",
     "dropped": "dropped: its cluster was removed without recording evidence",
-    "lost": "lost: its cluster disappeared without `votesync down`, so nothing was recorded",
+    "lost": "lost: its cluster disappeared without `down`, so nothing was recorded",
 }
 
 
@@ -152,7 +151,7 @@ def _up_option_facts(settings: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
 
 def _describe_verdict(verdict: Mapping[str, Any], file_size: int | None) -> str:
     if not verdict:
-        return "none: run `votesync verify`"
+        return f"none: run {format_command('verify')}"
     text = f"{verdict.get('verdict')}, by {verdict.get('by')} at {verdict.get('at')}"
     checked_size = next((row["size"] for row in _verdict_rows(verdict, "verify") if "size" in row), None)
     if checked_size is not None and file_size not in (None, checked_size):

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 from node_runtime import platform
+from votesync_cli.advice import format_command
 from votesync_cli.errors import UsageError, VotesyncError, check_format
 from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.progress import print_progress
@@ -269,7 +270,9 @@ def find_run(text: str, runs: Path) -> Run:
         check_readable(runs / name)
     records = all_runs(runs)
     if not records:
-        raise UsageError(f"No runs are recorded in {runs}.", "`votesync up` starts one, and `votesync down` records it.")
+        raise UsageError(
+            f"No runs are recorded in {runs}.", f"{format_command('up')} starts one, and {format_command('down')} records it."
+        )
     if text == LATEST and (newest := latest_run(runs)) is not None:
         return newest
     exact = [run for run in records if run.name == text]

@@ -14,6 +14,7 @@ from rich.console import Console
 from rich.table import Table as RichTable
 from rich.text import Text
 
+from votesync_cli.advice import COMMAND_PATTERN
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.result import FileContent, PagePart, Quote, Table
 from votesync_cli.views.terminal import UNLIMITED_WIDTH, create_console, print_lines
@@ -22,6 +23,7 @@ from votesync_cli.votelog.text import PRE_CANDIDATE, SPARKLINE_BARS, spell_out_s
 MAX_BAR_WIDTH = 40  # columns of the longest bar
 MIN_BAR_WIDTH = 6  # the same on a narrow terminal
 MIN_TEXT_WIDTH = 24  # columns that a last column of sentences needs to be readable
+_JOINER = "\0"  # stands for a space at which no line may end
 CELL_STYLES = {
     **dict.fromkeys(("healthy", "leader", "ok", "PASS", "decided", "written"), "good"),
     **dict.fromkeys(("unhealthy", "dead", "exited", "unreachable", "recovering", "candidate", "stalled", "replaced"), "bad"),
@@ -67,11 +69,13 @@ def render_page_text(page: Iterable[PagePart], width: int = UNLIMITED_WIDTH) -> 
 
 
 def wrap_line(line: str, width: int, indent: str = "") -> list[str]:
-    """Wrap a sentence; words, including paths, are never broken."""
+    """Wrap a sentence; words, paths and suggested commands are never broken, so that they can be copied."""
     if len(line) <= width:
         return [line]
     continuation = indent or line[: len(line) - len(line.lstrip())]
-    return textwrap.wrap(line, width, subsequent_indent=continuation, break_long_words=False, break_on_hyphens=False)
+    joined = COMMAND_PATTERN.sub(lambda command: command[0].replace(" ", _JOINER), line)
+    lines = textwrap.wrap(joined, width, subsequent_indent=continuation, break_long_words=False, break_on_hyphens=False)
+    return [wrapped.replace(_JOINER, " ") for wrapped in lines]
 
 
 def _column_widths(table: Table) -> list[int]:

@@ -15,6 +15,7 @@ import urllib3.exceptions
 from docker.errors import DockerException
 
 from node_runtime import platform
+from votesync_cli.advice import add_project_flags
 from votesync_cli.errors import CommandFailed, EnvironmentFault, VotesyncError, advise_on_taken_port
 
 # The end of many hints.
@@ -147,10 +148,10 @@ _TRANSLATIONS = (
         "Try again when the machine is less busy.",
         FreezeFailed,
     ),
-    _Translation(r"is already paused", "It is already paused.", "Resume it with `votesync unpause`.", CommandFailed),
+    _Translation(r"is already paused", "It is already paused.", "Resume it with `votesync unpause all`.", CommandFailed),
     _Translation(r"is not paused", "It is not paused.", "Nothing needs to be done.", CommandFailed),
-    _Translation(r"is paused|paused container", "It is paused.", "Resume it with `votesync unpause`.", CommandFailed),
-    _Translation(r"is not running", "It is not running.", "Start it with `votesync start`.", CommandFailed),
+    _Translation(r"is paused|paused container", "It is paused.", "Resume it with `votesync unpause all`.", CommandFailed),
+    _Translation(r"is not running", "It is not running.", "Start it with `votesync start all`.", CommandFailed),
     _Translation(r"no such container", "It no longer exists.", "Start the cluster with `votesync up`.", CommandFailed),
 )
 
@@ -166,7 +167,7 @@ def known_error(text: str, action: str) -> VotesyncError | None:
             message = translation.message.format(**groups)
             if translation.error is CommandFailed:
                 message = f"Docker could not {action}: {message[0].lower()}{message[1:]}"
-            return translation.error(message, translation.hint.format(**groups))
+            return translation.error(message, add_project_flags(translation.hint.format(**groups)))
     return None
 
 

@@ -25,6 +25,7 @@ from typing import Any, NamedTuple
 
 import psutil
 
+from votesync_cli.advice import format_command
 from votesync_cli.engines.local.processes import (
     MAIN_PROCESS_VARIABLE,
     MARKER_VARIABLE,
@@ -101,7 +102,7 @@ class Lifecycle:
         Raises: CommandFailed if it does not exist.
         """
         if name not in self.state.records:
-            raise CommandFailed(f"{name} does not exist.", "Create it with `votesync up`.")
+            raise CommandFailed(f"{name} does not exist.", f"Create it with {format_command('up')}.")
         return self.state.records[name]
 
     def inspect(self, name: str) -> ProcessState:
@@ -140,10 +141,10 @@ class Lifecycle:
         if actual == state:
             return
         if actual == "paused":
-            raise CommandFailed(f"{name} is paused.", f"Run `votesync unpause {name}` first.")
+            raise CommandFailed(f"{name} is paused.", f"Run {format_command(f'unpause {name}')} first.")
         if actual == "running":
-            raise CommandFailed(f"{name} is not {state}.", "See `votesync ps`.")
-        raise CommandFailed(f"{name} is not {state}.", f"Run `votesync start {name}` first.")
+            raise CommandFailed(f"{name} is not {state}.", f"See {format_command('ps')}.")
+        raise CommandFailed(f"{name} is not {state}.", f"Run {format_command(f'start {name}')} first.")
 
     def start(self, record: ServiceRecord, pass_fds: Sequence[int]) -> None:
         """Record the service, start its process, then record its pids. The process inherits the descriptors `pass_fds`.

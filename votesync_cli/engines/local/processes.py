@@ -14,6 +14,7 @@ from typing import NamedTuple
 import psutil
 
 from node_runtime.platform import RESOURCE_ERRORS
+from votesync_cli.advice import format_command
 from votesync_cli.errors import EnvironmentFault
 
 MARKER_VARIABLE = "VOTESYNC_LOCAL"  # directory|service|nonce
@@ -74,7 +75,7 @@ def send_signal(target: MarkedProcess, number: signal.Signals) -> bool:
     except psutil.AccessDenied:
         raise EnvironmentFault(
             f"Process {target.pid} was started by another user and cannot be signalled.",
-            "Run the command as the user who ran `votesync up`.",
+            f"Run the command as the user who ran {format_command('up')}.",
         ) from None
     return False
 

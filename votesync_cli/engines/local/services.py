@@ -16,6 +16,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from node_runtime import platform
 from node_runtime.protocol.config import TLS_VARIABLES, Address, format_peers, parse_links
+from votesync_cli.advice import format_command
 from votesync_cli.engines.cluster_id import cluster_id_variables
 from votesync_cli.engines.local.ports import LAST_PORT, address_rewriter
 from votesync_cli.engines.local.state import PortMap, ServiceRecord
@@ -96,8 +97,8 @@ def describe_moved_ports(project: ComposeProject, before: PortMap, now: PortMap)
     if not moved:
         return ""
     if len(moved) == 1:
-        return f"note: Port {moved[0]} is taken, so a node uses another one (see `votesync ps`)."
-    return "note: The usual ports are taken, so the nodes use others (see `votesync ps`)."
+        return f"note: Port {moved[0]} is taken, so a node uses another one (see {format_command('ps')})."
+    return f"note: The usual ports are taken, so the nodes use others (see {format_command('ps')})."
 
 
 def local_environment(project: ComposeProject, service: Service, ports: Mapping[str, Mapping[int, int]]) -> dict[str, str]:

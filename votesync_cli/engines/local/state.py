@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from votesync_cli.advice import format_command
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.project.project_files import chown_to_invoking_user, file_error, translate_os_errors
 
@@ -73,7 +74,7 @@ def load_state(directory: Path) -> LocalState:
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError) as error:
         raise DamagedStateFile(
             f"The process record {file} is damaged ({error}).",
-            "Run `votesync down`, which finds the processes without it, then `votesync up`.",
+            f"Run {format_command('down')}, which finds the processes without it, then {format_command('up')}.",
         ) from None
     except OSError as error:
         raise file_error(directory, error) from None

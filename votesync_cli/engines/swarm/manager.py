@@ -16,6 +16,7 @@ from docker.api.client import APIClient
 from docker.errors import APIError
 from docker.types import ConfigReference, SecretReference
 
+from votesync_cli.advice import format_command
 from votesync_cli.engines.docker.connection import open_api
 from votesync_cli.engines.docker.create import SECOND
 from votesync_cli.engines.docker.labels import network_name
@@ -110,7 +111,9 @@ class SwarmManager:
             swarm_labels |= {labels.HEARTBEAT: f"{original} {requested}", f"{labels.HEARTBEAT}.{project.name}": ""}
             spec["Dispatcher"] = {"HeartbeatPeriod": requested}
 
-        print_progress(f"Hosts of the swarm report every {seconds} s, until `votesync down` restores what was set before")
+        print_progress(
+            f"Hosts of the swarm report every {seconds} s, until {format_command('down')} restores what was set before"
+        )
         self._change_swarm(change)
 
     def restore_heartbeat(self, project: ComposeProject) -> None:
@@ -275,7 +278,7 @@ class SwarmManager:
             for network in networks:
                 self._remove("remove the network", self._api.remove_network, network["Id"])
                 removed.add(str(network["Name"]))
-        raise EnvironmentFault(f"The network {networks[0]['Name']} cannot be removed.", "Try `votesync down` again.")
+        raise EnvironmentFault(f"The network {networks[0]['Name']} cannot be removed.", f"Try {format_command('down')} again.")
 
     def _list(self, kind: str, filters: Mapping[str, Any], timeout: float = ELECTION_TIMEOUT) -> Any:
         return self._call_with_retries(f"list the {kind}", lambda: getattr(self._api, kind)(filters=filters), timeout=timeout)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from votesync_cli.advice import format_command
 from votesync_cli.engines.swarm.manager import SwarmManager
 from votesync_cli.engines.swarm.supervisors import Supervisors
 from votesync_cli.errors import EnvironmentFault
@@ -18,9 +19,10 @@ def check_swarm_project(manager: SwarmManager, supervisors: Supervisors, project
         )
     if not project.has_copies:
         raise EnvironmentFault(
-            "Nodes on several hosts cannot share one file.", "Give each node a copy: `votesync up --engine swarm --copies`."
+            "Nodes on several hosts cannot share one file.",
+            f"Give each node a copy: {format_command('up --engine swarm --copies')}.",
         )
-    hint = "Use `votesync up --engine swarm --listen 0.0.0.0 --no-insecure`, and a firewall to shut others out."
+    hint = f"Use {format_command('up --engine swarm --listen 0.0.0.0 --no-insecure')}, and a firewall to shut others out."
     addresses = sorted({port.host for node in project.nodes for port in node.ports} - {"", "0.0.0.0", "[::]"})
     if addresses:
         raise EnvironmentFault(f"Docker Swarm publishes ports on all addresses of a host, not on {addresses[0]} only.", hint)
@@ -30,7 +32,7 @@ def check_swarm_project(manager: SwarmManager, supervisors: Supervisors, project
     if any(service.authority != fingerprint for service in supervisors.list_services(project).values()):
         raise EnvironmentFault(
             f"A project named {project.name} already runs in this swarm, started from another directory.",
-            "Give this one another name (-p NAME), or remove the other one: `votesync down --engine swarm`.",
+            f"Give this one another name (-p NAME), or remove the other one: {format_command('down --engine swarm')}.",
         )
     has_run = (project.state_dir / "data" / MEMBERS_FILE).exists()  # then only the keys were lost (docs/guides/hosts.md)
     if not has_run and manager.journal_owners(project) - {fingerprint}:
