@@ -65,11 +65,16 @@ def _copy_entry(entry: Path, copy: Path) -> None:
     elif entry.is_dir():
         make_directory(copy)
     elif entry.is_file():
-        shutil.copyfile(entry, copy)  # `copy2` needs a call of Windows that Wine lacks
-        shutil.copystat(entry, copy)
+        copy_file(entry, copy)
         chown_to_invoking_user(copy)
     else:
         raise shutil.SpecialFileError(entry)
+
+
+def copy_file(source: str | Path, target: str | Path) -> None:
+    """Copy a file with its mode and times. `shutil.copy2` needs a call of Windows that Wine lacks. Raises: OSError."""
+    shutil.copyfile(source, target)
+    shutil.copystat(source, target)
 
 
 def link_surroundings(source: Path, root: Path) -> Path:

@@ -13,6 +13,7 @@ from votesync_cli.lab.grade.card import ScenarioResult, ScoreCard
 from votesync_cli.lab.grade.failure_report import FailureReport
 from votesync_cli.lab.grade.promises import RULES
 from votesync_cli.lab.testbed import TemporaryCluster
+from votesync_cli.lab.work_dirs import copy_file
 from votesync_cli.project import project_files
 from votesync_cli.runs import store
 from votesync_cli.verify.verdict import Report
@@ -39,7 +40,7 @@ class RunStore:
                 if origin:
                     rows[-1]["origin_mono"] = origin
                 store.write_verdict(run, "verify", rows, store.now())
-                return Path(shutil.move(run.path, tempfile.mkdtemp(dir=self._scratch)))
+                return Path(shutil.move(run.path, tempfile.mkdtemp(dir=self._scratch), copy_function=copy_file))
         return None
 
     def keep(self, card: ScoreCard, runs: Path) -> ScoreCard:
@@ -60,7 +61,7 @@ def _paths(runs: Iterable[ScenarioResult]) -> list[Path]:
 def _move_run(source: Path, runs: Path) -> Path:
     """Copy a run into `runs` under an unused name, and return its directory. Raises: EnvironmentFault, OSError."""
     target = store.create_run_directory(runs, store.now())
-    shutil.copytree(source, target, dirs_exist_ok=True)
+    shutil.copytree(source, target, copy_function=copy_file, dirs_exist_ok=True)
     run = store.read_run(target)
     if run is not None:
         store.write_run(run)  # run.json repeats the name of its directory
