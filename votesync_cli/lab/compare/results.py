@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from votesync_cli.analysis.stats import Distribution
 from votesync_cli.lab.grade.card import ScenarioResult, ScoreCard
+from votesync_cli.lab.grade.card_output import format_repeat_command
 from votesync_cli.lab.grade.judge import Grade
 from votesync_cli.lab.grade.promises import ANSWERED, CLOCKS, MINORITY, RECOVERY
 from votesync_cli.lab.grade.scenarios import SCENARIOS
@@ -166,5 +167,7 @@ def _describe_first_violation(column: ContenderResult) -> str:
     for played in column.played:
         for promise, failure_report in played.broken.items():
             if promise not in _LIVENESS:
-                return f"{column.contender.name}: {failure_report.what}. See: {column.card.repeat_command(played)}"
+                return (
+                    f"{column.contender.name}: {failure_report.what}. See: {format_repeat_command(column.card.setup, played)}"
+                )
     return ""

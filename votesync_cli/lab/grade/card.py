@@ -1,25 +1,18 @@
-"""The score card: the grade of each promise over all runs, as text, JSON and JUnit XML. No I/O."""
+"""The score card: the grade of each promise over all runs, and the outcome. `card_output` shows it. No I/O."""
 
 from __future__ import annotations
 
-import shlex
-from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
-from xml.etree import ElementTree as Xml
 
 from votesync_cli.errors import Interrupted
 from votesync_cli.lab.grade.failure_report import FailureReport
 from votesync_cli.lab.grade.judge import Grade, PromiseGrade
-from votesync_cli.lab.grade.promises import MINORITY, NO_DUPLICATE, ONE_WRITER, PROMISES, REAL_TIME, SUITE_NAMES
+from votesync_cli.lab.grade.promises import PROMISES
 from votesync_cli.lab.grade.scenarios import SCENARIOS
-from votesync_cli.lab.grade.setup import DEFAULT_NODES, DEFAULT_TIMEOUT, GradeSetup
-from votesync_cli.result import FileContent, PagePart, Quote, Table, plural
-from votesync_cli.verify.findings import join_names as list_of
+from votesync_cli.lab.grade.setup import GradeSetup
 
 CONTRACT = "contract"  # the name of the check that precedes the scenarios
-CONTRACT_TITLE = "The node keeps the contract"
 SILENT_NODES_NOTE = "The nodes never exchanged a message over the addresses in PEERS, so their coordination was not tested."
 TEXT_PROTOCOL_NOTE = (
     "The node speaks the text protocol, so each client stayed with its own node and never sent a message twice."
@@ -88,7 +81,7 @@ class CardRow:
 
 @dataclass(frozen=True, slots=True)
 class ScoreCard:
-    """The result of `grade`. `breaches` and `notes` are what the contract check has found.
+    """The grades of all runs. `breaches` and `notes` are what the contract check has found.
 
     `has_started` is whether the nodes came to accept clients there. `runs_left` were not played because `grade` was stopped.
     """
@@ -103,7 +96,7 @@ class ScoreCard:
     @property
     def rows(self) -> tuple[CardRow, ...]:
         """A row for each promise."""
-        return tuple(_build_row(promise, self.played) for promise in PROMISES)
+        return tuple(build_row(promise, self.played) for promise in PROMISES)
 
     @property
     def contract_breaches(self) -> tuple[FailureReport, ...]:
@@ -164,189 +157,9 @@ class ScoreCard:
             return 1
         return 0 if Grade.KEPT in grades else 3
 
-    # --- text output ---
 
-    @property
-    def page(self) -> tuple[PagePart, ...]:
-        """The table, the breaches of the contract, the smallest counterexample of each broken promise, and the summary."""
-        contract = [part for breach in self.contract_breaches for part in _failure_parts(CONTRACT_TITLE, breach)]
-        if self.is_unplayable:
-            return (*contract, *_describe_recorded_check(self.played[0], self.breaches[0]), "", self.sentence)
-        cells = tuple((PROMISES[row.promise], str(row.grade), self._detail(row)) for row in self.rows)
-        broken: list[PagePart] = []
-        for row in self.rows:
-            if row.broken:
-                broken += self._counterexample(row)
-        return (Table(("promise", "grade", "where"), cells), *contract, *broken, "", *self.all_notes, self.sentence)
-
-    def _detail(self, row: CardRow) -> str:
-        """Say where a promise was kept or broken, or what would exercise it."""
-        names = list(dict.fromkeys(played.scenario for played in (row.broken or row.exercised)))
-        if row.broken and self.setup.repeat > 1:
-            tried = sum(played.scenario in names for played in self.played)
-            return f"by {list_of(names)}, in {len(row.broken)} of {plural(tried, 'run')}"
-        if row.broken:
-            return f"by {list_of(names)}"
-        if names:
-            return f"in {plural(len(names), 'scenario')}"
-        if row.promise == ONE_WRITER and self.setup.command is not None:
-            return "needs ENTER and LEAVE lines of two nodes (docs/reference/node-contract.md)"
-        if row.promise in (NO_DUPLICATE, REAL_TIME) and self.setup.protocol == "text":
-            return "the text protocol cannot show it"
-        if row.promise == MINORITY and self.are_nodes_silent:
-            return "the nodes never talked"
-        return ""
-
-    def _counterexample(self, row: CardRow) -> Iterator[PagePart]:
-        played = row.smallest
-        failure_report = played.broken[row.promise]
-        yield from _failure_parts(PROMISES[row.promise], failure_report)
-        yield f"Scenario {played.scenario}: {SCENARIOS[played.scenario].summary}"
-        commands = [self.repeat_command(played), *_inspection_commands(played, failure_report)]
-        if len(commands) == 1:
-            yield "To repeat it:"
-        else:
-            yield "To repeat it, and to inspect the recorded run:"
-        yield from (FileContent(f"  {command}") for command in commands)  # never wrapped, so that they can be pasted
-
-    def repeat_command(self, played: ScenarioResult) -> str:
-        """Return the command that repeats one run."""
-        setup = self.setup
-        words = ["votesync", "grade"]
-        if setup.command:
-            words.append(setup.command)
-        if played.scenario != CONTRACT:
-            words += ["--scenario", played.scenario, "--seed", str(played.seed)]
-        if setup.nodes != DEFAULT_NODES:
-            words += ["--nodes", str(setup.nodes)]
-        if setup.timeout != DEFAULT_TIMEOUT:
-            words += ["--timeout", f"{setup.timeout:g}"]
-        if setup.repeat > 1:
-            words += ["--repeat", str(setup.repeat)]
-        if setup.engine == "docker":
-            words += ["--engine", "docker"]
-        return shlex.join(words)
-
-    @property
-    def sentence(self) -> str:
-        """The result in one sentence."""
-        name = "votesync's own node" if self.setup.command is None else f"`{self.setup.command}`"
-        if self.is_unplayable:
-            return f"{name} does not keep the contract (docs/reference/node-contract.md), so no scenario was played."
-        grades = [row.grade for row in self.rows]
-        kept = plural(grades.count(Grade.KEPT), "promise")
-        clauses = [f"{name} keeps {kept} and breaks {grades.count(Grade.BROKEN) or 'none'}"]
-        if Grade.NOT_EXERCISED in grades:
-            clauses.append(f"{grades.count(Grade.NOT_EXERCISED)} not exercised")
-        if self.contract_breaches:
-            clauses.append("it does not keep the contract")
-        if self.are_nodes_silent:
-            clauses.append("its nodes never exchanged a message")
-        if self.runs_left:
-            clauses.append(self._unfinished_clause)
-        return f"{'; '.join(clauses)} ({plural(len(self.played), 'run')})."
-
-    @property
-    def _unfinished_clause(self) -> str:
-        return f"grading was stopped with {plural(self.runs_left, 'run')} left"
-
-    # --- JSON and JUnit output ---
-
-    def to_json(self) -> Iterator[dict[str, Any]]:
-        """Yield an object for each run and promise, then one for each promise, then a summary."""
-        for played in self.played:
-            for finding in played.findings:
-                line: dict[str, Any] = {
-                    "scenario": played.scenario,
-                    "seed": played.seed,
-                    "promise": finding.promise,
-                    "grade": finding.grade.json_value,
-                }
-                if finding.counterexample is not None:
-                    line["counterexample"] = finding.counterexample.to_json()
-                yield line
-        for row in self.rows:
-            line = {"promise": row.promise, "means": PROMISES[row.promise], "grade": row.grade.json_value}
-            if row.broken and row.smallest.run is not None:
-                line["run"] = str(row.smallest.run)
-            yield line
-        yield {
-            "node": self.setup.command,
-            "protocol": self.setup.protocol,
-            "contract": [breach.to_json() for breach in self.contract_breaches],
-            "notes": self.all_notes,
-            "outcome": self.outcome,
-            "runs": 0 if self.is_unplayable else len(self.played),
-            "runs_left": self.runs_left,
-            "exit_code": self.exit_code,
-            "sentence": self.sentence,
-        }
-
-    def to_junit(self) -> str:
-        """Return JUnit XML: a suite for each promise, and a test for each scenario. What was not exercised is skipped."""
-        root = Xml.Element("testsuites", name="votesync grade")
-        for promise, title in SUITE_NAMES.items():
-            suite = Xml.SubElement(root, "testsuite", name=title)
-            for name in dict.fromkeys(played.scenario for played in self.played):
-                self._add_case(suite, promise, name)
-        if self.contract_breaches:
-            suite = Xml.SubElement(root, "testsuite", name=CONTRACT_TITLE)
-            for breach in self.contract_breaches:
-                _add_failure(Xml.SubElement(suite, "testcase", classname=CONTRACT, name=breach.what), breach, "")
-        if self.runs_left:  # or else the runs so far would look like a pass
-            suite = Xml.SubElement(root, "testsuite", name="All runs are played")
-            case = Xml.SubElement(suite, "testcase", classname="grade", name="unfinished")
-            Xml.SubElement(case, "failure", message=self._unfinished_clause)
-        for suite in root:
-            for total, path in ("tests", "testcase"), ("failures", "*/failure"), ("skipped", "*/skipped"):
-                suite.set(total, str(len(suite.findall(path))))
-        Xml.indent(root)
-        return Xml.tostring(root, encoding="unicode", xml_declaration=True) + "\n"
-
-    def _add_case(self, suite: Xml.Element, promise: str, name: str) -> None:
-        runs = tuple(played for played in self.played if played.scenario == name)
-        row = _build_row(promise, runs)
-        seconds = sum(played.seconds for played in runs)
-        case = Xml.SubElement(suite, "testcase", classname=promise, name=name, time=f"{seconds:.3f}")
-        if row.broken:
-            _add_failure(case, row.smallest.broken[promise], self.repeat_command(row.smallest))
-        elif not row.exercised:
-            Xml.SubElement(case, "skipped", message="not exercised")
-
-
-def _build_row(promise: str, runs: tuple[ScenarioResult, ...]) -> CardRow:
+def build_row(promise: str, runs: tuple[ScenarioResult, ...]) -> CardRow:
+    """Return the row of a promise for these runs."""
     exercised = tuple(played for played in runs if played.finding_for(promise).grade is not Grade.NOT_EXERCISED)
     broken = tuple(played for played in exercised if played.finding_for(promise).grade is Grade.BROKEN)
     return CardRow(promise, exercised, broken)
-
-
-def _failure_parts(title: str, failure_report: FailureReport) -> Iterator[PagePart]:
-    yield f"\n{title}? No: {failure_report.what.removesuffix('.')}."
-    yield Quote(failure_report.lines)
-    if failure_report.hint:
-        yield f"Hint: {failure_report.hint}"
-
-
-def _describe_recorded_check(played: ScenarioResult, failure_report: FailureReport) -> Iterator[PagePart]:
-    if played.run is not None:
-        yield f"The nodes' full output is in {played.run / 'votes'}."
-    commands = _inspection_commands(played, failure_report)
-    if commands:
-        yield "To inspect the recorded run:"
-        yield from (FileContent(f"  {command}") for command in commands)
-
-
-def _inspection_commands(played: ScenarioResult, failure_report: FailureReport) -> list[str]:
-    if played.run is None or not played.messages:
-        return []
-    commands = ["timeline"]
-    if failure_report.subject:
-        commands.append(f"explain {failure_report.subject}")
-    commands.append("live")
-    return [f"votesync {command} --run {played.run.name}" for command in commands]
-
-
-def _add_failure(case: Xml.Element, failure_report: FailureReport, command: str) -> None:
-    failure = Xml.SubElement(case, "failure", message=failure_report.what)
-    quoted = [f"{kind}: {text}" for kind, text in failure_report.lines]
-    failure.text = "\n".join(filter(None, [*quoted, failure_report.hint, command]))

@@ -21,6 +21,7 @@ from votesync_cli.engines.context import compose_sources
 from votesync_cli.errors import Inconclusive, check_range
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.grade.card import CONTRACT, ScenarioResult, ScoreCard
+from votesync_cli.lab.grade.card_output import CardOutput
 from votesync_cli.lab.grade.contract import ContractResult, check_contract
 from votesync_cli.lab.grade.judge import Grade, PromiseGrade
 from votesync_cli.lab.grade.play import play_scenario
@@ -83,7 +84,7 @@ def grade(
     timeout: TimeoutOption = DEFAULT_TIMEOUT,
     repeat: RepeatOption = 1,
     junit: JunitOption = None,
-) -> ScoreCard:
+) -> CardOutput:
     """Grade a node: check the contract, play increasingly hard scenarios, and show which promises it keeps or breaks.
 
     Each run is a new cluster of local processes (containers on Windows, or with --engine docker). The smallest run that
@@ -110,7 +111,7 @@ def grade(
         nonlocal card
         card = latest
         if junit is not None:  # each time, so that it survives even SIGKILL
-            write_file(junit, card.to_junit())
+            write_file(junit, CardOutput(card).to_junit())
 
     with treat_termination_as_interrupt(), tempfile.TemporaryDirectory(prefix="votesync-grade-") as scratch:
         runs = RunStore(Path(scratch))
@@ -118,7 +119,7 @@ def grade(
         with contextlib.suppress(KeyboardInterrupt):  # the card says how many runs are left
             _grade(setup, names, seed, runs, update_card)
         update_card(card)  # the signal may have come while the file was being written
-        return runs.keep(card, runs_directory)
+        return CardOutput(runs.keep(card, runs_directory))
 
 
 def _grade(

@@ -11,6 +11,7 @@ import pytest
 from votesync_cli.chaos.fault_parser import parse_fault
 from votesync_cli.lab.grade import command
 from votesync_cli.lab.grade.card import ScenarioResult, ScoreCard
+from votesync_cli.lab.grade.card_output import CardOutput
 from votesync_cli.lab.grade.command import plan_runs
 from votesync_cli.lab.grade.failure_report import FailureReport
 from votesync_cli.lab.grade.judge import Grade, PromiseGrade
@@ -48,21 +49,21 @@ def test_a_promise_is_broken_if_one_run_breaks_it_and_kept_only_if_one_run_tried
 
 
 def test_the_page_shows_the_simplest_scenario_that_breaks_a_promise_and_how_to_repeat_it():
-    page = render_page_text(CARD.page)
+    page = render_page_text(CardOutput(CARD).page)
     assert page.count("message 1 of client c0 is gone") == 1
     assert "votesync grade 'python my node.py' --scenario dead-node --seed 2" in page
     assert page.splitlines()[-1] == "`python my node.py` keeps 1 promise and breaks 1; 9 not exercised (3 runs)."
 
 
 def test_json_has_a_line_for_each_run_and_promise_and_ends_with_the_sum():
-    rows = list(CARD.to_json())
+    rows = list(CardOutput(CARD).to_json())
     assert len(rows) == 3 * len(PROMISES) + len(PROMISES) + 1
     assert {"scenario": "restart", "seed": 1, "promise": NO_LOSS, "grade": "broken", "counterexample": LOST.to_json()} in rows
     assert rows[-1]["exit_code"] == 1
 
 
 def test_junit_has_a_test_for_each_promise_and_scenario():
-    root = Xml.fromstring(CARD.to_junit())
+    root = Xml.fromstring(CardOutput(CARD).to_junit())
     assert len(root.findall("testsuite/testcase")) == 3 * len(PROMISES)
     assert [case.get("name") for case in root.findall(f"testsuite/testcase[@classname='{NO_LOSS}'][failure]")] == [
         "restart",
@@ -84,8 +85,10 @@ def test_the_page_names_the_recorded_run_with_the_fewest_messages_and_repeats_th
         for run in runs
     ]
     card = ScoreCard(GradeSetup("node", nodes=5, timeout=30, repeat=50), (*runs, played("twins", 3, no_loss=Grade.KEPT)))
-    assert "by twins, in 2 of 3 runs" in render_page_text(card.page)
-    assert [line.strip() for line in render_page_text(card.page, 40).splitlines() if line.startswith("  votesync")] == [
+    assert "by twins, in 2 of 3 runs" in render_page_text(CardOutput(card).page)
+    assert [
+        line.strip() for line in render_page_text(CardOutput(card).page, 40).splitlines() if line.startswith("  votesync")
+    ] == [
         "votesync grade node --scenario twins --seed 2 --nodes 5 --timeout 30 --repeat 50",
         "votesync timeline --run run-2",
         "votesync explain c0:1 --run run-2",
@@ -97,9 +100,11 @@ def test_a_breach_of_the_contract_fails_the_grading_although_all_promises_are_ke
     breach = FailureReport("node 0 answered last_seq 0", hint="Count.")
     card = ScoreCard(GradeSetup("node"), (replace(played("restart", 1, no_loss=Grade.KEPT), breaches=(breach,)),))
     assert card.exit_code == 1
-    assert "The node keeps the contract? No: node 0 answered last_seq 0.\nHint: Count.\n" in render_page_text(card.page)
-    assert card.sentence.endswith("it does not keep the contract (1 run).")
-    assert Xml.fromstring(card.to_junit()).find("testsuite/testcase[@classname='contract']/failure") is not None
+    assert "The node keeps the contract? No: node 0 answered last_seq 0.\nHint: Count.\n" in render_page_text(
+        CardOutput(card).page
+    )
+    assert CardOutput(card).sentence.endswith("it does not keep the contract (1 run).")
+    assert Xml.fromstring(CardOutput(card).to_junit()).find("testsuite/testcase[@classname='contract']/failure") is not None
 
 
 @pytest.mark.parametrize(("counts", "is_said"), [((0, 0), True), ((0, 4), False), ((None, None), False)])
@@ -107,7 +112,7 @@ def test_nodes_that_never_talk_are_pointed_out(counts, is_said):
     card = ScoreCard(
         GradeSetup("node"), tuple(replace(played("retry", 1, no_loss=Grade.KEPT), peer_messages=n) for n in counts)
     )
-    assert ("never exchanged a message" in card.sentence) == is_said
+    assert ("never exchanged a message" in CardOutput(card).sentence) == is_said
 
 
 def test_a_scenario_is_named_as_not_exercised_if_none_of_its_runs_had_an_effect():
@@ -119,7 +124,9 @@ def test_a_scenario_is_named_as_not_exercised_if_none_of_its_runs_had_an_effect(
 def test_an_unfinished_grading_never_looks_like_a_pass():
     card = ScoreCard(GradeSetup("node"), (played("restart", 1, no_loss=Grade.KEPT),), runs_left=2)
     assert (card.outcome, card.exit_code, replace(card, runs_left=0).outcome) == ("unfinished", 130, "passes")
-    assert Xml.fromstring(card.to_junit()).find("*/*/failure").get("message") == "grading was stopped with 2 runs left"
+    assert (
+        Xml.fromstring(CardOutput(card).to_junit()).find("*/*/failure").get("message") == "grading was stopped with 2 runs left"
+    )
     assert replace(CARD, runs_left=2).outcome == "breaks a promise"
 
 
