@@ -196,7 +196,8 @@ class AdminHandler:
     async def _status(self, node: NodeId) -> dict[str, Any]:
         """Return a node's own status, with `healthy` and `why` added.
 
-        Many nodes do not implement `status`. They count as healthy if they answer `hello`.
+        Many nodes do not implement `status`. They count as healthy if they answer `hello`, or send the client on to
+        another node, provided that one has been healthy.
         """
         if not self._probes:
             return self._passive_status(node)
@@ -216,7 +217,7 @@ class AdminHandler:
         if "healthy" in reported:
             return {"why": "", **reported}
         reply = await query_node(address, hello_request("votesync"))
-        if isinstance(reply.get("last_seq"), int):
+        if isinstance(reply.get("last_seq"), int) or (reply.get("retry") is True and self._ready):
             return {**reported, "healthy": True, "why": ""}
         why = reply.get("error") or f"hello was answered with {json.dumps(reply)[:200]}"
         return {**reported, "healthy": False, "why": str(why)}
