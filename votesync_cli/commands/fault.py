@@ -36,7 +36,9 @@ LinkArgument = Annotated[str, typer.Argument(metavar="LINK", autocompletion=comp
 RateArgument = Annotated[list[str], typer.Argument(metavar="[LINK] RATE", autocompletion=completions.nodes)]
 TargetsArgument = Annotated[str, typer.Argument(metavar="NODES", autocompletion=completions.nodes)]
 DelayArgument = Annotated[list[str], typer.Argument(metavar="[LINK] DURATION", autocompletion=completions.nodes)]
-ShareArgument = Annotated[list[str] | None, typer.Argument(metavar="[LINK] [PERCENT]", autocompletion=completions.nodes)]
+ShareArgument = Annotated[
+    list[str] | None, typer.Argument(metavar="[LINK] [PERCENT] [transport]", autocompletion=completions.nodes)
+]
 KindsArgument = Annotated[
     list[str] | None,
     typer.Argument(metavar="[FAULT]...", help="Heal only these.", autocompletion=completions.from_choices(*FAULT_KINDS)),
@@ -111,8 +113,11 @@ def _add_random_fault(kind: str, effect: str) -> None:
     def inject_random_fault(global_options: GlobalOptions, options: FaultOptions, link: ShareArgument = None) -> FaultDone:
         return _inject(global_options, [kind, *(link or ())], options)
 
-    help_ = f"{effect} a share of the messages. Default: 10% on every link.\n\nExamples:\n  votesync fault {kind} 4 30%"
-    inject_random_fault.__doc__ = help_
+    inject_random_fault.__doc__ = (
+        f"{effect} a share of the messages. Default: 10% on every link.\n\n"
+        "With the word transport, nodes of your own get only what can happen to TCP or UDP, and no single line is touched.\n\n"
+        f"Examples:\n  votesync fault {kind} 4 30%"
+    )
     fault.register(kind)(inject_random_fault)
 
 

@@ -29,6 +29,7 @@ class FaultRule:
     left_ms: float | None = None
     number: int | None = None
     groups: tuple[tuple[int, ...], ...] = ()
+    is_transport: bool = False
 
     @classmethod
     def parse(cls, row: Mapping[str, Any]) -> FaultRule:
@@ -44,12 +45,14 @@ class FaultRule:
             jitter=row.get("jitter") or 0.0,
             left_ms=row.get("left_ms"),
             number=row.get("id"),
+            is_transport=row.get("transport") is True,
         )
 
     def to_json(self) -> dict[str, Any]:
         """Return the rule as the node reported it."""
         links = {"from": list(self.sources), "to": list(self.targets)}
-        return {"id": self.number, "kind": self.kind} | links | pick_attributes(self, "amount", "jitter", "left_ms")
+        scope = {"transport": True} if self.is_transport else {}
+        return {"id": self.number, "kind": self.kind} | links | pick_attributes(self, "amount", "jitter", "left_ms") | scope
 
     @property
     def amount_text(self) -> str:
@@ -60,7 +63,8 @@ class FaultRule:
         if self.kind in ("skew", "fsync"):
             return f"{self.amount:+,.10g} {unit}"
         jitter = f" ± {self.jitter:,.10g}" if self.jitter else ""
-        return f"{self.amount:,.10g}{jitter} {unit}"
+        scope = " (transport only)" if self.is_transport else ""
+        return f"{self.amount:,.10g}{jitter} {unit}{scope}"
 
     @property
     def sources_text(self) -> str:

@@ -128,6 +128,7 @@ class FaultRule:
             "amount": fault.amount,
             "jitter": fault.jitter,
             "left_ms": None if self.until is None else max(0, self.until - now) // 1000,
+            **({"transport": True} if fault.is_transport else {}),
         }
 
     def to_request(self, now: int) -> dict[str, Any]:

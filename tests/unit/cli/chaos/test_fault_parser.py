@@ -234,3 +234,11 @@ def test_the_word_transport_reaches_every_request(words):
     plain = parse(words.replace("transport", ""))
     assert parse(words).requests == tuple(request | {"transport": True} for request in plain.requests)
     assert parse(words).describe() == f"{plain.describe()} (transport only)"
+
+
+def test_the_list_of_faults_tells_those_of_the_transport_apart():
+    faults = LinkFaults(0, FIVE)
+    for words in "drop 0:1", "drop 0:1 transport":
+        faults.add(FaultRequest.parse(parse(words).requests[0], FIVE), 0)
+    shown = fault_table([(0, rule.describe(0)) for rule in faults.rules(0)])
+    assert [row[3] for row in shown.rows] == ["10 %", "10 % (transport only)"]
