@@ -55,7 +55,7 @@ class Disagreement:
     basis: Basis
 
 
-class Evidence:
+class FileSources:
     """All sources of the file's bytes. Offsets must not decrease from call to call. Every method may raise OSError."""
 
     def __init__(self, files: Sequence[OldFile], journals: Sequence[OldJournal], find_sent: FindSent | None = None) -> None:

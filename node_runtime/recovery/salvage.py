@@ -18,7 +18,7 @@ from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.messages import Policy, Round
 from node_runtime.protocol.round_codec import file_bytes_of
-from node_runtime.recovery.evidence import Basis, Evidence, FindSent, Version
+from node_runtime.recovery.evidence import Basis, FileSources, FindSent, Version
 from node_runtime.recovery.old_file import OldFile, parse_messages
 from node_runtime.recovery.sources import read_verified_range
 from node_runtime.recovery.survivors import Survivor, most_up_to_date
@@ -54,7 +54,7 @@ class Salvage:
         self._files = files
         self._sink = sink
         newest_first = sorted(survivors, key=lambda survivor: survivor.rank, reverse=True)
-        self.evidence = Evidence(files, [survivor.journal for survivor in newest_first], find_sent)
+        self.evidence = FileSources(files, [survivor.journal for survivor in newest_first], find_sent)
         self.log = Log(lambda _first, _size: ())
         self.undecided = 0  # messages that are kept although it is unknown whether they were decided
         self.overruled = 0  # undecided messages that are dropped because the file has others at their offset

@@ -49,7 +49,7 @@ class Piece(NamedTuple):
             yield Piece(self.line + number, self.offset + match.start(), match[0])
 
 
-class Change(NamedTuple):
+class FileChange(NamedTuple):
     """The lines that the file has `now` where the `decided` ones should be.
 
     The change is at `line` of the file, and at `offset` of the decided file. It concerns `line_count` lines,
@@ -83,14 +83,14 @@ def read_pieces(file: BinaryIO, size: int) -> Iterator[Piece]:
         offset += len(data)
 
 
-def find_changes(actual: Iterator[Piece], expected: Iterator[Piece]) -> Iterator[Change]:
+def find_changes(actual: Iterator[Piece], expected: Iterator[Piece]) -> Iterator[FileChange]:
     """Yield the changes that turn the `expected` pieces into the `actual` ones, from the first line to the last.
 
     All differences in the whitespace at the ends of lines are one change, which comes last.
     """
     now: list[Piece] = []
     decided: list[Piece] = []
-    whitespace: Change | None = None
+    whitespace: FileChange | None = None
     line = 1  # of the first piece in `now`
     offset = 0  # of the first piece in `decided`
     while True:
@@ -102,7 +102,7 @@ def find_changes(actual: Iterator[Piece], expected: Iterator[Piece]) -> Iterator
         elif not decided:
             extra, line_count = _take_window(_iterate_lines(chain(now, actual)))
             if extra:
-                yield Change(Cause.TOO_LONG, line, offset, line_count, extra)
+                yield FileChange(Cause.TOO_LONG, line, offset, line_count, extra)
             break
         elif len(now) < WINDOW and _join(decided).startswith(_join(now)):
             yield _describe_missing_end(line, offset, now, chain(decided, expected))
@@ -144,23 +144,23 @@ def _count_equal(now: Sequence[Piece], decided: Sequence[Piece]) -> int:
     return min(len(now), len(decided))
 
 
-def _add_whitespace(change: Change | None, now: Sequence[Piece], decided: Sequence[Piece]) -> Change | None:
+def _add_whitespace(change: FileChange | None, now: Sequence[Piece], decided: Sequence[Piece]) -> FileChange | None:
     """Return the change with the lines added in which these pieces differ."""
     if _join(now) == _join(decided):
         return change
     lines = zip(_split_lines(now), _split_lines(decided), strict=True)
     different = [left for left, right in lines if left.data != right.data]
-    change = change or Change(Cause.WHITESPACE, different[0].line, decided[0].offset, 0)
+    change = change or FileChange(Cause.WHITESPACE, different[0].line, decided[0].offset, 0)
     return change._replace(line_count=change.line_count + len(different))
 
 
-def _describe_missing_end(line: int, offset: int, now: Sequence[Piece], decided: Iterator[Piece]) -> Change:
+def _describe_missing_end(line: int, offset: int, now: Sequence[Piece], decided: Iterator[Piece]) -> FileChange:
     """Return the change for a file that ends with `now`, which is only the beginning of the `decided` pieces."""
     lines = _split_lines(now)
     torn = [piece for piece in lines if not piece.data.endswith(b"\n")]
     whole_count = len(lines) - len(torn)
     missing, line_count = _take_window(islice(_iterate_lines(decided), whole_count, None))
-    return Change(Cause.TOO_SHORT, line + whole_count, offset + len(_join(now)), line_count, torn, missing)
+    return FileChange(Cause.TOO_SHORT, line + whole_count, offset + len(_join(now)), line_count, torn, missing)
 
 
 def _take_window(lines: Iterator[Piece]) -> tuple[list[Piece], int]:
@@ -169,14 +169,14 @@ def _take_window(lines: Iterator[Piece]) -> tuple[list[Piece], int]:
     return first, len(first) + sum(1 for _ in lines)
 
 
-def _find_first_change(now: list[Piece], decided: list[Piece]) -> tuple[Change, int, int]:
+def _find_first_change(now: list[Piece], decided: list[Piece]) -> tuple[FileChange, int, int]:
     """Return the change at the start of two windows, and how many pieces of each it covers."""
     now_keys = [_trim(piece) for piece in now]
     decided_keys = [_trim(piece) for piece in decided]
     line = now[0].line
     offset = decided[0].offset
     if WINDOW in (len(now), len(decided)) and {*now_keys} & {*decided_keys} <= {SEPARATOR}:
-        return Change(Cause.DIFFERENT, line, offset, 0, _split_lines(now[:1]), _split_lines(decided[:1])), 0, 0
+        return FileChange(Cause.DIFFERENT, line, offset, 0, _split_lines(now[:1]), _split_lines(decided[:1])), 0, 0
     now_count, decided_count, reach = _find_first_match(now_keys, decided_keys)
     for length in _find_reordered(now_keys, decided_keys):
         if length + _count_equal(now[length:], decided[length:]) >= reach:  # it explains at least as much as that match
@@ -217,7 +217,7 @@ def _find_reordered(now: Sequence[bytes], decided: Sequence[bytes]) -> Iterator[
             yield length
 
 
-def _describe_reordering(now: Sequence[Piece], decided: Sequence[Piece]) -> Change:
+def _describe_reordering(now: Sequence[Piece], decided: Sequence[Piece]) -> FileChange:
     """Return the change for pieces that are all there, but in another order."""
     misplaced = [index for index in range(len(now)) if _trim(now[index]) != _trim(decided[index])]
     is_swap = len(misplaced) == 2 and all(_trim(now[index]).count(b"\n") == 2 for index in misplaced)
@@ -226,10 +226,12 @@ def _describe_reordering(now: Sequence[Piece], decided: Sequence[Piece]) -> Chan
     now_lines = [_split_lines([now[index]])[-1] for index in shown]
     decided_lines = [_split_lines([decided[index]])[-1] for index in shown]
     count = len(_split_lines(now[: misplaced[-1] + 1]))
-    return Change(Cause.SWAPPED if is_swap else Cause.MOVED, now[0].line, decided[0].offset, count, now_lines, decided_lines)
+    return FileChange(
+        Cause.SWAPPED if is_swap else Cause.MOVED, now[0].line, decided[0].offset, count, now_lines, decided_lines
+    )
 
 
-def _describe_replacement(line: int, offset: int, now: Sequence[Piece], decided: Sequence[Piece]) -> Change:
+def _describe_replacement(line: int, offset: int, now: Sequence[Piece], decided: Sequence[Piece]) -> FileChange:
     """Return the change for pieces that replace others, without the lines that both begin or end with."""
     now = _split_lines(now)
     decided = _split_lines(decided)
@@ -240,8 +242,8 @@ def _describe_replacement(line: int, offset: int, now: Sequence[Piece], decided:
     now = now[same:]
     decided = decided[same:]
     if not now:
-        return Change(Cause.DELETED, line + same, offset, len(decided), now, decided)
-    return Change(Cause.CHANGED if decided else Cause.ADDED, line + same, offset, len(now), now, decided)
+        return FileChange(Cause.DELETED, line + same, offset, len(decided), now, decided)
+    return FileChange(Cause.CHANGED if decided else Cause.ADDED, line + same, offset, len(now), now, decided)
 
 
 def find_original(added: Sequence[Piece], pieces: Iterator[Piece]) -> int:

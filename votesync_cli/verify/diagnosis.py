@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from votesync_cli.result import plural, shorten_path
-from votesync_cli.verify.changes import Cause, Change, Piece, find_changes, find_original, read_pieces
+from votesync_cli.verify.changes import Cause, FileChange, Piece, find_changes, find_original, read_pieces
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.findings import ZERO_BYTES, printable_text
 from votesync_cli.verify.rules_journal import DecidedFile, FileFacts, JournalChecker
@@ -145,7 +145,7 @@ def _name_lines(first: int, line_count: int) -> str:
     return f"lines {first} {'and' if line_count == 2 else 'to'} {first + line_count - 1}"
 
 
-def _describe_change(change: Change, original: int, *, is_written: bool) -> str:
+def _describe_change(change: FileChange, original: int, *, is_written: bool) -> str:
     """Return the sentence about a change. `original` is the line that it repeats."""
     sentence = _SENTENCES[change.cause][0 if is_written else -1]
     if change.cause is Cause.TOO_SHORT and change.line == 1 and not change.now:
@@ -165,7 +165,7 @@ def _describe_change(change: Change, original: int, *, is_written: bool) -> str:
     )
 
 
-def _quote_change(change: Change) -> tuple[tuple[str, str], ...]:
+def _quote_change(change: FileChange) -> tuple[tuple[str, str], ...]:
     """Return the first lines of a change as they are and as they were decided, each with its label."""
     start = 0
     limit = _MAX_QUOTED_LINES

@@ -55,7 +55,7 @@ _decode = msgspec.json.Decoder(_Invoke | _Ok).decode  # nearly all lines are one
 
 
 @dataclass(frozen=True, slots=True)
-class SentMessage:
+class MessageContent:
     """A message as its client sent it."""
 
     time: int
@@ -66,7 +66,7 @@ class SentMessage:
 class MessageVersion:
     """One of several different messages that were sent with the same sequence number, and the answer to it."""
 
-    sent: SentMessage
+    sent: MessageContent
     acked: bool = False
     failed: bool = False
 
@@ -158,15 +158,15 @@ class SessionHistory:
             self._hole_texts.get(index) or bytes(self._text_bytes[ends[index] : ends[index + 1]]) for index in range(start, end)
         )
 
-    def sent(self, index: int) -> SentMessage:
+    def sent(self, index: int) -> MessageContent:
         """Return the time and text of a message."""
-        return SentMessage(self.times[index], next(iter(self.texts(index, index + 1))))
+        return MessageContent(self.times[index], next(iter(self.texts(index, index + 1))))
 
-    def is_sent(self, index: int, sent: SentMessage) -> bool:
+    def is_sent(self, index: int, sent: MessageContent) -> bool:
         """Return True if this message was ever sent with the sequence number at `index`."""
         return self.sent(index) == sent or any(version.sent == sent for version in self.versions.get(index, ()))
 
-    def acknowledged(self, index: int) -> SentMessage:
+    def acknowledged(self, index: int) -> MessageContent:
         """Return the message that was acknowledged under a number."""
         return next((version.sent for version in self.versions.get(index, ()) if version.acked), self.sent(index))
 
@@ -245,7 +245,7 @@ class SessionHistory:
         if event.seq < self.first:
             self._prepend_holes(self.first - event.seq)
         index = event.seq - self.first
-        sent = SentMessage(event.time, event.text.encode())
+        sent = MessageContent(event.time, event.text.encode())
         self._invoked_again.add(index)
         if index in self.holes:
             self._fill_hole(index, sent, event)
@@ -259,7 +259,7 @@ class SessionHistory:
         self.invoked[index] = min(self.invoked[index], event.mono)
         self._add_version(index, sent)
 
-    def _add_version(self, index: int, sent: SentMessage) -> None:
+    def _add_version(self, index: int, sent: MessageContent) -> None:
         """Make `sent` the latest version of a number, unless it is the only message that was sent with it."""
         versions = self.versions.get(index)
         if versions is None:
@@ -352,7 +352,7 @@ class SessionHistory:
         if self._text_ends is not None:
             self._text_ends[index:index] = array("Q", [self._text_ends[index]]) * count
 
-    def _fill_hole(self, index: int, sent: SentMessage, event: _Invoke) -> None:
+    def _fill_hole(self, index: int, sent: MessageContent, event: _Invoke) -> None:
         if self._text_ends is None and sent.text != b"%d" % event.seq:
             self._store_texts()
         if self._text_ends is not None:
@@ -394,7 +394,7 @@ class Histories:
                     with contextlib.suppress(msgspec.ValidationError, UnicodeError, OverflowError):  # no client writes this
                         self._add_rare_event(line, measured < 0)
 
-    def find_message_lines(self, session: bytes, seq: int, sent: SentMessage) -> tuple[Place, ...]:
+    def find_message_lines(self, session: bytes, seq: int, sent: MessageContent) -> tuple[Place, ...]:
         """Read the files again, and return the `invoke` line and the `ok` line of a message."""
         places: list[Place] = []
         is_same_message = False

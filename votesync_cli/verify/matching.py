@@ -11,7 +11,7 @@ import re
 from enum import Enum, auto
 from typing import NamedTuple
 
-from votesync_cli.verify.history import Proof, SentMessage, SessionHistory
+from votesync_cli.verify.history import MessageContent, Proof, SessionHistory
 
 _HAS_PROOF = re.compile(rb"[^\0]")
 _YEAR_2001 = 10**15  # Unix microseconds
@@ -88,7 +88,7 @@ class SessionMatcher:
         self.blocks += count
         self.recorded += count
 
-    def match(self, sent: SentMessage) -> Match:
+    def match(self, sent: MessageContent) -> Match:
         """Identify the next block of the session."""
         history = self.history
         self.blocks += 1
@@ -113,7 +113,7 @@ class SessionMatcher:
             return Match(MatchKind.UNCOVERED)
         return self._reject(candidates)
 
-    def _is_message(self, index: int, sent: SentMessage) -> bool:
+    def _is_message(self, index: int, sent: MessageContent) -> bool:
         return index < len(self.history) and index not in self.history.holes and self.history.is_sent(index, sent)
 
     def _accept(self, index: int, kind: MatchKind = MatchKind.RECORDED) -> Match:
@@ -122,7 +122,7 @@ class SessionMatcher:
         self.expected = max(self.expected, index + 1)
         return Match(kind, index)
 
-    def _may_be_unrecorded(self, sent: SentMessage) -> bool:
+    def _may_be_unrecorded(self, sent: MessageContent) -> bool:
         """Return True if a block with the time and text of a recorded message may be another, unrecorded message.
 
         A client can give several messages the same time. But two clients do not read the same microsecond from their clocks.
@@ -145,7 +145,7 @@ class SessionMatcher:
             return Match(MatchKind.REPEATED, candidates[0])
         return self._accept(index, MatchKind.SWAPPED if index < self.expected else MatchKind.RECORDED)
 
-    def _match_unknown(self, sent: SentMessage) -> Match:
+    def _match_unknown(self, sent: MessageContent) -> Match:
         """Classify a block whose time and text are not in the history."""
         history = self.history
         due = self.next_required

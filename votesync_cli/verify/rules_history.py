@@ -21,7 +21,7 @@ from votesync_cli.verify.findings import (
     locate_block,
     printable_text,
 )
-from votesync_cli.verify.history import NEVER, NO_CLOCK, Histories, Proof, SentMessage, SessionHistory
+from votesync_cli.verify.history import NEVER, NO_CLOCK, Histories, MessageContent, Proof, SessionHistory
 from votesync_cli.verify.matching import UNSEEN, Match, MatchKind, SessionMatcher
 from votesync_cli.verify.reader import BlockBatch
 from votesync_cli.verify.verdict import Coverage, Place
@@ -45,7 +45,7 @@ class _Substitute(NamedTuple):
     kind: MatchKind
     number: int  # of the block in its session
     place: Place
-    sent: SentMessage
+    sent: MessageContent
 
 
 class HistoryChecker:
@@ -274,7 +274,7 @@ class HistoryChecker:
             what = f"message {history.highest_acked} of session {printable_text(history.name)} was acknowledged"
             self._losses.add(f"{what}, but the file has only {plural(session.blocks, 'message')} of that session")
 
-    def _add_loss(self, history: SessionHistory, index: int, sent: SentMessage, substitute: _Substitute | None) -> None:
+    def _add_loss(self, history: SessionHistory, index: int, sent: MessageContent, substitute: _Substitute | None) -> None:
         if self._losses.count:  # only the first violation is shown
             self._losses.add("")
             return
@@ -295,11 +295,11 @@ class HistoryChecker:
         self._losses.add(what, *lines, place)
 
 
-def _read_message(batch: BlockBatch, block: int) -> SentMessage:
+def _read_message(batch: BlockBatch, block: int) -> MessageContent:
     """Return the time and text of a block. A time that no client of the JSON protocol can have sent is -2."""
     time = batch.times[block]
     is_valid = time.isdigit() and (len(time) == 1 or not time.startswith(b"0"))
-    return SentMessage(int(time) if is_valid else -2, batch.texts[block])
+    return MessageContent(int(time) if is_valid else -2, batch.texts[block])
 
 
 def _have_common_clock(histories: list[SessionHistory]) -> bool:
@@ -309,7 +309,7 @@ def _have_common_clock(histories: list[SessionHistory]) -> bool:
     return len(used) < 2 or len(set(clocks)) < len(clocks)
 
 
-def _quote_message(sent: SentMessage, other: SentMessage | None) -> str:
+def _quote_message(sent: MessageContent, other: MessageContent | None) -> str:
     """Quote a shortened message. Add its time if the `other` message has the same text."""
     text = printable_text(sent.text)
     if len(text) > _MAX_QUOTED_CHARS:

@@ -37,7 +37,7 @@ _SESSION_RULES = ("session-order", "no-loss", "no-invention")
 
 
 @dataclass(frozen=True, slots=True)
-class Damage(Generic[Data, Location]):
+class TrialDamage(Generic[Data, Location]):
     """One way to damage evidence, and the rules that it may break; `make` returns None if it does not apply.
 
     `make` gets a file and a pair of its blocks, or the lines of a client's history and the index of a block's `invoke`.
@@ -110,33 +110,35 @@ def _move_round(data: bytes, pair: re.Match[bytes]) -> bytes | None:
     return data[:start] + data[end:] + data[start:end]
 
 
-DAMAGES: tuple[Damage[bytes, re.Match[bytes]], ...] = (
-    Damage("a block is removed", _SESSION_RULES, lambda data, pair: _splice(data, *pair.span(1), b"")),
-    Damage(
+DAMAGES: tuple[TrialDamage[bytes, re.Match[bytes]], ...] = (
+    TrialDamage("a block is removed", _SESSION_RULES, lambda data, pair: _splice(data, *pair.span(1), b"")),
+    TrialDamage(
         "a block is duplicated",
         ("no-duplicate", "session-order"),
         lambda data, pair: _insert(data, pair.end(1), pair[1]),
         certain=("no-duplicate",),
     ),
-    Damage("two blocks of a round are swapped", _ORDER_RULES, _swap_blocks, certain=("order",)),
-    Damage("two blocks of a session are swapped", ("session-order",), _swap_session_blocks),
-    Damage("a round is moved to the end", ("session-order", "real-time", "majority", "agreement"), _move_round),
-    Damage("a time is altered", ("order", "no-invention", "agreement"), _alter_time),
-    Damage("a text is altered", _SESSION_RULES, lambda data, pair: _insert(data, pair.end(1) - 1, b"7")),
-    Damage("a node id is altered", ("no-invention", "agreement"), _alter_node, certain=("agreement",)),
-    Damage(
+    TrialDamage("two blocks of a round are swapped", _ORDER_RULES, _swap_blocks, certain=("order",)),
+    TrialDamage("two blocks of a session are swapped", ("session-order",), _swap_session_blocks),
+    TrialDamage("a round is moved to the end", ("session-order", "real-time", "majority", "agreement"), _move_round),
+    TrialDamage("a time is altered", ("order", "no-invention", "agreement"), _alter_time),
+    TrialDamage("a text is altered", _SESSION_RULES, lambda data, pair: _insert(data, pair.end(1) - 1, b"7")),
+    TrialDamage("a node id is altered", ("no-invention", "agreement"), _alter_node, certain=("agreement",)),
+    TrialDamage(
         "a block is invented",
         ("no-invention", "majority", "agreement"),
         lambda data, pair: _insert(data, pair.end(1), re.sub(rb"message: .*\n\Z", b"message: 999999\n", pair[1])),
     ),
-    Damage("the file ends in the middle of a line", ("complete",), lambda data, pair: data[:-9]),
-    Damage("the last separator is missing", ("complete",), lambda data, pair: data[: -len(SEPARATOR)]),
-    Damage("a block is truncated", ("framing",), _truncate_block),
-    Damage("a separator is duplicated", ("framing",), lambda data, pair: data + SEPARATOR),
-    Damage("a separator lacks one #", ("framing",), lambda data, pair: data[: -len(SEPARATOR)] + SEPARATOR[1:]),
-    Damage("a round is split in two", ("majority", "agreement"), _split_round, certain=("majority",)),
-    Damage("a line ends in CR LF", ("framing",), lambda data, pair: _splice(data, pair.end(1) - 1, pair.end(1), b"\r\n")),
-    Damage("binary garbage is inserted", ("framing",), lambda data, pair: _insert(data, pair.start(), b"\x00\xff\x1b[2J\n")),
+    TrialDamage("the file ends in the middle of a line", ("complete",), lambda data, pair: data[:-9]),
+    TrialDamage("the last separator is missing", ("complete",), lambda data, pair: data[: -len(SEPARATOR)]),
+    TrialDamage("a block is truncated", ("framing",), _truncate_block),
+    TrialDamage("a separator is duplicated", ("framing",), lambda data, pair: data + SEPARATOR),
+    TrialDamage("a separator lacks one #", ("framing",), lambda data, pair: data[: -len(SEPARATOR)] + SEPARATOR[1:]),
+    TrialDamage("a round is split in two", ("majority", "agreement"), _split_round, certain=("majority",)),
+    TrialDamage("a line ends in CR LF", ("framing",), lambda data, pair: _splice(data, pair.end(1) - 1, pair.end(1), b"\r\n")),
+    TrialDamage(
+        "binary garbage is inserted", ("framing",), lambda data, pair: _insert(data, pair.start(), b"\x00\xff\x1b[2J\n")
+    ),
 )
 
 
@@ -176,10 +178,10 @@ def _encode_event(event: dict[str, Any]) -> bytes:
 
 
 HISTORY_DAMAGES = (
-    Damage("a history has an extra acknowledged message", ("no-loss",), _add_extra_ack),
-    Damage("a history has two acknowledged messages with the same number", ("no-loss",), _add_conflicting_ack),
-    Damage("a history has a different text", ("no-invention",), _alter_sent_text),
-    Damage("a history has a premature ack", ("real-time",), _backdate_ack),
+    TrialDamage("a history has an extra acknowledged message", ("no-loss",), _add_extra_ack),
+    TrialDamage("a history has two acknowledged messages with the same number", ("no-loss",), _add_conflicting_ack),
+    TrialDamage("a history has a different text", ("no-invention",), _alter_sent_text),
+    TrialDamage("a history has a premature ack", ("real-time",), _backdate_ack),
 )
 
 
@@ -202,8 +204,8 @@ def _flip_middle_byte(data: bytes, _: None) -> bytes:
     return _splice(data, middle, middle + 1, bytes([data[middle] ^ 1]))
 
 
-_GRANT_DAMAGE = Damage("a turn is written outside its grant", ("one-writer",), _shift_grant)
-_COPY_DAMAGE = Damage("a copy has a different byte", ("copies",), _flip_middle_byte)
+_GRANT_DAMAGE = TrialDamage("a turn is written outside its grant", ("one-writer",), _shift_grant)
+_COPY_DAMAGE = TrialDamage("a copy has a different byte", ("copies",), _flip_middle_byte)
 
 
 @dataclass(frozen=True, slots=True)
@@ -333,7 +335,7 @@ def _try_copies(check: Check, nodes: Iterable[int], data: bytes, copy: Path, pas
     return _make_trial(_COPY_DAMAGE, check(copy, Evidence(copies=copies)), passing_rules)
 
 
-def _make_trial(damage: Damage[Any, Any], report: Report, passing_rules: frozenset[str]) -> DamageTrial:
+def _make_trial(damage: TrialDamage[Any, Any], report: Report, passing_rules: frozenset[str]) -> DamageTrial:
     breaks = damage.breaks
     counterexample = next((verdict.counterexample for verdict in report.failed if verdict.rule in breaks), None)
     line = 0

@@ -7,7 +7,7 @@ import pytest
 
 from node_runtime.disk.storage import OsStorage
 from node_runtime.protocol.blocks import SEPARATOR, native_block
-from node_runtime.recovery.evidence import Basis, Evidence
+from node_runtime.recovery.evidence import Basis, FileSources
 from node_runtime.recovery.old_file import OldFile
 from votesync_cli.actions.recover_histories import find_sent_lines
 
@@ -25,7 +25,7 @@ def choose(directory, copies, sent):
         path = directory / f"copy-{node}"
         path.write_bytes(data)
         files.append(OldFile(OsStorage(), str(path), len(data)))
-    return Evidence(files, [], partial(find_sent_lines, directory)).read_round(0)
+    return FileSources(files, [], partial(find_sent_lines, directory)).read_round(0)
 
 
 @pytest.mark.parametrize("damaged", [CHANGED, ROUND.replace(b"time: 5", b"time: 4"), ROUND.replace(b"client a", b"client c")])

@@ -12,7 +12,7 @@ from votesync_cli.result import CommandResult
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.promises import RULES
-from votesync_cli.verify.self_test import DAMAGES, HISTORY_DAMAGES, Damage, DamageTrial, self_test, trial_table
+from votesync_cli.verify.self_test import DAMAGES, HISTORY_DAMAGES, DamageTrial, TrialDamage, self_test, trial_table
 from votesync_cli.verify.verdict import Report, Status
 from votesync_cli.views.page import render_page_text as text_of
 
@@ -54,7 +54,7 @@ def test_it_fails_if_any_one_rule_is_switched_off(tmp_path, rule):
 
 def test_a_damage_cannot_name_a_rule_that_does_not_exist():
     with pytest.raises(ValueError, match="original-time"):
-        Damage("an ack is early", ("original-time",), lambda data, pair: data)
+        TrialDamage("an ack is early", ("original-time",), lambda data, pair: data)
 
 
 def test_with_only_the_file_it_shows_which_damage_needs_more_evidence(tmp_path):
