@@ -5,15 +5,17 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
+from datetime import datetime
 from enum import StrEnum
 from typing import Any
 
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.result import PagePart, Quote, plural
 from votesync_cli.verify.summary import Summary, describe_report, summarize
-from votesync_cli.verify.wording import describe_failure, describe_repairs, describe_success
+from votesync_cli.verify.wording import RuleRow, capitalize, describe_failure, describe_success
 
 STRICT_HINT = "--strict requires every rule to be fully checked."
+_MAX_SHOWN = 3  # causes, and repairs
 
 
 class Status(StrEnum):
@@ -236,8 +238,9 @@ class Report:
         """The text output: the rules, what they mean or why they fail, the repairs, and the closing sentence."""
         if self.is_empty:
             return (self.sentence,)
-        parts = [*(describe_failure(self) if self.failed else describe_success(self))]
-        parts.extend(describe_repairs(self))
+        rows = [_make_row(verdict) for verdict in self.verdicts]
+        parts = [*describe_failure(rows), *_describe_causes(self)] if self.failed else [*describe_success(rows)]
+        parts.extend(_describe_repairs(self))
         parts.extend(self.notes)
         if self.exit_code == 3:
             parts.append(STRICT_HINT)
@@ -298,3 +301,40 @@ def diagnose_violations(failed: Iterable[Verdict]) -> tuple[Diagnosis, ...]:
             diagnoses.append(Diagnosis(verdict.rule, example.what + more, min(lines, default=0), quote.lines, example.hint))
         seen_lines |= lines
     return tuple(diagnoses)
+
+
+def _make_row(verdict: Verdict) -> RuleRow:
+    part = str(verdict.coverage) if verdict.is_partly_checked else ""
+    return RuleRow(verdict.rule, str(verdict.status), verdict.summary, verdict.needs, part, verdict.damaged, verdict.remark)
+
+
+def _describe_causes(report: Report) -> Iterator[PagePart]:
+    """Yield the first causes with the lines that show them, and then the advice."""
+    causes = report.causes
+    for diagnosis in causes[:_MAX_SHOWN]:
+        is_other_file = diagnosis.file not in ("", report.file)
+        yield f"\nIn {diagnosis.file}, {diagnosis.what}." if is_other_file else f"\n{capitalize(diagnosis.what)}."
+        if diagnosis.quote:
+            yield Quote(diagnosis.quote)
+        if diagnosis.hint:
+            yield diagnosis.hint
+    if len(causes) > _MAX_SHOWN:
+        yield f"\nThere are more: `votesync verify --json` lists the first {len(causes)}."
+    if report.advice:
+        yield report.advice
+    yield ""
+
+
+def _describe_repairs(report: Report) -> Iterator[str]:
+    """Yield what each of the latest repairs of the file did. Below a failure, there is room for only one."""
+    shown = report.repairs[-1 if report.failed else -_MAX_SHOWN :]
+    file = "its copy" if any(verdict.rule == "copies" for verdict in report.verdicts) else "the file"
+    if earlier := len(report.repairs) - len(shown):
+        yield f"Not shown: {plural(earlier, 'earlier repair')} (see --json)."
+    for repair in shown:
+        moment = datetime.fromtimestamp(repair.ts).astimezone()
+        is_today = moment.date() == datetime.now().astimezone().date()
+        time = moment.strftime("%H:%M:%S" if is_today else "%Y-%m-%d %H:%M:%S")
+        yield f"Node {repair.node} found {file} damaged at {time}, and repaired bytes {repair.start:,} to {repair.end:,}."
+        if repair.kept:
+            yield f"  What it replaced is in {repair.kept}."
