@@ -72,9 +72,10 @@ def wrap_line(line: str, width: int, indent: str = "") -> list[str]:
     """Wrap a sentence; words, paths and suggested commands are never broken, so that they can be copied."""
     if len(line) <= width:
         return [line]
-    continuation = indent or line[: len(line) - len(line.lstrip())]
-    joined = COMMAND_PATTERN.sub(lambda command: command[0].replace(" ", _JOINER), line)
-    lines = textwrap.wrap(joined, width, subsequent_indent=continuation, break_long_words=False, break_on_hyphens=False)
+    own_indent = line[: len(line) - len(line.lstrip())]
+    joined = COMMAND_PATTERN.sub(lambda command: command[0].replace(" ", _JOINER), line).lstrip()
+    wrapper = textwrap.TextWrapper(width, own_indent, indent or own_indent, break_long_words=False, break_on_hyphens=False)
+    lines = wrapper.wrap(joined)
     return [wrapped.replace(_JOINER, " ") for wrapped in lines]
 
 
