@@ -73,7 +73,7 @@ def exec_in_container(
         connection: Any = api.exec_start(created["Id"], socket=True)
         sock: socket.socket = getattr(connection, "_sock", connection)
         deadline = time.monotonic() + timeout
-        timer = threading.Timer(timeout, _shut_down, [sock])
+        timer = threading.Timer(timeout, shut_down, [sock])
         try:
             timer.start()
             if stdin:
@@ -82,12 +82,12 @@ def exec_in_container(
                 ).start()
             for stream, data in frames_iter(sock, tty=False):  # type: ignore[no-untyped-call]  # the stubs have no types for it
                 outputs[stream] += data
-        except OSError:  # on Windows, reading fails once `_shut_down` was called
+        except OSError:  # on Windows, reading fails once `shut_down` was called
             if time.monotonic() < deadline:
                 raise
         finally:
             timer.cancel()
-            _shut_down(sock)
+            shut_down(sock)
             connection.close()
         if time.monotonic() >= deadline:
             description = f"`{' '.join(command[:5])}` in {service}"
@@ -106,7 +106,8 @@ def _write_stdin(sock: socket.socket, data: bytes, is_pipe: bool) -> None:
             sock.shutdown(socket.SHUT_WR)
 
 
-def _shut_down(sock: socket.socket) -> None:
+def shut_down(sock: socket.socket) -> None:
+    """End a connection in both directions, unless it has ended."""
     with contextlib.suppress(OSError, RuntimeError):  # RuntimeError: a named pipe that is closed already
         sock.shutdown(socket.SHUT_RDWR)
 

@@ -1,0 +1,28 @@
+"""Makes a plain socket of a connection that reaches a node through the Docker Engine or through a supervisor."""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+import threading
+from collections.abc import Callable
+
+from node_runtime.net.splice import splice_sockets
+from votesync_cli.errors import CommandFailed
+
+
+class NoTunnel(CommandFailed):
+    """The supervisor of a node is of 0.5.0 or older, and cannot pass a connection on."""
+
+
+def start_tunnel(far: socket.socket, cleanup: contextlib.ExitStack, decode: Callable[[bytes], bytes] = bytes) -> socket.socket:
+    """Return a socket whose bytes a thread exchanges with `far`. It takes over `cleanup`, and runs it when either closes."""
+    ours, near = socket.socketpair()
+    taken_over = cleanup.pop_all()
+
+    def copy() -> None:
+        with taken_over, near:
+            splice_sockets(near, far, decode)
+
+    threading.Thread(target=copy, name="tunnel", daemon=True).start()
+    return ours
