@@ -20,10 +20,11 @@ from node_runtime.disk.faulty import FaultyDisks
 from node_runtime.errors import NodeError
 from node_runtime.log_writer import LogWriter
 from node_runtime.node import Node
-from node_runtime.protocol.config import Address, NodeConfig
+from node_runtime.protocol.config import KEPT_LOG_FILE, Address, NodeConfig
 from node_runtime.shutdown import watch_for_shutdown
 from node_runtime.startup import open_node
 from node_runtime.supervisor.bounded_log import bound_logs_in_background
+from node_runtime.text_log import TextLog
 
 STDOUT = 1
 STDERR = 2
@@ -42,6 +43,8 @@ def main(env: Mapping[str, str]) -> int:
     try:
         config = NodeConfig.from_env(env)
         bound_logs_in_background(env)
+        if config.text_logs:
+            bound_logs_in_background({**env, "LOG_DIR": config.data_dir, "LOG_PATTERN": KEPT_LOG_FILE})
         return run(config)
     except NodeError as error:
         _write_stderr(f"votesync node: {error}\n")
@@ -64,20 +67,23 @@ def run(config: NodeConfig) -> int:
     clock = Clock()
     disks = FaultyDisks()
     core, journal, file = open_node(config, disks.journal, clock.ticks, shared=disks.shared)
-    vote_log = LogWriter(STDOUT)
+    output = LogWriter(STDOUT)
+    text_log = TextLog(f"{config.data_dir}/{KEPT_LOG_FILE}", output.write) if config.text_logs else None
     if config.node not in config.peers and core.state.identity.is_new and is_uninvited(core.state):
         _write_stderr(
             f"votesync node: PEERS does not list node {config.node}, so it waits until the cluster adds it. If it is one of the"
             " first nodes, stop it and list it in PEERS.\n"
         )
-    node = Node(config, core, journal, file, clock, vote_log.write, disks)
+    node = Node(config, core, journal, file, clock, (text_log or output).write, disks)
     gc.freeze()
     gc.set_threshold(*GC_THRESHOLDS)
     try:
         with asyncio.Runner(loop_factory=loop_factory()) as runner:
             return runner.run(_serve(config, node))
     finally:
-        vote_log.close()
+        if text_log is not None:
+            text_log.close()
+        output.close()
 
 
 async def _serve(config: NodeConfig, node: Node) -> int:

@@ -1,5 +1,7 @@
 """`python -m node_runtime client`: the program of a client container, which sends a batch of messages.
 
+The clients of a project begin a new batch together (`common_start`), so that their messages compete.
+
 If a batch was interrupted, by a kill or a timeout, the restarted client reads its own history and continues that batch. If the
 batch was complete, it starts a new one. If it is restarted with a different number of messages, it finishes the messages that
 were in flight and then sends a new batch of that size.
@@ -12,23 +14,27 @@ import json
 import os
 import signal
 import sys
-from collections.abc import Callable, Coroutine, Sequence
+import time
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from node_runtime.client.async_driver import ask_last_seq
 from node_runtime.client.client import Ack, Client, OutcomeUnknownError
 from node_runtime.client.credentials import NO_CREDENTIALS, Credentials
 from node_runtime.client.history import History, SessionProgress, now_mono, read_events, read_progress
 from node_runtime.errors import ClientProtocolError, ConfigError, NodeError
+from node_runtime.load.common_start import PATIENCE_S, begin_together
 from node_runtime.load.histogram import Histogram
 from node_runtime.load.text_load import run_text_batch
 from node_runtime.protocol.config import LoadConfig
+from node_runtime.protocol.formatting import plural
 from node_runtime.protocol.messages import MAX_SEQ
 
 T = TypeVar("T")
 
 CATCH_UP_S = 1.0  # seconds; see `SendSchedule`
+CONNECT_POLL_S = 0.02
 FULL_SPEED = "full-speed"  # the argument with which `votesync wait` ends the default rate of a running client
 SIGNAL_EXIT_CODES = {signal.SIGTERM: 143, signal.SIGINT: 130}
 
@@ -186,7 +192,11 @@ async def _send_batch(
     failed = 0
     await client.start()
     try:
-        await run_until_stopped(stop, _post_messages(client, config, progress, latencies, end_early))
+        if config.clients > 1:
+            await run_until_stopped(stop, _await_other_clients(client, config, progress))
+            started = now_mono()
+        if not stop.is_set():
+            await run_until_stopped(stop, _post_messages(client, config, progress, latencies, end_early))
     except ClientProtocolError:
         failed = 1
         raise
@@ -197,6 +207,15 @@ async def _send_batch(
         outcome = {"acked": client.acked, "unknown": unknown, "of": progress.last - progress.acked, "complete": complete}
         report({"event": "done", "session": config.session, **outcome, **_speed_fields(client.acked, started, latencies)})
     return complete
+
+
+async def _await_other_clients(client: Client, config: LoadConfig, progress: SessionProgress) -> None:
+    """Connect, and wait until all clients begin. One that has begun its batch already, or has no messages, does not wait."""
+    waits = progress.invoked < progress.first <= progress.last
+    give_up_at = time.monotonic() + PATIENCE_S
+    while waits and not client.is_connected and time.monotonic() < give_up_at:
+        await asyncio.sleep(CONNECT_POLL_S)
+    await begin_together(config, waits=waits)
 
 
 def _speed_fields(acked: int, started: int, latencies: Latencies) -> dict[str, object]:
@@ -298,10 +317,11 @@ def _batch_main(config: LoadConfig, credentials: Credentials) -> int:
         signal_exit_codes = stop_on_signals(stop)
         if config.timeout is not None:
             asyncio.get_running_loop().call_later(config.timeout, stop.set)
+        report = print_sentence if config.text_logs else print_json
         if os.environ.get("NODE_PROTOCOL") == "text":
-            is_complete = await run_text_batch(config, stop, print_json)
+            is_complete = await run_text_batch(config, stop, report)
         else:
-            is_complete = await run_batch(config, stop, print_json, credentials=credentials)
+            is_complete = await run_batch(config, stop, report, credentials=credentials)
         if is_complete:
             return 0
         return signal_exit_codes[0] if signal_exit_codes else 1
@@ -321,6 +341,13 @@ def stop_on_signals(stop: asyncio.Event) -> list[int]:
     for number in SIGNAL_EXIT_CODES:
         loop.add_signal_handler(number, on_signal, number)
     return exit_codes
+
+
+def print_sentence(done: Mapping[str, Any]) -> None:
+    """Print the outcome of a batch as a sentence."""
+    unknown = f", {done['unknown']:,} unknown" if done["unknown"] else ""
+    acknowledged = f"{done['acked']:,} of {plural(done['of'], 'message')} acknowledged"
+    print(f"client {done['session']}: {acknowledged}{unknown}", flush=True)  # noqa: T201 - the output of the process
 
 
 def print_json(line: dict[str, object]) -> None:

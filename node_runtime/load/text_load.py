@@ -13,6 +13,7 @@ from collections.abc import Callable
 
 from node_runtime.client.history import History, now_mono, read_progress
 from node_runtime.errors import ClientProtocolError
+from node_runtime.load.common_start import begin_together
 from node_runtime.protocol.blocks import native_body
 from node_runtime.protocol.config import LoadConfig
 from node_runtime.protocol.text_lines import COMMITTED, SLEEP, split_reply, text_request
@@ -34,6 +35,7 @@ class TextSender:
     async def send_all(self, numbers: range) -> None:
         """Send the messages with these numbers. Raises: ClientProtocolError."""
         try:
+            await begin_together(self._config, waits=bool(numbers))
             for seq in numbers:
                 await self._send(seq)
                 if self._config.rate:

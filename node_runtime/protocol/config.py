@@ -107,6 +107,7 @@ class NodeConfig:
     keep: str = "all"  # which journal segments to keep: "all", or "recent" to delete those before a checkpoint
     generation: int = 0  # how often the cluster was recovered after the loss of its majority
     cluster_id: str | None = None  # tells clients this cluster from others of the same name
+    text_logs: bool = False  # print sentences, and keep the vote log in `data_dir`
     open_reads: bool = False  # without `token_file`: allow reads from any address, not only on loopback
     # Where the nodes listen today, if that can differ from the addresses in the log: the local engine moves occupied ports.
     addresses: Mapping[NodeId, Address] | None = None
@@ -154,6 +155,7 @@ class NodeConfig:
             keep=keep,
             generation=_read_integer(env, "GENERATION", 0, 0, 2**31),
             cluster_id=env.get("CLUSTER_ID") or None,
+            text_logs=_has_text_logs(env),
             open_reads=_read_boolean(env, "OPEN_READS"),
             marks_dir=_read_path(env, "MARKS_DIR", "") if env.get("MARKS_DIR") else None,
             addresses=parse_peers("ADDRESSES", env["ADDRESSES"]) if env.get("ADDRESSES") else None,
@@ -186,6 +188,8 @@ class NodeConfig:
             env["ADDRESSES"] = format_peers(self.addresses)
         if self.faults_allowed:
             env["FAULTS"] = "1"
+        if self.text_logs:
+            env["LOGS"] = "text"
         if self.open_reads:
             env["OPEN_READS"] = "1"
         if self.seed is not None:
@@ -202,6 +206,12 @@ class NodeConfig:
 
 
 TLS_VARIABLES = "TLS_CA", "TLS_CERT", "TLS_KEY"  # in the order of TlsFiles
+KEPT_LOG_FILE = "votes.log"  # in the data directory of a node with LOGS=text
+
+
+def _has_text_logs(env: Mapping[str, str]) -> bool:
+    """Return whether a service prints sentences instead of JSON. Raises: ConfigError."""
+    return _read_choice(env, "LOGS", ("json", "text")) == "text"
 
 
 def parse_peers(variable: str, text: str) -> dict[NodeId, Address]:
@@ -362,7 +372,8 @@ class LoadConfig:
 
     `rate` is in messages per second; 0 means as fast as they are acknowledged. `Cluster.load` sets `messages` to None to
     send until it is stopped. `is_rate_default` means that the rate comes from WATCH_RATE instead of RATE: it only keeps the
-    cluster slow enough to watch, and is lifted when someone waits for the client to finish.
+    cluster slow enough to watch, and is lifted when someone waits for the client to finish. It begins together with the
+    others if it knows how many `clients` there are.
     """
 
     id: int
@@ -376,6 +387,8 @@ class LoadConfig:
     timeout: float | None = None
     cluster: str | None = None
     is_rate_default: bool = False
+    clients: int = 1
+    text_logs: bool = False
 
     @property
     def full_speed_request(self) -> Path:
@@ -415,6 +428,8 @@ class LoadConfig:
             timeout=timeout or None,
             cluster=env.get("CLUSTER") or None,
             is_rate_default=is_rate_default,
+            clients=int(_read_number(env, "CLIENTS", 1, 1, MAX_NODES, whole=True)),
+            text_logs=_has_text_logs(env),
         )
 
 

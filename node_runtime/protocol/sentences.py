@@ -11,6 +11,8 @@ from typing import Any
 from node_runtime.protocol.formatting import describe_damaged_part, format_duration, format_list, format_nodes, plural
 from node_runtime.protocol.votelog import VOTE_REFUSALS
 
+VOTE_EXPLANATION = 'Nodes vote on each round: "yes" accepts its messages, sorted by timestamp.'
+
 _VOTE_PHRASES = {"yes": "voted yes", "late": "voted yes after the decision", "silent": "did not answer"}
 _PHRASES = {
     "start": "starts with rounds up to {e.last} in its journal",
@@ -128,6 +130,13 @@ def build_round_sentence(index: int, term: int | None, phrases: Iterable[str]) -
     """Return the sentence about a round, from the phrases of the functions below."""
     in_term = "" if term is None else f", term {term}"
     return f"round {index}{in_term}: {'; '.join(phrases)}"
+
+
+def describe_empty_rounds(rounds: range) -> list[str]:
+    """Return a sentence about rounds that have numbers but no messages, if there are any."""
+    if len(rounds) > 1:
+        return [f"Rounds {rounds[0]} to {rounds[-1]} have no messages, so they are not in the file."]
+    return [f"Round {index} has no messages, so it is not in the file." for index in rounds]
 
 
 def describe_proposal(leader: int | None, count: int | None, shares: Mapping[int, int]) -> str:

@@ -12,6 +12,8 @@ from typing import Self
 
 from votesync_cli.engines.base import EXITED_STATES, Engine, LineFilter, LogLine
 from votesync_cli.engines.context import last_lines, read_project
+from votesync_cli.engines.kept_logs import list_kept_logs
+from votesync_cli.engines.local.logs import read_last_lines
 from votesync_cli.errors import VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.project.services import ComposeProject
@@ -31,12 +33,14 @@ def start_of_last_rounds(engine: Engine, project: ComposeProject, rounds: int) -
 
     Readers start there because the whole logs take long to read once a cluster has run for hours.
     """
-    return (
-        find_start_of_last_rounds(
-            rounds, lambda count: [last_lines(engine, project, node.name, count) for node in project.nodes]
-        )
-        or 0.0
-    )
+    kept = list_kept_logs(project)
+
+    def read_ends(count: int) -> list[list[str]]:
+        if kept:
+            return [read_last_lines(path, count) for path in kept]
+        return [last_lines(engine, project, node.name, count) for node in project.nodes]
+
+    return find_start_of_last_rounds(rounds, read_ends) or 0.0
 
 
 def observe_processes(engine: Engine, project: ComposeProject, known_nodes: Iterable[int]) -> dict[int, ProcessState]:

@@ -7,7 +7,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from votesync_cli.engines.base import Engine, LogLine
-from votesync_cli.engines.context import read_log_lines
+from votesync_cli.engines.context import lines_from_chunks, read_log_lines
+from votesync_cli.engines.kept_logs import read_log_file
+from votesync_cli.engines.local.logs import read_logs
+from votesync_cli.errors import VotesyncError
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.project.spec import LINKS_SERVICE
 from votesync_cli.runs.extent import files_in
@@ -42,13 +45,11 @@ class LogFiles:
 
     def lines_by_node(self) -> Iterable[bytes]:
         """Return the lines of all nodes, one node after the other."""
-        return read_file_lines(*self.paths)
+        return (line for path in self.paths for line in lines_from_chunks(read_log_file(path)))
 
     def lines_by_time(self, since: float | None = None) -> Iterator[LogLine]:
         """Return the lines of all logs in the order of time, from `since` (Unix seconds) on."""
-        from votesync_cli.engines.local import logs
-
-        return logs.read_logs({str(path): path for path in (*self.paths, *self.links)}, since, None)
+        return read_logs({str(path): path for path in (*self.paths, *self.links)}, since, None)
 
     def node_ids(self) -> list[int]:
         """Return the nodes of the cluster, according to the first event of each log."""
@@ -85,6 +86,20 @@ class ClusterLogs:
     def lines_by_time(self, since: float | None = None) -> Iterator[LogLine]:
         """Return the lines of all logs in the order of time, from `since` (Unix seconds) on."""
         return self._engine.logs(self._project, self._project.vote_loggers, follow=False, since=since)
+
+    def find_last_earlier_round(self) -> int:
+        """Return the last round that all nodes had in their journals when their logs began; 0 if the logs do not say."""
+        reader = LogReader()
+        rounds = []
+        for node in self.nodes:
+            try:
+                first = next(filter(None, map(reader.read, read_log_lines(self._engine, self._project, node.service))), None)
+            except VotesyncError:  # reported when the logs themselves are read
+                return 0
+            if not isinstance(first, Start) or not first.last:
+                return 0
+            rounds.append(first.last)
+        return min(rounds, default=0)
 
     def _fetch(self) -> Iterator[bytes]:
         for node in self.nodes:

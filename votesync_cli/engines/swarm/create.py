@@ -24,6 +24,9 @@ STATE_DIR = "/var/lib/votesync"
 CODE_PATH = "/opt/votesync/node_runtime.zip"
 SECRETS_DIR = "/run/secrets/votesync"
 
+# These need directories that services share with each other or with the command line.
+_ONE_HOST_VARIABLES = ("MARKS_DIR", "CLIENTS", "LOGS")
+
 MountedFile = ConfigReference | SecretReference
 
 
@@ -47,7 +50,7 @@ def service_name(project: ComposeProject, service: str) -> str:
 
 def _environment(project: ComposeProject, service: Service, placement: Placement, run: str) -> dict[str, str]:
     """Return the container's environment. All its directories are in one volume, whatever the compose file mounts."""
-    variables = {name: value for name, value in service.environment.items() if name != "MARKS_DIR"}
+    variables = {name: value for name, value in service.environment.items() if name not in _ONE_HOST_VARIABLES}
     if service.role == "node":
         variables["START_IF"] = "data/state"
     return variables | {

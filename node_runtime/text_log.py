@@ -1,0 +1,128 @@
+"""With LOGS=text, a node appends its vote log to a file in its data directory, and prints sentences instead.
+
+The sentences are those of `votesync tail --plain`. A node knows only its own events, so the leader tells of the rounds.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from types import SimpleNamespace
+from typing import Any
+
+from node_runtime.errors import NodeError
+from node_runtime.log_writer import LogWriter
+from node_runtime.protocol import sentences
+
+_UNSPOKEN = (b'"event":"vote"', b'"event":"turn"')  # the most frequent lines, which need no decoding
+
+
+class VoteLogUnavailableError(NodeError):
+    """The file for the vote log cannot be opened."""
+
+    exit_code = 4
+
+
+@dataclass(slots=True)
+class _OpenRound:
+    """What a leader has logged about a round that is not written yet."""
+
+    ballot: Any
+    decided: Any = None
+    turns: list[tuple[int, int | None]] = field(default_factory=list)  # the owner of each, and who writes in its place
+    unlisted: int = 0
+
+
+class Narrator:
+    """Turns the events of one node into sentences. Does no I/O."""
+
+    def __init__(self) -> None:
+        self._rounds: dict[int, _OpenRound] = {}
+        self._last_sentence = ""
+        self._has_explained_votes = False
+
+    def narrate(self, event: dict[str, Any]) -> Iterator[str]:
+        """Yield the sentences for the next event. Most events have none, and none is said twice in a row."""
+        for sentence in self._build_sentences(SimpleNamespace(**event, kind=event["event"])):
+            if sentence != self._last_sentence:
+                yield sentence
+            self._last_sentence = sentence
+
+    def _build_sentences(self, event: Any) -> Iterator[str]:
+        match event.kind:
+            case "ballot":
+                self._rounds[event.round] = _OpenRound(event)
+            case "decided" if event.round in self._rounds:
+                self._rounds[event.round].decided = event
+            case "grant" if event.round in self._rounds:
+                self._add_grant(self._rounds[event.round], event)
+            case "written" if event.round in self._rounds:
+                yield from self._describe_round(self._rounds.pop(event.round), event)
+            case "state" if event.role != "leader":
+                self._rounds.clear()
+            case "election" if event.pre and not event.forced:
+                return  # routine
+            case "repair" if not event.changed:
+                return  # routine
+            case _:
+                if event.kind == "fault":
+                    event.detail = event.fault  # its name: only the command line can describe a rule
+                if sentence := sentences.build_sentence(event, [event.node]):
+                    yield sentence
+
+    def _add_grant(self, round_: _OpenRound, grant: Any) -> None:
+        """Note who writes the turns. A later grant replaces those from its first turn on."""
+        replaced = set(grant.absent) - {grant.node}
+        granted = [(owner, grant.node if owner in replaced else None) for owner, *_ in grant.turns]
+        if len(round_.turns) >= grant.turn:
+            round_.turns[grant.turn :] = granted
+            round_.unlisted = grant.more
+
+    def _describe_round(self, round_: _OpenRound, written: Any) -> Iterator[str]:
+        ballot = round_.ballot
+        if not self._has_explained_votes:
+            self._has_explained_votes = True
+            yield sentences.VOTE_EXPLANATION
+        if ballot.offset == 0:
+            yield from sentences.describe_empty_rounds(range(1, ballot.round))
+        shares = {int(node): count for node, (count, _) in ballot.messages.items()}
+        phrases = [sentences.describe_proposal(ballot.node, ballot.count, shares)]
+        if round_.decided is not None:
+            timely = set(map(int, round_.decided.votes))
+            # A vote that has not arrived yet is no news: the majority does not wait for it.
+            phrases += sentences.describe_voters("yes", timely)
+            phrases += sentences.describe_voters("late", set(map(int, written.late)) - timely)
+            phrases += sentences.describe_majority(round_.decided.quorum_us)
+        phrases += sentences.describe_writes(round_.turns, round_.unlisted, ballot.offset, ballot.offset + ballot.size)
+        yield sentences.build_round_sentence(ballot.round, ballot.term, phrases)
+
+
+class TextLog:
+    """Appends the lines of the vote log to a file, and prints sentences about them. Neither blocks the node."""
+
+    def __init__(self, path: str, write_output: Callable[[bytes], bool]) -> None:
+        """Raises: VoteLogUnavailableError."""
+        try:
+            descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o644)
+            size = os.fstat(descriptor).st_size
+            is_torn = size > 0 and os.pread(descriptor, 1, size - 1) != b"\n"
+        except OSError as error:
+            raise VoteLogUnavailableError(f"cannot open {path}: {error.strerror}. Fix that, or remove LOGS=text.") from error
+        self._file = LogWriter(descriptor)
+        self._write_output = write_output
+        self._narrator = Narrator()
+        if is_torn:
+            self._file.write(b"\n")
+
+    def write(self, data: bytes) -> bool:
+        """Write complete lines. Return False if the file cannot take them; sentences that nobody reads are dropped."""
+        events = (json.loads(line) for line in data.splitlines() if not any(kind in line for kind in _UNSPOKEN))
+        if text := "".join(f"{sentence}\n" for event in events for sentence in self._narrator.narrate(event)):
+            self._write_output(text.encode(errors="replace"))
+        return self._file.write(data)
+
+    def close(self) -> None:
+        """Wait until the file has all lines."""
+        self._file.close()
