@@ -144,12 +144,14 @@ class Service:
     def config_hash(self) -> str:
         """A hash of the configuration, without `depends_on`. A service whose hash changes has to be recreated.
 
-        A client's `NODES` is left out too, so that a running client is not recreated when nodes are added or removed.
+        A client's `NODES` and `CLIENTS` are left out too, so that it is not recreated when others are added or removed.
         """
         configuration = asdict(self, dict_factory=_without_empty_newer_fields)
         del configuration["depends_on"]
         if self.role == "client":
-            configuration["environment"] = {name: value for name, value in self.environment.items() if name != "NODES"}
+            configuration["environment"] = {
+                name: value for name, value in self.environment.items() if name not in ("NODES", "CLIENTS")
+            }
         # Paths are resolved, so that a directory has the same hash through any symlink.
         return hashlib.sha256(json.dumps(configuration, sort_keys=True, default=_resolve_path).encode()).hexdigest()
 

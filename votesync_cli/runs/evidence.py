@@ -16,15 +16,16 @@ from typing import Any, NamedTuple
 
 from votesync_cli.engines.base import Engine
 from votesync_cli.engines.context import is_remote, open_engine
+from votesync_cli.engines.kept_logs import list_kept_logs
 from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
 from votesync_cli.project.project_files import HISTORY_DIR, relative_to_cwd
 from votesync_cli.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject
-from votesync_cli.result import shorten_path
 from votesync_cli.runs import store
 from votesync_cli.runs.extent import file_size, files_in, measure_extent
 from votesync_cli.runs.logs import LINKS_LOG, ClusterLogs, LogFiles, read_file_lines
+from votesync_cli.runs.lost_votes import explain_lost_votes
 from votesync_cli.runs.sharing import unshare_files
 from votesync_cli.votelog.log_index import VoteLogIndex
 from votesync_cli.votelog.recording import ManualAction, find_downtimes, parse_manual_actions
@@ -181,6 +182,8 @@ class RunEvidence:
         found.copies = project.outputs if project.has_copies else {}
         if engine is not None and not overrides.votes:
             found._find_cluster_logs(project, engine)
+        elif not overrides.votes:
+            found.logs = LogFiles(list_kept_logs(project))
         return found
 
     def _find_cluster_logs(self, project: ComposeProject, engine: Engine) -> None:
@@ -190,6 +193,7 @@ class RunEvidence:
             self.problems.append(f"No vote logs: {error.message}")
             return
         cluster_exists = bool(self.logs.nodes)
+        kept_logs = [] if cluster_exists else list_kept_logs(project)
         if self.run:
             self.earlier_runs = store.continued_runs(self.run)
         elif cluster_exists:
@@ -199,9 +203,10 @@ class RunEvidence:
         if names := ", ".join(run.name for run in self.earlier_runs):
             label = "Vote logs of earlier rounds:" if cluster_exists else "Vote logs: recorded"
             self.notes.append(f"{label} run {names}.")
-        elif not cluster_exists and (last := store.latest_run(project.state_dir / store.RUNS)) is not None:
-            path = shorten_path(last.path / store.VOTES)
-            self.notes.append(f"The vote logs of run {last.name} do not cover this file. To use them anyway: --votes {path}")
+        elif not kept_logs:
+            self.notes += explain_lost_votes(project, engine.name, self.logs, self.size)
+        if kept_logs:
+            self.logs = LogFiles(kept_logs)
 
     # --- for the checker ---
 

@@ -7,6 +7,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from typing import Any
 
 from docker.api.client import APIClient
@@ -31,6 +32,8 @@ from votesync_cli.engines.docker.labels import labelled_service
 from votesync_cli.engines.docker.logs import ContainerLogs, LogSource, raw_log, read_log
 from votesync_cli.engines.docker.preflight import check_mounts, plain_compose_warnings
 from votesync_cli.engines.docker.sdk_errors import GONE_STATUSES, FreezeFailed, error_from_text, translate_sdk_errors
+from votesync_cli.engines.kept_logs import find_kept_log, may_keep_logs, read_log_file
+from votesync_cli.engines.local.logs import read_logs
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.progress import print_progress
 from votesync_cli.project.services import ComposeProject, Service
@@ -187,6 +190,9 @@ class DockerEngine(Engine):
                 for summary in self._list_containers(project, names)
             }
 
+        if kept := self._find_kept_logs(project, names):
+            yield from read_logs(kept, since, (lambda: any(list_containers().values())) if follow else None, line_filter)
+            return
         logs = ContainerLogs(self._api, list_containers)
         yield from logs.follow(since) if follow else logs.history(since)
 
@@ -194,7 +200,19 @@ class DockerEngine(Engine):
         return [line.line for line in read_log(self._api, LogSource(name, self._container_id(project, name)), tail=count)]
 
     def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
+        if kept := self._find_kept_logs(project, [name]):
+            return read_log_file(kept[name])
         return raw_log(self._api, LogSource(name, self._container_id(project, name)))
+
+    def _find_kept_logs(self, project: ComposeProject, names: Sequence[str]) -> dict[str, Path]:
+        """Return the files in which those of these services that print sentences keep their vote logs."""
+        if not may_keep_logs(project):
+            return {}
+        environments = {}
+        for summary in self._list_containers(project, names):
+            with translate_sdk_errors(f"inspect {labelled_service(summary)}", ignore=[404]):  # removed meanwhile
+                environments[labelled_service(summary)] = container_environment(self._api.inspect_container(summary["Id"]))
+        return {name: path for name in names if (path := find_kept_log(project, name, environments.get(name)))}
 
     def run_command(
         self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0

@@ -33,6 +33,7 @@ from votesync_cli.engines.base import (
     already_exists_error,
     no_response_error,
 )
+from votesync_cli.engines.kept_logs import find_kept_log, read_log_file
 from votesync_cli.engines.local import logs, services
 from votesync_cli.engines.local.lifecycle import Lifecycle, as_user
 from votesync_cli.engines.local.links import separate_links
@@ -188,15 +189,18 @@ class LocalEngine(Engine):
             lifecycle = self._load_lifecycle(project)
             return any(lifecycle.inspect(name).main is not None for name in names)
 
-        paths = {name: _engine_dir(project) / f"{name}.log" for name in names}
+        paths = {name: self._find_log(project, name) for name in names}
         return logs.read_logs(paths, since, any_running if follow else None, line_filter)
 
     def last_lines(self, project: ComposeProject, name: str, count: int) -> Sequence[str]:
         return logs.read_last_lines(_engine_dir(project) / f"{name}.log", count)
 
     def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
-        with contextlib.suppress(FileNotFoundError), (_engine_dir(project) / f"{name}.log").open("rb") as stream:
-            yield from logs.read_chunks(stream, 1 << 20)
+        return read_log_file(self._find_log(project, name))
+
+    def _find_log(self, project: ComposeProject, name: str) -> Path:
+        record = self._load_lifecycle(project).state.records.get(name)
+        return find_kept_log(project, name, record.environment if record else None) or _engine_dir(project) / f"{name}.log"
 
     def run_command(
         self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0

@@ -15,11 +15,11 @@ from votesync_cli.project.services import Service
 
 _NODE_VARIABLES = (
     "ID CLUSTER BIND PORT CLUSTER_PORT PEERS SHARED_DIR DATA_DIR WRITER FAULTS SEED FILE KEEP MARKS_DIR GENERATION"
-    " TLS_CA TLS_CERT TLS_KEY CLIENT_TOKEN_FILE LOG_BYTES OPEN_READS"
+    " TLS_CA TLS_CERT TLS_KEY CLIENT_TOKEN_FILE LOG_BYTES OPEN_READS LOGS"
 )
 _CLIENT_VARIABLES = (
     "ID CLUSTER NODES MESSAGES RATE WATCH_RATE IN_FLIGHT SHARED_DIR SESSION TEXT TIMEOUT TLS_CA CLIENT_TOKEN_FILE LOG_BYTES"
-    " NODE_PROTOCOL"
+    " NODE_PROTOCOL CLIENTS LOGS"
 )
 _LINKS_VARIABLES = "NODES PEERS LINKS DATA_DIR FAULTS PROBE"
 _VARIABLES = {
@@ -134,6 +134,8 @@ def _check_peers(
     if config.cluster != configs[first].cluster:
         hint = f"Give every node the same CLUSTER: {first} has {configs[first].cluster}."
         _fail(source, node, "CLUSTER", f"CLUSTER is {config.cluster}, so the other nodes would reject this one", hint)
+    if config.text_logs != configs[first].text_logs:
+        _fail(source, node, "LOGS", f"its LOGS differs from that of {first}", "Give every node the same LOGS.")
 
 
 def _check_mounts(source: ComposeDocument, node: Service, config: NodeConfig) -> None:
