@@ -6,9 +6,13 @@ Both keep a node that was partitioned from deposing a working leader.
 
 A node whose journal was damaged (`recovering`) may have lost rounds that it had confirmed. It neither votes nor campaigns until
 a leader has refilled its log (invariant 21).
+
+Both ends log each request and each answer, so that the page can draw an election without guessing. `repeats` limits that.
 """
 
 from __future__ import annotations
+
+from typing import Any
 
 from node_runtime.core import members
 from node_runtime.core.quorum import VoteTally
@@ -42,9 +46,9 @@ def become_follower(core: CoreState, term: int, leader: NodeId | None, reason: s
         role.leader = None
         return
     if is_new_term or role.leader != leader:
-        core.trace("follow", leader=leader)
-        core.intake.forward_again(core.now)
         core.election.timeout = core.random_int(core.timing.election_min, core.timing.election_max)
+        core.trace("follow", leader=leader, timeout_us=core.election.timeout)
+        core.intake.forward_again(core.now)
     core.election.pending_campaign = None
     role.leader = leader
     role.heard_at = core.now
@@ -94,43 +98,58 @@ def on_vote_request(core: CoreState, sender: NodeId, request: VoteRequest) -> No
     """Answer a request for a vote or a pre-vote. This is the receiver of Raft's RequestVote."""
     if request.term > core.term and _leader_is_heard(core) and not request.handover:
         # The leader is alive, so neither grant the vote nor adopt the term (invariant 31).
-        _send_reply(core, sender, request, granted=False)
+        _refuse_vote(core, sender, request, "leader")
         return
+    if request.term > core.term and not request.pre:
+        become_follower(core, request.term, None, f"node {sender} asks for votes of term {request.term}")
 
+    reason = _find_refusal_reason(core, sender, request)
+    if reason is not None:
+        _refuse_vote(core, sender, request, reason)
+        return
     if request.pre:
         # A pre-vote changes no term, vote or timer (invariant 29).
-        granted = (
-            request.term > core.term
-            and not _is_recent(core, core.election.voted_at)  # the candidate that has this node's vote may still win
-            and _is_up_to_date(core, request)
-            and not core.recovering
-        )
-        _send_reply(core, sender, request, granted=granted)
-        return
-
-    if request.term > core.term:
-        become_follower(core, request.term, None, f"node {sender} asks for votes of term {request.term}")
-    granted = (
-        request.term == core.term
-        and core.voted_for in (None, sender)
-        and isinstance(core.role, Follower)
-        and core.role.leader is None
-        and _is_up_to_date(core, request)
-        and not core.recovering
-    )
-    if granted:
+        _trace_unless_repeated(core, "pre_voted", sender, candidate=sender, for_term=request.term)
+    else:
+        assert isinstance(core.role, Follower)
+        core.role.deadline = core.new_election_deadline()
         if core.voted_for is None:
             core.voted_for = sender
             core.save_hard_state()
             core.election.voted_at = core.now
-            core.trace("voted", candidate=sender)
-        assert isinstance(core.role, Follower)
-        core.role.deadline = core.new_election_deadline()
-    _send_reply(core, sender, request, granted=granted)
+            core.trace("voted", candidate=sender, timeout_us=core.role.deadline - core.now)
+    _send_reply(core, sender, request, granted=True)
+
+
+def _find_refusal_reason(core: CoreState, sender: NodeId, request: VoteRequest) -> str | None:
+    """Return why this node refuses a request, as a key of `votelog.VOTE_REFUSALS`, or None if it grants it."""
+    if request.term < core.term or (request.pre and request.term == core.term):
+        return "term"
+    if not request.pre:
+        if core.voted_for not in (None, sender):
+            return "voted"
+        if core.role.leader is not None:
+            return "leader"
+        if not isinstance(core.role, Follower):
+            return "campaigning"
+    if core.recovering:
+        return "recovering"
+    if not members.may_vote(core):
+        return "joining"
+    if not _is_up_to_date(core, request):
+        return "older_log" if request.last_term < core.log.last.term else "shorter_log"
+    if _lacks_decided(core, request.last_index):
+        return "lacks_decided"
+    if request.pre and _is_recent(core, core.election.voted_at):
+        return "just_voted"  # the candidate that has this node's vote may still win
+    return None
 
 
 def on_vote_reply(core: CoreState, sender: NodeId, reply: VoteReply) -> None:
     """Count a granted vote or pre-vote, unless it belongs to an earlier election (invariant 4). Adopt a higher term."""
+    _trace_unless_repeated(
+        core, "vote_received", sender, voter=sender, for_term=reply.requested_term, pre=reply.pre, granted=reply.granted
+    )
     if reply.term > core.term:
         become_follower(core, reply.term, None, f"node {sender} is in term {reply.term}")
         return
@@ -162,11 +181,11 @@ def campaign(core: CoreState, *, pre: bool, handover: bool = False, forced: bool
         core.save_hard_state()
         core.election.voted_at = core.now
         core.counters["elections"] += 1
-    core.trace("election", pre=pre, forced=forced)
 
     tally = VoteTally(core.voters)
     tally.add(core.me)
     role = Candidate(core.new_election_deadline(), core.now)
+    _trace_campaign(core, role, pre=pre, forced=forced)
     if pre:
         role.pre_votes = tally
         if isinstance(core.role, Candidate):
@@ -223,10 +242,6 @@ def _is_up_to_date(core: CoreState, request: VoteRequest) -> bool:
     The log with the later last term is more up to date. If those terms are equal, the longer log is.
     """
     last = core.log.last
-    if not members.may_vote(core):
-        return False
-    if _lacks_decided(core, request.last_index):
-        return False
     return (request.last_term, request.last_index) >= (last.term, last.index)
 
 
@@ -237,6 +252,31 @@ def _lacks_decided(core: CoreState, last: int) -> bool:
     does not support such a log (invariant 101).
     """
     return last < core.progress.leader_decided
+
+
+def _refuse_vote(core: CoreState, sender: NodeId, request: VoteRequest, reason: str) -> None:
+    rival = {"leader": core.role.leader, "voted": core.voted_for}.get(reason)
+    _trace_unless_repeated(
+        core, "vote_refused", sender, candidate=sender, for_term=request.term, pre=request.pre, reason=reason, rival=rival
+    )
+    _send_reply(core, sender, request, granted=False)
+
+
+def _trace_campaign(core: CoreState, role: Candidate, *, pre: bool, forced: bool) -> None:
+    """Log that this node is about to take on `role`. Only a pre-candidate that times out again can be repeating itself."""
+    if forced or not isinstance(core.role, Candidate):
+        core.repeats.reset()
+    asked = core.peers
+    skipped = core.repeats.admit("election", (core.term, pre, asked), core.now)
+    if skipped is not None:
+        core.trace("election", pre=pre, forced=forced, asked=list(asked), timeout_us=role.deadline - core.now, skipped=skipped)
+
+
+def _trace_unless_repeated(core: CoreState, event: str, peer: NodeId, **fields: Any) -> None:
+    """Log an answer to or from a peer, unless the same one has been logged several times in a row."""
+    skipped = core.repeats.admit((event, peer), (core.term, *fields.values()), core.now)
+    if skipped is not None:
+        core.trace(event, **fields, skipped=skipped)
 
 
 def _send_reply(core: CoreState, sender: NodeId, request: VoteRequest, *, granted: bool) -> None:

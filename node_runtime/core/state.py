@@ -17,6 +17,7 @@ from node_runtime.core.intake import Intake
 from node_runtime.core.latency import LatencyHistogram
 from node_runtime.core.log import Log
 from node_runtime.core.quorum import VoteTally, reached_by_majority
+from node_runtime.core.repeats import RepeatFilter
 from node_runtime.core.rounds import PendingMessages, turns_of
 from node_runtime.core.steps import Damage, Output
 from node_runtime.protocol.checkpoint import HashedRange
@@ -443,6 +444,7 @@ class CoreState:
     role: Role
     identity: Identity
     election: ElectionTimer = field(default_factory=ElectionTimer)
+    repeats: RepeatFilter = field(init=False)  # of the election events in the vote log
     links: PeerLinks = field(default_factory=PeerLinks)
 
     # Rounds on their way into the file
@@ -472,6 +474,7 @@ class CoreState:
 
     def __post_init__(self) -> None:
         assert self.identity.is_new or self.me in self.initial_members
+        self.repeats = RepeatFilter(max_pause=4 * self.timing.election_max)
         self.links.known_nodes = set(self.initial_members)
         for _, members in self.log.member_lists:
             self.links.known_nodes.update([member.node_id for member in members])

@@ -205,8 +205,8 @@ MUTANTS = (
         "nothing forwarded again to a new leader",
         "69",
         "core/election.py",
-        '        core.trace("follow", leader=leader)\n        core.intake.forward_again(core.now)\n',
-        '        core.trace("follow", leader=leader)\n',
+        "        core.intake.forward_again(core.now)\n",
+        "",
         (
             ACKS,
             LIVENESS,

@@ -305,12 +305,6 @@ class VoteRefused(ClusterEvent):
     rival: int | None = None
     skipped: int = 0
 
-    @property
-    def explanation(self) -> str:
-        """Why it refuses, as a clause in which "it" is the voter. A reason that is not known here is returned as it is."""
-        template = votelog.VOTE_REFUSALS.get(self.reason)
-        return template.format(candidate=self.candidate, rival=self.rival, term=self.term) if template else self.reason
-
 
 class VoteReceived(ClusterEvent):
     """The answer of `voter` has reached a node that asked for a vote, or with `pre` for a PreVote."""
