@@ -21,12 +21,14 @@ class CriticalSection(NamedTuple):
     """An interval in which a node was in its critical section, in microseconds.
 
     If the node printed no LEAVE, because it died or still waits, only the moment of entering is known: `end` is `start`.
+    Its output may then have been cut off inside the time, so it may have entered up to `uncertainty` later.
     """
 
     start: int
     end: int
     node: int
     has_left: bool = True
+    uncertainty: int = 0
 
 
 class Overlap(NamedTuple):
@@ -45,20 +47,22 @@ def read_sections(node: int, lines: Iterable[str], shift: int = 0) -> list[Criti
     """Return the sections in the output of one node. `shift` is added to its Unix times in microseconds."""
     sections: list[CriticalSection] = []
     for line in lines:
-        for word, time in _find_markers(line):
+        for word, time, resolution in _find_markers(line):
             moment = time + shift
             if word == "ENTER":
-                sections.append(CriticalSection(moment, moment, node, has_left=False))
+                sections.append(CriticalSection(moment, moment, node, has_left=False, uncertainty=resolution - 1))
             elif sections and not sections[-1].has_left and moment >= sections[-1].start:
                 sections[-1] = CriticalSection(sections[-1].start, moment, node)
     return sections
 
 
-def _find_markers(line: str) -> Iterator[tuple[str, int]]:
+def _find_markers(line: str) -> Iterator[tuple[str, int, int]]:
+    """Yield each word with its time, and with what the last digit of that is worth, both in microseconds."""
     for word, number in _MARKER.findall(line):
-        unit = _MICROSECONDS_PER_UNIT.get(len(number.partition(".")[0]))
+        whole, _, decimals = number.partition(".")
+        unit = _MICROSECONDS_PER_UNIT.get(len(whole))
         if unit is not None:
-            yield word, int(Decimal(number) * unit)
+            yield word, int(Decimal(number) * unit), max(1, int(unit.scaleb(-len(decimals))))
 
 
 def is_section_marker(line: str) -> bool:
@@ -75,12 +79,14 @@ def find_overlaps(sections: Iterable[CriticalSection]) -> list[Overlap]:
     """Return an overlap for each section that began while another node was in its own, in the order of time.
 
     Equal times never count, because a coarse clock shows the same time before and after the lock has changed hands.
+    Nor does an entry that may have been after the holder left.
     """
     overlaps = []
     current: list[CriticalSection] = []
     for section in sorted(sections):
         current = [other for other in current if other.end > section.start]
-        holders = [other for other in current if other.node != section.node and other.start < section.end]
+        others = [other for other in current if other.node != section.node]
+        holders = [other for other in others if other.start < section.end and section.start + section.uncertainty < other.end]
         if holders:
             overlaps.append(Overlap(holders[0], section))
         current.append(section)

@@ -26,9 +26,17 @@ def test_times_may_be_in_seconds_or_smaller_units(time):
 
 def test_a_node_that_died_in_its_section_holds_nothing_afterwards():
     died = read_sections(0, [f"ENTER {NOW}", f"ENTER {NOW + 5}LEAVE {NOW + 6}", f"LEAVE {NOW + 9}"], -NOW * 10**6)
-    assert died == [CriticalSection(0, 0, 0, has_left=False), CriticalSection(5_000_000, 6_000_000, 0)]
+    assert died == [CriticalSection(0, 0, 0, has_left=False, uncertainty=999_999), CriticalSection(5_000_000, 6_000_000, 0)]
     assert find_overlaps([*died, CriticalSection(1_000_000, 2_000_000, 1), CriticalSection(7_000_000, 8_000_000, 1)]) == []
-    assert len(find_overlaps([*died, CriticalSection(-5, 5, 1)])) == 1
+    assert len(find_overlaps([*died, CriticalSection(-5, 1_000_000, 1)])) == 1
+
+
+@given(st.integers(1, 10**6 - 2), st.sampled_from(["{}.{:06}", "{}{:06}", "{}{:06}000"]), st.integers(0, 30), st.booleans())
+def test_output_that_is_cut_off_anywhere_shows_no_false_overlap(microseconds, form, length, is_restarted):
+    cut_off = f"ENTER {form.format(NOW, microseconds)}"[:length]
+    line = f"{cut_off}ENTER {NOW + 5}.5" if is_restarted else cut_off
+    entered = read_sections(0, [line], -NOW * 10**6)
+    assert find_overlaps([*entered, CriticalSection(-5, microseconds, 1)]) == []
 
 
 def test_a_mark_without_a_unix_time_is_recognized():
