@@ -1,6 +1,6 @@
-"""Grade a folder of submissions, one subfolder per student, into a CSV file and a report for each.
+"""Grade a folder of submissions, one subfolder per student, into a CSV file, and a report and Gradescope's JSON for each.
 
-    python grade_submissions.py submissions results --command "python node.py" --minutes 10
+    python grade_submissions.py submissions results --command "python node.py" --require one-writer,no-loss --jobs 4
 
 Other options go to `votesync grade`, such as `--only rough`. See docs/guides/teaching.md.
 """
@@ -12,11 +12,14 @@ import os
 import shlex
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 from typing import Any
 
+from votesync_cli.lab.grade.promises import PROMISES
+
 CLEANUP_SECONDS = 120  # for `grade` to remove its clusters and print its results after the time limit
-COLUMNS = ("student", "outcome", "runs", "runs_left")  # then one for each promise
+COLUMNS = ("student", "outcome", "runs", "runs_left", *PROMISES, "missing", "notes")
 
 Row = dict[str, Any]
 
@@ -47,26 +50,70 @@ def format_failure(title: str, failure: Row) -> list[str]:
     return ["", f"{title}: {failure['what']}", *quoted, *hint]
 
 
-def format_report(rows: list[Row]) -> str:
+def format_counterexample(rows: list[Row], promise: Row) -> list[str]:
+    """Return the first counterexample of a promise, if a scenario has broken it."""
+    for row in rows:
+        if "counterexample" in row and row["promise"] == promise["promise"] and row["scenario"] != "contract":
+            title = f"{promise['means']}? Not with --scenario {row['scenario']} --seed {row['seed']}"
+            return format_failure(title, row["counterexample"])
+    return []
+
+
+def format_breaches(summary: Row) -> list[str]:
+    return [line for breach in summary["contract"] for line in format_failure("The contract is not kept", breach)]
+
+
+def format_report(rows: list[Row], verdict: str) -> str:
     """Return the grades, and the first counterexample of each broken promise."""
     summary = rows[-1]
     promises = [row for row in rows if "means" in row]
-    lines = [summary["sentence"], "", *(f"{row['grade']:<14} {row['means']}" for row in promises)]
-    for breach in summary["contract"]:
-        lines += format_failure("The contract is not kept", breach)
-    failures = [row for row in rows if "counterexample" in row and row["scenario"] != "contract"]
+    lines = [summary["sentence"], *filter(None, [verdict]), ""]
     for promise in promises:
-        first = next((row for row in failures if row["promise"] == promise["promise"]), None)
-        if first is not None:
-            title = f"{promise['means']}? Not with --scenario {first['scenario']} --seed {first['seed']}"
-            lines += format_failure(title, first["counterexample"])
+        reason = f" ({promise['reason']})" if "reason" in promise else ""
+        lines.append(f"{promise['grade']:<14} {promise['means']}{reason}")
+    lines += format_breaches(summary)
+    for promise in promises:
+        lines += format_counterexample(rows, promise)
     return "\n".join([*lines, "", *summary["notes"], ""])
 
 
+def decide_outcome(summary: Row, required_grades: list[str]) -> str:
+    """Return the outcome of `grade` as if there were only the required promises, each of which has to be kept."""
+    if not required_grades or summary["outcome"] in ("does not start", "breaks the contract"):
+        return str(summary["outcome"])
+    if "broken" in required_grades:
+        return "breaks a promise"
+    if summary["contract"]:
+        return "breaks the contract"
+    if summary["runs_left"]:
+        return "unfinished"
+    return "not exercised" if "not exercised" in required_grades else "passes"
+
+
+def build_gradescope_results(rows: list[Row], required: list[str], verdict: str) -> Row:
+    """Return Gradescope's results.json: a point for the contract, and one for each required promise that is kept.
+
+    Without required promises, all count. An unfinished grading gives no points: the missing runs might break any promise.
+    """
+    summary = rows[-1]
+    checks = [("The node keeps the contract", not summary["contract"], format_breaches(summary))]
+    for promise in rows:
+        if "means" in promise and (promise["promise"] in required or not required):
+            grade = ": ".join(filter(None, [promise["grade"], promise.get("reason")]))
+            details = [grade, *format_counterexample(rows, promise)]
+            checks.append((promise["means"], promise["grade"] == "kept", details))
+    tests = []
+    for name, is_kept, details in checks:
+        has_passed = is_kept and not summary["runs_left"]
+        score = {"score": int(has_passed), "max_score": 1, "status": "passed" if has_passed else "failed"}
+        tests.append({"name": name, **score, "output": "\n".join(details).strip()})
+    output = "\n".join(filter(None, [summary["sentence"], verdict, *summary["notes"]]))
+    return {"output": output, "output_format": "text", "test_output_format": "text", "tests": tests}
+
+
 def write_table(path: Path, table: list[Row]) -> None:
-    columns = dict.fromkeys([*COLUMNS, *(name for row in table for name in row)])
     with path.open("w", encoding="utf-8-sig", errors="replace", newline="") as file:  # Excel needs the mark to read UTF-8
-        writer = csv.DictWriter(file, list(columns), extrasaction="ignore")
+        writer = csv.DictWriter(file, COLUMNS)
         writer.writeheader()
         writer.writerows(table)
 
@@ -91,10 +138,11 @@ def find_program(submission: Path, command: str) -> Path:
     return folder
 
 
-def grade_student(submission: Path, result: Path, arguments: list[str], minutes: float) -> Row:
-    """Write a student's report, and return the row of the table."""
+def grade_student(submission: Path, result: Path, arguments: list[str], minutes: float, required: list[str]) -> Row:
+    """Write a student's reports, and return the row of the table."""
     result.mkdir(parents=True, exist_ok=True)
-    (result / "report.txt").unlink(missing_ok=True)
+    for name in "report.txt", "results.json":
+        (result / name).unlink(missing_ok=True)
     program = find_program(submission, arguments[0])
     if program != submission:
         print(f"{submission.name}: the program is in {program.relative_to(submission)}")
@@ -106,9 +154,28 @@ def grade_student(submission: Path, result: Path, arguments: list[str], minutes:
         student = f"'{student}"  # or else a spreadsheet would take it for a formula
     if not rows:
         return {"student": student, "outcome": "not graded"}
-    (result / "report.txt").write_text(format_report(rows), "utf-8")
+    summary = rows[-1]
     grades = {row["promise"]: row["grade"] for row in rows if "means" in row}
-    return {"student": student, **{name: rows[-1][name] for name in COLUMNS[1:]}, **grades}
+    outcome = decide_outcome(summary, [grades[promise] for promise in required])
+    verdict = f"The assignment requires {', '.join(required)}. Outcome: {outcome}." if required else ""
+    (result / "report.txt").write_text(format_report(rows, verdict), "utf-8")
+    (result / "results.json").write_text(json.dumps(build_gradescope_results(rows, required, verdict), indent=2), "utf-8")
+    return {
+        "student": student,
+        "outcome": outcome,
+        "runs": summary["runs"],
+        "runs_left": summary["runs_left"],
+        **grades,
+        "missing": " ".join(promise for promise in required if grades[promise] != "kept"),
+        "notes": " ".join(summary["notes"]),
+    }
+
+
+def parse_promises(text: str) -> list[str]:
+    names = text.replace(",", " ").split()
+    if not names or not set(names) <= set(PROMISES):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a list of these promises: {', '.join(PROMISES)}")
+    return names
 
 
 def main() -> int:
@@ -118,7 +185,13 @@ def main() -> int:
     parser.add_argument("--command", default="python node.py", help="starts a node in a student's folder (%(default)s)")
     parser.add_argument("--minutes", type=float, default=15, help="time limit for each student (%(default)s)")
     parser.add_argument("--engine", default="docker", help="`local` runs the submissions with your rights (%(default)s)")
+    parser.add_argument(
+        "--require", type=parse_promises, action="extend", default=[], metavar="PROMISE,…", help="only these have to be kept"
+    )
+    parser.add_argument("--jobs", type=int, default=1, help="how many students are graded at once (%(default)s)")
     options, others = parser.parse_known_args()
+    if options.jobs < 1:
+        parser.error("--jobs has to be at least 1.")
     results = options.results.resolve()
     folders = []
     for path in sorted(options.submissions.resolve().glob("*")):
@@ -129,12 +202,22 @@ def main() -> int:
     if not folders:
         parser.error(f"{options.submissions} has no subfolders. Unpack each submission into a folder of its own.")
     arguments = [options.command, "--engine", options.engine, *others]
-    table = []
-    for folder in folders:
-        table.append(grade_student(folder, results / folder.name, arguments, options.minutes))
-        write_table(results / "grades.csv", table)
-        print(f"{folder.name}: {table[-1]['outcome']}", flush=True)
-    if any(row["outcome"] == "not graded" for row in table):
+    required = list(dict.fromkeys(options.require))
+    table: dict[Path, Row] = {}
+    pool = ThreadPoolExecutor(options.jobs)
+    try:
+        tasks = {
+            pool.submit(grade_student, folder, results / folder.name, arguments, options.minutes, required): folder
+            for folder in folders
+        }
+        for task in as_completed(tasks):
+            folder = tasks[task]
+            table[folder] = task.result()
+            write_table(results / "grades.csv", [table[graded] for graded in sorted(table)])
+            print(f"{folder.name}: {table[folder]['outcome']}", flush=True)
+    finally:
+        pool.shutdown(cancel_futures=True)  # after Ctrl-C, which has reached the running gradings too
+    if any(row["outcome"] == "not graded" for row in table.values()):
         print(f"For those that were not graded, {options.results}/<student>/progress.txt says why.", file=sys.stderr)
         return 1
     return 0

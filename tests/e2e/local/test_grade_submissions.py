@@ -1,6 +1,8 @@
 """examples/grade_submissions.py gives each student a row and a report, whatever the submission does."""
 
 import csv
+import json
+import runpy
 import shutil
 import subprocess
 import sys
@@ -9,10 +11,24 @@ import pytest
 
 from tests.support.cli import ROOT
 
+SCRIPT = ROOT / "examples" / "grade_submissions.py"
+# The keys and types that Gradescope's "Autograder Specifications" allow in results.json, as far as they are of use here.
+NUMBER = (int, float)
+RESULT_KEYS = {"score": NUMBER, "output": str, "output_format": str, "test_output_format": str, "tests": list}
+TEST_KEYS = {"score": NUMBER, "max_score": NUMBER, "status": str, "name": str, "output": str}
+
+
+def read_scores(results):
+    """Check the format, and return the score of each test."""
+    for item, keys in (results, RESULT_KEYS), *((test, TEST_KEYS) for test in results["tests"]):
+        assert all(isinstance(value, keys[key]) and not isinstance(value, bool) for key, value in item.items())
+    assert results["output_format"] == results["test_output_format"] == "text"  # what a node prints is never read as HTML
+    assert all(test["status"] == ("passed" if test["score"] == test["max_score"] else "failed") for test in results["tests"])
+    return [test["score"] for test in results["tests"]]
+
 
 def grade_folder(directory, *options):
-    script = ROOT / "examples" / "grade_submissions.py"
-    command = [sys.executable, script, "submissions", "results", "--engine", "local", *options]
+    command = [sys.executable, SCRIPT, "submissions", "results", "--engine", "local", *options]
     done = subprocess.run(command, cwd=directory, capture_output=True, text=True)
     with (directory / "results" / "grades.csv").open(encoding="utf-8-sig", newline="") as file:
         return done, {row["student"]: row for row in csv.DictReader(file)}
@@ -43,6 +59,50 @@ def test_each_student_gets_an_outcome_and_a_report(tmp_path):
     assert "Not with --scenario dead-node --seed 1" in (tmp_path / "results/bo/report.txt").read_text("utf-8")
     assert list((tmp_path / "results/bo/.votesync/runs").glob("2*"))
     assert not (tmp_path / "submissions/bo/.votesync").exists()
+
+
+@pytest.mark.long
+def test_students_are_graded_at_once_by_the_required_promises(tmp_path):
+    submit(tmp_path, "al", "ricart_agrawala.py")
+    submit(tmp_path, "bo", "raft.py")
+    source = (ROOT / "tests/e2e/local/graded_nodes/faulty_node.py").read_text("utf-8")
+    (submit(tmp_path, "cy") / "node.py").write_text(source.replace("sys.argv[1:]", "['only-flock']"), "utf-8")
+    options = ["--scenario", "dead-node", "--seed", "1", "--timeout", "5", "--require", "one-writer,no-loss", "--jobs", "3"]
+    _, rows = grade_folder(tmp_path, *options)
+    assert [(name, row["outcome"], row["missing"]) for name, row in rows.items()] == [
+        ("al", "passes", ""),
+        ("bo", "not exercised", "one-writer"),
+        ("cy", "passes", ""),
+    ]
+    assert rows["al"]["minority"] == "broken"
+    assert ["never exchanged a message" in row["notes"] for row in rows.values()] == [False, False, True]
+    results = json.loads((tmp_path / "results/bo/results.json").read_bytes())
+    assert read_scores(results) == [1, 1, 0]
+    assert "not exercised: needs ENTER and LEAVE" in results["tests"][2]["output"]
+
+
+@pytest.mark.parametrize(
+    ("changes", "grade", "outcome", "scores"),
+    [
+        ({}, "kept", "passes", [1, 1]),
+        ({}, "broken", "breaks a promise", [1, 0]),
+        ({}, "not exercised", "not exercised", [1, 0]),
+        ({"runs_left": 1}, "kept", "unfinished", [0, 0]),
+        ({"contract": [{"what": "wrong", "lines": []}]}, "kept", "breaks the contract", [0, 1]),
+        ({"outcome": "does not start", "contract": [{"what": "exited", "lines": []}]}, "broken", "does not start", [0, 0]),
+    ],
+)
+def test_only_a_required_promise_that_is_kept_in_a_whole_grading_passes(changes, grade, outcome, scores):
+    script = runpy.run_path(str(SCRIPT))
+    summary = {"outcome": "breaks a promise", "contract": [], "runs_left": 0, "sentence": "", "notes": []} | changes
+    rows = [{"promise": "order", "means": "", "grade": grade}, {"promise": "minority", "means": "", "grade": "broken"}, summary]
+    assert script["decide_outcome"](summary, [grade]) == outcome
+    assert read_scores(script["build_gradescope_results"](rows, ["order"], "")) == scores
+
+
+def test_a_mistyped_promise_is_refused_before_anybody_is_graded(tmp_path):
+    done = subprocess.run([sys.executable, SCRIPT, "a", "b", "--require", "one-writter"], cwd=tmp_path, capture_output=True)
+    assert (done.returncode, b"one-writer" in done.stderr) == (2, True)
 
 
 def test_an_error_of_grade_is_not_held_against_the_student(tmp_path):
