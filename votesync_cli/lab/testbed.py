@@ -6,7 +6,7 @@ import contextlib
 import os
 import random
 import socket
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import Any
@@ -14,17 +14,21 @@ from typing import Any
 from node_runtime import platform
 from node_runtime.protocol.config import Address
 from votesync_cli.actions.services import apply_action
-from votesync_cli.engines.context import open_project
+from votesync_cli.engines.base import Engine
+from votesync_cli.engines.context import open_project, read_project
 from votesync_cli.engines.local.ports import is_port_free
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.lab.cluster import Cluster, Node
 from votesync_cli.lab.work_dirs import copy_folder, link_surroundings
 from votesync_cli.project.project_files import make_directory, translate_os_errors
+from votesync_cli.project.services import ComposeProject
 from votesync_cli.project.spec import LINKS_SERVICE, LOOPBACK, node_service_name
 from votesync_cli.runs.printed import read_printed_records
 from votesync_cli.votelog.activity import ActivityReader, PrintedLine
+from votesync_cli.votelog.sections import read_sections
 
 _MAX_LINE = 1 << 20  # bytes
+_TAIL_BYTES = 4096
 _PORT_BLOCK = 100
 _ORIGINAL = PurePosixPath("/original")  # where a container sees the folder that it has a copy of
 
@@ -45,6 +49,29 @@ def _reserve_ports(count: int) -> tuple[int, socket.socket]:
                 return first, reservation
         reservation.close()
     raise EnvironmentFault(f"There are no {count} free ports in a row.", "Stop the programs that use those from 20000 up.")
+
+
+class NodeControl:
+    """Pauses nodes quickly, and without a record in the run. Its methods raise VotesyncError."""
+
+    def __init__(self, engine: Engine, project: ComposeProject) -> None:
+        self._engine = engine
+        self._project = project
+
+    @contextlib.contextmanager
+    def pause(self, node: int) -> Iterator[None]:
+        """Keep a node paused during the block."""
+        self._engine.pause(self._project, node_service_name(node))
+        try:
+            yield
+        finally:
+            self._engine.unpause(self._project, node_service_name(node))
+
+    def is_in_section(self, node: int) -> bool:
+        """Return whether a node has printed ENTER, and no LEAVE since."""
+        output = b"".join(self._engine.raw_log(self._project, node_service_name(node)))
+        sections = read_sections(node, [output[-_TAIL_BYTES:].decode(errors="replace")])
+        return bool(sections) and not sections[-1].has_left
 
 
 class TemporaryCluster(Cluster):
@@ -141,6 +168,19 @@ class TemporaryCluster(Cluster):
         """Yield a function that sends requests to the links, without reading the project each time. Raises: VotesyncError."""
         with open_project(self._global_options) as (engine, project):
             yield lambda request: engine.admin_request(project, LINKS_SERVICE, request, 30.0)
+
+    @contextlib.contextmanager
+    def open_node_control(self) -> Iterator[NodeControl]:
+        """Yield what pauses nodes without reading the project each time. Raises: VotesyncError."""
+        with open_project(self._global_options) as (engine, project):
+            yield NodeControl(engine, project)
+
+    def partition_network(self, sides: Sequence[Sequence[int]]) -> None:
+        """Let the containers of these groups of nodes reach only those of their own group. Raises: EnvironmentFault."""
+        from votesync_cli.engines.docker.partition import set_partition  # the Docker SDK is slow to import
+
+        services = [[node_service_name(node) for node in side] for side in sides]
+        set_partition(read_project(self._global_options), services)
 
     def read_output(self) -> Iterator[tuple[int, Iterator[str]]]:
         """Yield each node with what it has printed, in parts of many whole lines. Raises: VotesyncError."""

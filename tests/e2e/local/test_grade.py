@@ -71,6 +71,8 @@ def graded(directory, node, scenario, *words, code):
         (faulty("no-duplicate-check"), "retry", "no-duplicate", "is a duplicate"),
         (faulty("no-lock quiet"), "twins", "no-duplicate", "is a duplicate"),
         (faulty("splits"), "minority-cut", "one-writer", "partition 0 / 1,2"),
+        (faulty("splits opens-once"), "minority-cut", "one-writer", "partition 0 / 1,2"),
+        (faulty("splits patient"), "minority-cut", "one-writer", "partition 0 / 1,2"),
         (faulty("splits for-good quiet"), "minority-cut", "no-duplicate", "partition 0 / 1,2"),
         (faulty(), "dead-node", "minority", "waiting for the one that has failed"),
         (NAIVE, "equal-times", "answered", "waiting for each other"),
@@ -129,6 +131,7 @@ def test_the_printed_commands_show_the_overlap_of_a_node_without_a_lock(tmp_path
         (faulty("slow"), "clocks", "--timeout 2", "clocks one-writer"),
         (faulty("sleeps-after-listening logs-traceback"), "one-client", "", "answered"),
         (faulty("no-reuseaddr"), "all-at-once", "--repeat 3", "answered one-writer"),
+        (faulty("other-id"), "all-at-once", "", "no-invention"),
         (TEXT, "all-at-once", "", "answered no-loss order one-writer"),
         (f"{TEXT} strict", "any-text", "", "answered no-loss no-invention"),
     ],
@@ -186,10 +189,17 @@ def test_a_node_is_told_what_keeps_it_from_being_judged(tmp_path):
 
 
 @pytest.mark.long
-def test_loss_is_not_exercised_on_messages_that_cannot_be_dropped(tmp_path):
-    grades, _, total = graded(tmp_path, faulty("no-lines"), "loss", code=3)
+def test_duplicates_are_not_exercised_on_messages_that_cannot_be_repeated(tmp_path):
+    grades, _, total = graded(tmp_path, faulty("no-lines"), "duplicates", code=3)
     assert set(grades.values()) == {"not exercised"}
-    assert total["notes"][0].startswith("Not exercised: loss, because the links cannot apply this fault")
+    assert total["notes"][0].startswith("Not exercised: duplicates, because TCP delivers nothing twice")
+
+
+@pytest.mark.long
+def test_a_lock_that_a_partition_does_not_reach_is_in_doubt(tmp_path):
+    grades, _, total = graded(tmp_path, faulty("bypasses-links"), "majority-cut", "--timeout", "4", code=3)
+    assert grades["one-writer"] == "not exercised"
+    assert any("may not have separated them" in note for note in total["notes"])
 
 
 @pytest.mark.long

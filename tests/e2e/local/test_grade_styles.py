@@ -12,15 +12,15 @@ from tests.support.cli import ROOT, votesync
 from votesync_cli.lab.grade.play import play_scenario
 from votesync_cli.lab.grade.setup import GradeSetup
 
-# Each style, and the scenarios whose fault the links cannot apply to it.
+# Each style, and whether the links can repeat its messages in a way that counts.
 STYLES = {
-    "lines redirect files": [],
-    "indented": ["duplicates", "loss", "reordering"],
-    "pickle files": ["duplicates", "loss", "reordering"],
-    "connections no-op": [],
-    "http redirect": ["duplicates"],
-    "xml-rpc files": ["duplicates"],
-    "udp redirect no-op": [],
+    "lines redirect files": False,
+    "indented": False,
+    "pickle files": False,
+    "connections no-op": False,
+    "http redirect": False,
+    "xml-rpc files": False,
+    "udp redirect no-op": True,
 }
 
 pytestmark = pytest.mark.long
@@ -41,7 +41,9 @@ def test_a_correct_node_passes_every_scenario(tmp_path, style):
     assert not (failures := [row for row in rows if "counterexample" in row]), json.dumps(failures, indent=1)
     assert total["outcome"] == "passes"
     exercised = {row["scenario"] for row in rows if "scenario" in row and row["grade"] == "kept"}
-    assert sorted({"duplicates", "loss", "reordering"} - exercised) == STYLES[style]
+    assert "resets" in exercised
+    assert ("duplicates" in exercised) == STYLES[style]
+    assert not [note for note in total["notes"] if note.startswith("Not counted")]
     assert len(list(tmp_path.iterdir())) == 3
 
 

@@ -111,7 +111,7 @@ def _play(contender: Contender, name: str, engine: str | None, stop: threading.E
             if played.broken or stop.is_set():
                 break
             latest = play_scenario(setup, name, seed, stop)
-            if latest.broken or not latest.no_effect or not played.findings:
+            if latest.broken or not latest.proves_nothing or not played.findings:
                 played = latest
     except VotesyncError as error:
         print_progress(f"{contender.name} cannot play {name}: {error.message}")

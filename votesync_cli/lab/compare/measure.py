@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from node_runtime.protocol.block_parser import BODY_START
+from votesync_cli.advice import format_command
 from votesync_cli.analysis.report.clients import OrderReader, summarize_clients
 from votesync_cli.analysis.stats import compute_distribution, jain_index
 from votesync_cli.engines.polling import poll_for, wait_until
@@ -65,7 +66,7 @@ def count_peer_messages(read_status: Callable[[], Sequence[Mapping[str, Any]]]) 
             return sum(int(node["sent"]) for node in nodes)
         if any(node["state"] != "running" for node in silent):
             break
-    raise CommandFailed(f"Node {silent[0]['node']} does not answer.", "Check the program with `votesync grade`.")
+    raise CommandFailed(f"Node {silent[0]['node']} does not answer.", f"Check the program with {format_command('grade')}.")
 
 
 def _count_entries(cluster: Cluster) -> int:

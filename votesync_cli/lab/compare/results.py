@@ -91,7 +91,7 @@ def scenario_outcome(played: ScenarioResult) -> str:
     """Return the outcome of a scenario in a word or two. A wrong file is worse than a lack of progress."""
     if not played.findings:
         return "-"
-    if played.no_effect and not played.broken:
+    if played.proves_nothing and not played.broken:
         return "not exercised"
     if played.broken.keys() - _LIVENESS:
         return "BREAKS"

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections import Counter
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from votesync_cli.errors import Interrupted
@@ -26,6 +27,7 @@ class ScenarioResult:
     `is_stuck`: it waited so long that the scenario is not played again. `messages` is how many messages the clients
     sent, and `peer_messages` how many the nodes sent, if known. `breaches` are violations of the contract, and
     `run` is the directory of the recorded run. `no_effect` says why its fault had no effect, if it had none.
+    `has_line_faults`: the links did something to single lines that TCP never does.
     """
 
     scenario: str
@@ -39,6 +41,8 @@ class ScenarioResult:
     notes: tuple[str, ...] = ()
     run: Path | None = None
     no_effect: str = ""
+    has_line_faults: bool = False
+    uncounted: tuple[str, ...] = ()  # the promises that it broke, if that does not count
 
     @property
     def broken(self) -> dict[str, FailureReport]:
@@ -50,7 +54,21 @@ class ScenarioResult:
         """The result in a few words."""
         if self.broken:
             return f"breaks {', '.join(self.broken)}"
-        return "not exercised" if self.no_effect else "ok"
+        if self.uncounted:
+            return f"breaks {', '.join(self.uncounted)}, which does not count"
+        return "not exercised" if self.proves_nothing else "ok"
+
+    @property
+    def proves_nothing(self) -> bool:
+        """Whether its fault had no effect, or not the one that the scenario is about."""
+        return bool(self.no_effect) or any(finding.is_in_doubt for finding in self.findings)
+
+    def discount_line_faults(self) -> ScenarioResult:
+        """Return the run as it counts in a full grade: if it had line faults, it neither keeps nor breaks anything."""
+        if not self.has_line_faults:
+            return self
+        findings = tuple(PromiseGrade(finding.promise, Grade.NOT_EXERCISED) for finding in self.findings)
+        return replace(self, findings=findings, breaches=(), run=None, uncounted=tuple(self.broken))
 
     def finding_for(self, promise: str) -> PromiseGrade:
         """Return the finding for a promise."""
@@ -59,18 +77,23 @@ class ScenarioResult:
 
 @dataclass(frozen=True, slots=True)
 class CardRow:
-    """A promise over all runs: the runs that exercised it, and those that broke it."""
+    """A promise over all runs: the runs that exercised it, and those that broke it.
+
+    `doubt` says why no run can show that it is kept, if one has raised a doubt. `reason` says why others did not exercise it.
+    """
 
     promise: str
     exercised: tuple[ScenarioResult, ...]
     broken: tuple[ScenarioResult, ...]
+    doubt: str = ""
+    reason: str = ""
 
     @property
     def grade(self) -> Grade:
-        """Broken if any run broke it; otherwise kept if any run exercised it."""
+        """Broken if any run broke it; otherwise kept if any run exercised it, and none has raised a doubt."""
         if self.broken:
             return Grade.BROKEN
-        return Grade.KEPT if self.exercised else Grade.NOT_EXERCISED
+        return Grade.KEPT if self.exercised and not self.doubt else Grade.NOT_EXERCISED
 
     @property
     def smallest(self) -> ScenarioResult:
@@ -123,8 +146,11 @@ class ScoreCard:
             notes.append(TEXT_PROTOCOL_NOTE)
         if self.are_nodes_silent:
             notes.append(SILENT_NODES_NOTE)
+        notes += [f"Not exercised: {row.promise}, because {row.doubt}." for row in self.rows if row.doubt and not row.broken]
         for reason, names in self._group_unexercised_scenarios().items():
             notes.append(f"Not exercised: {', '.join(names)}, because {reason}.")
+        uncounted = {played.scenario: played for played in reversed(self.played) if played.uncounted}
+        notes += map(_describe_uncounted, reversed(uncounted.values()))
         return list(dict.fromkeys(notes))
 
     def _group_unexercised_scenarios(self) -> dict[str, list[str]]:
@@ -158,8 +184,18 @@ class ScoreCard:
         return 0 if Grade.KEPT in grades else 3
 
 
+def _describe_uncounted(played: ScenarioResult) -> str:
+    return (
+        f"Not counted: {played.scenario} breaks {', '.join(played.uncounted)}, but it removes, repeats or reorders single "
+        f"lines, which TCP never does. See it with --scenario {played.scenario} --seed {played.seed}."
+    )
+
+
 def build_row(promise: str, runs: tuple[ScenarioResult, ...]) -> CardRow:
     """Return the row of a promise for these runs."""
     exercised = tuple(played for played in runs if played.finding_for(promise).grade is not Grade.NOT_EXERCISED)
     broken = tuple(played for played in exercised if played.finding_for(promise).grade is Grade.BROKEN)
-    return CardRow(promise, exercised, broken)
+    findings = [played.finding_for(promise) for played in runs]
+    doubt = next((finding.reason for finding in findings if finding.is_in_doubt), "")
+    reasons = Counter(finding.reason for finding in findings if finding.reason)
+    return CardRow(promise, exercised, broken, doubt, max(reasons, key=reasons.__getitem__, default=""))

@@ -11,7 +11,7 @@ from votesync_cli.advice import format_command_line, quote_word
 from votesync_cli.lab.grade.card import CONTRACT, CardRow, ScenarioResult, ScoreCard, build_row
 from votesync_cli.lab.grade.failure_report import FailureReport
 from votesync_cli.lab.grade.judge import Grade
-from votesync_cli.lab.grade.promises import MINORITY, NO_DUPLICATE, ONE_WRITER, PROMISES, REAL_TIME, SUITE_NAMES
+from votesync_cli.lab.grade.promises import PROMISES, SUITE_NAMES
 from votesync_cli.lab.grade.scenarios import SCENARIOS
 from votesync_cli.lab.grade.setup import DEFAULT_NODES, DEFAULT_TIMEOUT, GradeSetup
 from votesync_cli.result import FileContent, PagePart, Quote, Table, plural
@@ -54,15 +54,9 @@ class CardOutput:
             return f"by {list_of(names)}, in {len(row.broken)} of {plural(tried, 'run')}"
         if row.broken:
             return f"by {list_of(names)}"
-        if names:
-            return f"in {plural(len(names), 'scenario')}"
-        if row.promise == ONE_WRITER and self.card.setup.command is not None:
-            return "needs ENTER and LEAVE lines of two nodes (docs/reference/node-contract.md)"
-        if row.promise in (NO_DUPLICATE, REAL_TIME) and self.card.setup.protocol == "text":
-            return "the text protocol cannot show it"
-        if row.promise == MINORITY and self.card.are_nodes_silent:
-            return "the nodes never talked"
-        return ""
+        if row.doubt:
+            return "in doubt: see below"
+        return f"in {plural(len(names), 'scenario')}" if names else row.reason
 
     def _counterexample(self, row: CardRow) -> Iterator[PagePart]:
         played = row.smallest
@@ -118,6 +112,8 @@ class CardOutput:
             line = {"promise": row.promise, "means": PROMISES[row.promise], "grade": row.grade.json_value}
             if row.broken and row.smallest.run is not None:
                 line["run"] = str(row.smallest.run)
+            if row.grade is Grade.NOT_EXERCISED and (row.doubt or row.reason):
+                line["reason"] = row.doubt or row.reason
             yield line
         yield {
             "node": self.card.setup.command,
@@ -159,7 +155,7 @@ class CardOutput:
         case = Xml.SubElement(suite, "testcase", classname=promise, name=name, time=f"{seconds:.3f}")
         if row.broken:
             _add_failure(case, row.smallest.broken[promise], format_repeat_command(self.card.setup, row.smallest))
-        elif not row.exercised:
+        elif row.grade is Grade.NOT_EXERCISED:
             Xml.SubElement(case, "skipped", message="not exercised")
 
 

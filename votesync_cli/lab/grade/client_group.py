@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 from time import time_ns
 
+from node_runtime.client.history import now_mono
 from node_runtime.protocol.messages import MAX_MESSAGE
 from votesync_cli.lab.grade.clients import Attempt, JsonClient, TrialClient
 from votesync_cli.lab.grade.scenarios import Phase
@@ -41,10 +42,13 @@ class ClientGroup:
         self.faults_injected = threading.Event()
         self.halt = threading.Event()
         self.victims: Collection[int] = ()
+        self.sends_to_both_sides = True
         self._clients = clients[:1] if phase.behavior == "alone" else clients
         self._phase = phase
         self._answers = [0] * len(self._clients)
         self._answers_since_fault = [0] * len(self._clients)
+        self._counts_from: int | None = None if phase.has_faults and not phase.faults_first else now_mono()
+        self._answered_at_home: list[tuple[int, TrialMessage]] = []
         self._others_done = threading.Event()  # a slow client continues when all others are done
         self._pool = ThreadPoolExecutor(3 * len(clients))  # a client that sends to two nodes needs three threads
         behaviors = {
@@ -61,23 +65,46 @@ class ClientGroup:
         """How many messages were acknowledged so far."""
         return sum(self._answers)
 
+    def start_counting(self, victims: Collection[int]) -> None:
+        """Note that the phase's faults are in place."""
+        self.victims = victims
+        self._counts_from = self._counts_from or now_mono()
+        self.faults_injected.set()
+
+    def restart_counting(self) -> None:
+        """Forget the answers so far, because another fault is in place."""
+        self._counts_from = now_mono()
+        self._answers_since_fault = [0] * len(self._clients)
+
+    @property
+    def new_messages(self) -> list[tuple[int, TrialMessage]]:
+        """The acknowledged messages that were first sent after the faults, and only to one node, each with that node."""
+        since = self._counts_from
+        return [(node, message) for node, message in self._answered_at_home if since is not None and message.began >= since]
+
+    def are_on_both_sides(self, nodes: Iterable[int]) -> bool:
+        """Return whether these are all victims and at least one other node."""
+        return bool(self.victims) and set(nodes) > set(self.victims)
+
+    @property
+    def both_sides_have_answered(self) -> bool:
+        """Whether both sides have answered since the faults, if only what may have been decided before."""
+        return self.are_on_both_sides(self._answering_nodes())
+
     @property
     def both_sides_answer(self) -> bool:
-        """Whether the victims and another node have answered since the faults."""
-        answering = set(self._answering_nodes())
-        return bool(self.victims) and answering > set(self.victims)
+        """Whether both sides have answered new messages."""
+        return self.are_on_both_sides(node for node, _ in self.new_messages)
 
     def _answering_nodes(self) -> list[int]:
-        in_flight = (
-            1 if self._phase.faults and not self._phase.faults_first else 0
-        )  # the first may have been decided before the fault
-        return [node for node, answers in enumerate(self._answers_since_fault) if answers > in_flight]
+        return [node for node, answers in enumerate(self._answers_since_fault) if answers]
 
     @property
     def is_done(self) -> bool:
         """Whether all clients have all the answers that they need."""
         if self._phase.behavior == "stay":
-            return all(self._answers_since_fault[node] >= self._phase.messages for node in self._answering_nodes())
+            writing = {node for node, _ in self.new_messages}
+            return self.both_sides_answer and all(self._answers_since_fault[node] >= self._phase.messages for node in writing)
         if self._phase.behavior == "slow" and all(task.done() for task in self._running[1:]):
             self._others_done.set()
         return all(task.done() or self._is_excused(index) for index, task in enumerate(self._running))
@@ -145,10 +172,12 @@ class ClientGroup:
         """
         for message in self._messages(index, client):
             is_busy = self.both_sides_answer
-            if is_busy and index not in self.victims and isinstance(client, JsonClient):
+            if is_busy and self.sends_to_both_sides and index not in self.victims and isinstance(client, JsonClient):
                 is_answered = self._send_to_two_nodes(client, message, min(self.victims))
             else:
                 is_answered = client.deliver(message, self.halt, only=client.nodes[0])
+                if is_answered:
+                    self._answered_at_home.append((index, message))
             if is_answered:
                 self._count_answer(index)
             pause = 0 if is_busy or not self.faults_injected.is_set() else IDLE_PAUSE

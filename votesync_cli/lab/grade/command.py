@@ -103,7 +103,7 @@ def grade(
     check_range("--timeout", timeout, 1, 3600)
     check_range("--repeat", repeat, 1, MAX_REPEAT)
     command = node[0] if node and len(node) == 1 else shlex.join(node or ())
-    setup = GradeSetup(command or None, global_options.engine, nodes, timeout, repeat)
+    setup = GradeSetup(command or None, global_options.engine, nodes, timeout, repeat, counts_line_faults=scenario is not None)
     runs_directory = find_runs_directory(compose_sources(global_options))
     card = ScoreCard(setup, (), runs_left=max(1, len(plan_runs(setup, names, seed))))
 
@@ -176,7 +176,7 @@ def play_all(card: ScoreCard, plan: Sequence[PlannedRun], runs: RunStore, report
         played = play_scenario(setup, run.scenario, run.seed, stop, runs)
         if played.is_stuck:
             stuck.add(run.scenario)
-        return played
+        return played if setup.counts_line_faults else played.discount_line_faults()
 
     report(card)
     with ThreadPoolExecutor(os.cpu_count() or 1) as pool:

@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 
 from node_runtime.client.history import now_mono
-from votesync_cli.lab.grade.traffic import Traffic
+from votesync_cli.lab.grade.traffic import EFFECTS, Traffic
 from votesync_cli.lab.grade.trial import TrialFault
 from votesync_cli.lab.grade.trial_cluster import TrialCluster
 
-_LINK_FAULTS = ("partition", "cut", "delay", "drop", "dup", "reorder")
+_LINK_FAULTS = tuple(EFFECTS)
 _REPAIRS = ("heal", "start", "unpause")
 _FAULTS_ENDED_BY = {
     "heal": _LINK_FAULTS,
@@ -41,8 +41,8 @@ class FaultLog:
             return "only the disk of local nodes on Linux can be filled"
         if not first.had_effect:
             return "the node had already exited"
-        if first.command in _LINK_FAULTS and traffic is not None and not traffic.was_disturbed:
-            return traffic.explain_no_effect()
+        if first.command in _LINK_FAULTS and traffic is not None and not traffic.was_disturbed_by(first.command):
+            return "" if self._trial_cluster.has_cut_network else traffic.explain_no_effect(first.command)
         return ""
 
     def measure_connect_delay(self) -> float:
@@ -52,9 +52,13 @@ class FaultLog:
         """
         cuts = [fault for fault in self.faults if fault.command in ("partition", "cut")]
         traffic = self._trial_cluster.read_traffic()
-        if traffic is None or not traffic.totals["blocked"]:
+        if traffic is None or not (traffic.totals["blocked"] or self._trial_cluster.has_cut_network):
             return 0.0
         return max(((fault.ended - fault.began) / 1e6 for fault in cuts if fault.ended is not None), default=0.0)
+
+    def add_past_fault(self, command: str, what: str, began: int) -> None:
+        """Note a fault that has just ended."""
+        self.faults.append(TrialFault(command, what, began, now_mono()))
 
     def add_link_fault(self, command: str, what: str) -> None:
         """Note a fault that was sent to the links directly."""

@@ -10,7 +10,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
+from node_runtime.protocol.block_parser import find_blocks
 from votesync_cli.lab.grade import promises as named
+from votesync_cli.lab.grade.exclusion import explain_doubt, explain_missing_sections
 from votesync_cli.lab.grade.failure_report import (
     FailureReport,
     describe_overlap,
@@ -22,7 +24,9 @@ from votesync_cli.lab.grade.failure_report import (
 from votesync_cli.lab.grade.trial import PhaseOutcome, Trial, TrialMessage
 from votesync_cli.verify.verdict import Report, Status, Verdict
 from votesync_cli.votelog.node_output import describe_failure, quote_output
-from votesync_cli.votelog.sections import CriticalSection, find_overlaps
+from votesync_cli.votelog.sections import find_overlaps
+
+_TEXT_PROTOCOL_REASON = "the text protocol cannot show it"
 
 
 class Grade(StrEnum):
@@ -40,11 +44,17 @@ class Grade(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class PromiseGrade:
-    """The grade of one promise in one run, with a counterexample if it was broken."""
+    """The grade of one promise in one run, with a counterexample if it was broken.
+
+    `reason` says why it was not exercised, if there is more to say than that the scenario is about something else.
+    `is_in_doubt`: the run looks as if it was broken, without proof, so that other runs cannot show that it is kept.
+    """
 
     promise: str
     grade: Grade
     counterexample: FailureReport | None = None
+    reason: str = ""
+    is_in_doubt: bool = False
 
 
 def judge_trial(trial: Trial) -> tuple[PromiseGrade, ...]:
@@ -54,11 +64,15 @@ def judge_trial(trial: Trial) -> tuple[PromiseGrade, ...]:
 
 def _judge(trial: Trial, promise: str) -> PromiseGrade:
     if not _can_express(trial, promise):
-        return PromiseGrade(promise, Grade.NOT_EXERCISED)
+        return PromiseGrade(promise, Grade.NOT_EXERCISED, reason=_TEXT_PROTOCOL_REASON)
     broken = next(_violations(trial, promise), None)
     if broken is not None:
         return PromiseGrade(promise, Grade.BROKEN, broken)
-    return PromiseGrade(promise, Grade.KEPT if _is_exercised(trial, promise) else Grade.NOT_EXERCISED)
+    if promise == named.ONE_WRITER and (doubt := explain_doubt(trial)):
+        return PromiseGrade(promise, Grade.NOT_EXERCISED, reason=doubt, is_in_doubt=True)
+    if _is_exercised(trial, promise):
+        return PromiseGrade(promise, Grade.KEPT)
+    return PromiseGrade(promise, Grade.NOT_EXERCISED, reason=_explain_not_exercised(trial, promise))
 
 
 def _can_express(trial: Trial, promise: str) -> bool:
@@ -75,7 +89,7 @@ def _violations(trial: Trial, promise: str) -> Iterator[FailureReport]:
     if promise == named.ANSWERED and trial.problem:
         yield FailureReport(trial.problem, tuple(quote_output(trial.outputs, trial.outputs)), trial.hint)
     if promise == named.ONE_WRITER:
-        overlaps = find_overlaps(_reliable_sections(trial))
+        overlaps = find_overlaps(trial.sections)
         if overlaps:
             yield describe_overlap(trial, overlaps[0], len(overlaps))
     for awaited in trial.phase_outcomes:
@@ -101,15 +115,6 @@ def _with_verdict(failure_report: FailureReport, report: Report | None) -> Failu
     if report is None:
         return failure_report
     return replace(failure_report, lines=(*failure_report.lines, ("verify", report.summary.text)))
-
-
-def _reliable_sections(trial: Trial) -> list[CriticalSection]:
-    """Return the critical sections whose times can be trusted.
-
-    A full disk can cut off the time in a node's last ENTER line, which then seems to be earlier than it was.
-    """
-    was_full = any(fault.command == "fill-disk" for fault in trial.faults)
-    return [section for section in trial.sections if section.has_left or not was_full]
 
 
 def _unanswered(trial: Trial, awaited: PhaseOutcome) -> Iterator[FailureReport]:
@@ -146,7 +151,7 @@ def _describe_outcome(trial: Trial, message: TrialMessage, seconds: float) -> st
 
 
 def _foreign_blocks(trial: Trial, promise: str) -> Iterator[FailureReport]:
-    """Yield malformed blocks and blocks of unknown clients. `verify` cannot judge these, since it does not know all clients."""
+    """Yield malformed blocks and blocks of unknown clients or nodes. `verify` does not know them all."""
     if promise not in (named.ORDER, named.NO_INVENTION):
         return
     sessions = {message.session for message in trial.messages}
@@ -157,6 +162,9 @@ def _foreign_blocks(trial: Trial, promise: str) -> Iterator[FailureReport]:
             what = "does not have the form `client <session> time: <time> - message: <text>`"
         if promise == named.NO_INVENTION and session and session not in sessions:
             what = f"names client {session}, which does not exist"
+        node = next((node for _, node, _ in find_blocks(block.text.encode(errors="replace"))), 0)
+        if promise == named.NO_INVENTION and node >= trial.nodes:
+            what = f"is in a block of node {node}, which does not exist"
         if what:
             yield describe_violation(
                 trial, f"line {block.line + 1} of the file {what}", (), (block,), expected=named.EXPECTED[promise]
@@ -179,16 +187,28 @@ def _is_exercised(trial: Trial, promise: str) -> bool:
         return False
     if promise == named.PREFIX:
         return trial.changes_seen > 1
-    if promise == named.ONE_WRITER and trial.sections:  # sections that take no time on the node's clock can never overlap
-        return len({section.node for section in trial.sections if section.end > section.start}) > 1
+    if promise == named.ONE_WRITER and trial.sections:
+        return not explain_missing_sections(trial)
     if promise in named.RULES:  # `verify` had enough evidence for the promise's first rule, and something to check
         verdict = next(_verdicts(trial, promise), None)
         return verdict is not None and verdict.status is Status.PASS and _could_have_failed(trial, promise)
     if promise == named.MINORITY and trial.peer_messages == 0:
         return False  # nodes that never talk do not notice that one of them has failed
+    if promise == named.MINORITY and trial.splits and not find_overlaps(trial.sections):
+        return False  # the partition may not have separated them
     if promise in (named.MINORITY, named.RECOVERY) and not any(fault.had_effect for fault in trial.faults):
         return False
     return any(awaited.proves == promise and awaited.messages and not awaited.late for awaited in trial.phase_outcomes)
+
+
+def _explain_not_exercised(trial: Trial, promise: str) -> str:
+    if promise == named.ONE_WRITER and trial.peer_messages is not None:
+        return explain_missing_sections(trial)
+    if promise == named.NO_DUPLICATE and trial.protocol == "text":
+        return _TEXT_PROTOCOL_REASON
+    if promise == named.MINORITY and trial.peer_messages == 0:
+        return "the nodes never talked"
+    return ""
 
 
 def _could_have_failed(trial: Trial, promise: str) -> bool:

@@ -14,25 +14,23 @@ from votesync_cli.lab.grade.card import ScenarioResult
 from votesync_cli.lab.grade.client_group import ClientGroup
 from votesync_cli.lab.grade.clients import JsonClient, TextClient, TrialClient
 from votesync_cli.lab.grade.contract_rules import judge_last_seq
+from votesync_cli.lab.grade.exclusion import CALM_DELAY, NOT_SLOWED_NOTE, explain_missing_sections, was_held
 from votesync_cli.lab.grade.fault_log import FaultLog
 from votesync_cli.lab.grade.judge import judge_trial
 from votesync_cli.lab.grade.reader import FileWatcher
 from votesync_cli.lab.grade.retry import retry_run
 from votesync_cli.lab.grade.run_store import RunStore
-from votesync_cli.lab.grade.scenarios import SCENARIOS, Phase
+from votesync_cli.lab.grade.scenarios import SCENARIOS, Phase, Scenario
 from votesync_cli.lab.grade.setup import GradeSetup
+from votesync_cli.lab.grade.split_brain import SplitSearch
 from votesync_cli.lab.grade.steering import NoLeader, Steering
-from votesync_cli.lab.grade.trial import PhaseOutcome, Trial, TrialMessage, read_all_blocks
+from votesync_cli.lab.grade.trial import PhaseOutcome, SplitWriting, Trial, TrialMessage, read_all_blocks
 from votesync_cli.lab.grade.trial_cluster import REUSE_ADVICE, TrialCluster
 from votesync_cli.lab.grade.waiting import Deadline, await_clients
-from votesync_cli.votelog.sections import is_marker_without_time, read_sections
+from votesync_cli.votelog.sections import find_overlaps, is_marker_without_time
 
 NO_ANSWER_WAIT = 1.0  # seconds that clients keep trying in a phase that requires no answers
 SLOW_DISK_SECONDS = 1.0  # seconds for which the disk is slow in a phase that `stalls`
-OPEN_DELAY = 0.02  # seconds for which opening the shared file then takes longer
-# The same while both sides of a cut answer. The side that waits for its timeouts enters only every few seconds, so the other
-# side has to be inside nearly all the time, even on a busy machine.
-SPLIT_OPEN_DELAY = 0.2
 IDLE_SECONDS = 0.5  # seconds without a message after which the links count as idle
 IDLE_ATTEMPTS = 4
 PORTS_NOTE = f"After a kill, the node's ports were blocked for a minute, so other seeds were skipped. {REUSE_ADVICE}"
@@ -56,6 +54,7 @@ class TrialPlayer:
         self._log = FaultLog(trial_cluster)
         self._lacks_leader = False
         self._awaited: list[PhaseOutcome] = []
+        self._splits: list[SplitWriting] = []
         self._clients = {node: self._create_client(node) for node in trial_cluster.addresses}
 
     def _create_client(self, home: int) -> TrialClient:
@@ -97,8 +96,6 @@ class TrialPlayer:
     def _gather_evidence(self) -> Trial:
         self._reader.check_prefix()
         self._trial_cluster.output.touch()  # if nothing was written, every acknowledged message counts as lost
-        clock_offset = now_mono() - time.time_ns() // 1000
-        printed = self._trial_cluster.cluster.read_output()
         traffic = self._trial_cluster.read_traffic()
         messages = [message for client in self._clients.values() for message in client.messages]
         return Trial(
@@ -111,7 +108,10 @@ class TrialPlayer:
             changes_seen=self._reader.changes_seen,
             report=self._trial_cluster.cluster.verify(),
             blocks=read_all_blocks(self._trial_cluster.output),
-            sections=tuple(section for node, parts in printed for section in read_sections(node, parts, clock_offset)),
+            sections=self._trial_cluster.read_sections(),
+            splits=tuple(self._splits),
+            nodes=self._setup.nodes,
+            has_line_faults=traffic is not None and traffic.totals["line_faults"] > 0,
             wrong_last_seqs=tuple(wrong for client in self._clients.values() for wrong in client.wrong_last_seqs),
             peer_messages=self._trial_cluster.peer_messages(),
             protocol=self._setup.protocol,
@@ -131,8 +131,7 @@ class TrialPlayer:
                 self._wait(lambda: group.answers >= wanted or group.is_done, lambda: group.answers, timeout)
                 self._inject_faults(phase)
             timeout += self._log.measure_connect_delay()
-            group.victims = self._log.victims
-            group.faults_injected.set()
+            group.start_counting(self._log.victims)
             self._await_client_group(group, phase, timeout)
         finally:
             late = group.stop()
@@ -145,11 +144,12 @@ class TrialPlayer:
 
     def _await_client_group(self, group: ClientGroup, phase: Phase, timeout: float) -> None:
         if phase.behavior == "stay":
-            # A distributed lock splits once the nodes give up on each other, which may take the whole timeout.
-            self._wait(lambda: group.both_sides_answer, lambda: 0, self._setup.timeout, is_extensible=False)
-            self._stall_disk(group, self._setup.timeout / 2 if group.both_sides_answer else 0, SPLIT_OPEN_DELAY)
+            split = SplitSearch(self._trial_cluster, group, self._log, self._reader, self._setup.timeout, self._stop).run()
+            if split is not None:
+                self._splits.append(split)
             return
-        self._stall_disk(group, SLOW_DISK_SECONDS if phase.stalls else 0, OPEN_DELAY)
+        if phase.stalls:
+            self._stall_disk(group)
         self._wait(lambda: group.is_done, lambda: group.answers, timeout if phase.proves else NO_ANSWER_WAIT)
 
     def _await_idle_links(self) -> None:
@@ -162,11 +162,11 @@ class TrialPlayer:
             if before is None or self._stop.wait(IDLE_SECONDS) or self._trial_cluster.peer_messages() == before:
                 return
 
-    def _stall_disk(self, group: ClientGroup, seconds: float, delay: float) -> None:
-        """Keep the disk slow for `seconds`, or until the clients are done. Opening the file takes `delay` longer."""
-        until = time.monotonic() + seconds
+    def _stall_disk(self, group: ClientGroup) -> None:
+        """Keep the disk slow for a while, or until the clients are done."""
+        until = time.monotonic() + SLOW_DISK_SECONDS
         while time.monotonic() < until and not group.is_done and not self._stop.wait(_POLL / 5):
-            self._trial_cluster.stall_file(delay)
+            self._trial_cluster.stall_file(CALM_DELAY)
 
     def _unwritten(self) -> list[TrialMessage]:
         """Return the acknowledged messages that are not in the file."""
@@ -177,11 +177,9 @@ class TrialPlayer:
                 answered += [message for message in client.messages if message.answered is not None]
         return self._reader.missing(answered)
 
-    def _wait(
-        self, is_done: Callable[[], bool], progress: Callable[[], int], seconds: float, *, is_extensible: bool = True
-    ) -> None:
+    def _wait(self, is_done: Callable[[], bool], progress: Callable[[], int], seconds: float) -> None:
         """Wait until `is_done()`, or until `progress()` has not changed for `seconds`. A busy machine extends that time."""
-        lag = self._trial_cluster.lag if is_extensible else lambda: 0.0
+        lag = self._trial_cluster.lag
         before = progress()
         deadline = Deadline(seconds, lag)
         while not is_done() and not self._stop.wait(_POLL):
@@ -234,8 +232,9 @@ def _play_once(setup: GradeSetup, name: str, seed: int, stop: Event, runs: RunSt
             messages=len(trial.messages),
             peer_messages=trial.peer_messages,
             breaches=tuple(judge_last_seq(wrong).failure_report for wrong in trial.wrong_last_seqs[:1]),
-            notes=_notes(trial, trial_cluster),
+            notes=_notes(trial, trial_cluster, SCENARIOS[name]),
             no_effect=trial.no_effect,
+            has_line_faults=trial.has_line_faults,
         )
         if runs is not None and played.broken and not stop.is_set():
             return replace(played, run=runs.record(trial_cluster.cluster, trial.report, played.broken, trial.origin))
@@ -244,7 +243,7 @@ def _play_once(setup: GradeSetup, name: str, seed: int, stop: Event, runs: RunSt
         trial_cluster.cluster.close(keep=False)
 
 
-def _notes(trial: Trial, trial_cluster: TrialCluster) -> tuple[str, ...]:
+def _notes(trial: Trial, trial_cluster: TrialCluster, scenario: Scenario) -> tuple[str, ...]:
     notes = [PORTS_NOTE] if trial_cluster.has_waited_for_ports else []
     traffic = trial_cluster.read_traffic() if trial.peer_messages else None
     if traffic is not None and (difference := traffic.name_address_difference(is_local=trial_cluster.cluster.is_local)):
@@ -257,4 +256,9 @@ def _notes(trial: Trial, trial_cluster: TrialCluster) -> tuple[str, ...]:
         notes.append(JOINED_NOTE)
     if not trial.sections and any(map(is_marker_without_time, lines)):
         notes.append(ENTER_LEAVE_NOTE)
+    stalls = any(phase.stalls for phase in scenario.phases)
+    if stalls and not (
+        explain_missing_sections(trial) or was_held(trial.sections, CALM_DELAY) or find_overlaps(trial.sections)
+    ):
+        notes.append(NOT_SLOWED_NOTE)
     return tuple(notes)

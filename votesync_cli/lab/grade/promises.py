@@ -46,7 +46,7 @@ RULES = {
 EXPECTED = {
     NO_LOSS: "the message is in the file when it is acknowledged, and stays there",
     NO_DUPLICATE: "the message is in the file once, however often it is sent",
-    NO_INVENTION: "each block has a message exactly as it was sent, under the ID of a node that it was sent to",
+    NO_INVENTION: "each block has a message exactly as it was sent, under the ID of the node that got it or wrote it",
     ORDER: "whole blocks, sorted by time, and a separator after each round",
     REAL_TIME: "a message that was acknowledged comes before all that were sent afterwards",
     ONE_WRITER: "one permission to write at a time",

@@ -57,6 +57,7 @@ class Scenario:
     """`summary` is what happens, in one sentence. `seeds` is how many there are to try.
 
     `needs_json`: it is about sequence numbers or lines, which the text protocol does not have.
+    `needs_links`: it has a meaning only for custom nodes.
     """
 
     level: str
@@ -64,6 +65,7 @@ class Scenario:
     phases: tuple[Phase, ...]
     seeds: int = 3
     needs_json: bool = False
+    needs_links: bool = False
 
     def seeds_for(self, setup: GradeSetup) -> range:
         """Return the seeds to play. If a node is the victim, there is one for each node."""
@@ -71,9 +73,11 @@ class Scenario:
         return range(1, (setup.nodes if has_victim else self.seeds) + 1)
 
     def is_playable(self, setup: GradeSetup) -> bool:
-        """Return whether the node's protocol can express the scenario, and whether there are links if a script needs them."""
+        """Return whether the node's protocol can express the scenario, and whether there are links if it needs them."""
         if any(phase.script for phase in self.phases):
             return setup.protocol == "json" and setup.command is not None
+        if self.needs_links and setup.command is None:
+            return False
         return setup.protocol == "json" or not self.needs_json
 
     def phases_for(self, seed: int, setup: GradeSetup) -> tuple[Phase, ...]:
@@ -172,6 +176,18 @@ SCENARIOS = {
         "cruel",
         "A link between two nodes works in only one direction.",
         (Phase(("cut $one:$two",), proves=MINORITY), SPLIT_PHASE, RECOVERY_PHASE),
+    ),
+    "resets": Scenario(
+        "cruel",
+        "Connections between the nodes are reset, and what was in flight is lost. So is one in five datagrams.",
+        (Phase(("drop all 20% transport",), messages=20, faults_first=True), RECOVERY_PHASE),
+        needs_links=True,
+    ),
+    "overtaking": Scenario(
+        "cruel",
+        "Connections between the nodes overtake each other, and so do datagrams.",
+        (Phase(("reorder all 50% transport",), messages=20, faults_first=True), RECOVERY_PHASE),
+        needs_links=True,
     ),
     "loss": Scenario(
         "cruel",

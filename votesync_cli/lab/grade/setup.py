@@ -28,6 +28,7 @@ class GradeSetup:
     protocol: Protocol = "json"
     startup: float = 0.0
     answer_time: float = 0.0
+    counts_line_faults: bool = True  # only if the user has named the scenario
 
     @property
     def start_limit(self) -> float:

@@ -112,7 +112,7 @@ class Steering:
 
     def restart_voter_behind_loss(self) -> None:
         """The same with lost messages, for nodes that open a connection for their vote, which a cut would not allow."""
-        self._restart_voter_before_first_entry({"kind": "drop", "amount": 100})
+        self._restart_voter_before_first_entry({"kind": "drop", "amount": 100, "transport": True})
 
     def _restart_voter_before_first_entry(self, fault: Mapping[str, object]) -> None:
         """Restart a voter that has not heard from the leader whom it elected, and let another node ask for the same term.

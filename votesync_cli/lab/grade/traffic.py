@@ -13,6 +13,15 @@ _OWN_ADDRESS_NOTE = (
     "The nodes send each other their own addresses, but on the local engine each node gets different addresses in PEERS. "
     "Identify nodes by ID, or use --engine docker, where PEERS is the same for all."
 )
+# The faults on the links, and the counts that show that one had an effect.
+EFFECTS = {
+    "partition": ("held", "blocked", "dropped"),
+    "cut": ("held", "blocked", "dropped"),
+    "delay": ("delayed",),
+    "drop": ("dropped",),
+    "dup": ("duplicated",),
+    "reorder": ("overtaking", "line_faults"),
+}
 LEADER_MESSAGES = 2  # that a node has to send to everybody: a candidate sends one too
 
 
@@ -31,19 +40,20 @@ class Traffic:
             totals.update({name: int(count) for name, count in link.items() if name not in ("from", "to")})
         return cls(Counter({(link["from"], link["to"]): link["messages"] for link in links}), totals)
 
-    @property
-    def was_disturbed(self) -> bool:
-        """Whether a fault has done anything to a message or a connection attempt."""
-        return any(self.totals[name] for name in ("dropped", "duplicated", "delayed", "held", "blocked"))
+    def was_disturbed_by(self, command: str) -> bool:
+        """Return whether a fault of this kind has done anything to a message or a connection attempt."""
+        return any(self.totals[name] for name in EFFECTS[command])
 
     def name_address_difference(self, *, is_local: bool) -> str:
         """Return a note if the nodes seem to rely on having the same PEERS where they do not have it, or else ""."""
         return _OWN_ADDRESS_NOTE if is_local and self.totals["names_own_address"] else ""
 
-    def explain_no_effect(self) -> str:
-        """Say why a fault on the links has disturbed nothing."""
-        if self.totals["spared"]:
-            return "the links cannot apply this fault to single messages of the nodes' protocol"
+    def explain_no_effect(self, command: str) -> str:
+        """Say why a fault of this kind has disturbed nothing."""
+        if command == "dup" and self.totals["spared"]:
+            return "TCP delivers nothing twice, and the links cannot repeat single messages of the nodes' protocol"
+        if command == "reorder" and self.messages.total():
+            return "no message overtook another one: one TCP connection keeps its order"
         return "the fault hit no message between the nodes"
 
     def explain_waiting(self) -> str:

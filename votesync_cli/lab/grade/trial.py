@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from node_runtime.protocol.blocks import native_body
-from votesync_cli.lab.grade.setup import Protocol
+from votesync_cli.lab.grade.setup import DEFAULT_NODES, Protocol
 from votesync_cli.verify.findings import locate_block
 from votesync_cli.verify.reader import BlockBatch, read_blocks
 from votesync_cli.verify.verdict import Place, Report
@@ -117,6 +117,21 @@ class ReaderViolation:
 
 
 @dataclass(frozen=True, slots=True)
+class SplitWriting:
+    """Both sides of a partition wrote new messages between two moments.
+
+    `is_network_cut`: the network of the containers was cut afterwards, and `has_stopped`: from then on, they did not.
+    `cut_problem` says why that network could not be cut, if it was tried in vain.
+    """
+
+    began: int
+    ended: int
+    is_network_cut: bool = False
+    has_stopped: bool = False
+    cut_problem: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class Trial:
     """The evidence of one run of a scenario. If it could not begin, `problem` says why.
 
@@ -135,9 +150,12 @@ class Trial:
     outputs: Mapping[int, NodeOutput] = field(default_factory=dict)
     printed: tuple[PrintedLine, ...] = ()  # the output with its times, as far as they were recorded
     sections: tuple[CriticalSection, ...] = ()
+    splits: tuple[SplitWriting, ...] = ()
+    nodes: int = DEFAULT_NODES
     wrong_last_seqs: tuple[WrongLastSeq, ...] = ()
     peer_messages: int | None = None  # how many the nodes sent each other; None if nobody counted them
     protocol: Protocol = "json"
+    has_line_faults: bool = False  # the links removed, repeated or reordered lines of a connection, which TCP never does
     no_effect: str = ""  # why the fault that the scenario is about had no effect, if it had none
 
     @property

@@ -17,6 +17,7 @@ from typing import Any, NamedTuple
 from node_runtime.client.history import now_mono
 from node_runtime.protocol.block_parser import find_blocks
 from node_runtime.protocol.config import Address
+from votesync_cli.advice import format_command
 from votesync_cli.engines.polling import poll_for
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.lab.grade.setup import GradeSetup
@@ -25,6 +26,7 @@ from votesync_cli.lab.testbed import TemporaryCluster
 from votesync_cli.progress import print_progress
 from votesync_cli.votelog.activity import PrintedLine
 from votesync_cli.votelog.node_output import NodeOutput, excerpt_output
+from votesync_cli.votelog.sections import CriticalSection, read_sections
 
 LINKS_LIMIT = 60.0  # seconds for the service that holds the links to start
 TIME_WAIT_LIMIT = 75.0  # seconds; Linux keeps a closed connection for 60
@@ -49,6 +51,9 @@ class TrialCluster:
     def __init__(self, setup: GradeSetup, seed: int = 1) -> None:
         self.cluster = TemporaryCluster(setup.nodes, setup.command, setup.engine)
         self.has_waited_for_ports = False
+        self.has_cut_network = False  # at any time in this run
+        self.sides: list[list[int]] = []  # of the partition on the links, while there is one
+        self._is_network_cut = False
         self._has_links = setup.command is not None
         self._seed = seed
         self._pids: dict[int, int] = {}
@@ -69,7 +74,9 @@ class TrialCluster:
                 if not self._has_links or self.cluster.request_links("open")["ok"]:
                     self._refresh_nodes()  # by now, scripts have started their programs
                     return
-        raise EnvironmentFault("The links between the nodes did not start.", "Run `votesync doctor` to check this machine.")
+        raise EnvironmentFault(
+            "The links between the nodes did not start.", f"Run {format_command('doctor')} to check this machine."
+        )
 
     def inject(self, words: str, seconds: float | None = None) -> InjectedFault:
         """Inject or end a fault, given in the syntax of the command line. One on the links may end by itself after `seconds`.
@@ -81,6 +88,9 @@ class TrialCluster:
             return self._apply_action(command, rest[0])
         if command == "fill-disk":
             return InjectedFault(self._fill_disk(int(rest[0])))
+        if command in ("heal", "partition") and self._has_links:
+            self._restore_network()
+            self.sides = [[int(node) for node in side.split(",")] for side in rest[0].split("/")] if rest else []
         try:
             done = self.cluster.heal() if command == "heal" else self.cluster.fault(words, seconds=seconds, seed=self._seed)
         except CommandFailed:
@@ -88,6 +98,28 @@ class TrialCluster:
                 raise
             return InjectedFault("")  # all nodes have crashed, which the missing answers will show
         return InjectedFault(done.text if done.applied else "", _isolated_nodes(command, rest))
+
+    def cut_network(self) -> None:
+        """Extend the partition to the network of the containers, until it is healed. Raises: EnvironmentFault."""
+        try:
+            self.cluster.partition_network(self.sides)
+        except EnvironmentFault:
+            with contextlib.suppress(EnvironmentFault):  # it fails again where nothing was cut
+                self.cluster.partition_network([list(self.addresses)])
+            raise
+        self._is_network_cut = True
+        self.has_cut_network = True
+
+    def _restore_network(self) -> None:
+        if self._is_network_cut:
+            self._is_network_cut = False
+            self.cluster.partition_network([list(self.addresses)])
+
+    def read_sections(self) -> tuple[CriticalSection, ...]:
+        """Return the critical sections that the nodes have printed so far, on the clock of the clients."""
+        clock_offset = now_mono() - time.time_ns() // 1000
+        outputs = self.cluster.read_output()
+        return tuple(section for node, parts in outputs for section in read_sections(node, parts, clock_offset))
 
     def read_traffic(self) -> Traffic | None:
         """Return what the links have seen so far; None for votesync's own nodes, which have no links to ask."""
@@ -131,8 +163,7 @@ class TrialCluster:
     def stall_file(self, seconds: float) -> None:
         """Make nodes that open the shared file for writing wait for a moment, as a slow disk would.
 
-        A critical section takes microseconds, so two nodes that may both enter it rarely meet there by chance. This holds the
-        first one inside until the second has come. It uses a lease (Linux), and does nothing while a node has the file open.
+        It uses a lease (Linux), and does nothing while a node has the file open. The printed sections show whether it worked.
         """
         if sys.platform != "linux" or not self._has_links:
             return

@@ -23,6 +23,8 @@ def mistake(name):
 ME = int(os.environ["ID"])
 PEERS = [peer.split("=")[1].split(":") for peer in os.environ["PEERS"].split(",")]
 OUTPUT = Path("/shared/nowhere" if mistake("fixed-directory") else os.environ["SHARED_DIR"], "output.txt")
+PATIENCE = 7 if mistake("patient") else 1  # seconds until a coordinator counts as dead
+KEPT_OPEN = OUTPUT.open("ab", buffering=0) if mistake("opens-once") else None
 given_up = []  # coordinators that are not asked any more
 
 if mistake("needs-five-nodes"):
@@ -40,6 +42,8 @@ def coordinate(server):
 
 
 def ask(host, port, timeout=None):
+    if mistake("bypasses-links"):
+        host, port = OUTPUT.with_name(f"address_{PEERS.index([host, port])}").read_text("ascii").split()
     turn = socket.create_connection((host, int(port)), timeout)
     try:
         if not turn.recv(3):
@@ -61,7 +65,7 @@ def acquire():
         # A coordinator that is only cut off looks dead, but goes on granting the lock.
         for coordinator in [peer for peer in PEERS if peer not in given_up] if mistake("splits") else PEERS[:1]:
             with contextlib.suppress(OSError):
-                return ask(*coordinator, timeout=1 if mistake("splits") else None)
+                return ask(*coordinator, timeout=PATIENCE if mistake("splits") else None)
             if mistake("for-good") and ME > 0 and coordinator == PEERS[0] and OUTPUT.exists():
                 given_up.append(coordinator)
         time.sleep(0.05)
@@ -87,10 +91,13 @@ def write(session, seq, stamp, text):
             time.sleep(0.02)  # the assignment asks for some work in the critical section
         if mistake("slow"):
             time.sleep(0.25)
-        if is_new:
+        block = f"Container {(ME + 1) % len(PEERS) if mistake('other-id') else ME} \nMensagem: {body}\n{separator}\n"
+        if is_new and KEPT_OPEN:
+            KEPT_OPEN.write(block.encode())
+        elif is_new:
             overwrites = mistake("overwrites") and seq == 3
             with OUTPUT.open("w" if overwrites else "a", encoding="utf-8") as file:
-                file.write(f"Container {ME} \nMensagem: {body}\n{separator}\n")
+                file.write(block)
         if not mistake("quiet"):
             print("LEAVE\n" if mistake("no-time") else f"LEAVE {time.time()}\n", end="")
 
@@ -151,6 +158,12 @@ if mistake("logs-traceback"):
         traceback.print_exc()
 if mistake("sleeps-before-listening"):
     time.sleep(3)
+if mistake("bypasses-links"):  # as with Java RMI, the calls go to an address that is not in PEERS
+    direct = listen(0)
+    own_ip = socket.gethostbyname(socket.gethostname()) if os.environ["BIND"] == "0.0.0.0" else os.environ["BIND"]
+    OUTPUT.with_name(f"new_{ME}").write_text(f"{own_ip} {direct.getsockname()[1]}", "ascii")
+    OUTPUT.with_name(f"new_{ME}").rename(OUTPUT.with_name(f"address_{ME}"))
+    threading.Thread(target=coordinate, args=(direct,), daemon=True).start()
 threading.Thread(target=coordinate, args=(listen(int(os.environ["CLUSTER_PORT"])),), daemon=True).start()
 clients = listen(0 if mistake("other-port") else int(os.environ["PORT"]))
 if mistake("sleeps-after-listening"):

@@ -121,6 +121,30 @@ def test_a_scenario_is_named_as_not_exercised_if_none_of_its_runs_had_an_effect(
     assert card.all_notes == ["Not exercised: duplicates, reordering, because nothing was hit."]
 
 
+def test_a_doubt_in_one_run_outweighs_the_runs_that_kept_the_promise():
+    run = played("minority-cut", 1)
+    doubt = PromiseGrade("one-writer", Grade.NOT_EXERCISED, reason="both sides wrote", is_in_doubt=True)
+    run = replace(run, findings=tuple(doubt if finding.promise == doubt.promise else finding for finding in run.findings))
+    card = ScoreCard(GradeSetup("node"), (played("twins", 1, one_writer=Grade.KEPT), run))
+    (row,) = [row for row in CardOutput(card).to_json() if "means" in row and row["promise"] == "one-writer"]
+    assert (row["grade"], row["reason"], run.outcome) == ("not exercised", "both sides wrote", "not exercised")
+    assert card.all_notes == ["Not exercised: one-writer, because both sides wrote."]
+    proven = replace(card, played=(*card.played, played("majority-cut", 1, one_writer=Grade.BROKEN)))
+    assert (proven.outcome, proven.all_notes) == ("breaks a promise", [])
+
+
+def test_a_run_with_line_faults_is_only_a_note_in_a_full_grade():
+    lost = played("loss", 2, no_loss=Grade.BROKEN, minority=Grade.KEPT)
+    assert lost.discount_line_faults() == lost
+    discounted = replace(lost, has_line_faults=True).discount_line_faults()
+    card = ScoreCard(GradeSetup("node"), (played("twins", 1, no_loss=Grade.KEPT), discounted, replace(discounted, seed=3)))
+    assert [row.promise for row in card.rows if row.grade is not Grade.NOT_EXERCISED] == [NO_LOSS]
+    assert (card.outcome, card.exit_code) == ("passes", 0)
+    (note,) = card.all_notes
+    assert note.startswith("Not counted: loss breaks no-loss")
+    assert note.endswith("--scenario loss --seed 2.")
+
+
 def test_an_unfinished_grading_never_looks_like_a_pass():
     card = ScoreCard(GradeSetup("node"), (played("restart", 1, no_loss=Grade.KEPT),), runs_left=2)
     assert (card.outcome, card.exit_code, replace(card, runs_left=0).outcome) == ("unfinished", 130, "passes")

@@ -2,10 +2,12 @@
 
 from dataclasses import replace
 
+import pytest
+
 from tests.support.grade_builders import SECOND, make_trial, resend, round_bytes, sent_message
 from votesync_cli.lab.grade import promises as named
 from votesync_cli.lab.grade.judge import Grade, judge_trial
-from votesync_cli.lab.grade.trial import PhaseOutcome, ReaderViolation, Reply, Trial, TrialFault, TrialMessage
+from votesync_cli.lab.grade.trial import PhaseOutcome, ReaderViolation, Reply, SplitWriting, Trial, TrialFault, TrialMessage
 from votesync_cli.votelog.node_output import NodeOutput
 from votesync_cli.votelog.sections import CriticalSection
 
@@ -207,8 +209,58 @@ def test_committed_may_come_before_the_write_but_the_message_has_to_follow(tmp_p
     assert grades(replace(lost, reader_violations=early, protocol="text"))[named.NO_LOSS] is Grade.BROKEN
 
 
-def test_an_entry_that_a_full_disk_may_have_cut_off_proves_no_overlap(tmp_path):
-    sections = (CriticalSection(10, 30, 0), CriticalSection(20, 20, 1, has_left=False), CriticalSection(40, 50, 1))
-    run = replace(make_trial(tmp_path, GOOD, FIRST, SECOND_ONE), sections=sections)
-    assert grades(run)[named.ONE_WRITER] is Grade.BROKEN
-    assert grades(replace(run, faults=(TrialFault("fill-disk", "full", 0),)))[named.ONE_WRITER] is Grade.KEPT
+def test_a_block_of_a_node_that_does_not_exist_is_invented(tmp_path):
+    far = sent_message("c1", 1, 0.2, 0.3, node=3)
+    run = make_trial(tmp_path, round_bytes(FIRST) + round_bytes(far, node=3), FIRST, far)
+    assert "node 3, which does not exist" in broken(run, named.NO_INVENTION).what
+    assert grades(replace(run, nodes=4))[named.NO_INVENTION] is Grade.KEPT
+
+
+def one_writer(run, **changes):
+    return next(finding for finding in judge_trial(replace(run, **changes)) if finding.promise == named.ONE_WRITER)
+
+
+@pytest.mark.parametrize(
+    ("sections", "lines", "reason"),
+    [
+        ([], (), "needs ENTER and LEAVE lines"),
+        ([], ("ENTER",), "no Unix time"),
+        ([(1, 2, 0), (3, 4, 0)], (), "only one node"),
+        ([(1, 1, 0, False), (3, 3, 1, False)], (), "no LEAVE"),
+        ([(1, 1, 0), (3, 3, 1)], (), "the same time"),
+    ],
+)
+def test_the_true_reason_is_given_why_no_sections_could_overlap(tmp_path, sections, lines, reason):
+    run = replace(make_trial(tmp_path, GOOD, FIRST, SECOND_ONE), peer_messages=5, outputs={0: NodeOutput(lines)})
+    finding = one_writer(run, sections=tuple(CriticalSection(*section) for section in sections))
+    assert (finding.grade, finding.is_in_doubt) == (Grade.NOT_EXERCISED, False)
+    assert reason in finding.reason
+
+
+SHORT = (CriticalSection(10, 20, 0), CriticalSection(30, 40, 1))
+HELD = (*SHORT, CriticalSection(50, SECOND // 5, 0))
+SPLIT = SplitWriting(0, SECOND)
+
+
+@pytest.mark.parametrize(
+    ("sections", "split", "reason"),
+    [
+        ((), SPLIT, "needs ENTER and LEAVE"),
+        (SHORT, SPLIT, "no node could be held"),
+        (HELD, replace(SPLIT, began=60), "no node could be held"),
+        (HELD, SPLIT, "With --engine docker"),
+        (HELD, replace(SPLIT, cut_problem="Could not cut."), "Could not cut"),
+        (HELD, replace(SPLIT, is_network_cut=True), "although their network was cut"),
+    ],
+)
+def test_writing_on_both_sides_of_a_partition_raises_a_doubt(tmp_path, sections, split, reason):
+    finding = one_writer(make_trial(tmp_path, GOOD, FIRST, SECOND_ONE), sections=sections, splits=(split,))
+    assert (finding.grade, finding.is_in_doubt) == (Grade.NOT_EXERCISED, True)
+    assert reason in finding.reason
+
+
+def test_an_overlap_or_a_cut_network_settles_the_doubt(tmp_path):
+    run = make_trial(tmp_path, GOOD, FIRST, SECOND_ONE)
+    assert one_writer(run, sections=(*HELD, CriticalSection(60, 70, 1)), splits=(SPLIT,)).grade is Grade.BROKEN
+    stopped = replace(SPLIT, is_network_cut=True, has_stopped=True)
+    assert one_writer(run, sections=SHORT, splits=(stopped,)).grade is Grade.KEPT

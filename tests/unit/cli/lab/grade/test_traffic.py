@@ -17,10 +17,16 @@ def test_the_leader_sends_to_everybody_and_a_follower_only_to_the_leader():
 
 
 def test_messages_that_a_fault_could_not_touch_are_no_disturbance():
-    assert traffic(dropped=1, spared=4).was_disturbed
-    assert not traffic(spared=5).was_disturbed
-    assert "single messages" in traffic(spared=5).explain_no_effect()
-    assert "newline" not in traffic(0).explain_no_effect()
+    assert traffic(dropped=1, spared=4).was_disturbed_by("drop")
+    assert not traffic(spared=5).was_disturbed_by("dup")
+    assert "single messages" in traffic(spared=5).explain_no_effect("dup")
+    assert "hit no message" in traffic(0).explain_no_effect("reorder")
+
+
+def test_a_delay_that_changes_no_order_is_no_reordering():
+    assert traffic(delayed=5, overtaking=1).was_disturbed_by("reorder")
+    assert not traffic(delayed=5).was_disturbed_by("reorder")
+    assert "keeps its order" in traffic(delayed=5).explain_no_effect("reorder")
 
 
 @pytest.mark.parametrize(

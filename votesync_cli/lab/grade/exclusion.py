@@ -1,0 +1,60 @@
+"""Why a run without an overlap may still not show that one node writes at a time, and what to change. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from votesync_cli.lab.grade.trial import Trial
+from votesync_cli.votelog.sections import CriticalSection, is_marker_without_time
+
+SPLIT_DELAY = 0.2  # seconds for which a writer is held while both sides of a cut answer
+CALM_DELAY = 0.02  # the same in a phase that `stalls`
+NOT_SLOWED_NOTE = (
+    "No node could be slowed down in its critical section, so two writers were less likely to meet. "
+    "That needs Linux, and nodes that open the file anew between ENTER and LEAVE."
+)
+
+
+def was_held(sections: Iterable[CriticalSection], delay: float) -> bool:
+    """Return whether a node stayed in its section for at least half of a delay in seconds. It may have come in the middle."""
+    return any(section.end - section.start >= delay / 2 * 1e6 for section in sections)
+
+
+def explain_missing_sections(trial: Trial) -> str:
+    """Say why the sections that the nodes printed could not have overlapped; "" if they could."""
+    entered = {section.node for section in trial.sections}
+    if not entered and any(is_marker_without_time(line) for output in trial.outputs.values() for line in output.lines):
+        return "ENTER and LEAVE have no Unix time"
+    if not entered:
+        return "needs ENTER and LEAVE lines, printed and flushed (docs/reference/node-contract.md)"
+    if len(entered) == 1:
+        return "only one node at all printed ENTER"
+    left = [section for section in trial.sections if section.has_left]
+    if len({section.node for section in left}) < 2:
+        return "the nodes print ENTER, but no LEAVE"
+    if len({section.node for section in left if section.end > section.start}) < 2:
+        return "ENTER and LEAVE have the same time: print microseconds"
+    return ""
+
+
+def explain_doubt(trial: Trial) -> str:
+    """Say why it is unknown whether nodes that wrote on both sides of a partition exclude each other; "" if none did.
+
+    Nodes that really are separated cannot know of each other, so their sections overlap as soon as one lasts long enough.
+    """
+    split = next((split for split in trial.splits if not split.has_stopped), None)
+    if split is None:
+        return ""
+    seen = "both sides of a partition kept writing"
+    if missing := explain_missing_sections(trial):
+        return f"{seen}; to see whether they met: {missing}"
+    sections = [section for section in trial.sections if split.began <= section.start <= split.ended]
+    if not was_held(sections, SPLIT_DELAY):
+        return f"{seen}, and no node could be held in its critical section. Open the file anew between ENTER and LEAVE"
+    if split.is_network_cut:
+        return f"{seen} without meeting, although their network was cut. Coordinate by messages, not by a file lock"
+    remedy = split.cut_problem or "With --engine docker, other addresses are cut too."
+    return (
+        f"{seen} without meeting, so it may not have separated them. "
+        f"Coordinate only over the addresses in PEERS, and not by a file lock. {remedy.removesuffix('.')}"
+    )

@@ -1,0 +1,140 @@
+"""Looks for a split brain while the clients on both sides of a fault keep sending.
+
+A critical section takes microseconds, so two nodes that may both enter it rarely meet there by chance. Each step here holds
+one of them inside for longer, and is taken only if the steps before it have shown no overlap.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+import time
+from collections.abc import Callable
+
+from node_runtime.client.history import now_mono
+from votesync_cli.errors import CommandFailed, EnvironmentFault
+from votesync_cli.lab.grade.client_group import ClientGroup
+from votesync_cli.lab.grade.exclusion import SPLIT_DELAY
+from votesync_cli.lab.grade.fault_log import FaultLog
+from votesync_cli.lab.grade.reader import FileWatcher
+from votesync_cli.lab.grade.trial import SplitWriting
+from votesync_cli.lab.grade.trial_cluster import TrialCluster
+from votesync_cli.votelog.sections import find_overlaps
+
+_POLL = 0.002
+
+
+class SplitSearch:
+    """Steers one phase whose clients `stay`. `timeout` is how long the nodes get to give up on each other, in seconds."""
+
+    def __init__(
+        self,
+        trial_cluster: TrialCluster,
+        group: ClientGroup,
+        faults: FaultLog,
+        reader: FileWatcher,
+        timeout: float,
+        stop: threading.Event,
+    ) -> None:
+        self._trial_cluster = trial_cluster
+        self._group = group
+        self._faults = faults
+        self._reader = reader
+        self._timeout = timeout
+        self._stop = stop
+
+    def run(self) -> SplitWriting | None:
+        """Return what was seen if both sides of a partition wrote, or else None. Raises: VotesyncError."""
+        began = now_mono()
+        if not self._provoke_overlap():
+            return None
+        if self._trial_cluster.cluster.is_local or self._stop.is_set() or self._has_overlap():
+            return SplitWriting(began, now_mono())
+        try:
+            self._trial_cluster.cut_network()
+        except EnvironmentFault as error:
+            return SplitWriting(began, now_mono(), cut_problem=error.message)
+        began = now_mono()
+        self._group.restart_counting()
+        has_stopped = not self._provoke_overlap()
+        return SplitWriting(began, now_mono(), is_network_cut=True, has_stopped=has_stopped)
+
+    def _provoke_overlap(self) -> bool:
+        """Slow down the writers if both sides answer. Return whether both sides of a partition have written."""
+        self._slow_down_file()
+        if not self._trial_cluster.sides or not self._have_both_sides_written():
+            return False
+        if not self._has_overlap():
+            with contextlib.suppress(CommandFailed):  # the node has exited; its sections show that it was not held
+                self._pause_writer()
+        return True
+
+    def _slow_down_file(self) -> None:
+        """Wait until both sides answer, then keep the file slow until each has had time to enter again."""
+        group = self._group
+        began = time.monotonic()
+        if not self._wait(lambda: group.both_sides_have_answered, self._timeout):
+            return
+        next_entries = began + 2.5 * (time.monotonic() - began)  # a node that waited for a timeout will do so again
+
+        def stall_until(is_done: Callable[[], bool], deadline: float) -> None:
+            while time.monotonic() < max(deadline, next_entries) and not is_done() and not self._stop.wait(_POLL):
+                self._trial_cluster.stall_file(SPLIT_DELAY)
+
+        stall_until(lambda: group.both_sides_answer, began + self._timeout)
+        if group.both_sides_answer:
+            stall_until(lambda: group.is_done, time.monotonic() + self._timeout / 2)
+
+    def _have_both_sides_written(self) -> bool:
+        """In the text protocol, an answer may come before the message is written."""
+        answered = self._group.new_messages
+        missing = self._reader.missing(message for _, message in answered)
+        return self._group.are_on_both_sides(node for node, message in answered if message not in missing)
+
+    def _pause_writer(self) -> None:
+        """Pause the quickest node again and again, until that happens inside its section. This needs no `open` there.
+
+        It stays paused for little more than the other side needs for a message anyway. Nodes that can still reach it
+        would take a longer pause for a failure, and enter although they never would in a real partition.
+        """
+        group = self._group
+        if not group.are_on_both_sides(section.node for section in self._trial_cluster.read_sections()):
+            return
+        group.sends_to_both_sides = False  # or else the other clients would wait for the paused node
+        deadline = time.monotonic() + self._timeout
+        held = 0.0
+        with self._trial_cluster.cluster.open_node_control() as control:
+            while held < self._timeout / 2 and time.monotonic() < deadline and not self._stop.wait(_POLL):
+                node, seconds = self._choose_pause()
+                began = now_mono()
+                with control.pause(node):
+                    if not control.is_in_section(node):
+                        continue
+                    self._stop.wait(seconds)
+                held += seconds
+                self._faults.add_past_fault("hold", f"node {node} is paused in its critical section", began)
+                if self._has_overlap():
+                    break
+        group.sends_to_both_sides = True
+
+    def _choose_pause(self) -> tuple[int, float]:
+        """Return the node that answers most quickly, and the seconds within which the other side should enter."""
+        waits = sorted(
+            ((message.answered - message.began) / 1e6, node)
+            for node, message in self._group.new_messages
+            if message.answered is not None
+        )
+        _, quickest = waits[0]
+        victims = self._group.victims
+        other_wait = next(wait for wait, node in waits if (node in victims) != (quickest in victims))
+        return quickest, max(SPLIT_DELAY, 1.5 * other_wait)
+
+    def _has_overlap(self) -> bool:
+        return bool(find_overlaps(self._trial_cluster.read_sections()))
+
+    def _wait(self, condition: Callable[[], bool], seconds: float) -> bool:
+        deadline = time.monotonic() + seconds
+        while not condition():
+            if self._stop.wait(5 * _POLL) or time.monotonic() > deadline:
+                return False
+        return True
