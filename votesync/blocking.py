@@ -23,7 +23,8 @@ from node_runtime.client.calls import Call, Cancel, Close, CloseLater
 from node_runtime.client.sockets import Sockets, wait
 from node_runtime.client.writer import LOGGER, LogSettings, Writer
 from node_runtime.errors import ClientError, Timeout
-from votesync.ending import Drain, exit_hooks
+from votesync.drain import Drain
+from votesync.exit_hooks import exit_hooks
 from votesync.reports import log_record
 
 T = TypeVar("T")

@@ -28,8 +28,9 @@ from node_runtime.client.sockets import run_query
 from node_runtime.client.writer import LogSettings, Writer
 from node_runtime.errors import ClientError, Timeout
 from votesync.blocking import BlockingDriver, PerProcess
-from votesync.ending import INTERRUPTED, Drain, Posts, exit_hooks
+from votesync.drain import INTERRUPTED, Drain, Posts
 from votesync.entries import Entry, to_datetime
+from votesync.exit_hooks import exit_hooks
 from votesync.posts import PostFuture, PostTask
 from votesync.read_async import AsyncReader
 from votesync.read_blocking import read_entries
@@ -216,6 +217,7 @@ class AsyncLog:
         self._current: _AsyncWriter | None = None
         self._followers: weakref.WeakSet[AsyncReader] = weakref.WeakSet()
         self._finalizer: weakref.finalize[[], AsyncLog] | None = None  # ends the session if the program forgets this log
+        exit_hooks.cover_forks_of(self)
 
     def _driver(self) -> _AsyncWriter:
         """Return the driver for this process and event loop. A connection cannot be used across either."""
@@ -369,6 +371,7 @@ class Log:
         self._followers: weakref.WeakSet[Cursor] = weakref.WeakSet()
         self._key = os.urandom(8).hex()
         _logs_by_key[self._key] = self
+        exit_hooks.cover_forks_of(self)
 
     def __reduce__(self) -> tuple[Any, ...]:
         settings = self._settings

@@ -14,7 +14,8 @@ from node_runtime.client.calls import Append, Call, Closed
 from node_runtime.client.places import Where
 from node_runtime.client.writer import LOGGER, LogSettings
 from votesync.blocking import BlockingDriver, PerProcess
-from votesync.ending import INTERRUPTED, exit_hooks
+from votesync.drain import INTERRUPTED
+from votesync.exit_hooks import exit_hooks
 from votesync.records import to_single_line
 from votesync.reports import ClusterHandler, report_loss, reporting_threads
 from votesync.settings import HistoryOption, create_settings
@@ -131,6 +132,7 @@ class LogHandler(ClusterHandler):
         self._queues: PerProcess[_RecordQueue] = PerProcess()
         self._dropped_offset = 0
         super().__init__(level)
+        exit_hooks.cover_forks_of(self)
 
     @property
     def dropped(self) -> int:

@@ -10,7 +10,7 @@ from typing import Any
 
 from node_runtime.client.background import Callbacks
 from node_runtime.client.calls import Append, Closed
-from votesync.ending import Posts
+from votesync.drain import Posts
 from votesync.entries import Entry
 
 GetEntries = Callable[[Append], list[Entry]]  # returns the entries of a finished call, or raises its error

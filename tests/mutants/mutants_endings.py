@@ -31,7 +31,7 @@ MUTANTS = (
     Mutant(
         "a post that failed is forgotten",
         "118",
-        "../votesync/ending.py",
+        "../votesync/drain.py",
         "        if _is_acknowledged(call):\n",
         "        if True:\n",
         (COUNTED,),
@@ -47,10 +47,18 @@ MUTANTS = (
     Mutant(
         "a forked child ends without the hooks",
         "118",
-        "../votesync/ending.py",
+        "../votesync/exit_hooks.py",
         "        if os.getpid() != self._main_pid and not isinstance(os._exit, _ExitAfterHooks):\n",
         "        if False:\n",
         (f"{ENDINGS}[record-thread in fork]",),
+    ),
+    Mutant(
+        "a forked child is covered only from its first message",
+        "118",
+        "../votesync/exit_hooks.py",
+        "        if self._logs:\n",
+        "        if False:\n",
+        (f"{ENDINGS}[post-exit of a call in fork]",),
     ),
     Mutant(
         "a cancelled append is sent later",

@@ -75,6 +75,8 @@ ENDINGS = {
     "thread in spawn": "multiprocessing.get_context('spawn').Process(target=work_after_main).start()",
     "process pool": "with futures.ProcessPoolExecutor(1) as pool:\n    pool.submit(work, int)",
     "own fork": "child = os.fork()\nif not child:\n    work(lambda: os._exit(0))\nos.waitpid(child, 0)",
+    "exit of a call in fork": "log = votesync.open(WHERE)\nchild = os.fork()\n"
+    "if not child:\n    os._exit(work(int) or 0)\nos.waitpid(child, 0)",
     "forking server": "server = socketserver.ForkingTCPServer(('127.0.0.1', 0), lambda *_: work(int))\n"
     "with server, socket.create_connection(server.server_address):\n    server.handle_request()",
 }
@@ -87,6 +89,7 @@ SHORT = [
     ("async post in with", "exception"),
     ("record", "thread in fork"),
     ("post", "own fork"),
+    ("post", "exit of a call in fork"),
 ]
 CASES = [
     pytest.param(writer, ending, marks=[] if (writer, ending) in SHORT else [pytest.mark.long])

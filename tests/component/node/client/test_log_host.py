@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 import pytest
 
 import votesync
+from node_runtime.client.places import locate
 from tests.support.ports import free_port
 from tests.support.waiting import LIMIT
 from votesync_cli import Cluster
@@ -70,14 +71,29 @@ def test_invariant_118_any_fork_writes_its_records_wherever_the_library_was_impo
     assert run(in_fork(LOG_RECORDS, before)) == ([str(number) for number in range(200)], "", "")
 
 
+@pytest.mark.parametrize(
+    ("before", "is_replaced"),
+    [
+        ("kept = votesync.open()", True),
+        ("kept = votesync.open_async()", True),
+        ("kept = votesync.LogHandler()", True),
+        ("kept = votesync.LogHandler(); kept.close()", True),
+        ("votesync.open()", False),
+    ],
+)
+def test_a_fork_is_covered_from_its_start_while_a_log_or_handler_exists(run, before, is_replaced):
+    check = "print(os._exit is not posix._exit, flush=True)"
+    assert run(in_fork(check, f"import posix, votesync\n{before}") + f"\n{check}")[1] == f"{is_replaced}\nFalse\n"
+
+
 def test_a_fork_is_recognized_without_proc(run):
-    check = "from votesync.ending import _has_forking_caller; print(_has_forking_caller(), flush=True)"
+    check = "from votesync.exit_hooks import _has_forking_caller; print(_has_forking_caller(), flush=True)"
     assert run(in_fork(check))[1] == "True\n"
     assert run(check)[1] == "False\n"
 
 
 def test_a_job_of_rq_in_a_new_interpreter_writes_its_records(run, monkeypatch):
-    monkeypatch.setenv("RQ_JOB_ID", "1")
+    monkeypatch.setenv("RQ_WORKER_ID", "1")
     assert len(run(f"{LOG_RECORDS}\nimport os; os._exit(0)")[0]) == 200
 
 
@@ -113,6 +129,24 @@ def test_one_node_with_copies_has_its_histories_where_verify_looks(tmp_path):
     ):
         entry = log.append("a")
         assert [*cluster.directory.rglob(f"{entry.session}.jsonl")] == [cluster.history / f"{entry.session}.jsonl"]
+
+
+def test_a_program_that_knows_only_addresses_keeps_its_histories_where_it_says(run, cluster):
+    program = """
+import asyncio, logging, os, pickle, sys, votesync
+os.environ["VOTESYNC"] = sys.argv[1]
+pickled = pickle.dumps(votesync.open(session="pickled", history="shared_data/history"))
+logging.getLogger().addHandler(votesync.LogHandler(session="handler", history="shared_data/history"))
+log = votesync.open_async(session="async", history="shared_data/history")
+os.chdir("/")
+pickle.loads(pickled).append("a")
+asyncio.run(log.append("b"))
+logging.error("c")
+"""
+    ((_, address),) = locate(cluster.directory).access.nodes
+    assert run(program, str(address)) == ([*"abc"], "", "")
+    for session, text in ("pickled", "a"), ("async", "b"), ("handler", "c"):
+        assert f'"text":"{text}"' in (cluster.history / f"{session}.jsonl").read_text()
 
 
 def test_a_loss_is_reported_although_stderr_leads_to_the_handler(run):

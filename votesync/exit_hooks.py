@@ -1,0 +1,153 @@
+"""The end of a process: gives each log and handler a last chance to send its messages, or to report them.
+
+Strategy: whatever holds messages adds itself to `exit_hooks`, which calls its `finish` on the way out of the process. Python
+has two ways out:
+
+1. The main process ends through `atexit`, where the hooks are registered. Nothing is replaced in it.
+2. A forked child ends with `os._exit`, which skips `atexit`. There, `os._exit` is replaced by a function that runs the hooks
+   first.
+
+For example:
+
+    log = votesync.open()   # `cover_forks_of`: from now on, a fork replaces `os._exit` in the child
+
+    def work():
+        log.post("done")    # `add`: the child gets a driver of its own, with one waiting message
+        return 0
+
+    if os.fork() == 0:
+        os._exit(work())    # the replacement calls the driver's `finish`, and then the real `os._exit`
+
+The last line looks up `os._exit` before it calls `work`, so the replacement has to be in place when `fork` returns. If the
+child opens the first log itself, or was forked by C code, its first waiting message does the replacing (`cover_forked_child`).
+
+The hooks may run several times, so `finish` reports each message only once. After their last run, `have_run` tells the drivers
+to wait for each further message themselves.
+"""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import os
+import sys
+import threading
+import traceback
+import weakref
+from collections.abc import Callable
+from typing import Protocol
+
+_FORKED_WITHOUT_EXEC = 0x40  # PF_FORKNOEXEC, among the flags of a process on Linux
+
+
+class Finishable(Protocol):
+    """Something that may hold messages when its process ends."""
+
+    def finish(self) -> None:
+        """Wait for the messages, and report on stderr those that are left."""
+
+
+class ExitHooks:
+    """Calls `finish` on the objects that this process has added, after its threads have ended; see the module."""
+
+    def __init__(self) -> None:
+        self.have_run = False  # nothing waits for later messages
+        self._added: weakref.WeakKeyDictionary[Finishable, tuple[int, int]] = weakref.WeakKeyDictionary()
+        self._main_pid = None if _is_child_that_skips_atexit() else os.getpid()  # every other process is a forked one
+        self._logs: weakref.WeakSet[object] = weakref.WeakSet()  # and handlers; closed ones too, since they reopen
+        atexit.register(_AtExit(self))
+        if hasattr(os, "register_at_fork"):  # Windows cannot fork
+            os.register_at_fork(after_in_child=self._cover_new_child)
+
+    @property
+    def will_run_soon(self) -> bool:
+        """Whether the process is ending, and the hooks will run once more."""
+        return not self.have_run and not threading.main_thread().is_alive()
+
+    def add(self, unfinished: Finishable, order: int) -> None:
+        """Register an object to be finished when the current process exits. Lower `order` comes first."""
+        self._added[unfinished] = (os.getpid(), order)
+        # Celery terminates a pool process as soon as that has sent this signal.
+        signal = getattr(sys.modules.get("celery.signals"), "worker_process_shutdown", None)
+        if signal is not None:
+            signal.connect(self._run, weak=False, dispatch_uid="votesync")
+
+    def cover_forks_of(self, log: object) -> None:
+        """Cover each forked child from its start, for as long as this log or handler exists."""
+        self._logs.add(log)
+
+    def cover_forked_child(self) -> None:
+        """Make `os._exit` run the hooks, unless this is the main process. Call this for each message that nobody waits for."""
+        if os.getpid() != self._main_pid and not isinstance(os._exit, _ExitAfterHooks):
+            os._exit = _ExitAfterHooks(os._exit)  # type: ignore[assignment]  # it returns only if the wrapped function does
+
+    def _cover_new_child(self) -> None:
+        if self._logs:
+            self.cover_forked_child()
+
+    def _run(self, **_: object) -> None:
+        added = sorted(self._added.copy().items(), key=lambda item: item[1])
+        with contextlib.ExitStack() as stack:  # Ctrl-C ends one wait, and the later objects still get their turn
+            for unfinished, (pid, _order) in reversed(added):
+                if pid == os.getpid():
+                    stack.callback(unfinished.finish)
+
+    def _run_last(self) -> None:
+        self.have_run = True  # first, because daemon threads may go on posting
+        self._run()
+
+
+class _AtExit:
+    """Runs the hooks as an `atexit` function, and again when `atexit` releases it, which is after all its functions.
+
+    The second run is for what later functions send, and it is the only one if such a function imports this module.
+    """
+
+    def __init__(self, hooks: ExitHooks) -> None:
+        self._hooks = hooks
+        self._pid = os.getpid()
+
+    def __call__(self) -> None:
+        self._hooks._run()
+
+    def __del__(self) -> None:
+        if self._pid == os.getpid():  # `multiprocessing` clears `atexit` at the start of a forked child
+            self._hooks._run_last()
+
+
+class _ExitAfterHooks:
+    """Stands in for `os._exit` in a forked child: runs the hooks, and then calls the function that it has replaced."""
+
+    def __init__(self, wrapped: Callable[[int], object]) -> None:
+        self.__wrapped__ = wrapped
+
+    def __call__(self, status: int) -> object:
+        try:
+            exit_hooks._run_last()
+        finally:
+            exit_hooks.have_run = False  # the process continues if the function is a mock
+            result = self.__wrapped__(status)
+        return result
+
+
+def _is_child_that_skips_atexit() -> bool:
+    """Return whether this process was forked before it imported this module, or is known to end like a forked one."""
+    # RQ's `SpawnWorker` and billiard's "spawn" start a new interpreter, and still end it with `os._exit`. Every version of
+    # RQ sets RQ_WORKER_ID for a job, but only some set RQ_JOB_ID.
+    if "--billiard-fork" in sys.orig_argv or ("-c" in sys.orig_argv and "RQ_WORKER_ID" in os.environ):
+        return True
+    try:
+        with open("/proc/self/stat", "rb") as status:
+            flags = status.read().rpartition(b")")[2].split()[6]
+    except OSError:
+        return _has_forking_caller()
+    return bool(int(flags) & _FORKED_WITHOUT_EXEC)
+
+
+def _has_forking_caller() -> bool:
+    """Return whether a running function calls both `fork` and `_exit`, as the one at the base of a forked child does."""
+    frames = (frame for top in sys._current_frames().values() for frame, _ in traceback.walk_stack(top))
+    return any({"fork", "_exit"} <= set(frame.f_code.co_names) for frame in frames)
+
+
+exit_hooks = ExitHooks()
