@@ -29,13 +29,19 @@ def start_thread(target: Callable[[], None]) -> bool:
     `threading.Thread.start` would wait for the thread. Under gevent, that fails in a signal handler, and elsewhere lets other
     greenlets run while the caller holds the lock of a log handler.
     """
-    if sys.is_finalizing() or _is_uwsgi_master():
+    if sys.is_finalizing() or _is_uwsgi_master() or not _allows_daemon_threads():
         return False
     try:
         _thread.start_new_thread(target, ())
     except RuntimeError:  # Python 3.12 and later start no thread while the program ends
         return False
     return True
+
+
+def _allows_daemon_threads() -> bool:
+    """Return False in an isolated subinterpreter. It is freed without waiting for such a thread, which crashes the process."""
+    is_allowed = getattr(_thread, "daemon_threads_allowed", None)  # since Python 3.12
+    return is_allowed is None or bool(is_allowed())
 
 
 def _is_uwsgi_master() -> bool:
