@@ -186,6 +186,22 @@ def read_slot(storage: Storage, data_dir: str, tag: bytes, node: int) -> _Slot |
     return max(filter(None, slots), key=lambda slot: slot.sequence, default=None)
 
 
+def read_initial_members(storage: Storage, data_dir: str) -> frozenset[int]:
+    """Return the initial members that a state file names, whichever cluster it is of. Empty if it is damaged or names none.
+
+    Raises: NewerFormatError, OSError.
+    """
+    path = f"{data_dir}/{STATE_NAME}"
+    with open_file(storage, path) as handle:
+        encoded_slots = [storage.pread(handle, SLOT_BYTES, offset) for offset in (0, SLOT_BYTES)]
+    for data in encoded_slots:
+        if len(data) >= _SLOT_V1.size:
+            _, _, node, tag, *_ = _SLOT_V1.unpack_from(data)
+            if slot := _decode_slot(data, path, tag, node):
+                return slot.members or frozenset()
+    return frozenset()
+
+
 def _encode_slot(slot: _Slot, tag: bytes, node: int) -> bytes:
     vote = -1 if slot.state.voted_for is None else slot.state.voted_for
     member_bits = sum([1 << member for member in slot.members or ()])

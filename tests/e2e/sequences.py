@@ -6,11 +6,13 @@ The operator knows only what a user knows: the files, and what the commands prin
 import contextlib
 import itertools
 import json
+import os
 import re
 import secrets
 import shutil
 import sys
 import urllib.request
+from pathlib import Path
 from unittest import mock
 
 import votesync as library
@@ -38,6 +40,7 @@ PARTS = {
     "markers": ["shared_data/.votesync"],
     "identity": [".votesync/cluster-id"],
 }
+LINKABLE = ["shared_data", ".votesync", ".votesync/data", JOURNALS[0]]
 SMALL_FILES = {"environment": {"CHECKPOINT_BYTES": "32768", "SEGMENT_BYTES": "65536"}}
 
 
@@ -59,20 +62,27 @@ def read_files(directory, *patterns):
     return {path: path.read_bytes() for pattern in patterns for path in directory.glob(pattern) if path.is_file()}
 
 
+def read_tree(directory):
+    """Return the content of all files that a directory leads to, also through links."""
+    paths = [Path(top, name) for top, _, names in os.walk(directory, followlinks=True) for name in names]
+    return {path: path.read_bytes() for path in paths if path.is_file()}
+
+
 def find_messages(contents):
     return {message.decode() for data in contents for message in MESSAGE.findall(data)}
 
 
-def copy(source, target):
+def copy(source, target, **options):
+    """Copy as `cp -RLp` does, unless the options of `copytree` say otherwise."""
     if source.is_dir():
-        shutil.copytree(source, target, symlinks=True, ignore=shutil.ignore_patterns("*.sock"))
+        shutil.copytree(source, target, ignore=shutil.ignore_patterns("*.sock"), **options)
     elif source.exists():
         target.parent.mkdir(parents=True, exist_ok=True)
         shutil.copy2(source, target)
 
 
 def delete(path):
-    if path.is_dir():
+    if path.is_dir() and not path.is_symlink():
         shutil.rmtree(path)
     path.unlink(missing_ok=True)
 
@@ -89,6 +99,8 @@ class Operator:
         self.transcript = ""
         self.backups = []
         self.untouched = {}  # other directories, and their files
+        self.snapshots = {}  # copies that may share files with the project, and their own files
+        self.was_moved = False
         self.acknowledged = set()
         self.owed = set()  # acknowledged messages that the operator has not removed from the project
         self.has_other_history = False  # whether files from different times may contradict each other
@@ -212,7 +224,31 @@ class Operator:
         assert self._processes() == before, self.transcript
         self._protect(backup)
 
+    def link(self, part):
+        """Move a part of the project to another place, and leave an absolute link."""
+        self.run("stop", "all")
+        path = self.directory / part
+        if path.exists() and not path.is_symlink():
+            path.symlink_to(path.rename(self._new_place("disk")))
+            self._note(f"linked {part}")
+
+    def use_shallow_copy(self, flags, line):
+        """Copy the stopped project with `cp -a` or `cp -al`, and run a command in the copy. The project must not change."""
+        if self.was_moved and not self.follow_advice():  # nothing says where a moved project is until it has started
+            return
+        self.run("stop", "all")
+        other = self._new_place(self.directory.name)
+        copy(self.directory, other, symlinks=True, copy_function=os.link if flags == "-al" else shutil.copy2)
+        self.transcript += f"# cp {flags}, and in the copy:\n"
+        before = read_tree(self.directory)
+        self.run(*line.split(), "-p", f"{other.name}-copy", directory=other)
+        self.run("down", "-p", f"{other.name}-copy", "--no-keep", directory=other)
+        assert read_tree(self.directory) == before, f"the copy has changed {self.directory}:\n{self.transcript}"
+        self.transcript += "# back in the project\n"
+        self.snapshots[other] = read_files(other, "**/*")
+
     def move(self, rename):
+        self.was_moved = True
         if rename:
             self.run("down")  # the services belong to the old name
         self.run("stop", "all")
@@ -283,7 +319,7 @@ class Operator:
             self._check_reports()
         else:
             assert self.run("status").returncode != 0, self.transcript
-        for directory, files in self.untouched.items():
+        for directory, files in (self.untouched | self.snapshots).items():
             assert read_files(directory, "**/*") == files, f"{directory} has changed:\n{self.transcript}"
 
     def _check_file(self):

@@ -15,11 +15,12 @@ from hypothesis import HealthCheck, Phase, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule, run_state_machine_as_test
 
-from tests.e2e.sequences import PARTS, SETUPS, Operator, operate
+from tests.e2e.sequences import LINKABLE, PARTS, SETUPS, Operator, operate
 
 COMMANDS = ["up", "up --copies", "up --shared", "up --nodes 4", "start all", "restart 1", "stop all", "down", "down -v"]
 COMMANDS += ["recover --yes", "fault hold"]
 INTERRUPTED = ["up", "up --nodes 4", "up --copies", "recover --yes", "down -v"]
+IN_COPIES = ["up", "up --fresh", "start all", "down -v", "recover --yes"]
 BACKUPS = st.integers(0, 2)
 
 
@@ -61,6 +62,14 @@ class Sequences(RuleBasedStateMachine):
     @rule(part=st.sampled_from([*PARTS, "everything"]), number=BACKUPS)
     def restore(self, part, number):
         self.operator.restore(part, number)
+
+    @rule(part=st.sampled_from(LINKABLE))
+    def link(self, part):
+        self.operator.link(part)
+
+    @rule(flags=st.sampled_from(["-a", "-al"]), line=st.sampled_from(IN_COPIES))
+    def use_shallow_copy(self, flags, line):
+        self.operator.use_shallow_copy(flags, line)
 
     @rule(part=st.sampled_from(list(PARTS)))
     def delete(self, part):
@@ -121,10 +130,14 @@ KNOWN = {
     "held before a reboot": ("shared", ("command", "fault hold"), ("reboot",)),
     "interrupted while growing": ("shared", ("interrupt", "up --nodes 4", "Creating cluster_sync_4")),
     "interrupted while switching": ("shared", ("interrupt", "up --copies", "Rewrote compose.yml (3 nodes)."), ("write",)),
+    "copied with a link to the file": ("shared", ("link", "shared_data"), ("use_shallow_copy", "-a", "up")),
+    "copied with a link to the state": ("copies", ("link", ".votesync"), ("use_shallow_copy", "-a", "down -v")),
+    "copied with hard links": ("shared", ("use_shallow_copy", "-al", "up")),
+    "linked, moved and restored": ("shared", ("link", ".votesync/data"), ("move", False), ("restore", "two journals", 0)),
     "custom node": ("shared", ("try_custom_node",)),
     "removed from a subdirectory": ("shared", ("remove_from_subdirectory",)),
 }
-ON_DOCKER = ["started after a move", "held before a reboot"]
+ON_DOCKER = ["started after a move", "held before a reboot", "copied with a link to the file", "copied with hard links"]
 CASES = [*(("local", name) for name in KNOWN), *(("docker", name) for name in ON_DOCKER)]
 
 

@@ -143,6 +143,14 @@ MUTANTS = (
         (SHARED,),
     ),
     Mutant(
+        "a node writes a file that another cluster has locked",
+        "119",
+        "output_lock.py",
+        "                os.close(handle)\n                return False\n",
+        "                return True\n",
+        ("tests/component/node/test_output_lock.py",),
+    ),
+    Mutant(
         "frames of another cluster are accepted",
         "51",
         "protocol/codec.py",

@@ -20,6 +20,7 @@ from votesync_cli.progress import Step, print_progress, report_step
 from votesync_cli.project.compose.document import ComposeDocument
 from votesync_cli.project.compose.file import Authorship, authorship, load, read_text, render
 from votesync_cli.project.journals import find_marked_cluster, initial_member_count, is_compacted
+from votesync_cli.project.ownership import record_owner, require_own_data
 from votesync_cli.project.project_files import (
     chown_to_invoking_user,
     ensure_state_dir,
@@ -169,9 +170,10 @@ def _initial_node_count(global_options: GlobalOptions, stored: Mapping[str, Any]
 def save_draft(draft: ComposeDraft) -> None:
     """Write the file, the image's build context and the directories, so that plain docker compose works with them too.
 
-    Raises: EnvironmentFault.
+    Raises: CheckFailed if they are another project's; EnvironmentFault.
     """
     project = draft.project
+    require_own_data(project)
     path = project.file
     if draft.needs_write:
         if draft.author in _NOT_OURS:
@@ -200,13 +202,14 @@ def create_service_files(project: ComposeProject) -> None:
 
 
 def create_mounted_directories(project: ComposeProject) -> None:
-    """Create the directories that the services mount, unless they exist.
+    """Create the directories that the services mount, unless they exist, and record that they are this project's.
 
     Raises: EnvironmentFault.
     """
     for service in project.services:
         for mount in service.volumes:
             make_directory(mount.source, service_user(service))
+    record_owner(project)
 
 
 def _make_certificates(project: ComposeProject) -> None:

@@ -22,6 +22,7 @@ from node_runtime.recovery.rebuild import NewNode, rebuild
 from node_runtime.recovery.salvage import Salvage
 from node_runtime.recovery.survivors import LOCAL_DISK
 from votesync_cli.actions.draft import draft_compose_file, save_draft
+from votesync_cli.actions.hard_links import separate_hard_links, separate_output
 from votesync_cli.actions.recover_histories import count_lost_acks, find_sent_lines, write_without_lost_acks
 from votesync_cli.actions.remains import Remains, convert_recovery_errors, data_dir_of
 from votesync_cli.actions.remove import remove_cluster
@@ -143,6 +144,8 @@ def _path_on_same_disk(project: ComposeProject, node: Service, usual: Path, suff
     data_dir = data_dir_of(node).resolve()
     if data_dir.is_relative_to(project.state_dir.resolve()):
         return usual / node.name
+    if data_dir.parent == (project.state_dir / "data").resolve():  # beside the journals, it would be taken for one
+        return data_dir.parent / suffix / node.name
     return data_dir.with_name(f"{data_dir.name}-{suffix}")
 
 
@@ -168,6 +171,7 @@ def install_recovery(
     for line in engine.discard_remote_data(project):  # with no service left, this only forgets the volumes on other hosts
         print_progress(line)
     diagnose_project(engine, project).require(Intent.DISCARD)
+    separate_hard_links(engine, project, ())
     recovery.record_generation(project, plan.generation)
     with convert_recovery_errors(project):
         journals.mark_recovered(project, {} if plan.engine in selection.REMOTE_ENGINES else plan.identities)
@@ -176,6 +180,7 @@ def install_recovery(
             if not file_starts_with(staging.output, output) and not (is_resumed and _continues(output, staging.output)):
                 _move_output_aside(output, plan.stamp)
         for node_id, output in project.outputs.items():
+            separate_output(output)
             complete_file(staging.output, output, service_user(project.find_service(str(node_id))))
         _install_histories(project, plan)
     for node in project.nodes:
@@ -212,7 +217,9 @@ def _install_journals(project: ComposeProject, plan: RecoveryPlan) -> None:
         if not staged.exists():
             continue  # installed before an interruption
         if data_dir.exists():
-            _rename(data_dir, _path_on_same_disk(project, node, old, old.name))
+            kept = _path_on_same_disk(project, node, old, old.name)
+            make_directory(kept.parent)
+            _rename(data_dir, kept)
         make_directory(data_dir.parent)
         _rename(staged, data_dir)
 

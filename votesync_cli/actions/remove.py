@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from votesync_cli.actions.hard_links import separate_runs
 from votesync_cli.actions.survey import can_read_journals, diagnose_project
 from votesync_cli.engines import selection
 from votesync_cli.engines.base import Engine, ServiceState
 from votesync_cli.engines.polling import query_in_parallel
 from votesync_cli.progress import Phase, Step, print_progress, report_activity, report_step
 from votesync_cli.project import journals
+from votesync_cli.project.ownership import require_own_data
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.project.state import Intent
 from votesync_cli.runs import recorder, store
@@ -30,6 +32,8 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
 
     Raises: VotesyncError.
     """
+    if volumes:
+        require_own_data(project)
     # Clients first, then nodes; highest id first.
     services = sorted(engine.observe(project), key=lambda observed: (observed.role == "node", -observed.id))
     has_nodes = any(service.role == "node" for service in services)
@@ -38,6 +42,7 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
     run = None
     if record and has_nodes:
         report_activity("Recording the run")
+        separate_runs(project)
         run = recorder.finish_run(engine, project, services)
         report_activity("")
     if volumes:

@@ -16,6 +16,7 @@ from votesync_cli.actions.draft import (
     draft_compose_file,
     save_draft,
 )
+from votesync_cli.actions.hard_links import separate_hard_links
 from votesync_cli.actions.remove import stop_all
 from votesync_cli.actions.survey import diagnose_project
 from votesync_cli.advice import format_command
@@ -31,6 +32,8 @@ from votesync_cli.errors import CheckFailed, CommandFailed, Interrupted, TimedOu
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
 from votesync_cli.project import journals
+from votesync_cli.project.kept_files import describe_kept_files
+from votesync_cli.project.ownership import require_own_data
 from votesync_cli.project.project_files import relative_to_cwd, write_file
 from votesync_cli.project.recovery import discard_plan
 from votesync_cli.project.services import ComposeProject
@@ -86,7 +89,7 @@ def start_cluster(
         with _explain_failure(engine, project), _record_run(rollout, previous, steps, before, recorded_options):
             nodes = execute_plan(rollout, steps, before, wait=wait, rollback=rollback)
         _warn_of_frozen_outputs(project)
-        if warning := journals.kept_files_warning(project):
+        if warning := describe_kept_files(project):
             print_progress(warning)
         return StartResult(project, engine.name, effective_operations(steps), nodes, is_new=not before)
 
@@ -105,11 +108,13 @@ def prepare_start(engine: Engine, project: ComposeProject, names: Collection[str
 
     Raises: VotesyncError.
     """
+    require_own_data(project)
     leaves_misplaced_node = any(node.service not in names for node in _find_misplaced_nodes(before))
     if leaves_misplaced_node or any(node.name in names for node in project.nodes):
         diagnosis = diagnose_project(engine, project, observed=before)
         if leaves_misplaced_node or diagnosis.prevents(Intent.START):
             raise CheckFailed(diagnosis.explanation, diagnosis.next_step)
+    separate_hard_links(engine, project, before)
     wanted = {service.name: service for service in project.services}
     outdated = [each for each in before if each.service in wanted and is_outdated(wanted[each.service], each)]
     if any(each.role == "node" and each.state in ACTIVE_STATES for each in outdated):
@@ -210,6 +215,7 @@ def _prepare_data(engine: Engine, project: ComposeProject, before: Sequence[Serv
         if diagnosis.state is ProjectState.FAULTS_STORED:
             print_progress(f"note: {diagnosis}")
         discard_plan(project)
+        separate_hard_links(engine, project, before)
         return
     if before:
         raise CommandFailed(

@@ -11,7 +11,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from node_runtime.output_lock import REFUSING
 from votesync_cli.actions.draft import read_last_run_settings
+from votesync_cli.actions.hard_links import has_hard_linked_journals
 from votesync_cli.advice import format_command
 from votesync_cli.chaos.inject import read_stored_faults
 from votesync_cli.deploy.plan import is_outdated
@@ -19,11 +21,13 @@ from votesync_cli.engines import selection
 from votesync_cli.engines.base import ACTIVE_STATES, Engine, NodeStatus, ServiceState
 from votesync_cli.engines.node_status import query_node_statuses
 from votesync_cli.errors import VotesyncError
-from votesync_cli.project import journals, recovery
+from votesync_cli.progress import print_progress
+from votesync_cli.project import journals, ownership, recovery
 from votesync_cli.project.compose.file import authorship, read_text
-from votesync_cli.project.project_files import file_size, relative_to_cwd
-from votesync_cli.project.services import ComposeProject
-from votesync_cli.project.state import ProjectDiagnosis, Survey, decide_state
+from votesync_cli.project.project_files import describe_broken_link, file_size, find_broken_link, relative_to_cwd
+from votesync_cli.project.services import OUTPUT_FILE, ComposeProject
+from votesync_cli.project.state import Intent, ProjectDiagnosis, Survey, decide_state
+from votesync_cli.result import plural
 
 if TYPE_CHECKING:
     from votesync_cli.actions.remains import Remains
@@ -56,6 +60,24 @@ def diagnose_project(
     return decide_state(_survey_journals(survey, engine, project, observed, remains, thorough=thorough))
 
 
+def warn_of_unfit_journals(project: ComposeProject) -> None:
+    """Print a warning if plain Compose could not continue the project's data with its compose file.
+
+    No engine is asked, and no journal is read beyond its state file.
+    """
+    if selection.recorded_engine(project) in selection.REMOTE_ENGINES:
+        return
+    diagnosis = decide_state(replace(_survey_files(project, ()), available=len(project.nodes)))
+    members = journals.count_present_members(project)
+    if diagnosis.prevents(Intent.WAIT):
+        print_progress(f"warning: {diagnosis}")
+    elif members not in {0, len(project.nodes)}:
+        print_progress(
+            f"warning: The journals belong to a cluster of {plural(members, 'node')}, and `docker compose up` cannot change its"
+            f" members. Run {format_command('up')} once, which does, or start over with {format_command('up --fresh')}."
+        )
+
+
 def _survey_files(project: ComposeProject, observed: Sequence[ServiceState]) -> Survey:
     """Return what the compose file says, and which files exist."""
     longest = max([project.output, *journals.find_outputs(project)], key=file_size)
@@ -64,7 +86,11 @@ def _survey_files(project: ComposeProject, observed: Sequence[ServiceState]) -> 
     if generation_hint and is_saved and authorship(read_text(project.file)) == "ours":
         generation_hint = f"Run {format_command('up')}, which updates it."
     lost = journals.find_lost_journals(project)
+    foreign = ownership.find_foreign_data(project)
     return Survey(
+        foreign_data=foreign and (foreign.explanation, foreign.next_step),
+        broken_link=_survey_links(project),
+        is_hard_linked=has_hard_linked_journals(project),
         name=project.name,
         nodes=len(project.nodes),
         is_saved=is_saved,
@@ -83,6 +109,15 @@ def _survey_files(project: ComposeProject, observed: Sequence[ServiceState]) -> 
         lost=lost,
         is_compacted=not project.has_custom_nodes and journals.is_compacted(project.state_dir),
     )
+
+
+def _survey_links(project: ComposeProject) -> tuple[str, str] | None:
+    """Describe a link that leads nowhere. Nodes create a missing file, if its directory is there."""
+    for path in ownership.list_data_paths(project):
+        link = find_broken_link(path)
+        if link is not None and not (link.name == OUTPUT_FILE and os.path.isdir(os.path.dirname(os.path.realpath(link)))):
+            return describe_broken_link(link)
+    return None
 
 
 def _ran_custom_nodes(project: ComposeProject, observed: Sequence[ServiceState]) -> bool:
@@ -107,8 +142,13 @@ def _survey_services(
     misplaced = tuple(service.service for service in observed if service.is_misplaced)
     running = {service.service: service for service in observed if service.state == "running"}
     healthy = [node for node in statuses if node.is_healthy and _reaches_majority(node)]
+    refusing = tuple(node.node for node in statuses if node.get("role") == REFUSING)
+    writers = {each.id for each in observed if each.role == "node" and each.state in ACTIVE_STATES}.difference(refusing)
+    file_in_use = None if project.has_custom_nodes else journals.find_other_writer(project, writers)
     return replace(
         survey,
+        file_in_use=str(relative_to_cwd(file_in_use)) if file_in_use else "",
+        refusing=refusing,
         other_engine=recorded if is_elsewhere else "",
         other_user=journals.find_other_user(project, {each.service for each in observed if each.state in ACTIVE_STATES}),
         has_services=bool(observed),
@@ -138,6 +178,8 @@ def _survey_journals(
     thorough: bool,
 ) -> Survey:
     """Add what the journals contain, if they have to be read."""
+    if survey.foreign_data or survey.broken_link:
+        return survey
     thorough = thorough or remains is not None
     refused = {service.id for service in observed if service.role == "node" and service.exit_code == _REFUSED_DATA}
     if remains is None and observed and engine.name in selection.REMOTE_ENGINES:

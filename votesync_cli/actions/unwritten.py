@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from node_runtime.recovery.salvage import LogSink, Salvage
+from votesync_cli.actions.hard_links import separate_output
 from votesync_cli.actions.remains import Remains, convert_recovery_errors, read_remains
 from votesync_cli.engines.base import Engine
 from votesync_cli.errors import VotesyncError
@@ -55,6 +56,7 @@ def _complete_output(project: ComposeProject, remains: Remains, size: int) -> No
     _write_log(project, remains, size, kept)
     old_size = file_size(output)
     if old_size and file_starts_with(kept, output):
+        separate_output(output)
         complete_file(kept, output)
         kept.unlink()
         print_progress(f"Added {plural(size - old_size, 'byte')} to {relative_to_cwd(output)} that only the journals had.")

@@ -28,6 +28,7 @@ from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.progress import print_progress
+from votesync_cli.project.ownership import require_own_data
 from votesync_cli.project.project_files import HISTORY_DIR, relative_to_cwd
 from votesync_cli.project.recovery import RecoveryDir
 from votesync_cli.project.services import ComposeProject
@@ -64,6 +65,7 @@ def recover(global_options: GlobalOptions, yes: YesOption = False) -> CommandRes
         raise EnvironmentFault(
             "Journals can only be written on Linux, macOS or WSL.", f"Run {format_command('recover')} in WSL."
         )
+    require_own_data(project)
     with selection.project_lock(project):
         plan = read_plan(project)
         with open_engine(replace(global_options, engine=plan.engine) if plan else global_options, project) as engine:

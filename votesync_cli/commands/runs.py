@@ -15,6 +15,7 @@ from votesync_cli.errors import CommandFailed, UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import parse_json_lines
 from votesync_cli.progress import print_progress
+from votesync_cli.project.ownership import require_own_state
 from votesync_cli.project.spec import WATCH_RATE
 from votesync_cli.result import CommandResult, Said
 from votesync_cli.runs import recorder, store
@@ -162,6 +163,7 @@ def prune(
     candidates = find_prune_candidates(runs_dir, datetime.now(UTC), keep=keep, older_than=age, even_latest=even_latest)
     if yes:
         warn_of_project_above(global_options)
+        require_own_state(read_project_or_empty(global_options))
         remove_runs(candidates, runs_dir)
     return prune_result(candidates, total, done=yes)
 

@@ -7,13 +7,13 @@ from typing import Any
 
 from node_runtime.errors import RECOVER_HINT
 from votesync_cli.actions.survey import diagnose_project
-from votesync_cli.advice import format_command
+from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.engines.base import EXITED_STATES, NodeStatus
 from votesync_cli.engines.context import open_project
 from votesync_cli.engines.node_status import query_node_statuses
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import TimeoutOption
-from votesync_cli.project.journals import kept_files_warning
+from votesync_cli.project.kept_files import describe_kept_files
 from votesync_cli.project.state import ORDINARY_STATES, Intent
 from votesync_cli.result import CommandResult, Table
 from votesync_cli.votelog.text import describe_damaged_part, describe_role, format_nodes
@@ -36,7 +36,7 @@ def status(global_options: GlobalOptions, timeout: TimeoutOption = 2.0) -> Comma
             diagnose_project(engine, project, observed=observed).require(Intent.WAIT)
         nodes = query_node_statuses(engine, project, timeout)
         diagnosis = diagnose_project(engine, project, observed=observed, statuses=nodes)
-    warnings = [kept_files_warning(project), project.insecure_warning]
+    warnings = [describe_kept_files(project), project.insecure_warning]
     problem = ""
     if diagnosis.prevents(Intent.WAIT):
         problem = str(diagnosis)
@@ -53,7 +53,7 @@ def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "", p
     for node in nodes:
         problems = list(_node_problems(node))
         if problems:
-            notes.append(f"{node.name}: {'; '.join(problems)}.")
+            notes.append(add_project_flags(f"{node.name}: {'; '.join(problems)}."))
     healthy = sum(1 for node in nodes if node.get("healthy"))
     has_majority = 2 * healthy > len(nodes)
     if any(node.status is not None and "role" not in node.status for node in nodes):
@@ -65,7 +65,7 @@ def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "", p
         notes.append(problem)
     elif not has_majority and all(node.get("leader") is None for node in nodes):
         stopped = [node for node in nodes if node.state in {*EXITED_STATES, "absent"}]
-        notes.append(f"Start the nodes with {format_command('up')}." if stopped else RECOVER_HINT)
+        notes.append(f"Start the nodes with {format_command('up')}." if stopped else add_project_flags(RECOVER_HINT))
     if warning:
         notes.append(warning)
     rows = [_to_json(project, node) for node in nodes]

@@ -17,6 +17,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
 from votesync_cli.project.compose import file as files
 from votesync_cli.project.compose.sources import DEFAULT_FILE, ComposeSources, find_sources
+from votesync_cli.project.ownership import require_own_state
 from votesync_cli.project.services import ComposeProject, Service
 from votesync_cli.result import shorten_path
 
@@ -103,8 +104,9 @@ def project_flags(project: ComposeProject) -> str:
 def open_engine(global_options: GlobalOptions, project: ComposeProject) -> Iterator[Engine]:
     """Connect to the engine that runs this project, and close it when the block ends.
 
-    Raises: EnvironmentFault.
+    Raises: CheckFailed if its `.votesync` is another project's; EnvironmentFault.
     """
+    require_own_state(project)
     if (
         global_options.project is None
         and selection.recorded_engine(project) is None

@@ -13,16 +13,16 @@ from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 
 from node_runtime import platform
-from node_runtime.protocol.blocks import KEPT_PREFIX
+from node_runtime.output_lock import find_lock_holders, is_locked
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.progress import print_progress
 from votesync_cli.project.project_files import (
     HISTORY_DIR,
     MARKERS_DIR,
     MEMBERS_FILE,
+    OWNER_FILE,
     file_size,
     make_directory,
-    relative_to_cwd,
     translate_os_errors,
     write_file,
 )
@@ -33,7 +33,6 @@ REPLACED = (
     b"replaced\n"  # the content of a node's marker file if a new journal may replace the old (docs/internals/decisions/0005)
 )
 LOCK = "lock"  # in the data directory; a running node holds a lock on it
-_MAX_NAMED_FILES = 3
 
 
 def find_outputs(project: ComposeProject) -> list[Path]:
@@ -69,14 +68,28 @@ def find_other_user(project: ComposeProject, running: Collection[str]) -> str | 
     return min(names - {project.name}, default="")
 
 
+def find_other_writer(project: ComposeProject, running: Collection[int]) -> Path | None:
+    """Return a file of the project that a node writes which is not one of its `running` ones, or None."""
+    own = {(node, project.cluster) for node in running}
+    outputs = project.outputs.values()
+    return next((output for output in outputs if find_lock_holders(str(output.parent)) - own), None)
+
+
 def count_members(project: ComposeProject) -> int:
     """Return how many nodes the journals are for, or 0 if that is unknown. Nodes that have yet to leave are included."""
     counts = _read_member_counts(project.state_dir)
     recorded = counts[0] if counts else 0
     if not project.members_changed:
-        return recorded
-    with_journal = {path.parent.name for path in project.state_dir.glob("data/*/state")}
-    return max(recorded, len(with_journal | {node.name for node in project.nodes}))
+        return recorded or _read_journals_member_count(project.state_dir)
+    return max(recorded, len(_list_journals(project.state_dir) | {node.name for node in project.nodes}))
+
+
+def count_present_members(project: ComposeProject) -> int:
+    """Return how many nodes the cluster had when it last ran, whatever the compose file says now. 0 if it never ran."""
+    counts = _read_member_counts(project.state_dir)
+    if not _list_journals(project.state_dir):
+        return 0
+    return counts[0] if counts else _read_journals_member_count(project.state_dir)
 
 
 def record_member_count(project: ComposeProject) -> None:
@@ -107,7 +120,7 @@ def clear_member_count(project: ComposeProject) -> None:
 def initial_member_count(state_dir: Path) -> int | None:
     """Return how many nodes the cluster of these journals started with, or None if there was no cluster."""
     counts = _read_member_counts(state_dir)
-    return counts[-1] if counts else None
+    return counts[-1] if counts else _read_journals_member_count(state_dir) or None
 
 
 def is_compacted(state_dir: Path) -> bool:
@@ -123,17 +136,6 @@ def stale_outputs(project: ComposeProject) -> list[Path]:
     return [path for path in candidates if path.is_file() and path not in project.outputs.values()]
 
 
-def kept_files_warning(project: ComposeProject) -> str:
-    """Return a warning that names the files in which nodes have kept bytes before a repair. Empty if there are none."""
-    paths = sorted(path for folder in ("", "node_*/") for path in project.shared_dir.glob(f"{folder}{KEPT_PREFIX}*"))
-    if not paths:
-        return ""
-    names = ", ".join(str(relative_to_cwd(path)) for path in paths[:_MAX_NAMED_FILES])
-    if len(paths) > _MAX_NAMED_FILES:
-        names += f" and {len(paths) - _MAX_NAMED_FILES:,} more {KEPT_PREFIX}* files"
-    return f"warning: A repair replaced bytes of the file, and kept them in {names}. Look for lost messages, then delete them."
-
-
 def timestamp() -> str:
     """Return the current UTC time, for the names of files that are moved aside."""
     return time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
@@ -147,7 +149,7 @@ def move_aside(project: ComposeProject, stamp: str) -> tuple[str, ...]:
     notes = []
     for old, new in _planned_moves(project, stamp):
         try:
-            if old.is_file() or (old.is_dir() and any(old.iterdir())):
+            if old.is_file() or (old.is_dir() and set(os.listdir(old)) - {OWNER_FILE}):
                 make_directory(new.parent)
                 old.rename(new)
                 notes.append(f"Moved {_display_path(old, project)} to {_display_path(new, project)}.")
@@ -269,17 +271,13 @@ def is_fresh(node: Service) -> bool:
     except OSError:
         return False
     if node.is_custom_node:
-        return not names
+        return not set(names) - {OWNER_FILE}
     return "state" not in names and "journal" not in names
 
 
 def _is_locked(directory: Path | None) -> bool:
     """Return whether a running node uses this data directory."""
-    if directory is None:
-        return False
-    with contextlib.suppress(FileNotFoundError, PermissionError), (directory / LOCK).open("rb") as lock:
-        return not platform.try_lock(lock.fileno(), shared=True)
-    return False
+    return directory is not None and is_locked(directory / LOCK)
 
 
 def _read_member_counts(state_dir: Path) -> list[int]:
@@ -288,6 +286,21 @@ def _read_member_counts(state_dir: Path) -> list[int]:
         return [int(word) for word in (state_dir / "data" / MEMBERS_FILE).read_text(encoding="ascii").split()]
     except (OSError, ValueError):
         return []
+
+
+def _read_journals_member_count(state_dir: Path) -> int:
+    """Return with how many nodes the journals say that the cluster started, or 0. Plain Compose leaves no other record."""
+    names = _list_journals(state_dir)
+    if not names:
+        return 0
+    from node_runtime.recovery.survivors import count_initial_members  # imported late: most projects have the record
+
+    return count_initial_members(str(state_dir / "data" / name) for name in names)
+
+
+def _list_journals(state_dir: Path) -> set[str]:
+    """Return the services that have a state file."""
+    return {path.parent.name for path in state_dir.glob("data/*/state")}
 
 
 def _display_path(path: Path, project: ComposeProject) -> str:

@@ -18,6 +18,7 @@ from votesync_cli.project.services import Service
 HISTORY_DIR = "history"
 MARKERS_DIR = ".votesync"
 MEMBERS_FILE = "members"
+OWNER_FILE = ".votesync-owner"
 GITIGNORE = ".gitignore"
 
 
@@ -51,11 +52,25 @@ def make_directory(path: Path, owner: tuple[int, int] | None = None) -> None:
 
     Raises: EnvironmentFault.
     """
+    if broken := find_broken_link(path):
+        raise EnvironmentFault(*describe_broken_link(broken))
     missing = list(itertools.takewhile(lambda directory: not directory.exists(), (path, *path.parents)))
     with translate_os_errors(path):
         path.mkdir(parents=True, exist_ok=True)
         for created in missing:
             chown_to_invoking_user(created, owner)
+
+
+def find_broken_link(path: Path) -> Path | None:
+    """Return the symbolic link at or above a path that leads nowhere, or None."""
+    missing = itertools.takewhile(lambda each: not os.path.exists(each), (path, *path.parents))
+    return next(filter(os.path.islink, missing), None)
+
+
+def describe_broken_link(link: Path) -> tuple[str, str]:
+    """Return the problem with such a link, and its solution."""
+    problem = f"{relative_to_cwd(link)} is a link to {os.readlink(link)}, which does not exist or cannot be reached."
+    return problem, "Mount that disk, or point the link to where the data is now."
 
 
 def ensure_state_dir(directory: Path) -> str:
@@ -216,6 +231,7 @@ def _take_lock(fd: int, path: Path) -> bool:
     except FileNotFoundError:
         return False
     with contextlib.suppress(OSError):  # a full disk: then the holder's pid is unknown
-        os.truncate(fd, 0)
-        platform.write_at(fd, b"%d\n" % os.getpid(), 0)
+        if os.fstat(fd).st_nlink == 1:  # otherwise the file is in a copy of the project too
+            os.truncate(fd, 0)
+            platform.write_at(fd, b"%d\n" % os.getpid(), 0)
     return True

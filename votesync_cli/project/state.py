@@ -12,7 +12,7 @@ from enum import Enum, IntEnum
 from typing import NamedTuple
 
 from votesync_cli.advice import format_command, quote_word
-from votesync_cli.errors import CheckFailed, CommandFailed
+from votesync_cli.errors import CheckFailed, CommandFailed, EnvironmentFault
 from votesync_cli.project.spec import node_service_name
 
 
@@ -28,8 +28,11 @@ class Intent(IntEnum):
 class ProjectState(Enum):
     """The states of a project, in the order of their rules. `prevents` is the first intent that a state refuses."""
 
+    FOREIGN_DATA = "foreign data", Intent.DISCARD
+    LINK_BROKEN = "link broken", Intent.DISCARD
     OTHER_ENGINE = "other engine", Intent.DISCARD
     IN_USE = "in use", Intent.DISCARD
+    FILE_IN_USE = "file in use", Intent.DISCARD
     RECOVERY_UNFINISHED = "recovery unfinished", Intent.START
     OTHER_IMPLEMENTATION = "other implementation", Intent.START
     CUSTOM_DATA_LOST = "custom data lost", Intent.START
@@ -42,10 +45,12 @@ class ProjectState(Enum):
     OTHER_SIZE = "other size", Intent.APPLY
     TOO_FEW_NODES = "too few nodes", Intent.APPLY
     MINORITY_LOST = "minority lost", Intent.WAIT
+    FILE_REFUSED = "file refused", Intent.WAIT
     ELECTIONS_HELD = "elections held", Intent.WAIT
     MISPLACED = "misplaced", None
     OUTDATED = "outdated", None
     FAULTS_STORED = "faults stored", None
+    HARD_LINKED = "hard linked", None
     RUNNING = "running", None
     STOPPED = "stopped", None
     NEW = "new", None
@@ -75,6 +80,8 @@ class Survey:
     # the services
     other_engine: str = ""  # another engine on which they exist
     other_user: str | None = None  # the project whose nodes have locked the journals; "" if its name is unknown
+    file_in_use: str = ""  # a file of the project that nodes of another cluster write
+    refusing: tuple[int, ...] = ()  # running nodes that found it so when they started
     has_services: bool = False
     healthy: tuple[int, ...] = ()
     available: int = 0  # nodes of the compose file, plus others that still run
@@ -84,6 +91,9 @@ class Survey:
     are_elections_held: bool = False  # there is no leader, and no node will ask for votes
 
     # the data
+    foreign_data: tuple[str, str] | None = None  # the problem and its solution, if a path leads to another project's data
+    broken_link: tuple[str, str] | None = None  # the same, if one leads nowhere
+    is_hard_linked: bool = False  # whether the journals have other names too
     is_recovery_prepared: bool = False  # `recover` has written its plan
     is_recovery_unfinished: bool = False  # and has begun to replace the old files
     is_written_by_votesync: bool = False  # False without data, and for that of custom nodes
@@ -113,11 +123,11 @@ class ProjectDiagnosis(NamedTuple):
     def require(self, intent: Intent) -> None:
         """Check that a command with this intent may go ahead.
 
-        Raises: CheckFailed, CommandFailed.
+        Raises: CheckFailed, CommandFailed, EnvironmentFault.
         """
         if self.prevents(intent):
-            error_class = CommandFailed if self.state is ProjectState.OTHER_ENGINE else CheckFailed
-            raise error_class(self.explanation, self.next_step)
+            error_classes = {ProjectState.OTHER_ENGINE: CommandFailed, ProjectState.LINK_BROKEN: EnvironmentFault}
+            raise error_classes.get(self.state, CheckFailed)(self.explanation, self.next_step)
 
     def __str__(self) -> str:
         """Return the explanation and the next step."""
@@ -162,6 +172,10 @@ def decide_state(survey: Survey) -> ProjectDiagnosis:
 
 def _find_conflicts(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosis]:
     """Yield the states in which something else has a claim on the data."""
+    if survey.foreign_data:
+        yield ProjectDiagnosis(ProjectState.FOREIGN_DATA, *survey.foreign_data)
+    if survey.broken_link:
+        yield ProjectDiagnosis(ProjectState.LINK_BROKEN, *survey.broken_link)
     if engine := survey.other_engine:
         step = f"Omit --engine, or run {format_command(f'down --engine {engine}')} first."
         yield ProjectDiagnosis(ProjectState.OTHER_ENGINE, f"Project {survey.name} already exists on the {engine} engine.", step)
@@ -170,6 +184,10 @@ def _find_conflicts(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosi
         stop = f"Run {format_command(f'down -p {quote_word(survey.other_user)}')}" if survey.other_user else "Stop it"
         explanation = f"Another cluster{name} is using the journals in this directory."
         yield ProjectDiagnosis(ProjectState.IN_USE, explanation, f"{stop} first, or use another directory.")
+    if survey.file_in_use:
+        explanation = f"Nodes of another cluster are writing {survey.file_in_use}."
+        step = "Stop that cluster, or give one of the two another directory (docs/guides/backup.md)."
+        yield ProjectDiagnosis(ProjectState.FILE_IN_USE, explanation, step)
     if survey.is_recovery_unfinished:
         step = f"Run {format_command('recover --yes')} to finish it."
         yield ProjectDiagnosis(ProjectState.RECOVERY_UNFINISHED, "A recovery was interrupted.", step)
@@ -248,6 +266,10 @@ def _find_obstacles(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosi
             f"The journal of {_name_nodes(survey.lost)} is missing or unusable, but the cluster still has a majority.",
             f"Restore it under .votesync/data, or put a new node in its place: {', '.join(commands)}. {advice.start_over}",
         )
+    if survey.refusing:
+        explanation = f"Another cluster was writing the file when {_name_nodes(survey.refusing)} started. It has stopped since."
+        restart = format_command(f"restart {' '.join(map(str, survey.refusing))}")
+        yield ProjectDiagnosis(ProjectState.FILE_REFUSED, explanation, f"Run {restart}.")
     heal = f"Run {format_command('fault heal')}, then {advice.up()}."
     if survey.are_elections_held:
         yield ProjectDiagnosis(
@@ -262,6 +284,10 @@ def _find_obstacles(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosi
     if survey.stored_faults:
         explanation = f"Stopped nodes start again with their faults: {', '.join(survey.stored_faults)}."
         yield ProjectDiagnosis(ProjectState.FAULTS_STORED, explanation, f"To end them, run {format_command('fault heal')}.")
+    if survey.is_hard_linked and survey.healthy:
+        explanation = "The journals have hard links, as after `cp -al`. That copy changes with them, so it is no backup."
+        step = f"To separate the two, run {format_command('stop all')}, then {advice.up()}."
+        yield ProjectDiagnosis(ProjectState.HARD_LINKED, explanation, step)
 
 
 def _describe_ordinary_state(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosis]:

@@ -9,10 +9,12 @@ NOWHERE = "unix:///nowhere/docker.sock"
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("copies", ["", "--copies"])
-def test_a_backup_of_a_cluster_at_work_goes_on_elsewhere(tmp_path, copies):
+@pytest.mark.parametrize(("copies", "is_linked"), [("", False), ("--copies", False), ("", True)])
+def test_a_backup_of_a_cluster_at_work_goes_on_elsewhere(tmp_path, copies, is_linked):
     shell = Shell(tmp_path, "lab")
     try:
+        if is_linked:
+            shell.run(f"mkdir {tmp_path}/disk; ln -s {tmp_path}/disk shared_data")
         shell.run(f"export DOCKER_HOST={NOWHERE}; votesync up --nodes 3 --messages 100000 --rate 200 {copies}")
         for block in blocks(PAGE):
             seen = shell.run(block.commands)

@@ -30,7 +30,7 @@ from votesync_cli.engines.swarm.engine import SwarmEngine
 from votesync_cli.engines.swarm.logs import log_copy_path, sync_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
 from votesync_cli.project.certificates import open_authority
-from votesync_cli.project.journals import kept_files_warning
+from votesync_cli.project.kept_files import describe_kept_files
 from votesync_cli.project.services import ComposeProject
 
 TALKER = "import sys, time; print('up', flush=True); sys.stderr.write('here\\n'); time.sleep(1000)"
@@ -360,7 +360,7 @@ def test_invariant_115_a_local_copy_is_kept_unless_the_hosts_file_continues_it(b
     kept = list(local.parent.glob("output-kept-*"))
     assert [path.read_bytes() for path in kept] == [_rounds(*"ab")] * is_kept
     printed = capsys.readouterr().err
-    assert all(path.name in printed and path.name in kept_files_warning(project) for path in kept)
+    assert all(path.name in printed and path.name in describe_kept_files(project) for path in kept)
 
 
 def test_a_local_copy_is_not_kept_if_another_nodes_copy_has_all_of_it(begin, tmp_path, capsys):

@@ -32,12 +32,20 @@ CHOICES = [
     [{"members": 3}, {"members": 4}, {"members": 4, "is_resized": True}, {"members": 7, "is_resized": True}],
     [{}, {"are_elections_held": True}, {"misplaced": ("node",)}, {"outdated": ("node",)}, {"stored_faults": ("cut",)}],
 ]
+# These are about other projects and clusters. Each is combined with every entry above, but with one at a time.
+SHARING = [
+    {"foreign_data": ("It is another project's.", "Use another directory.")},
+    {"broken_link": ("It is gone.", "Use another directory.")},
+    {"file_in_use": "output.txt"},
+    {"refusing": (0,)},
+    {"is_hard_linked": True},
+]
 
 
 @pytest.fixture(scope="module")
 def decisions():
     surveys = []
-    for parts in itertools.product(*CHOICES):
+    for parts in (*itertools.product(*CHOICES), *itertools.product(SHARING, itertools.chain(*CHOICES))):
         fields = {name: value for part in parts for name, value in part.items()}
         surveys.append(Survey(name="lab", nodes=3, available=3, file="output.txt", **fields))
     with advise_for(ProjectFlags(project="lab")):
@@ -58,7 +66,8 @@ def test_every_state_is_reached_and_is_in_the_table_in_this_order(diagnoses):
 
 def test_a_lesser_problem_never_hides_a_greater_one(decisions):
     for survey, diagnosis in decisions:
-        if survey.other_engine or survey.other_user is not None:
+        is_shared = survey.foreign_data or survey.broken_link or survey.file_in_use
+        if survey.other_engine or survey.other_user is not None or is_shared:
             assert diagnosis.prevents(Intent.DISCARD), survey
         if survey.has_custom_nodes:
             assert diagnosis.prevents(Intent.START) or not survey.is_written_by_votesync, survey
@@ -67,7 +76,7 @@ def test_a_lesser_problem_never_hides_a_greater_one(decisions):
         cannot_write = survey.file_size < survey.compacted_bytes or (survey.is_compacted and not survey.has_copies)
         if would_fork or cannot_write or survey.is_recovery_unfinished or survey.generation_hint:
             assert diagnosis.prevents(Intent.START), survey
-        if survey.lost or survey.are_elections_held:
+        if survey.lost or survey.refusing or survey.are_elections_held:
             assert diagnosis.prevents(Intent.WAIT), survey
 
 
