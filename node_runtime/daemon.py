@@ -20,7 +20,9 @@ from node_runtime.disk.faulty import FaultyDisks
 from node_runtime.errors import NodeError
 from node_runtime.log_writer import LogWriter
 from node_runtime.node import Node
+from node_runtime.output_lock import lock_output
 from node_runtime.protocol.config import KEPT_LOG_FILE, Address, NodeConfig
+from node_runtime.refusal import RefusingNode
 from node_runtime.shutdown import watch_for_shutdown
 from node_runtime.startup import open_node
 from node_runtime.supervisor.bounded_log import bound_logs_in_background
@@ -64,6 +66,8 @@ def _write_stderr(text: str) -> None:
 def run(config: NodeConfig) -> int:
     """Open the journal and the shared file, then run the event loop until the node stops."""
     platform.raise_open_file_limit()
+    if not lock_output(config.shared_dir, config.cluster, config.node):
+        return _refuse_file(config)
     clock = Clock()
     disks = FaultyDisks()
     core, journal, file = open_node(config, disks.journal, clock.ticks, shared=disks.shared)
@@ -86,7 +90,14 @@ def run(config: NodeConfig) -> int:
         output.close()
 
 
-async def _serve(config: NodeConfig, node: Node) -> int:
+def _refuse_file(config: NodeConfig) -> int:
+    """Answer only that another cluster has the file, until the process is stopped."""
+    node = RefusingNode(config)
+    _write_stderr(f"votesync node: {node.outage_reason()}.\n")
+    return asyncio.run(_serve(config, node))
+
+
+async def _serve(config: NodeConfig, node: Node | RefusingNode) -> int:
     shutdown = watch_for_shutdown()
     reason = "stopped by a signal"
     loop = asyncio.get_running_loop()
@@ -103,7 +114,7 @@ async def _serve(config: NodeConfig, node: Node) -> int:
     return 0
 
 
-async def _open_ports(config: NodeConfig, node: Node) -> None:
+async def _open_ports(config: NodeConfig, node: Node | RefusingNode) -> None:
     try:
         await node.start()
     except OSError as error:

@@ -122,11 +122,12 @@ def _read_local_engine_state(path: Path) -> ClusterLocation | None:
         shared_dirs = {node["SHARED_DIR"] for node in nodes}
         if len(shared_dirs) != 1 or any("TLS_CA" in node for node in nodes):
             return None
-        if not Path(nodes[0]["DATA_DIR"]).parent.samefile(path / ".votesync" / "data"):
-            return None  # the directory may be a copy, which has the state file of the original
+        data_dir = Path(nodes[0]["DATA_DIR"])
+        if not data_dir.parent.samefile(path / ".votesync" / "data") or not data_dir.parents[2].samefile(path):
+            return None  # the directory may be a copy, which has the state file of the original, or a link to it
         identity = {"cluster": nodes[0]["CLUSTER"], "cluster_id": nodes[0].get("CLUSTER_ID")}
         access = parse_access({**identity, "nodes": addresses, "authority": None})
-    except (OSError, ValueError, KeyError, TypeError, AttributeError, NodeError):
+    except (OSError, ValueError, KeyError, TypeError, AttributeError, IndexError, NodeError):
         return None  # it is being written, or of another version
     return ClusterLocation(access, Path(shared_dirs.pop(), "output.txt"), Path(str(shared_dir(nodes[0])), HISTORY_DIR))
 
