@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from votesync_cli.actions.draft import draft_compose_file, save_draft
+from votesync_cli.actions.survey import warn_of_unfit_journals
 from votesync_cli.engines.context import in_current_directory
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import ClusterOptions, ForceOption
@@ -18,6 +19,7 @@ def generate(global_options: GlobalOptions, cluster: ClusterOptions, force: Forc
     """
     draft = draft_compose_file(in_current_directory(global_options), cluster, force=force, from_defaults=True)
     save_draft(draft)
+    warn_of_unfit_journals(draft.project)
     path = draft.project.file
     count = len(draft.project.nodes)
     clients = plural(len(draft.project.clients), "client")
