@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import socket
 import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -32,6 +33,7 @@ from votesync_cli.engines.docker.labels import labelled_service
 from votesync_cli.engines.docker.logs import ContainerLogs, LogSource, raw_log, read_log
 from votesync_cli.engines.docker.preflight import check_mounts, plain_compose_warnings
 from votesync_cli.engines.docker.sdk_errors import GONE_STATUSES, FreezeFailed, error_from_text, translate_sdk_errors
+from votesync_cli.engines.docker.tunnel import connect_through_exec
 from votesync_cli.engines.kept_logs import find_kept_log, may_keep_logs, read_log_file
 from votesync_cli.engines.local.logs import read_logs
 from votesync_cli.errors import CommandFailed, EnvironmentFault
@@ -218,6 +220,9 @@ class DockerEngine(Engine):
         self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
     ) -> ExecResult:
         return exec_in_container(self._api, self._container_id(project, name), name, command, stdin, timeout)
+
+    def connect_to_node(self, project: ComposeProject, node: Service) -> socket.socket:
+        return connect_through_exec(self._api, self._container_id(project, node.name), node)
 
     def admin_request(
         self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0
