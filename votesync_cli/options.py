@@ -23,7 +23,7 @@ _NODE_HELP = "A node's id or service name, a role (leader, follower, writer, min
 
 # The section of `--help` for each setting of a cluster. All others are under "Tuning".
 _HELP_SECTIONS = {
-    **dict.fromkeys(("nodes", "clients", "messages", "rate", "base_image"), "Options"),
+    **dict.fromkeys(("nodes", "clients", "messages", "rate", "logs", "base_image"), "Options"),
     **dict.fromkeys(("writer", "copies", "keep"), "The file and the journals"),
     **dict.fromkeys(("publish", "listen", "tls", "insecure", "faults"), "Access and security"),
     **dict.fromkeys(("node", "node_image", "node_protocol"), "Nodes of your own"),

@@ -19,9 +19,11 @@ from node_runtime import platform
 from node_runtime.protocol.link_records import RECORD_START
 from node_runtime.protocol.votelog import decode
 from votesync_cli import completions
+from votesync_cli.advice import format_command_line
 from votesync_cli.engines.base import Engine, LogLine, NodeStatus
-from votesync_cli.engines.context import last_lines, open_engine, project_flags
+from votesync_cli.engines.context import last_lines, open_engine
 from votesync_cli.engines.idle_clients import idle_clients_hint, idle_clients_reason
+from votesync_cli.engines.kept_logs import list_kept_logs
 from votesync_cli.engines.node_status import ask_node, query_node_statuses
 from votesync_cli.engines.polling import poll_for
 from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
@@ -125,14 +127,20 @@ def tail(
     """
     subject = find_evidence_source(global_options, run)
     events = _parse_events(event or ())
-    if isinstance(subject, Path):
-        run_evidence = RunEvidence.from_recorded_run(subject)
+
+    def show_files(run_evidence: RunEvidence) -> int:
         selection = _select_in_run(run_evidence, node or (), events, since)
         display = DisplayOptions(global_options, selection, keep=_parse_last(last, follow=False), follow=False, dense=dense)
         return _show_recorded_run(run_evidence, display)
+
+    if isinstance(subject, Path):
+        return show_files(RunEvidence.from_recorded_run(subject))
     assert isinstance(subject, ComposeProject)
     keep = _parse_last(last, follow=follow)
     with open_engine(global_options, subject) as engine:
+        if list_kept_logs(subject) and not any(service.role == "node" for service in engine.observe(subject)):
+            print_progress(f"The {engine.name} engine has no nodes of this project. Reading the vote logs that they kept.")
+            return show_files(RunEvidence.from_project(subject, None))
         node_ids = frozenset(subject.find_node(name).id for name in node or ())
         start = parse_point_in_time(since, time.time()) if since else None
         selection = Selection(node_ids, events, start)
@@ -176,7 +184,7 @@ def _show_cluster(engine: Engine, project: ComposeProject, display: DisplayOptio
             why_quiet=lambda: idle_clients_hint(engine, follower.project),
             status_line=status_line,
         )
-    _explain_end(project)
+    _explain_end()
     return 0
 
 
@@ -208,8 +216,8 @@ def _open_display(
         pipeline.output.finish()
 
 
-def _explain_end(project: ComposeProject) -> None:
-    print_progress(f"All nodes have stopped, so this view ends. To start them: votesync up{project_flags(project)}")
+def _explain_end() -> None:
+    print_progress(f"All nodes have stopped, so this view ends. To start them: {format_command_line('up')}")
 
 
 def _have_vote_logs(engine: Engine, project: ComposeProject, nodes: Sequence[NodeStatus]) -> bool:
@@ -269,7 +277,7 @@ def _print_raw_logs(engine: Engine, project: ComposeProject, display: DisplayOpt
             sys.stdout.flush()
             stop_if_output_is_closed()
         if display.follow and not global_options.json:
-            _explain_end(project)
+            _explain_end()
     return 0
 
 
@@ -300,7 +308,9 @@ def _select_in_run(run_evidence: RunEvidence, names: Sequence[str], events: froz
     assert isinstance(run_evidence.logs, LogFiles)
     nodes = run_evidence.logs.node_ids()
     if not nodes:
-        raise Inconclusive(f"Run {run_evidence.title} has no vote logs.", "See what it has: votesync runs show")
+        raise Inconclusive(
+            f"Run {run_evidence.title} has no vote logs.", f"See what it has: {format_command_line('runs show')}"
+        )
     end = run_evidence.run.kept.timestamp() if run_evidence.run and run_evidence.run.kept else time.time()
     project = run_evidence.run.project if run_evidence.run else ""
     node_ids = frozenset(_find_recorded_node(parse_container_name(project, name) or name, nodes) for name in names)

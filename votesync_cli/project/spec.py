@@ -103,6 +103,9 @@ class ClusterSpec(Tunables):
     keep: Literal["all", "recent"] = _option(
         "all", "--keep", "Keep whole journals (all), or delete what is older than a checkpoint (recent, needs --copies)"
     )
+    logs: Literal["json", "text"] = _option(
+        "json", "--logs", "What services print: the vote log (json), or sentences, with the vote log kept in a file (text)"
+    )
     node: str | None = _option(None, "--node COMMAND", 'A node of your own: "python my_node.py"; default: votesync\'s')
     node_image: str | None = _option(None, "--node-image IMAGE", "An image that runs a node of your own (Docker)")
     node_protocol: Literal["json", "text"] = _option(
@@ -130,6 +133,10 @@ class ClusterSpec(Tunables):
             check_range("--nodes with --node", self.nodes, 1, MAX_CUSTOM_NODES)
             if self.copies:
                 raise UsageError("Nodes of your own cannot have copies of the file.", "Omit --copies: they share one file.")
+            if self.logs == "text":
+                raise UsageError("Nodes of your own print what they like, so --logs text does not apply.", "Use --logs json.")
+        if self.logs not in ("json", "text"):
+            raise UsageError(f"--logs cannot be {self.logs!r}.", "It must be json or text.")
         if self.keep == "recent" and not self.copies:
             raise UsageError(
                 "--keep recent requires that each node has its own copy of the file.", "Add --copies, or use --keep all."
@@ -219,6 +226,7 @@ class ClusterSpec(Tunables):
             tls=tls_files,
             token_file=token_file,
             open_reads=self._is_local and not self.is_secured,
+            text_logs=self.logs == "text",
             has_copy=self.copies,
             marks_dir="/shared/.votesync" if self.copies else None,  # the markers must survive the loss of a copy
         )
@@ -232,11 +240,14 @@ class ClusterSpec(Tunables):
             "ID": str(client),
             "CLUSTER": self.cluster,
             "NODES": format_peers(nodes),
+            "CLIENTS": str(self.client_count),
             "MESSAGES": str(self.messages),
             rate_variable: f"{self.effective_rate:g}",
             "IN_FLIGHT": str(self.in_flight),
             "SHARED_DIR": "/shared",
         }
+        if self.logs == "text":
+            environment["LOGS"] = "text"
         if self.node_protocol == "text":
             environment["NODE_PROTOCOL"] = "text"
         if self.is_secured:

@@ -17,21 +17,26 @@ import time
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime
+from operator import attrgetter
+from pathlib import Path
 from typing import Any, NamedTuple
 
 from docker.api.client import APIClient
 from docker.errors import create_api_error_from_http_exception
 from requests import HTTPError, Response
 
-from votesync_cli.engines.base import LogLine
+from votesync_cli.engines.base import LineFilter, LogLine
 from votesync_cli.engines.docker.sdk_errors import GONE_STATUSES, translate_sdk_errors
+from votesync_cli.engines.local.logs import read_logs
 from votesync_cli.errors import VotesyncError
+from votesync_cli.project.project_files import file_error
 
 QUEUE_LINES = 10_000  # lines read but not consumed yet; with more, the readers wait
 _CHECK_INTERVAL = 0.5  # seconds between two checks which containers run
 RESTART_GRACE = 3.0  # seconds to wait for a container that ended to be started again, as `restart` does
 _REOPEN_DELAY = 0.2  # seconds before a stream that ended too early is reopened
 _CHUNK_BYTES = 256 * 1024
+_BY_TIME = attrgetter("ts")
 _RECENT_LINES = 20_000  # how many lines of a stream are remembered to detect duplicates
 
 
@@ -183,40 +188,61 @@ def strip_frame_headers(chunks: Iterable[bytes]) -> Iterator[bytes]:
 class ContainerLogs:
     """Reads the logs of a project's containers, and follows each in a separate thread.
 
-    `list_containers` returns the existing containers, and whether each of them runs.
+    `list_containers` returns the existing containers, and whether each of them runs. The services in `files` keep their log
+    in that file, which is read instead.
     """
 
-    def __init__(self, api: APIClient, list_containers: Callable[[], Mapping[LogSource, bool]]) -> None:
+    def __init__(
+        self,
+        api: APIClient,
+        list_containers: Callable[[], Mapping[LogSource, bool]],
+        files: Mapping[str, Path] | None = None,
+        line_filter: LineFilter | None = None,
+    ) -> None:
         self._api = api
+        self._files = files or {}
+        self._line_filter = line_filter
         self._list_containers = list_containers
         self._queue: queue.Queue[LogLine | VotesyncError] = queue.Queue(QUEUE_LINES)
         self._stop = threading.Event()
         self._sources: Mapping[LogSource, bool] = {}
+        self._give_up = 0.0  # on the monotonic clock
         self._bookmarks: dict[LogSource, LogPosition] = {}
         self._readers: dict[LogSource, threading.Thread] = {}
         self._streams: dict[LogSource, Any] = {}  # the streams that are being followed
 
     def history(self, since: float | None) -> Iterator[LogLine]:
         """Return the lines written so far, merged by time, in constant memory."""
-        self._bookmarks = {source: LogPosition(since) for source in sorted(self._list_containers())}
-        return heapq.merge(*map(self._unread, self._bookmarks), key=lambda line: line.ts)
+        return heapq.merge(self._read_printed(since), read_logs(self._files, since, None, self._line_filter), key=_BY_TIME)
+
+    def _read_printed(self, since: float | None) -> Iterator[LogLine]:
+        sources = [source for source in sorted(self._list_containers()) if source.service not in self._files]
+        self._bookmarks = {source: LogPosition(since) for source in sources}
+        return heapq.merge(*map(self._unread, self._bookmarks), key=_BY_TIME)
 
     def follow(self, since: float | None) -> Iterator[LogLine]:
         """Yield the lines after `since`, then new ones, until all containers have exited and none is restarted.
 
         Raises: EnvironmentFault.
         """
-        give_up = 0.0
+        file_reader = threading.Thread(target=self._follow_files, args=[since], name="docker-log-files", daemon=True)
         try:
-            yield from self.history(since)
-            while self._update_readers() or not self._queue.empty() or time.monotonic() < give_up:
+            yield from self._read_printed(since)
+            if self._files:
+                self._sources = self._list_containers()
+                file_reader.start()
+            while self._update_readers() or file_reader.is_alive() or not self._queue.empty() or self._may_write():
                 if any(self._sources.values()):
-                    give_up = time.monotonic() + RESTART_GRACE
+                    self._give_up = time.monotonic() + RESTART_GRACE
                 yield from self._receive_lines()
         finally:
             self._stop.set()
             for stream in list(self._streams.values()):
                 _close(stream)
+
+    def _may_write(self) -> bool:
+        """Return whether a container runs, or has ended so recently that it may be started again."""
+        return not self._stop.is_set() and (any(self._sources.values()) or time.monotonic() < self._give_up)
 
     def _update_readers(self) -> bool:
         """Start a reader for each container that needs one, and close the streams of exited ones.
@@ -225,6 +251,8 @@ class ContainerLogs:
         """
         self._sources = self._list_containers()
         for source, is_running in self._sources.items():
+            if source.service in self._files:
+                continue
             reader = self._readers.get(source)
             if reader is None or (is_running and not reader.is_alive()):
                 self._bookmarks.setdefault(source, LogPosition())
@@ -261,6 +289,15 @@ class ContainerLogs:
                 self._stop.wait(_REOPEN_DELAY)
         except VotesyncError as error:
             self._put(error)
+
+    def _follow_files(self, since: float | None) -> None:
+        try:
+            for line in read_logs(self._files, since, self._may_write, self._line_filter):
+                self._put(line)
+                if self._stop.is_set():
+                    return
+        except OSError as error:
+            self._put(file_error(Path(error.filename or "the vote log"), error))
 
     def _unread(self, source: LogSource, *, follow: bool = False) -> Iterator[LogLine]:
         bookmark = self._bookmarks[source]

@@ -1,0 +1,55 @@
+"""A cluster that only Compose starts and removes: what it shows, and what `verify` can say afterwards."""
+
+import shutil
+
+import pytest
+
+from tests.support.waiting import until
+
+pytestmark = [pytest.mark.long, pytest.mark.skipif(not shutil.which("docker-compose"), reason="needs docker-compose")]
+
+
+def verify(cluster, *words):
+    return " ".join(cluster.cli("verify", *words).stdout.split())
+
+
+def test_with_text_logs_compose_shows_sentences_and_leaves_the_votes(make_cluster):
+    cluster = make_cluster("sentences")
+    cluster.cli("generate", "--nodes", "3", "--messages", "2", "--round-window", "1000", "--logs", "text")
+    for batch in (1, 2):
+        cluster.compose("up", "-d")
+        cluster.cli("wait")
+        printed = cluster.compose("logs", "--no-color")
+        assert printed.count("proposed 3 messages") == 2
+        assert "{" not in printed
+        assert len(cluster.rows("tail", "--no-follow", "--event", "round")) == 2 * batch
+        cluster.compose("down")
+        assert "passes 11 rules" in verify(cluster, "--strict")
+
+
+def test_verify_says_that_compose_has_removed_the_vote_logs(make_cluster):
+    cluster = make_cluster("lostvotes")
+    cluster.cli("up", "--engine", "docker", "--nodes", "1", "--clients", "0")
+    cluster.cli("send", "one")
+    cluster.compose("down")
+    said = verify(cluster)
+    assert "The vote logs are gone: `docker compose down` removes them" in said
+    assert "--logs text" in said
+    assert "--votes" not in said
+    cluster.compose("up", "-d")
+    cluster.cli("send", "two")
+    assert "The vote logs up to round" in verify(cluster)
+
+
+def test_tail_follows_nodes_with_and_without_text_logs_after_compose_has_recreated_one(make_cluster, tmp_path):
+    cluster = make_cluster("mixedlogs")
+    cluster.cli("up", "--engine", "docker", "--nodes", "2", "--clients", "0")
+    cluster.cli("generate", "--nodes", "2", "--clients", "0", "--logs", "text")
+    cluster.compose("up", "-d", "--no-deps", "cluster_sync_2")
+    cluster.cli("send", "one")
+    assert {row["node"] for row in cluster.rows("tail", "--no-follow", "--event", "start")} == {0, 1}
+    shown = tmp_path / "shown"
+    with shown.open("w") as file, cluster.begin("tail", "--json", "-n", "all", "--event", "stop", stdout=file) as tail:
+        cluster.compose("stop")
+        until(lambda: tail.poll() is not None, "tail ends")
+    assert all(f'"node": {node}' in shown.read_text() for node in (0, 1))

@@ -1,0 +1,68 @@
+"""A node with LOGS=text says what `tail --plain` says about its events."""
+
+import json
+from datetime import UTC
+
+import pytest
+from msgspec.structs import fields
+
+from node_runtime.protocol.sentences import VOTE_EXPLANATION
+from node_runtime.protocol.votelog import EVENTS
+from node_runtime.text_log import Narrator
+from tests.unit.cli.votelog.test_events import SAMPLES
+from votesync_cli.views.rounds import SentenceRenderer
+from votesync_cli.votelog.events import CLUSTER_EVENT_KINDS, EVENT_TYPES, LogReader
+from votesync_cli.votelog.stream import VoteStream
+from votesync_cli.votelog.text import spell_out_symbols
+from votesync_cli.votelog.wording import describe_group, group_similar_events
+
+
+def event(kind, **more):
+    return {"ts": 1.0, "mono": 5, "node": 0, "event": kind, "term": 1, **more}
+
+
+def narrate(*events):
+    narrator = Narrator()
+    return [sentence for each in events for sentence in narrator.narrate(each)]
+
+
+def grant(turn, turns, absent=()):
+    return event("grant", round=7, turn=turn, attempt=turn, turns=turns, more=0, absent=list(absent), reason="")
+
+
+@pytest.mark.parametrize("kind", sorted(CLUSTER_EVENT_KINDS - {"fault"}))
+@pytest.mark.parametrize("flag", [False, True])
+def test_a_node_says_the_sentence_of_tail_unless_the_event_is_routine(kind, flag):
+    samples = SAMPLES | {bool: flag, int: int(flag)}
+    logged = event(
+        kind, **{each.name: samples.get(each.type) for each in fields(EVENT_TYPES[kind]) if each.name in EVENTS[kind]}
+    )
+    read = LogReader().read(json.dumps(logged))
+    assert narrate(logged) == ([] if read.is_routine else [describe_group(*group_similar_events([read]))])
+
+
+def test_a_fault_is_named():
+    assert narrate(event("fault", fault="cut", detail={"kind": "cut"})) == ["node 0: fault injected: cut"]
+
+
+def test_a_sentence_is_not_repeated():
+    lost = event("peer_down", peer=1, reason="")
+    assert narrate(lost, lost, event("peer_down", peer=2, reason="")) == ["node 0 lost node 1", "node 0 lost node 2"]
+
+
+def test_the_leader_says_the_sentence_of_tail_about_a_round():
+    events = [
+        event("ballot", round=7, digest="a", count=3, offset=0, size=90, messages={"1": [2, 5], "2": [1, 4]}),
+        event("decided", round=7, digest="a", votes={"2": 300, "0": 100}, quorum_us=300),
+        grant(0, [[2, 1, 0, 30], [1, 2, 30, 90]]),
+        grant(1, [[1, 2, 30, 90]], absent=[1]),
+        event("written", round=7, position=90, late={"1": 900}, took_us=2000),
+    ]
+    explanation, empty_rounds, sentence = narrate(*events)
+    assert (explanation, empty_rounds) == (VOTE_EXPLANATION, "Rounds 1 to 6 have no messages, so they are not in the file.")
+    assert "written by node 2 then node 0 in place of node 1" in sentence
+    stream = VoteStream(range(3))
+    for each in events:
+        stream.add_line(json.dumps(each))
+    (view,) = stream.close()
+    assert SentenceRenderer(UTC).row(view) == [(f"00:00:01 {spell_out_symbols(sentence)}; 2 attempts to write", "")]
