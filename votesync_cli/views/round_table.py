@@ -25,7 +25,7 @@ CLIENT_COLUMN_FROM = 110  # terminal columns from which the client has a column 
 MAX_MESSAGES = 10  # messages that are listed for one round
 MAX_MESSAGE_LINES = 3
 UNIX_MICROSECONDS = range(10**15, 5 * 10**15)  # timestamps from 2001 to 2128; others are shown as numbers
-TITLE = "Nodes vote on each round. Timestamps are in order within each round."
+MIN_SHORTENED_NAME = 6  # characters of a long client name that are worth showing
 
 MessageReader = Callable[[RoundView], Sequence[Block]]
 
@@ -96,7 +96,9 @@ class MessageTable:
             table.add_column(title, width=width, no_wrap=title != "Votes", overflow="ellipsis")
         columns: dict[str, list[Text]] = {"Writer": [], "Timestamp": [], "Client": [], "Message": []}
         for row in list_messages(view, self._read_messages(view), self._zone):
-            message_lines = self._wrap(_format_message(row, with_client=not has_client_column), widths["Message"])
+            message_lines = self._wrap(Text(row.text, "dim" if row.is_note else ""), widths["Message"])
+            if row.client and not has_client_column:
+                _add_client(message_lines, row.client, widths["Message"])
             blank_lines = [Text()] * (len(message_lines) - 1)
             columns["Writer"] += [Text(row.writer), *blank_lines]
             columns["Timestamp"] += [Text(row.timestamp), *blank_lines]
@@ -206,12 +208,18 @@ def _format_timestamp(text: str, zone: tzinfo | None) -> str:
     return f"{datetime.fromtimestamp(seconds, zone):%H:%M:%S}.{microseconds:06}"
 
 
-def _format_message(row: MessageRow, *, with_client: bool) -> Text:
-    if row.is_note:
-        return Text(row.text, "dim")
-    if with_client and row.client:
-        return Text.assemble(row.text, (f" (client {row.client})", "dim"))
-    return Text(row.text)
+def _add_client(lines: list[Text], client: str, width: int) -> None:
+    """Name the client after its message, or on the next line. A name too long for that gets only the space that is left."""
+    last = lines[-1]
+    free = width - last.cell_len - 1
+    label = f"(client {client})"
+    if len(label) <= free:
+        last.append(f" {label}", "dim")
+    elif len(label) <= width:
+        lines.append(Text(label, "dim"))
+    elif (room := free - len("()")) > MIN_SHORTENED_NAME:
+        name = client if len(client) <= room else f"{client[: room - 1]}…"
+        last.append(f" ({name})", "dim")
 
 
 def _escape(text: str) -> str:

@@ -11,8 +11,9 @@ from typing import Any
 
 from rich.console import Console
 
+from node_runtime.protocol.sentences import VOTE_EXPLANATION, describe_empty_rounds
 from votesync_cli.views.page import wrap_line
-from votesync_cli.views.round_table import MIN_WIDTH, TITLE, MessageTable
+from votesync_cli.views.round_table import MIN_WIDTH, MessageTable
 from votesync_cli.views.rounds import DenseTable, SentenceRenderer, StyledLine
 from votesync_cli.views.terminal import PIPE_TABLE_WIDTH, UNLIMITED_WIDTH, colorize, print_lines
 from votesync_cli.votelog import events
@@ -27,6 +28,17 @@ MAX_TABLE_ROUNDS = 200  # of logs that are read to their end
 RATE_WINDOW = 5.0  # seconds over which the rounds of a followed log are counted
 DENSE_ABOVE = 20  # rounds per second above which the table scrolls too fast to read
 TABLE_BELOW = 5  # rounds per second below which it comes back
+
+
+def find_empty_rounds(previous: RoundView | None, view: RoundView) -> range:
+    """Return the rounds between two that are shown, if their offsets in the file prove that these have no messages."""
+    if view.state != "written" or view.start is None:
+        return range(0)
+    if view.start == 0:
+        return range(1, view.round)
+    if previous is not None and previous.state == "written" and previous.end == view.start:
+        return range(previous.round + 1, view.round)
+    return range(0)
 
 
 class TailPrinter:
@@ -58,7 +70,7 @@ class TailPrinter:
             SentenceRenderer(zone) if plain else DenseTable(list(nodes), self._width, zone)
         )
         self._printed_since_round: set[tuple[Any, ...]] = set()
-        self._has_title = False
+        self._previous_round: RoundView | None = None
         self._has_legend = plain
         self._lines_since_header: int | None = None  # None: the next dense line needs a header
 
@@ -71,7 +83,7 @@ class TailPrinter:
             if cluster_events := [item for item in members if isinstance(item, ClusterEvent)]:
                 lines += self._render_between_rounds(self._renderer.event_lines(cluster_events))
             for view in (item for item in members if isinstance(item, RoundView)):
-                lines += self._render_round(view)
+                lines += [*self._render_explanations(view), *self._render_round(view)]
         print_lines(self._console, lines)
 
     def print_sampling_note(self, sampler: Sampler) -> None:
@@ -123,16 +135,23 @@ class TailPrinter:
     def _render_between_rounds(self, lines: Sequence[StyledLine]) -> list[str]:
         return [*self._close_table(), *self._paint(lines)]
 
+    def _render_explanations(self, view: RoundView) -> list[str]:
+        """Return what a vote means before the first round, and why a round's number does not follow from the one before."""
+        previous = self._previous_round
+        if view.state != "replaced" or previous is None:
+            self._previous_round = view
+        notes = [VOTE_EXPLANATION] if previous is None else []
+        notes += describe_empty_rounds(find_empty_rounds(previous, view))
+        return self._render_between_rounds([(note, "") for note in notes]) if notes else []
+
     def _render_round(self, view: RoundView) -> list[str]:
         if self._table is None or self.is_dense or self._width < MIN_WIDTH:
             voters = self._voters.voters_of(view.round) or self._nodes
             if set(voters) != set(self._nodes):
                 self._fit_columns(voters)
             return [*self._close_table(), *self._render_dense_header(), *self._paint(self._renderer.row(view))]
-        title = [] if self._has_title else [TITLE]
-        self._has_title = True
         self._lines_since_header = None
-        return [*title, *self._table.add_round(view, self._width)]
+        return self._table.add_round(view, self._width)
 
     def _render_dense_header(self) -> list[str]:
         """Return the legend before the first dense line, and the header once per screen."""

@@ -1,10 +1,12 @@
 """What `tail` prints of the past, and how its table grows."""
 
 import io
+from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
 
+from node_runtime.protocol.sentences import VOTE_EXPLANATION
 from tests.support.run_builders import EPOCH, FakeCluster
 from tests.support.vote_logs import make_cluster_event, make_round_view, read_stream
 from votesync_cli.commands.tail import _parse_events, _parse_last
@@ -65,10 +67,12 @@ def printed(nodes: int, *batches: list[StreamItem], asked: frozenset[str] = froz
 
 
 def test_a_table_starts_with_its_legend_and_header():
-    text = printed(3, [make_round_view(7)], [make_round_view(8)])
-    assert text.splitlines()[0].startswith("✓ yes")
+    text = printed(3, [replace(make_round_view(7), start=70)], [replace(make_round_view(8), start=80)])
+    explanation, legend, _, _, *rows = text.splitlines()
+    assert explanation == VOTE_EXPLANATION
+    assert legend.startswith("✓ yes")
     assert text.count("round  term  lead") == 1
-    assert [line.split()[1] for line in text.splitlines()[3:]] == ["7", "8"]
+    assert [line.split()[1] for line in rows] == ["7", "8"]
 
 
 def test_a_repeated_event_is_printed_again_only_after_the_next_round():

@@ -77,6 +77,41 @@ def test_any_text_stays_text_inside_its_cell(width):
     assert len(table) <= 4 + 3 * len(texts)
 
 
+@pytest.mark.parametrize(
+    ("client", "message", "shown"),
+    [
+        ("send-6d1de13706ab", "hi", ["hi (send-6d1de…)"]),
+        ("send-6d1de13706ab", "Hello, class", ["Hello, class"]),
+        (
+            "send-6d1de13706ab",
+            "one two three four five six seven eight nine",
+            ["one two three", "four five six", "seven eight nine"],
+        ),
+        ("ana", "hi", ["hi (client ana)"]),
+        ("ana", "Hello, class", ["Hello, class", "(client ana)"]),
+    ],
+)
+def test_on_80_columns_a_name_neither_wraps_nor_takes_space_from_the_message(client, message, shown):
+    maker = FakeCluster(3)
+    maker.run_overlapping_rounds(1, [(0, client, 1, message)])
+    assert cells(render(maker, 80), -1) == shown
+
+
+def test_a_gap_in_the_numbers_is_explained_only_if_the_file_has_no_gap():
+    maker, stream = FakeCluster(3), io.StringIO()
+    maker.round(0)
+    maker.elect(1)
+    for _ in range(3):
+        maker.round(0)
+    first, second, _, fourth = only_rounds(read_stream(maker))
+    make_output(maker, 80, stream).print_items([first, second, fourth])
+    assert [line for line in stream.getvalue().splitlines() if line[0].isalpha()] == [
+        'Nodes vote on each round: "yes" accepts its messages, sorted by timestamp.',
+        "Round 1 has no messages, so it is not in the file.",
+        "Round 3 has no messages, so it is not in the file.",
+    ]
+
+
 def test_of_a_large_round_the_first_messages_are_listed():
     maker = FakeCluster(3)
     maker.run_overlapping_rounds(1, [(0, "s", time, f"text {time}") for time in range(8000)])
