@@ -8,7 +8,7 @@ import signal
 import sys
 import textwrap
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -20,10 +20,14 @@ from votesync_cli.jsonlines import parse_json_lines
 from votesync_cli.lab.demo.process import RunningCommand
 from votesync_cli.lab.demo.scenarios import SCENARIOS, VERIFY_STEP
 from votesync_cli.lab.demo.steps import Command, Setup, Step
+from votesync_cli.project.services import OUTPUT_FILE
 from votesync_cli.views.terminal import colorize, create_console
+from votesync_cli.votelog.blocks import parse_file_rounds
+from votesync_cli.votelog.text import format_duration
 
 WIDTH = 78  # columns of narration; short lines are easier to read on a projector
 OUTPUT_TIMEOUT = 60.0  # seconds to wait for a step's expected output
+SLOW_SETTINGS = "--round-window 200 --election-min 1500 --election-max 2500"
 _COLOR = r"(?:\x1b\[[\d;]*m)*"
 # Lines that are hidden in a demo: suggestions for what to run next, the progress of `up` and `down`, and notes of `tail`.
 HIDDEN_LINES = re.compile(
@@ -57,6 +61,9 @@ class DemoPlayer:
             self._print("Press Enter to run each step. Ctrl-C ends the demo.", "")
         self._play_step(names[0], plan_start(engine, fresh=fresh))
         RunningCommand("votesync wait", self._directory).finish()  # so that the last round is that of a scenario
+        if names[0] == "vote":
+            with (self._directory / "shared_data" / OUTPUT_FILE).open("rb") as file:
+                self._play_step(names[0], plan_first_round(file))
         for name in names:
             scenario = SCENARIOS[name]
             self._print(f"── {name}: {scenario.summary}", style="bold")
@@ -176,13 +183,33 @@ class DemoPlayer:
 
 
 def plan_start(engine: str, *, fresh: bool) -> Step:
-    """Return the step that starts five nodes, with elections that are slow enough to watch, and five clients."""
+    """Return the step that starts five nodes, with rounds and elections that are slow enough to watch, and five clients."""
     fresh_flag = "--fresh " if fresh else ""
-    up = f"votesync up {fresh_flag}--engine {engine} --nodes 5 --messages 1 --election-min 1500 --election-max 2500"
+    up = f"votesync up {fresh_flag}--engine {engine} --nodes 5 --messages 1 {SLOW_SETTINGS}"
     return Step(
         "Five nodes write one shared file. Five clients send them a message each.",
         [Command(up, r"led by node \d")],
         "The nodes start, and elect a leader.",
+    )
+
+
+def plan_first_round(file: Iterable[bytes]) -> Step:
+    """Return the step that shows the clients' messages, and says why the first writer of the fullest round is first."""
+    first, *others = max((file_round.blocks for file_round in parse_file_rounds(file)), key=len)
+    if not others:
+        outcome = "The messages came too far apart to share a round, so each node writes alone."
+    elif lead := int(others[0].time) - int(first.time):
+        outcome = (
+            f"Node {first.node} writes before node {others[0].node}, because its client's timestamp is"
+            f" {format_duration(lead)} earlier."
+        )
+    else:
+        outcome = f"Node {first.node} writes before node {others[0].node}: their timestamps are equal, and its id is lower."
+    return Step(
+        'The clients have sent at the same moment. The leader sorts their messages by timestamp into a round, and a "yes"'
+        " accepts that order.",
+        [Command("votesync tail --no-follow --event round", "majority", is_read_only=True)],
+        outcome,
     )
 
 
