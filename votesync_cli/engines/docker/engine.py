@@ -35,7 +35,6 @@ from votesync_cli.engines.docker.preflight import check_mounts, plain_compose_wa
 from votesync_cli.engines.docker.sdk_errors import GONE_STATUSES, FreezeFailed, error_from_text, translate_sdk_errors
 from votesync_cli.engines.docker.tunnel import connect_through_exec
 from votesync_cli.engines.kept_logs import find_kept_log, may_keep_logs, read_log_file
-from votesync_cli.engines.local.logs import read_logs
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.progress import print_progress
 from votesync_cli.project.services import ComposeProject, Service
@@ -192,10 +191,7 @@ class DockerEngine(Engine):
                 for summary in self._list_containers(project, names)
             }
 
-        if kept := self._find_kept_logs(project, names):
-            yield from read_logs(kept, since, (lambda: any(list_containers().values())) if follow else None, line_filter)
-            return
-        logs = ContainerLogs(self._api, list_containers)
+        logs = ContainerLogs(self._api, list_containers, self._find_kept_logs(project, names), line_filter)
         yield from logs.follow(since) if follow else logs.history(since)
 
     def last_lines(self, project: ComposeProject, name: str, count: int) -> Sequence[str]:
