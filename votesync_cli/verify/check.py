@@ -103,6 +103,7 @@ class _Checker:
             verdicts=verdicts,
             notes=notes,
             unchecked_bytes=unchecked_bytes,
+            last_round=self._votes.last_round if self._votes else 0,
             repairs=self._evidence.votes.list_file_repairs() if self._evidence.votes else (),
         )
 

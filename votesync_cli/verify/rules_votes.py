@@ -158,6 +158,11 @@ class VotesChecker:
         majority = RuleResult("majority", self._describe(), self._findings, coverage, self._describe_missing())
         return majority, check_writers(self._evidence, self._starts)
 
+    @property
+    def last_round(self) -> int:
+        """The number of the file's last round; 0 unless the logs prove all of its rounds."""
+        return self._round if self._proven_rounds == len(self._starts) - 1 else 0
+
     def _describe(self) -> str:
         if not self._voter_counts:
             return ""

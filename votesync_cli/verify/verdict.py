@@ -187,6 +187,7 @@ class Report:
     verdicts: tuple[Verdict, ...]
     notes: tuple[str, ...] = ()
     unchecked_bytes: int = 0
+    last_round: int = 0  # the number that the nodes gave the last of the `rounds`; 0 if it is not known
     is_strict: bool = False
     repairs: tuple[FileRepair, ...] = ()
     diagnoses: tuple[Diagnosis, ...] = ()
@@ -241,6 +242,8 @@ class Report:
         rows = [_make_row(verdict) for verdict in self.verdicts]
         parts = [*describe_failure(rows), *_describe_causes(self)] if self.failed else [*describe_success(rows)]
         parts.extend(_describe_repairs(self))
+        if self.last_round > self.rounds and not self.failed:
+            parts.append(f"The last round is number {self.last_round:,}: rounds without messages are not in the file.")
         parts.extend(self.notes)
         if self.exit_code == 3:
             parts.append(STRICT_HINT)
