@@ -12,18 +12,19 @@ from typing import Annotated
 
 import typer
 
+from votesync_cli.advice import ProjectFlags, advise_for
 from votesync_cli.engines.context import is_remote
 from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import HistoryOption, RunOption, VotesOption
-from votesync_cli.project.project_files import MARKERS_DIR
+from votesync_cli.project.compose.sources import OVERRIDES
 from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import CommandResult
-from votesync_cli.runs.checking import check_file, read_for_checker
+from votesync_cli.runs.checking import check_with_own_votes, read_for_checker
 from votesync_cli.runs.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, EvidenceSource, RunEvidence, open_run_evidence
-from votesync_cli.runs.locate import find_evidence_source
+from votesync_cli.runs.locate import find_evidence_source, find_other_project
 from votesync_cli.verify import self_test as selftest
-from votesync_cli.verify.check import Evidence, check
+from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.diagnosis import diagnose
 from votesync_cli.verify.normalize import normalized_file
 from votesync_cli.verify.promises import rules_help
@@ -74,15 +75,22 @@ def verify(
     overrides = EvidenceOverrides(history, votes, journals)
     for path in filter(None, overrides):
         path.stat()  # fails if it does not exist
-    subject = find_evidence_source(global_options, run, target, needs_votes=False)
-    if self_test:
-        return _run_self_test(global_options, subject, overrides, target)
-    state_before = _stat_outputs(subject)
-    run_evidence, report = _check_run(global_options, subject, overrides, target)
-    if report.failed and _stat_outputs(subject) != state_before:
-        # The nodes may have repaired the file meanwhile, so that the check has seen parts of both versions.
-        run_evidence, report = _check_run(global_options, subject, overrides, target)
-    run_evidence.save_verdict("verify", report.to_json())
+    other_project = find_other_project(global_options, target) if target is not None else None
+    if other_project is not None:
+        global_options = replace(global_options, file=other_project)
+    with advise_for(ProjectFlags(global_options.project, global_options.file, global_options.engine)):
+        subject = find_evidence_source(global_options, run, target, needs_votes=False)
+        if self_test:
+            return _run_self_test(global_options, subject, overrides, target)
+        # --file selects that file alone, so a command with it would start the project without its override file.
+        can_advise = other_project is None or not any((other_project.parent / name).exists() for name in OVERRIDES)
+        state_before = _stat_outputs(subject)
+        run_evidence, report = _check_run(global_options, subject, overrides, target, can_advise=can_advise)
+        if report.failed and _stat_outputs(subject) != state_before:
+            # The nodes may have repaired the file meanwhile, so that the check has seen parts of both versions.
+            run_evidence, report = _check_run(global_options, subject, overrides, target, can_advise=can_advise)
+    if other_project is None:  # a project that was not asked for, such as a backup, stays as it is
+        run_evidence.save_verdict("verify", report.to_json())
     return replace(report, is_strict=strict)
 
 
@@ -100,22 +108,30 @@ def _stat_outputs(subject: EvidenceSource) -> list[tuple[int, int]]:
 
 
 def _check_run(
-    global_options: GlobalOptions, subject: EvidenceSource, overrides: EvidenceOverrides, target: Path | None
+    global_options: GlobalOptions,
+    subject: EvidenceSource,
+    overrides: EvidenceOverrides,
+    target: Path | None,
+    *,
+    can_advise: bool,
 ) -> tuple[RunEvidence, Report]:
     """Gather the evidence, check the file, and find the causes if it fails."""
     with open_run_evidence(global_options, subject, overrides, target, ROUND_END_WAIT_SECONDS) as run_evidence:
         if not (run_evidence.is_live or run_evidence.directory):
             run_evidence.require_file()
         evidence = read_for_checker(run_evidence)
-    # A file outside a cluster's shared directory is a copy, which an editor or a mail program may have changed.
-    if target is not None and not run_evidence.is_live and not (run_evidence.file.parent / MARKERS_DIR).is_dir():
-        return run_evidence, _check_copy(global_options, run_evidence.file, evidence)
-    with _show_progress(global_options, run_evidence.size) as progress:
-        report = check_file(run_evidence, evidence, progress)
+        evidence = replace(evidence, is_project=evidence.is_project and can_advise)
+        if target is not None and not run_evidence.is_live:  # no project's nodes write to this path
+            return run_evidence, _check_copy(global_options, run_evidence, evidence)
+        with _show_progress(global_options, run_evidence.size) as progress:
+            report, evidence = check_with_own_votes(run_evidence, evidence, progress)
     if run_evidence.file.exists() and not run_evidence.file.is_file():
         return run_evidence, report  # a pipe cannot be read again
-    can_restore = isinstance(subject, ComposeProject) and not is_remote(global_options, subject) and not overrides.journals
-    return run_evidence, diagnose(report, run_evidence.file, evidence, can_restore=can_restore)
+    can_restore = isinstance(subject, ComposeProject) and evidence.is_project and not is_remote(global_options, subject)
+    report = diagnose(report, run_evidence.file, evidence, can_restore=can_restore)
+    if report.failed and not can_advise:
+        report = replace(report, notes=(*report.notes, "For advice on a repair, repeat this in the project's directory."))
+    return run_evidence, report
 
 
 def _run_self_test(
@@ -123,22 +139,22 @@ def _run_self_test(
 ) -> Report | CommandResult:
     with open_run_evidence(global_options, subject, overrides, target, ROUND_END_WAIT_SECONDS) as run_evidence:
         run_evidence.require_file()
-        evidence = read_for_checker(run_evidence)
-    if not run_evidence.file.is_file():
-        raise UsageError("--self-test has to read the file more than once, which a pipe does not allow.", "Name a file.")
+        if not run_evidence.file.is_file():
+            raise UsageError("--self-test has to read the file more than once, which a pipe does not allow.", "Name a file.")
+        _, evidence = check_with_own_votes(run_evidence, read_for_checker(run_evidence))
     return selftest.self_test(run_evidence.file, evidence, run_evidence.size)
 
 
-def _check_copy(global_options: GlobalOptions, file: Path, evidence: Evidence) -> Report:
+def _check_copy(global_options: GlobalOptions, run_evidence: RunEvidence, evidence: Evidence) -> Report:
     """Check a copy of the file, ignoring changes of encoding and line endings by Windows, an editor or a mail program."""
-    with normalized_file(file) as (text, differences):
+    with normalized_file(run_evidence.file) as (text, differences):
         if differences:
             note = f"This copy has {' and '.join(differences)}; only its text is checked."
             evidence = replace(evidence, notes=(*evidence.notes, note))
         size = text.stat().st_size
         with _show_progress(global_options, size) as progress:
-            report = check(text, evidence, size, progress)
-        return diagnose(replace(report, file=str(file)), text, evidence)
+            report, evidence = check_with_own_votes(replace(run_evidence, file=text, size=size), evidence, progress)
+        return diagnose(replace(report, file=str(run_evidence.file)), text, evidence)
 
 
 @contextlib.contextmanager

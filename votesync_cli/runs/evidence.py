@@ -14,6 +14,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from votesync_cli.advice import format_command_line, quote_word
 from votesync_cli.engines.base import Engine
 from votesync_cli.engines.context import is_remote, open_engine
 from votesync_cli.engines.kept_logs import list_kept_logs
@@ -22,6 +23,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
 from votesync_cli.project.project_files import HISTORY_DIR, relative_to_cwd
 from votesync_cli.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject
+from votesync_cli.result import shorten_path
 from votesync_cli.runs import store
 from votesync_cli.runs.extent import file_size, files_in, measure_extent
 from votesync_cli.runs.logs import LINKS_LOG, ClusterLogs, LogFiles, read_file_lines
@@ -213,9 +215,12 @@ class RunEvidence:
     def require_file(self) -> None:
         """Make sure that the file exists. Raises: Inconclusive for a run that has none, OSError for any other file."""
         if self.directory is not None and not self.file.exists():
-            raise Inconclusive(f"Run {self.title} has no {self.file.name}.", "See what it has: votesync runs show")
+            command = format_command_line(f"runs show {quote_word(shorten_path(self.directory))}")
+            hint = f"See what it has: {command}" if self.run else "Name the directory of a recorded run."
+            raise Inconclusive(f"Run {self.title} has no {self.file.name}.", hint)
         if self.is_live and not self.file.exists():
-            raise Inconclusive(f"There is no {self.file} yet.", "It appears with the first message: votesync send hello")
+            hint = f"It appears with the first message: {format_command_line('send hello')}"
+            raise Inconclusive(f"There is no {self.file} yet.", hint)
         self.file.stat()
 
     def earlier_lines(self) -> Iterable[bytes]:

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
 from pathlib import Path
 
 from node_runtime import platform
+from votesync_cli.advice import format_command
 from votesync_cli.engines.context import compose_sources
 from votesync_cli.errors import Inconclusive, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
 from votesync_cli.project.compose.file import load, read_project_name
-from votesync_cli.project.compose.sources import ComposeSources
+from votesync_cli.project.compose.sources import FILE_NAMES, ComposeSources, find_sources
 from votesync_cli.project.project_files import relative_to_cwd
 from votesync_cli.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.runs import store
@@ -47,8 +50,25 @@ def find_evidence_source(
     return project
 
 
+def find_other_project(global_options: GlobalOptions, file: Path) -> Path | None:
+    """Return the compose file of a project above `file` whose nodes write it, unless the options already select that project.
+
+    Raises: VotesyncError.
+    """
+    if _project_with(file, compose_sources(global_options), global_options.project):
+        return None
+    for directory in dict.fromkeys((*file.absolute().parents, *file.resolve().parents)):
+        compose_file = next((directory / name for name in FILE_NAMES if os.path.isfile(directory / name)), None)
+        if compose_file is None:
+            continue
+        with contextlib.suppress(VotesyncError):  # a compose file that cannot be read names no file
+            if _project_with(file, find_sources(compose_file, os.environ), global_options.project):
+                return relative_to_cwd(compose_file)
+    return None
+
+
 def _project_with(file: Path, sources: ComposeSources, name: str | None) -> ComposeProject | None:
-    """Return the project in this directory, if there is one and `file` is its shared file or a node's copy of it."""
+    """Return the project of these files, if there is one and `file` is its shared file or a node's copy of it."""
     try:
         project = load(sources, name)
     except VotesyncError:
@@ -71,7 +91,7 @@ def _is_recorded(run: store.Run, sources: ComposeSources, name: str | None) -> b
             print_progress(f"Run {run.name} is still in progress. Reading from the cluster.")
             return False
         case "open" | "dropped" | "lost":
-            hint = "While its cluster exists, `votesync runs keep` and `votesync down` record it."
+            hint = f"While its cluster exists, {format_command('runs keep')} and {format_command('down')} record it."
             raise Inconclusive(f"Nothing was recorded of run {run.name} of project {run.project}.", hint)
     return True
 

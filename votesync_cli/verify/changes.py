@@ -1,24 +1,28 @@
-"""Compares a file with the file that was decided, and says what kind of change each difference is.
+"""Finds a short list of changes that turns the decided file into another one, and checks that list before it is used.
 
-Both are read as pieces: a block of two lines, or any other line. Only a window of them is in memory, so a change that spans
-more than a window is only reported as a difference.
+The longest sequence of messages that are in the decided order counts as unchanged, and what lies between them is a change.
+That is a guess: other edits may have the same result. So a list is returned only if it passes `_is_correct`. If there is
+none, `count_differences` has what is certain.
 """
 
 from __future__ import annotations
 
-import re
-from collections import Counter, deque
-from collections.abc import Iterable, Iterator, Sequence
-from difflib import SequenceMatcher
+from array import array
+from bisect import bisect_left
+from collections.abc import Iterator, Sequence
 from enum import StrEnum
-from itertools import chain, islice
-from typing import BinaryIO, NamedTuple
+from itertools import chain, islice, pairwise
+from typing import NamedTuple
 
-from node_runtime.protocol.blocks import SEPARATOR
-from votesync_cli.verify.reader import MAX_LINE
+from votesync_cli.verify.findings import ZERO_BYTES
+from votesync_cli.verify.line_index import FOREIGN, MESSAGE_START, ComparedFiles, IndexedLines
 
-WINDOW = 2000  # pieces
-_SPACE_AT_LINE_END = re.compile(rb"(?<![ \t\r])[ \t\r]++\n")
+MAX_CHANGES = 10  # in one file
+_MAX_GAPS = 200  # between unchanged lines; many of them may be one change of the order
+_MAX_PAIRS = 20_000  # of lines that are compared to split a gap
+_MAX_SEARCHED_BYTES = 2_000_000_000  # the lost messages times the size of the foreign lines
+_COMPARED_BYTES = 200  # at each end of a line
+_MAX_JOINING_BYTES = 2  # that differ if lines were joined or split
 
 
 class Cause(StrEnum):
@@ -31,230 +35,348 @@ class Cause(StrEnum):
     SWAPPED = "swapped"
     MOVED = "moved"
     WHITESPACE = "whitespace"  # at the ends of lines
+    ENCODING = "encoding"
     TOO_SHORT = "too-short"
     TOO_LONG = "too-long"
     DIFFERENT = "different"  # too much to say more
 
 
-class Piece(NamedTuple):
-    """Bytes of a file, with the number of their first line and their offset."""
-
-    line: int
-    offset: int
-    data: bytes
-
-    def split_lines(self) -> Iterator[Piece]:
-        """Yield each line as a piece of its own."""
-        for number, match in enumerate(re.finditer(rb".*\n|.+", self.data)):
-            yield Piece(self.line + number, self.offset + match.start(), match[0])
-
-
 class FileChange(NamedTuple):
-    """The lines that the file has `now` where the `decided` ones should be.
+    """The file has the lines `now` where the lines `decided` should be. Both are indexes, which count from 0.
 
-    The change is at `line` of the file, and at `offset` of the decided file. It concerns `line_count` lines,
-    of which `now` and `decided` may be only the first.
+    `original` is the index at which the file has repeated lines once more.
     """
 
     cause: Cause
-    line: int
-    offset: int
-    line_count: int
-    now: Sequence[Piece] = ()
-    decided: Sequence[Piece] = ()
+    now: range
+    decided: range
+    original: int = 0
 
 
-def read_pieces(file: BinaryIO, size: int) -> Iterator[Piece]:
-    """Yield the pieces in the first `size` bytes of a file.
+class Differences(NamedTuple):
+    """What is certain about a file that differs from line `first` on, an index.
 
-    Raises: OSError.
+    `missing`, `foreign` and `repeated` count messages, and `other_missing` and `other_surplus` all other lines.
     """
-    file.seek(0)
-    line = 1
-    offset = 0
-    following = file.readline(min(MAX_LINE, size))
-    while data := following:
-        following = file.readline(min(MAX_LINE, size - offset - len(data)))
-        if data.startswith(b"Container ") and following.startswith(b"Mensagem:"):
-            data += following
-            following = file.readline(min(MAX_LINE, size - offset - len(data)))
-        yield Piece(line, offset, data)
-        line += data.count(b"\n")
-        offset += len(data)
+
+    first: int
+    total: int
+    missing: int
+    foreign: int
+    repeated: int
+    other_missing: int
+    other_surplus: int
+    is_reordered: bool
+    has_foreign_lines: bool
 
 
-def find_changes(actual: Iterator[Piece], expected: Iterator[Piece]) -> Iterator[FileChange]:
-    """Yield the changes that turn the `expected` pieces into the `actual` ones, from the first line to the last.
+def find_changes(files: ComparedFiles, *, may_continue: bool) -> list[FileChange] | None:
+    """Return all changes from the first line to the last, or None if no short list is correct.
 
-    All differences in the whitespace at the ends of lines are one change, which comes last.
+    With `may_continue`, more may have been decided than the decided file has. Raises: OSError.
     """
-    now: list[Piece] = []
-    decided: list[Piece] = []
-    whitespace: FileChange | None = None
-    line = 1  # of the first piece in `now`
-    offset = 0  # of the first piece in `decided`
-    while True:
-        now += islice(actual, WINDOW - len(now))
-        decided += islice(expected, WINDOW - len(decided))
-        now_count = decided_count = _count_equal(now, decided)
-        if now_count:
-            whitespace = _add_whitespace(whitespace, now[:now_count], decided[:decided_count])
-        elif not decided:
-            extra, line_count = _take_window(_iterate_lines(chain(now, actual)))
-            if extra:
-                yield FileChange(Cause.TOO_LONG, line, offset, line_count, extra)
-            break
-        elif len(now) < WINDOW and _join(decided).startswith(_join(now)):
-            yield _describe_missing_end(line, offset, now, chain(decided, expected))
-            break
-        else:
-            change, now_count, decided_count = _find_first_change(now, decided)
-            yield change
-            if change.cause is Cause.DIFFERENT:
-                break
-        line += _join(now[:now_count]).count(b"\n")
-        offset += len(_join(decided[:decided_count]))
-        del now[:now_count]
-        del decided[:decided_count]
-    if whitespace:
-        yield whitespace
+    gaps = list(islice(_find_gaps(files), _MAX_GAPS + 1))
+    if len(gaps) > _MAX_GAPS:
+        return None
+    changes: list[FileChange] = []
+    while gaps and len(changes) <= MAX_CHANGES:
+        if count := _count_reordered_gaps(files, gaps):
+            changes.append(_name_reordering(files, gaps[0], gaps[count - 1]))
+            del gaps[:count]
+            continue
+        for part in _split_gap(files, gaps.pop(0), may_continue=may_continue):
+            changes.append(_name_change(files, part, changes[-1] if changes else None))
+    return changes if len(changes) <= MAX_CHANGES and _is_correct(files, changes) else None
 
 
-def _join(pieces: Sequence[Piece]) -> bytes:
-    return b"".join([piece.data for piece in pieces])
-
-
-def _iterate_lines(pieces: Iterable[Piece]) -> Iterator[Piece]:
-    return chain.from_iterable(piece.split_lines() for piece in pieces)
-
-
-def _split_lines(pieces: Iterable[Piece]) -> list[Piece]:
-    return list(_iterate_lines(pieces))
-
-
-def _trim(piece: Piece) -> bytes:
-    return _SPACE_AT_LINE_END.sub(b"\n", piece.data)
-
-
-def _count_equal(now: Sequence[Piece], decided: Sequence[Piece]) -> int:
-    """Count the pieces at the start that are equal, except for whitespace at the ends of lines."""
-    for index, (left, right) in enumerate(zip(now, decided, strict=False)):
-        if left.data != right.data and _trim(left) != _trim(right):
-            return index
-    return min(len(now), len(decided))
-
-
-def _add_whitespace(change: FileChange | None, now: Sequence[Piece], decided: Sequence[Piece]) -> FileChange | None:
-    """Return the change with the lines added in which these pieces differ."""
-    if _join(now) == _join(decided):
-        return change
-    lines = zip(_split_lines(now), _split_lines(decided), strict=True)
-    different = [left for left, right in lines if left.data != right.data]
-    change = change or FileChange(Cause.WHITESPACE, different[0].line, decided[0].offset, 0)
-    return change._replace(line_count=change.line_count + len(different))
-
-
-def _describe_missing_end(line: int, offset: int, now: Sequence[Piece], decided: Iterator[Piece]) -> FileChange:
-    """Return the change for a file that ends with `now`, which is only the beginning of the `decided` pieces."""
-    lines = _split_lines(now)
-    torn = [piece for piece in lines if not piece.data.endswith(b"\n")]
-    whole_count = len(lines) - len(torn)
-    missing, line_count = _take_window(islice(_iterate_lines(decided), whole_count, None))
-    return FileChange(Cause.TOO_SHORT, line + whole_count, offset + len(_join(now)), line_count, torn, missing)
-
-
-def _take_window(lines: Iterator[Piece]) -> tuple[list[Piece], int]:
-    """Return the first lines, and the number of all."""
-    first = list(islice(lines, WINDOW))
-    return first, len(first) + sum(1 for _ in lines)
-
-
-def _find_first_change(now: list[Piece], decided: list[Piece]) -> tuple[FileChange, int, int]:
-    """Return the change at the start of two windows, and how many pieces of each it covers."""
-    now_keys = [_trim(piece) for piece in now]
-    decided_keys = [_trim(piece) for piece in decided]
-    line = now[0].line
-    offset = decided[0].offset
-    if WINDOW in (len(now), len(decided)) and {*now_keys} & {*decided_keys} <= {SEPARATOR}:
-        return FileChange(Cause.DIFFERENT, line, offset, 0, _split_lines(now[:1]), _split_lines(decided[:1])), 0, 0
-    now_count, decided_count, reach = _find_first_match(now_keys, decided_keys)
-    for length in _find_reordered(now_keys, decided_keys):
-        if length + _count_equal(now[length:], decided[length:]) >= reach:  # it explains at least as much as that match
-            return _describe_reordering(now[:length], decided[:length]), length, length
-    if not reach and SEPARATOR in decided_keys[:-1]:  # this is the end of the file, which lacks further rounds
-        decided_count = min(now_count, decided_count)
-    return _describe_replacement(line, offset, now[:now_count], decided[:decided_count]), now_count, decided_count
-
-
-def _find_first_match(now: Sequence[bytes], decided: Sequence[bytes]) -> tuple[int, int, int]:
-    """Return where two windows match again, in each, and how far that match reaches; 0 if there is none.
-
-    The longest match is the most certain one, and of equally long ones that at the end of both files. The search continues
-    before it.
-    """
-    matcher = SequenceMatcher(None, now, decided, autojunk=False)
-    now_count = len(now)
-    decided_count = len(decided)
-    reach = 0
-    while (match := matcher.find_longest_match(0, now_count, 0, decided_count)).size:
-        size = match.size
-        is_end = not reach and max(now_count, decided_count) < WINDOW and now[-size:] == decided[-size:]
-        now_count = now_count - size if is_end else match.a
-        decided_count = decided_count - size if is_end else match.b
-        reach = max(now_count, decided_count) + size
-    return now_count, decided_count, reach
-
-
-def _find_reordered(now: Sequence[bytes], decided: Sequence[bytes]) -> Iterator[int]:
-    """Yield the length of each start in which both have the same pieces in another order, the shortest first."""
-    surplus = Counter[bytes]()
-    unmatched = 0
-    for length, (left, right) in enumerate(zip(now, decided, strict=False), 1):
-        for key, step in ((left, 1), (right, -1)):
-            unmatched += abs(surplus[key] + step) - abs(surplus[key])
-            surplus[key] += step
-        if not unmatched and left != right:
-            yield length
-
-
-def _describe_reordering(now: Sequence[Piece], decided: Sequence[Piece]) -> FileChange:
-    """Return the change for pieces that are all there, but in another order."""
-    misplaced = [index for index in range(len(now)) if _trim(now[index]) != _trim(decided[index])]
-    is_swap = len(misplaced) == 2 and all(_trim(now[index]).count(b"\n") == 2 for index in misplaced)
-    shown = misplaced if is_swap else misplaced[:1]
-    # The second line of a block says more than the first.
-    now_lines = [_split_lines([now[index]])[-1] for index in shown]
-    decided_lines = [_split_lines([decided[index]])[-1] for index in shown]
-    count = len(_split_lines(now[: misplaced[-1] + 1]))
-    return FileChange(
-        Cause.SWAPPED if is_swap else Cause.MOVED, now[0].line, decided[0].offset, count, now_lines, decided_lines
+def count_differences(files: ComparedFiles) -> Differences:
+    """Count what the file lacks and what it has too much, wherever it is."""
+    now = files.now
+    decided = files.decided
+    missing = [0, 0]  # other lines, and messages
+    surplus = [0, 0]
+    for count, decided_count, is_message in zip(files.counts, files.decided_counts, decided.is_message, strict=True):
+        missing[is_message] += max(0, decided_count - count)
+        surplus[is_message] += max(0, count - decided_count)
+    foreign = [0, 0]
+    for number, is_message in zip(now.numbers, now.is_message, strict=True):
+        foreign[is_message] += number == FOREIGN
+    single = (number for number in now.numbers if files.is_unique_message(number) and files.counts[number] == 1)
+    return Differences(
+        first=_count_equal(now.numbers, decided.numbers),
+        total=sum(decided.is_message),
+        missing=missing[True],
+        foreign=foreign[True],
+        repeated=surplus[True],
+        other_missing=missing[False],
+        other_surplus=surplus[False] + foreign[False],
+        is_reordered=any(left > right for left, right in pairwise(single)),
+        has_foreign_lines=any(foreign),
     )
 
 
-def _describe_replacement(line: int, offset: int, now: Sequence[Piece], decided: Sequence[Piece]) -> FileChange:
-    """Return the change for pieces that replace others, without the lines that both begin or end with."""
-    now = _split_lines(now)
-    decided = _split_lines(decided)
-    same_at_end = _count_equal(now[::-1], decided[::-1])
-    now = now[: len(now) - same_at_end]
-    decided = decided[: len(decided) - same_at_end]
-    same = _count_equal(now, decided)
-    now = now[same:]
-    decided = decided[same:]
-    if not now:
-        return FileChange(Cause.DELETED, line + same, offset, len(decided), now, decided)
-    return FileChange(Cause.CHANGED if decided else Cause.ADDED, line + same, offset, len(now), now, decided)
+# --- checking a list ---
 
 
-def find_original(added: Sequence[Piece], pieces: Iterator[Piece]) -> int:
-    """Return the line at which the file has the `added` lines once more, if they include a message; otherwise 0."""
-    wanted = [line.data for line in added]
-    if not any(data.startswith(b"Mensagem:") for data in wanted):
-        return 0
-    recent = deque[bytes](maxlen=len(wanted))
-    for line in _iterate_lines(pieces):
-        recent.append(line.data)
-        start = line.line + 1 - len(wanted)
-        if line.data == wanted[-1] and abs(start - added[0].line) >= len(wanted) and list(recent) == wanted:
-            return start
+def _is_correct(files: ComparedFiles, changes: Sequence[FileChange]) -> bool:
+    """Return whether the changes turn the decided file into the other, and nothing that they remove is still in it."""
+    result = array("i")
+    position = 0
+    for change in changes:
+        result += files.decided.numbers[position : change.decided.start]
+        result += _slice(files.now, change.now)
+        position = change.decided.stop
+    if result + files.decided.numbers[position:] != files.now.numbers:
+        return False
+    edits = [change for change in changes if change.cause not in (Cause.SWAPPED, Cause.MOVED)]
+    new_numbers = set(chain.from_iterable(_slice(files.now, change.now) for change in edits))
+    lost: list[int] = []
+    for change in edits:
+        messages = list(files.decided.find_messages(change.decided))
+        is_removal = change.cause in (Cause.DELETED, Cause.TOO_SHORT)
+        removed = messages or (change.decided if is_removal else ())
+        if any(files.decided.numbers[index] in new_numbers for index in removed):
+            return False  # it was moved
+        if is_removal:
+            lost += removed
+    return _are_nowhere(files, lost, edits)
+
+
+def _are_nowhere(files: ComparedFiles, lines: Sequence[int], changes: Sequence[FileChange]) -> bool:
+    """Return whether these decided lines are known to be no part of a changed line, and the messages in no other line."""
+    if any(files.decided.is_message[index] and files.counts[files.decided.numbers[index]] for index in lines):
+        return False
+    new_text = b"".join(files.now.read(change.now) for change in changes) if lines else b""
+    if len(new_text) * len(lines) > _MAX_SEARCHED_BYTES:
+        return False
+    bodies = (files.decided.read_line(index).removeprefix(MESSAGE_START).strip() for index in lines)
+    return not new_text or not any(body in new_text for body in bodies)
+
+
+# --- finding the unchanged lines ---
+
+
+def _find_gaps(files: ComparedFiles) -> Iterator[FileChange]:
+    """Yield the places where the files differ, between the messages that are in order. Only the last one may end alike."""
+    now = files.now.numbers
+    decided = files.decided.numbers
+    anchors = iter(_find_ordered_messages(files))
+    line = 0
+    decided_line = 0
+    while True:
+        while line < len(now) and decided_line < len(decided) and now[line] == decided[decided_line]:
+            line += 1
+            decided_line += 1
+        end = next((index for index in anchors if index >= line and now[index] >= decided_line), None)
+        if end is None:
+            break
+        yield _trim_end(files, FileChange(Cause.CHANGED, range(line, end), range(decided_line, now[end])))
+        line = end
+        decided_line = now[end]
+    if line < len(now) or decided_line < len(decided):
+        yield FileChange(Cause.CHANGED, range(line, len(now)), range(decided_line, len(decided)))
+
+
+def _find_ordered_messages(files: ComparedFiles) -> array[int]:
+    """Return the indexes of a longest sequence of the file's messages that is in the decided order."""
+    ends = array("i")  # for each length, the lowest number with which such a sequence ends
+    end_indexes = array("i")
+    previous = array("i", [-1]) * len(files.now)
+    for index, number in enumerate(files.now.numbers):
+        if not files.is_unique_message(number):
+            continue
+        length = bisect_left(ends, number) if ends and number <= ends[-1] else len(ends)
+        if length:
+            previous[index] = end_indexes[length - 1]
+        if length == len(ends):
+            ends.append(number)
+            end_indexes.append(index)
+        elif number < ends[length]:
+            ends[length] = number
+            end_indexes[length] = index
+    for length in reversed(range(len(ends) - 1)):
+        end_indexes[length] = previous[end_indexes[length + 1]]
+    return end_indexes
+
+
+def _slice(lines: IndexedLines, indexes: range) -> array[int]:
+    return lines.numbers[indexes.start : indexes.stop]
+
+
+def _count_equal(left: Sequence[int], right: Sequence[int]) -> int:
+    """Count the items at the start that are equal."""
+    different = (index for index, pair in enumerate(zip(left, right, strict=False)) if pair[0] != pair[1])
+    return next(different, min(len(left), len(right)))
+
+
+def _trim_end(files: ComparedFiles, gap: FileChange) -> FileChange:
+    """Return a gap without the lines with which both sides end."""
+    same = _count_equal(_slice(files.now, gap.now)[::-1], _slice(files.decided, gap.decided)[::-1])
+    return gap._replace(now=gap.now[: len(gap.now) - same], decided=gap.decided[: len(gap.decided) - same])
+
+
+# --- changes of the order ---
+
+
+def _count_reordered_gaps(files: ComparedFiles, gaps: Sequence[FileChange]) -> int:
+    """Return how many of the first gaps together have the decided lines in another order; 0 if none do."""
+    first = gaps[0]
+    for count, last in enumerate(gaps, 1):
+        if FOREIGN in _slice(files.now, last.now):
+            break
+        if last.now.stop - first.now.start != last.decided.stop - first.decided.start:
+            continue
+        now = chain.from_iterable(_slice(files.now, gap.now) for gap in gaps[:count])
+        decided = chain.from_iterable(_slice(files.decided, gap.decided) for gap in gaps[:count])
+        if sorted(now) == sorted(decided):
+            return count
     return 0
+
+
+def _name_reordering(files: ComparedFiles, first: FileChange, last: FileChange) -> FileChange:
+    """Return the change for the lines from one gap to another, which are the decided ones in another order."""
+    shift = first.decided.start - first.now.start
+    is_message = files.now.is_message
+    lines = range(first.now.start, last.now.stop)
+    misplaced = [index for index in lines if files.now.numbers[index] != files.decided.numbers[index + shift]]
+    messages = [index for index in misplaced if is_message[index] and files.decided.is_message[index + shift]]
+    is_swap = len(messages) == 2 and all(index in messages or index + 1 in messages for index in misplaced)
+    start = misplaced[0]
+    end = misplaced[-1] + 1
+    return FileChange(Cause.SWAPPED if is_swap else Cause.MOVED, range(start, end), range(start + shift, end + shift))
+
+
+# --- other changes ---
+
+
+def _split_gap(files: ComparedFiles, gap: FileChange, *, may_continue: bool) -> Iterator[FileChange]:
+    """Yield the parts of a gap: lines that resemble decided ones, and what was added, deleted or replaced between them."""
+    if not gap.now or not gap.decided:
+        yield gap
+        return
+    is_last = gap.now.stop == len(files.now) and gap.decided.stop == len(files.decided)
+    if is_last and len(gap.now) == 1 and files.decided.read(gap.decided[:1]).startswith(files.now.read(gap.now)):
+        yield gap._replace(cause=Cause.TOO_SHORT)
+        return
+    trimmed = _trim_end(files, gap)
+    if trimmed.now and trimmed.decided and _is_one_edit(files, trimmed):
+        yield trimmed
+    elif is_last and may_continue and len(gap.now) > len(gap.decided) and FOREIGN in _slice(files.now, gap.now):
+        yield gap._replace(cause=Cause.DIFFERENT)
+    elif len(gap.now) * len(gap.decided) > _MAX_PAIRS or not (trimmed.now and trimmed.decided):
+        yield trimmed
+    else:
+        yield from _split_at_pairs(files, gap)
+
+
+def _is_one_edit(files: ComparedFiles, gap: FileChange) -> bool:
+    """Return whether a gap has lines that were joined or split, lost some bytes across them, or became zero bytes."""
+    now = files.now.read(gap.now)
+    if ZERO_BYTES.search(now):
+        return True
+    if sorted((len(gap.now), len(gap.decided))) != [1, 2]:
+        return False
+    decided = files.decided.read(gap.decided)
+    shared = _count_equal(now, decided) + _count_equal(now[::-1], decided[::-1])
+    return shared >= min(len(now), max(len(now), len(decided)) - _MAX_JOINING_BYTES)
+
+
+def _split_at_pairs(files: ComparedFiles, gap: FileChange) -> Iterator[FileChange]:
+    """Yield what lies between the pairs of similar lines, and each run of pairs that are not equal."""
+    line = gap.now.start
+    decided_line = gap.decided.start
+    run = 0  # the number of changed lines right before `line`
+    for index, decided_index in (*_pair_lines(files, gap), (gap.now.stop, gap.decided.stop)):
+        is_even = index - line == decided_index - decided_line
+        if is_even:
+            run += index - line
+            line = index
+            decided_line = decided_index
+        is_changed = index in gap.now and files.now.numbers[index] != files.decided.numbers[decided_index]
+        if run and not (is_even and is_changed):
+            yield FileChange(Cause.CHANGED, range(line - run, line), range(decided_line - run, decided_line))
+            run = 0
+        if not is_even:
+            yield FileChange(Cause.CHANGED, range(line, index), range(decided_line, decided_index))
+        run += is_changed
+        line = index + 1
+        decided_line = decided_index + 1
+
+
+def _pair_lines(files: ComparedFiles, gap: FileChange) -> Iterator[tuple[int, int]]:
+    """Yield the indexes of the pairs of lines, in order, that have the most bytes in common. Prefer early lines."""
+    now = [files.now.read_line(index) for index in gap.now]
+    decided = [files.decided.read_line(index) for index in gap.decided]
+    best = [[0] * (len(decided) + 1) for _ in range(len(now) + 1)]  # for the lines from these on
+    for row in reversed(range(len(now))):
+        for column in reversed(range(len(decided))):
+            paired = _measure_similarity(now[row], decided[column]) + best[row + 1][column + 1]
+            best[row][column] = max(paired, best[row + 1][column], best[row][column + 1])
+    row = 0
+    column = 0
+    while best[row][column]:
+        similarity = _measure_similarity(now[row], decided[column])
+        if similarity and best[row][column] == similarity + best[row + 1][column + 1]:
+            yield gap.now[row], gap.decided[column]
+            row += 1
+            column += 1
+        elif best[row][column] == best[row][column + 1]:
+            column += 1
+        else:
+            row += 1
+
+
+def _measure_similarity(left: bytes, right: bytes) -> int:
+    """Return how many bytes two lines share at their start and end; 0 if that is less than half of the shorter one."""
+    shorter = min(len(left), len(right), 2 * _COMPARED_BYTES)
+    start = _count_equal(left[:_COMPARED_BYTES], right[:_COMPARED_BYTES])
+    end = _count_equal(left[-_COMPARED_BYTES:][::-1], right[-_COMPARED_BYTES:][::-1])
+    shared = min(start + end, shorter)
+    return shared + (left == right) if 2 * shared >= shorter else 0
+
+
+def _name_change(files: ComparedFiles, change: FileChange, previous: FileChange | None) -> FileChange:
+    """Return the change with its cause."""
+    if change.now and change.decided:
+        return change
+    follows_change = previous is not None and previous.now.stop == change.now.start
+    is_last = change.now.stop == len(files.now) and change.decided.stop == len(files.decided)
+    if not follows_change and not is_last:
+        change = _move_to_block_start(files, change)
+    if change.decided:
+        has_message = any(True for _ in files.decided.find_messages(change.decided))
+        is_cut = is_last and not follows_change and (has_message or previous is None)
+        return change._replace(cause=Cause.TOO_SHORT if is_cut else Cause.DELETED)
+    original = _find_original(files, change.now)
+    if original is not None:
+        return change._replace(cause=Cause.REPEATED, original=original)
+    may_be_round = is_last and files.now.read_line(change.now.start).startswith(b"Container ")
+    return change._replace(cause=Cause.TOO_LONG if may_be_round else Cause.ADDED)
+
+
+def _move_to_block_start(files: ComparedFiles, change: FileChange) -> FileChange:
+    """Let added or deleted lines begin with the `Container` line before them instead of ending with an equal one."""
+    lines, indexes = (files.now, change.now) if change.now else (files.decided, change.decided)
+    start = indexes.start
+    if not (change.now.start and change.decided.start and lines.is_message[start]):
+        return change
+    if lines.numbers[start - 1] != lines.numbers[indexes[-1]]:
+        return change
+    now = range(change.now.start - 1, change.now.stop - 1)
+    return change._replace(now=now, decided=range(change.decided.start - 1, change.decided.stop - 1))
+
+
+def _find_original(files: ComparedFiles, added: range) -> int | None:
+    """Return the index at which the file has the added lines once more, if they include a message."""
+    wanted = _slice(files.now, added)
+    message = next(files.now.find_messages(added), None)
+    if message is None or FOREIGN in wanted:
+        return None
+    number = files.now.numbers[message]
+    index = -1
+    for _ in range(min(files.counts[number], _MAX_GAPS)):
+        index = files.now.numbers.index(number, index + 1)
+        start = index - (message - added.start)
+        if start >= 0 and abs(start - added.start) >= len(added) and files.now.numbers[start : start + len(added)] == wanted:
+            return start
+    return None

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, BinaryIO
 
+from votesync_cli.advice import format_command
 from votesync_cli.verify.findings import EarlierBlockQuery, RuleResult, Violations, locate_block
 from votesync_cli.verify.history import Histories
 from votesync_cli.verify.promises import RULES
@@ -21,8 +22,6 @@ from votesync_cli.verify.rules_journal import FileFacts, JournalChecker
 from votesync_cli.verify.rules_votes import VotesChecker
 from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict
 from votesync_cli.verify.vote_evidence import VoteIndex
-
-POWER_CUT_HINT = "The file contains zero bytes. If a power cut caused this, `votesync up` restores it from the journals."
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +37,7 @@ class Evidence:
     recorded_size: int | None = None  # the size of the file when the run was recorded
     is_running: bool = False  # the nodes may have been writing while the evidence was collected
     is_original: bool = False  # all nodes write this very file, so it must have everything that they logged as written
+    is_project: bool = False  # the file and the journals are those of the project that suggested commands act on
     has_custom_nodes: bool = False  # their blocks may name the node that wrote them, and not the one that the client asked
 
 
@@ -91,8 +91,9 @@ class _Checker:
             self._check_framing_after(end)
         verdicts = self._make_verdicts(self._finish_rules(end, is_growing=extra_bytes > 0))
         notes = self._evidence.notes
-        if self._framing.has_zeros and self._evidence.journals:
-            notes = (*notes, POWER_CUT_HINT)
+        if self._framing.has_zeros and self._evidence.journals and self._evidence.is_project:
+            remedy = f"{format_command('up')} restores it from the journals"
+            notes = (*notes, f"The file contains zero bytes. If a power cut caused this, {remedy}.")
         return Report(
             file=str(self._path),
             size=end.size,
@@ -155,7 +156,9 @@ class _Checker:
             results.append(journals.check())
             synced_sizes = journals.synced_sizes
         if evidence.copies:
-            results.append(check_copies(evidence.copies, evidence.copy_sizes, synced_sizes, is_final=not evidence.is_running))
+            hint = f"{format_command('up')} restores it from the other nodes." if evidence.is_project else ""
+            is_final = not evidence.is_running
+            results.append(check_copies(evidence.copies, evidence.copy_sizes, synced_sizes, is_final=is_final, hint=hint))
         return results
 
     def _read_journals(self, checked_size: int) -> JournalChecker:
@@ -165,7 +168,9 @@ class _Checker:
         written = 0
         if evidence.votes and evidence.is_original:
             written = evidence.votes.written_size
-        facts = FileFacts(checked_size, owners, is_final=not evidence.is_running, written=written)
+        facts = FileFacts(
+            checked_size, owners, is_final=not evidence.is_running, written=written, is_project=evidence.is_project
+        )
         return JournalChecker(self._file, evidence.journals, facts)
 
     def _make_verdicts(self, results: Sequence[RuleResult]) -> tuple[Verdict, ...]:

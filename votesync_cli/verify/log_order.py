@@ -62,7 +62,7 @@ class LogOrderChecker:
         line = event.get("line")
         if state is not None and event == state.latest:
             return False
-        if state is None or event["event"] in _RESETS or _is_earlier(event, state.latest):
+        if state is None or event["event"] in _RESETS or is_earlier(event, state.latest):
             state = self._states[event["node"]] = _LogState(event, line if isinstance(line, int) else inf)
         elif not isinstance(line, int) or line - 1 != state.latest.get("line"):
             state.complete_from = line if isinstance(line, int) else inf
@@ -121,7 +121,7 @@ class LogOrderChecker:
             self.uncertain_offsets.add(offset)
 
 
-def _is_earlier(event: Event, latest: Event) -> bool:
+def is_earlier(event: Event, latest: Event) -> bool:
     """Return True if `event` was logged before `latest`, which means that it begins another copy or part of the log."""
     try:
         if "line" in event and "line" in latest and event["line"] <= latest["line"]:

@@ -1,6 +1,7 @@
 """Normalizes a copy of a shared file that Windows, an editor or mail has changed: compression, encoding and whitespace.
 
-Only copies are normalized, and the report says so. A project's own file is checked byte for byte.
+Only copies are normalized, and the report says so. A project's own file is checked byte for byte. Memory use
+does not grow with the file or its lines.
 """
 
 from __future__ import annotations
@@ -19,16 +20,28 @@ from typing import BinaryIO
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.errors import UsageError
 
+CR_LINE_ENDS = "CR as its line ends"
 _CHUNK = 1024 * 1024
+_SEPARATOR_LINE = SEPARATOR[:-1]
 _TRIMMED_HEADER = re.compile(rb"(?m)^Container \d{1,2}$")
 _TRIMMED_LINE = re.compile(rb"(?m)^(?:Container \d{1,2}|Mensagem: client [\w.:-]+ time: \d+ - message:)$")
 # Only in these two kinds of lines is it certain that whitespace at the end is padding: a message may end with a space.
-_PADDED_LINE = re.compile(rb"(?m)^(?:Container \d{1,2} |%b)([ \t]+)$" % SEPARATOR[:-1])
+_PADDED_LINE = re.compile(rb"(?m)^(?:Container \d{1,2} |%b)([ \t]+)$" % _SEPARATOR_LINE)
 _SPACE_AT_LINE_END = re.compile(rb"(?<![ \t])[ \t]++\n")
 _BLANK_LINE = re.compile(rb"(?m)^[ \t]++$")
 _GZIP = b"\x1f\x8b"
 _OTHER_ARCHIVE = re.compile(rb"PK\x03\x04|BZh[1-9]1AY|\xfd7zXZ|\x28\xb5\x2f\xfd|(?s:.{257})ustar(?:\0|  \0)")
-_UTF16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
+_GZIP_ERRORS = (gzip.BadGzipFile, EOFError, zlib.error)
+# By the first bytes of a file: what is different about it, and its codec. The mark of UTF-32 begins with that of UTF-16.
+_ENCODINGS = {
+    codecs.BOM_UTF8: ("a byte order mark", "utf-8-sig"),
+    codecs.BOM_UTF32_LE: ("UTF-32", "utf-32"),
+    codecs.BOM_UTF32_BE: ("UTF-32", "utf-32"),
+    codecs.BOM_UTF16_LE: ("UTF-16", "utf-16"),
+    codecs.BOM_UTF16_BE: ("UTF-16", "utf-16"),
+    "Container".encode("utf-16-le"): ("UTF-16", "utf-16-le"),
+    "Container".encode("utf-16-be"): ("UTF-16", "utf-16-be"),
+}
 
 
 @contextlib.contextmanager
@@ -45,7 +58,7 @@ def normalized_file(file: Path) -> Iterator[tuple[Path, tuple[str, ...]]]:
         try:
             with copy.open("w+b") as target:
                 differences = _write_normalized(source, target)
-        except (gzip.BadGzipFile, EOFError, zlib.error) as error:
+        except _GZIP_ERRORS as error:
             raise UsageError(f"{file} is compressed with gzip, but damaged: {error}.", "Get another copy of it.") from error
         yield copy, differences
 
@@ -55,34 +68,52 @@ def _needs_normalizing(file: Path) -> bool:
         start = stream.read(_CHUNK)
         stream.seek(max(0, file.stat().st_size - len(SEPARATOR)))
         end = stream.read()
-    if start.startswith((_GZIP, codecs.BOM_UTF8, *_UTF16)) or _OTHER_ARCHIVE.match(start) or b"\r" in start:
+    if start.startswith((_GZIP, *_ENCODINGS)) or _OTHER_ARCHIVE.match(start) or b"\r" in start:
         return True
     has_changed_end = end != SEPARATOR and (
-        end.endswith((b"\n\n", SEPARATOR[:-1])) or end.rstrip(b"\n").endswith((b" ", b"\t"))
+        end.endswith((b"\n\n", _SEPARATOR_LINE)) or end.rstrip(b"\n").endswith((b" ", b"\t"))
     )
     return has_changed_end or any(pattern.search(start) for pattern in (_TRIMMED_HEADER, _PADDED_LINE))
 
 
-def _write_normalized(source: io.BufferedReader, target: BinaryIO) -> tuple[str, ...]:
+def _write_normalized(source: BinaryIO, target: BinaryIO) -> tuple[str, ...]:
     """Copy `source` to `target` in the form that nodes write. Return what was different."""
     differences: dict[str, None] = {}  # used as an ordered set
     paddings: set[bytes] = set()
-    rest = trailing_newlines = b""
-    for chunk in _read_as_utf8(source, differences):
+    rest = b""  # the beginning of a line
+    newlines = 0  # held back, since they may be empty lines at the end
+    for number, chunk in enumerate(_read_as_utf8(source, differences)):
+        if number == 0 and _OTHER_ARCHIVE.match(chunk):
+            raise UsageError(
+                "The file is an archive, or is compressed with another program than gzip.",
+                "Unpack it first. If it is a packed run, name it with --run.",
+            )
         lines, newline, rest = (rest + chunk).rpartition(b"\n")
-        text = trailing_newlines + _normalize_lines(lines + newline, paddings, differences)
+        text = _normalize_lines(lines + newline, paddings, differences)
+        if len(rest) > _CHUNK:  # no node writes such a line, so it stays as it is
+            text += rest[:-_CHUNK]
+            rest = rest[-_CHUNK:]
         content = text.rstrip(b"\n")
-        target.write(content)
-        trailing_newlines = text[len(content) :]  # held back, since they may be empty lines at the end
-    if not rest.strip(b" \t") and (rest or len(trailing_newlines) > 1):
+        if content:
+            _write_newlines(target, newlines)
+            target.write(content)
+            newlines = 0
+        newlines += len(text) - len(content)
+    if not rest.strip(b" \t") and len(rest) < _CHUNK and (rest or newlines > 1):
         differences["empty lines at its end"] = None
-        trailing_newlines = trailing_newlines[:1]
+        newlines = min(newlines, 1)
         rest = b""
-    if rest.rstrip(b" \t\r") == SEPARATOR[:-1]:
+    if rest.rstrip(b" \t\r") == _SEPARATOR_LINE:
         differences["no newline at its end"] = None
         rest = SEPARATOR
-    target.write(trailing_newlines + rest)
+    _write_newlines(target, newlines)
+    target.write(rest)
     return tuple(differences)
+
+
+def _write_newlines(target: BinaryIO, count: int) -> None:
+    for done in range(0, count, _CHUNK):
+        target.write(b"\n" * min(_CHUNK, count - done))
 
 
 def _normalize_lines(lines: bytes, paddings: set[bytes], differences: dict[str, None]) -> bytes:
@@ -90,14 +121,16 @@ def _normalize_lines(lines: bytes, paddings: set[bytes], differences: dict[str, 
     if b"\r\n" in lines:
         differences["Windows line ends"] = None
         lines = lines.replace(b"\r\n", b"\n")
-    if _TRIMMED_HEADER.search(lines) is not None:
+    has_blocks = b"Container " in lines or _SEPARATOR_LINE in lines  # the patterns are slow on millions of short lines
+    if has_blocks and _TRIMMED_HEADER.search(lines) is not None:
         differences["no trailing spaces"] = None
         lines = _TRIMMED_LINE.sub(rb"\g<0> ", lines)
-    paddings.update(_PADDED_LINE.findall(lines))
+    if has_blocks and len(paddings) < 2:  # it only matters whether there are several
+        paddings.update(_PADDED_LINE.findall(lines))
     if paddings:
         differences["extra whitespace at the ends of lines"] = None
         lines = _remove_padding(lines, paddings)
-    return _BLANK_LINE.sub(b"", lines)
+    return _BLANK_LINE.sub(b"", lines) if b" \n" in lines or b"\t\n" in lines else lines
 
 
 def _remove_padding(lines: bytes, paddings: set[bytes]) -> bytes:
@@ -108,28 +141,42 @@ def _remove_padding(lines: bytes, paddings: set[bytes]) -> bytes:
     return _TRIMMED_LINE.sub(rb"\g<0> ", _SPACE_AT_LINE_END.sub(b"\n", lines))
 
 
-def _read_as_utf8(source: io.BufferedReader | gzip.GzipFile, differences: dict[str, None]) -> Iterator[bytes]:
-    if source.peek(len(_GZIP)).startswith(_GZIP):
+def decode_text(source: BinaryIO, target: BinaryIO, max_size: int) -> tuple[str, ...]:
+    """Write a file that is compressed, or has another encoding or CR line ends, as plain UTF-8. Return what was different.
+
+    Return nothing for any other file, and if the result is not the text of a shared file. Raises: OSError.
+    """
+    differences: dict[str, None] = {}
+    source.seek(0)
+    try:
+        for chunk in _read_as_utf8(source, differences):
+            is_text = target.tell() or b"Mensagem:" in chunk
+            if not differences or not is_text or target.tell() > max_size:
+                return ()
+            target.write(chunk)
+    except _GZIP_ERRORS:  # then it is compared as it is
+        return ()
+    return tuple(differences)
+
+
+def _read_as_utf8(source: BinaryIO, differences: dict[str, None]) -> Iterator[bytes]:
+    """Yield the text in chunks, and add to `differences` what had to be converted."""
+    stream: BinaryIO | gzip.GzipFile = source
+    if isinstance(source, io.BufferedReader) and source.peek(len(_GZIP)).startswith(_GZIP):
         differences["gzip compression"] = None
-        source = gzip.GzipFile(fileobj=source)
-    start = source.read(_CHUNK)
-    if _OTHER_ARCHIVE.match(start):
-        raise UsageError(
-            "The file is an archive, or is compressed with another program than gzip.",
-            "Unpack it first. For a packed run, use: votesync verify --run FILE",
-        )
+        stream = gzip.GzipFile(fileobj=source)
+    chunk = stream.read(_CHUNK)
     decoder = None
-    if start.startswith(_UTF16):
-        differences["UTF-16"] = None
-        decoder = codecs.getincrementaldecoder("utf-16")("replace")
-    elif start.startswith(codecs.BOM_UTF8):
-        differences["a byte order mark"] = None
-        start = start.removeprefix(codecs.BOM_UTF8)
-    has_cr_line_ends = b"\r" in start and b"\n" not in start
+    for start, (name, codec) in _ENCODINGS.items():
+        if chunk.startswith(start):
+            differences[name] = None
+            decoder = codecs.getincrementaldecoder(codec)("surrogateescape" if codec == "utf-8-sig" else "replace")
+            break
+    has_cr_line_ends = chunk.count(b"\r") > 2 * chunk.count(b"\n")
     if has_cr_line_ends:
-        differences["CR as its line ends"] = None
-    chunk = start
+        differences[CR_LINE_ENDS] = None
     while chunk:
-        text = chunk if decoder is None else decoder.decode(chunk).encode()
+        following = stream.read(_CHUNK)
+        text = chunk if decoder is None else decoder.decode(chunk, not following).encode(errors="surrogateescape")
         yield text.replace(b"\r", b"\n") if has_cr_line_ends else text
-        chunk = source.read(_CHUNK)
+        chunk = following

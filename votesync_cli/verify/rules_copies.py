@@ -18,12 +18,12 @@ _CHUNK = 1024 * 1024
 
 
 def check_copies(
-    copies: Mapping[int, Path], limits: Mapping[int, int], synced_sizes: Mapping[int, int], *, is_final: bool
+    copies: Mapping[int, Path], limits: Mapping[int, int], synced_sizes: Mapping[int, int], *, is_final: bool, hint: str
 ) -> RuleResult:
     """Return the result of `copies`. `limits` has the size of a copy that is only the first part of its file.
 
     `synced_sizes` says how much each node has fsynced. A shorter copy is a violation if the evidence `is_final`. Otherwise it
-    may have been collected earlier than the journal, and counts as missing.
+    may have been collected earlier than the journal, and counts as missing. `hint` says how to restore it.
 
     Raises: OSError.
     """
@@ -50,7 +50,7 @@ def check_copies(
         synced = synced_sizes.get(node, 0)
         if is_final and path.exists() and sizes[node] < synced:
             what = f"the copy of node {node} has {sizes[node]:,} bytes, but that node has fsynced {synced:,}"
-            findings.add(what, hint="`votesync up` restores it from the other nodes.")
+            findings.add(what, hint=hint)
         elif not path.exists() or sizes[node] < synced:
             missing.append(f"node {node}")
     coverage = Coverage(len(copies) - len(missing), len(copies), "node")

@@ -16,13 +16,13 @@ from typing import BinaryIO, NamedTuple
 
 from node_runtime.errors import JournalError
 from node_runtime.protocol.checkpoint import Checkpoint
+from votesync_cli.advice import format_command, quote_word
 from votesync_cli.project.services import JOURNAL_DIR
 from votesync_cli.result import plural
 from votesync_cli.verify.findings import RuleResult, Violations, join_names, locate_offset, printable_text
 from votesync_cli.verify.journal_evidence import NodeJournal
 from votesync_cli.verify.verdict import Coverage, Place
 
-_RESTORE_HINT = "`votesync up` restores the file from the journals."
 _CHUNK = 1024 * 1024
 _READ_ATTEMPTS = 3  # a running node may delete old files while its journal is read
 
@@ -35,6 +35,7 @@ class FileFacts:
     owners: Sequence[int] = ()  # if it is a copy, its nodes: only they know how much of it is fsynced
     is_final: bool = True  # nothing was being written, so it should have every decided round
     written: int = 0  # a size that it is known to have had
+    is_project: bool = False  # suggested commands act on its cluster
 
 
 class DecidedFile(NamedTuple):
@@ -68,6 +69,11 @@ class JournalChecker:
             else:
                 break
         return journal
+
+    @property
+    def journals(self) -> Sequence[NodeJournal]:
+        """The journals that can be read."""
+        return self._journals
 
     @property
     def synced_sizes(self) -> dict[int, int]:
@@ -120,7 +126,7 @@ class JournalChecker:
         incomplete = [journal for journal in self._all_journals if journal.gap or journal.damage]
         if incomplete:
             first = incomplete[0]
-            needs = f"the complete journal of {first.owner} ({first.damage or first.gap}). {_repair_hint(incomplete)}"
+            needs = f"the complete journal of {first.owner} ({first.damage or first.gap}). {self._advise_repair(incomplete)}"
             coverage = Coverage(len(self._all_journals) - len(incomplete), len(self._all_journals), "journal")
         damaged = [journal for journal in self._all_journals if journal.damage]
         damaged_evidence = ""
@@ -131,7 +137,9 @@ class JournalChecker:
                 noun = "journal" if len(damaged) == 1 else "journals"
                 damaged_evidence = f"the {noun} of {owners}"
         for journal in damaged:
-            self._findings.add(f"the journal of {journal.owner} is damaged: {journal.damage}", hint=_repair_hint(damaged))
+            self._findings.add(
+                f"the journal of {journal.owner} is damaged: {journal.damage}", hint=self._advise_repair(damaged)
+            )
         return RuleResult("agreement", detail, self._findings, coverage, needs, damaged_evidence)
 
     def _compare(self) -> tuple[str, Coverage, str]:
@@ -153,7 +161,9 @@ class JournalChecker:
         if checked > decided_end:
             return detail, Coverage(decided_end, checked, "byte"), "the complete journals of all nodes"
         if self._facts.is_final and size == checked < decided_end:
-            needs = "the last decided rounds, which are not in the file yet (run `votesync up` to write them)"
+            needs = "the last decided rounds, which are not in the file yet"
+            if self._facts.is_project:
+                needs += f" (run {format_command('up')} to write them)"
             return detail, Coverage(checked, decided_end, "byte"), needs
         voters = self._find_voters(max(journals, key=len), last)
         absent = [f"node {node}" for node in sorted(voters - {journal.node for journal in journals})]
@@ -282,7 +292,17 @@ class JournalChecker:
         if synced is not None and size < synced.end(synced.synced):
             self._findings.add(f"the file has {size:,} bytes, but node {synced.node} has fsynced {synced.end(synced.synced):,}")
         elif size < written:
-            self._findings.add(f"the file has {size:,} bytes, but {written:,} were decided and written", hint=_RESTORE_HINT)
+            hint = f"{format_command('up')} restores the file from the journals." if self._facts.is_project else ""
+            self._findings.add(f"the file has {size:,} bytes, but {written:,} were decided and written", hint=hint)
+
+    def _advise_repair(self, journals: Sequence[NodeJournal]) -> str:
+        """Return a hint on how to repair these journals."""
+        hint = "A running node repairs its journal from the others"
+        if not self._facts.is_project:
+            return f"{hint}."
+        nodes = [str(journal.node) if journal.node >= 0 else quote_word(journal.data_dir.name) for journal in journals]
+        commands = ", then ".join(format_command(f"replace {node}") for node in nodes)
+        return f"{hint} ({format_command('up')}). If the damage remains, run {commands}."
 
     def _report_difference(self, journal: NodeJournal, index: int) -> None:
         offset, expected = journal.first_difference(index)
@@ -295,13 +315,6 @@ def _has_bytes_after(journal: NodeJournal, offset: int) -> bool:
     """Return True if the journal's first round that ends after `offset` matches the file."""
     position = bisect_right(journal.ends, offset)
     return position < len(journal.ends) and bool(journal.matches_file[position])
-
-
-def _repair_hint(journals: Sequence[NodeJournal]) -> str:
-    """Return a hint on how to repair these journals."""
-    ids = [str(journal.node) if journal.node >= 0 else "NODE" for journal in journals]
-    commands = ", then ".join(f"`votesync replace {node}`" for node in ids)
-    return f"A running node repairs its journal from the others (`votesync up`). If the damage remains, run {commands}."
 
 
 def find_journal_dirs(directory: Path) -> list[Path]:

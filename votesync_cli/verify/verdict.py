@@ -10,12 +10,12 @@ from enum import StrEnum
 from typing import Any
 
 from votesync_cli.jsonlines import pick_attributes
-from votesync_cli.result import PagePart, Quote, plural
+from votesync_cli.result import FileContent, PagePart, Quote, plural
 from votesync_cli.verify.summary import Summary, describe_report, summarize
 from votesync_cli.verify.wording import RuleRow, capitalize, describe_failure, describe_success
 
 STRICT_HINT = "--strict requires every rule to be fully checked."
-_MAX_SHOWN = 3  # causes, and repairs
+MAX_SHOWN = 3  # causes, and repairs
 
 
 class Status(StrEnum):
@@ -314,23 +314,25 @@ def _make_row(verdict: Verdict) -> RuleRow:
 def _describe_causes(report: Report) -> Iterator[PagePart]:
     """Yield the first causes with the lines that show them, and then the advice."""
     causes = report.causes
-    for diagnosis in causes[:_MAX_SHOWN]:
+    for diagnosis in causes[:MAX_SHOWN]:
         is_other_file = diagnosis.file not in ("", report.file)
         yield f"\nIn {diagnosis.file}, {diagnosis.what}." if is_other_file else f"\n{capitalize(diagnosis.what)}."
         if diagnosis.quote:
             yield Quote(diagnosis.quote)
         if diagnosis.hint:
             yield diagnosis.hint
-    if len(causes) > _MAX_SHOWN:
-        yield f"\nThere are more: `votesync verify --json` lists the first {len(causes)}."
+    if len(causes) > MAX_SHOWN:
+        yield f"\nNot shown: {plural(len(causes) - MAX_SHOWN, 'more cause')} (see --json)."
     if report.advice:
-        yield report.advice
+        sentence, *commands = report.advice.split("\n")
+        yield sentence
+        yield from map(FileContent, commands)  # a command that is wrapped cannot be pasted
     yield ""
 
 
 def _describe_repairs(report: Report) -> Iterator[str]:
     """Yield what each of the latest repairs of the file did. Below a failure, there is room for only one."""
-    shown = report.repairs[-1 if report.failed else -_MAX_SHOWN :]
+    shown = report.repairs[-1 if report.failed else -MAX_SHOWN :]
     file = "its copy" if any(verdict.rule == "copies" for verdict in report.verdicts) else "the file"
     if earlier := len(report.repairs) - len(shown):
         yield f"Not shown: {plural(earlier, 'earlier repair')} (see --json)."

@@ -300,8 +300,12 @@ def nodes_in_bit_set(bits: int) -> list[int]:
     return [node for node in range(bits.bit_length()) if bits >> node & 1]
 
 
-def _decode(line: bytes) -> Event | None:
-    """Decode a line as `votelog.decode` does, but faster. Fall back to it for lines that are not strict JSON."""
+def decode_event(line: bytes) -> Event | None:
+    """Decode a line from its first brace on as `votelog.decode` does, but faster. Use that if it is not strict JSON."""
+    json_start = line.find(b"{")
+    if json_start < 0:  # a custom node may print millions of other lines
+        return None
+    line = line[json_start:]
     try:
         event: Event = msgspec.json.decode(line)
         is_event = event["event"] in votelog.EVENTS and isinstance(event["node"], int) and isinstance(event["ts"], (int, float))
@@ -356,8 +360,7 @@ def load_votes(lines: Iterable[bytes]) -> VoteIndex:
     evidence = VoteIndex()
     newest = _NewestCluster()
     for line in lines:
-        json_start = line.find(b"{")
-        event = _decode(line[json_start:]) if json_start >= 0 else None  # a custom node may print millions of other lines
+        event = decode_event(line)
         if event is None:
             continue
         if event["event"] == "start":

@@ -36,9 +36,12 @@ def show_result(result: Any, options: GlobalOptions, stream: TextIO | None = Non
     """Print a result in the requested form. A result with a `view` attribute names the module of `views` that draws it."""
     output = create_console(stream or sys.stdout, color=options.color, plain=options.plain)
     view = import_module(f"votesync_cli.views.{result.view}") if hasattr(result, "view") else None
-    if options.plain:
-        sentences = view.spoken(result) if view else page_in_words(result.page)
-        print_lines(output, (part for line in sentences for part in wrap_line(line, output.width)))
+    if options.plain and view:
+        print_lines(output, (part for line in view.spoken(result) for part in wrap_line(line, output.width)))
+    elif options.plain:
+        for part in result.page:
+            width = UNLIMITED_WIDTH if isinstance(part, FileContent) else output.width
+            print_lines(output, (line for sentence in page_in_words([part]) for line in wrap_line(sentence, width)))
     elif view:
         print_lines(output, view.lines(result, output))
     else:

@@ -1,10 +1,13 @@
 """The commands that `verify` recommends for a damaged file bring it back, and `verify` then reports the repair."""
 
+import os
 import shlex
+import subprocess
 
 import pytest
 
-from tests.support.waiting import until
+from tests.support.cli import install_script, votesync
+from tests.support.waiting import LIMIT, until
 
 
 def start_with_messages(make_cluster, name, *options):
@@ -59,3 +62,22 @@ def test_the_copy_of_one_node_comes_back(make_cluster):
     follow_advice(cluster, "decided | Mensagem")
     until(lambda: copy.read_bytes() == good, "the copy is restored")
     cluster.cli("verify", "--strict")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "words", [("--file", "my lab/compose.yml"), ("my lab/shared_data/output.txt",)], ids=["option", "FILE"]
+)
+def test_the_advice_works_when_pasted_in_another_directory(make_cluster, tmp_path, words):
+    cluster = start_with_messages(make_cluster, "my lab")
+    cluster.cli("down")
+    good = cluster.data()
+    cluster.output.write_bytes(good.replace(b"\n", b"\r\n"))
+    above = cluster.directory.parent
+    options = ("-p", cluster.project.name, "--engine", "local")
+    output = votesync(above, "verify", *words, *options, code=1, COLUMNS="40").stdout
+    commands = [line for line in output.splitlines() if line.startswith(("  mv ", "  votesync "))]
+    environment = os.environ | {"PATH": install_script(tmp_path)}
+    subprocess.run(["sh", "-ec", "\n".join(commands)], cwd=above, env=environment, check=True, timeout=LIMIT)
+    await_repair(cluster, cluster.output, good)
+    assert not (above / "compose.yml").exists()

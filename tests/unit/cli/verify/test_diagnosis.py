@@ -1,5 +1,6 @@
 """A failure gets one diagnosis for each cause: the change that was really made, on one screen."""
 
+import contextlib
 import json
 import re
 from dataclasses import replace
@@ -9,15 +10,15 @@ import pytest
 from tests.support.verify_builders import blocks, file_of, good_rounds, write_histories, write_output
 from tests.support.vote_builders import NODES, load_logs, logs_of
 from tests.unit.cli.verify.test_journals import chain, write
-from votesync_cli.verify.changes import WINDOW
 from votesync_cli.verify.check import Evidence, check
-from votesync_cli.verify.diagnosis import MAX_CHANGES, diagnose
+from votesync_cli.verify.diagnosis import diagnose
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.self_test import DAMAGES, _choose_pair, _shift_grant
 from votesync_cli.views.page import render_page_text
 
 ROUNDS = good_rounds(10, sessions=NODES)  # each has 11 lines
 GOOD = file_of(ROUNDS)
+LINES = GOOD.splitlines(keepends=True)
 FIRST, SECOND, THIRD = (blocks(row) for row in ROUNDS[1][:3])  # lines 12 to 17
 
 
@@ -35,7 +36,8 @@ def evidence(tmp_path_factory):
 
 def diagnosed(directory, data, evidence):
     path = write_output(directory, data)
-    return diagnose(replace(check(path, evidence), file="shared_data/output.txt"), path, evidence, can_restore=True)
+    with contextlib.chdir(directory):
+        return diagnose(replace(check(path, evidence), file="output.txt"), path, evidence, can_restore=True)
 
 
 def sentences(report):
@@ -50,13 +52,25 @@ EDITS = {
     "lines 14 and 15 were added as a repetition of lines 12 and 13": GOOD.replace(FIRST, FIRST * 2),
     "lines 12 and 13 were added as a repetition of lines 16 and 17": GOOD.replace(FIRST, SECOND + FIRST),
     "the messages in lines 13 and 15 were swapped": GOOD.replace(FIRST + SECOND, SECOND + FIRST),
-    "lines 12 to 17 are not in the order that was decided": GOOD.replace(FIRST + SECOND + THIRD, SECOND + THIRD + FIRST),
+    "lines 12 to 17 are all there, but not in the order that was decided": GOOD.replace(
+        FIRST + SECOND + THIRD, SECOND + THIRD + FIRST
+    ),
     "the file was cut: 98 lines are missing, from line 13 on": GOOD[: GOOD.index(FIRST) + 30],
     "the file was cut: 11 lines are missing, from line 100 on": file_of(ROUNDS[:-1]),
     "nothing is left in the file: 110 lines are missing": b"",
     "line 111 was added: the nodes never decided it there": GOOD + b"hello\n",
     "the whitespace at the end of 50 lines was changed, first in line 1. Editors may do that": GOOD.replace(b" \n", b"\n"),
-    "the whitespace at the end of 110 lines was changed, first in line 1. Editors may do that": GOOD.replace(b"\n", b"\r\n"),
+    "110 lines end with CRLF instead of LF, first line 1": GOOD.replace(b"\n", b"\r\n"),
+    "the lines end with CR instead of LF": GOOD.replace(b"\n", b"\r"),
+    "the file was saved with UTF-16, but the nodes write plain UTF-8": GOOD.decode().encode("utf-16"),
+    "the newline at the end of the last line, 110, is missing": GOOD[:-1],
+    "lines 1 to 110 are all there, but not in the order that was decided": b"".join(sorted(LINES)),
+    "from line 1 on, the file is not what was decided: every message is there; 60 other lines are missing": b"".join(
+        line for line in LINES if line.startswith(b"Mensagem")
+    ),
+    "line 100, with 342 zero bytes, is in the place of 11 decided lines: 5 messages are missing or changed": file_of(
+        ROUNDS[:-1]
+    ).ljust(len(GOOD), b"\0"),
 }
 
 
@@ -78,11 +92,10 @@ Line 13 was changed after it was written.
   line 13 | Mensagem: client 0 time: 1001 - message: 7
   decided | Mensagem: client 0 time: 1001 - message: 2
 To get back what was decided, move the file away. The nodes write it again:
-  mv shared_data/output.txt damaged-1.txt
+  mv output.txt damaged-1.txt
   votesync up
 
-shared_data/output.txt violates no-loss, no-invention, agreement (50 blocks in
-10 rounds).
+output.txt violates no-loss, no-invention, agreement (50 blocks in 10 rounds).
 """)
     rows = list(report.to_json())
     assert [(cause["cause"], cause["line"]) for cause in rows[-1]["causes"]] == [("changed", 13)]
@@ -126,10 +139,38 @@ def test_several_changes_get_a_diagnosis_each(tmp_path, evidence):
     assert [(diagnosis.cause, diagnosis.line) for diagnosis in causes] == [("swapped", 12), ("deleted", 56), ("changed", 107)]
 
 
-def test_only_the_first_of_many_changes_are_shown(tmp_path, evidence):
-    report = diagnosed(tmp_path, GOOD.replace(b"Container 3", b"Container 9").replace(b"Container 1", b"Container 8"), evidence)
-    assert len(report.causes) == MAX_CHANGES
-    assert render_page_text(report.page).count("was changed after") == 3
+def test_a_deletion_next_to_a_change_is_named_as_well(tmp_path, evidence):
+    report = diagnosed(tmp_path, GOOD.replace(FIRST + SECOND, FIRST[:-1] + b"!\n"), evidence)
+    assert sentences(report) == ["line 13 was changed after it was written", "2 lines were deleted before line 14"]
+    assert report.causes[1].quote == (("decided", "Mensagem: client 1 time: 1011 - message: 2"),)
+
+
+def test_a_loss_comes_first_if_not_all_changes_are_shown(tmp_path, evidence):
+    data = GOOD.replace(blocks(ROUNDS[-1][0]), b"").replace(b"Container 3", b"Container 9", 5)
+    report = diagnosed(tmp_path, data, evidence)
+    assert [diagnosis.cause for diagnosis in report.causes] == ["deleted", *["changed"] * 5]
+    text = render_page_text(report.page)
+    assert (text.count("were deleted"), text.count("was changed after")) == (1, 2)
+    assert "Not shown: 3 more causes" in text
+
+
+def test_too_many_changes_are_counted_instead_of_listed(tmp_path, evidence):
+    data = GOOD.replace(FIRST, b"").replace(b"client 3", b"client 9").replace(b"Container 1", b"Container 8")
+    assert sentences(diagnosed(tmp_path, data, evidence)) == [
+        "from line 3 on, the file is not what was decided: 11 of 50 messages are missing or changed;"
+        " 10 messages are in no journal"
+    ]
+
+
+def test_what_the_nodes_wrote_after_the_check_is_not_called_missing(tmp_path, evidence):
+    path = write_output(tmp_path, GOOD.replace(b"1001 -", b"1002 -"))
+    report = check(path, evidence, len(file_of(ROUNDS[:5])))
+    assert sentences(diagnose(report, path, evidence)) == ["line 13 was changed after it was written"]
+
+
+def test_a_command_is_not_wrapped(tmp_path, evidence):
+    report = diagnosed(tmp_path, GOOD.replace(FIRST, b""), evidence)
+    assert "\n  mv output.txt damaged-1.txt\n" in render_page_text(report.page, 25)
 
 
 def test_a_violation_that_the_change_does_not_explain_is_a_cause_of_its_own(tmp_path, evidence):
@@ -186,16 +227,18 @@ def test_a_change_in_another_copy_is_named_with_its_file(tmp_path, evidence):
     assert re.search(r"mv '\S*copy 2.txt' damaged-1.txt\n  votesync up", text)
 
 
-def test_changes_in_a_long_file_are_found_and_a_huge_one_is_only_called_a_difference(tmp_path):
-    rounds = [[(0, "a", number, "x")] for number in range(2 * WINDOW)]
+def test_changes_in_a_long_file_are_found_whatever_their_size(tmp_path):
+    rounds = [[(0, "a", number, "x")] for number in range(4000)]
     evidence = Evidence(journals=write_journals(tmp_path, rounds, nodes=1))
     edited = file_of(rounds[:5] + rounds[6:]).replace(b"time: 3000 ", b"time: 3OOO ")
     assert sentences(diagnosed(tmp_path, edited, evidence)) == [
         "3 lines were deleted before line 16",
         "line 8999 was changed after it was written",
     ]
-    report = diagnosed(tmp_path, file_of(rounds[:5] + rounds[WINDOW:]), evidence)
-    assert sentences(report) == ["from line 16 on, the file is not what was decided"]
+    report = diagnosed(tmp_path, file_of(rounds[:5] + rounds[2000:]), evidence)
+    assert sentences(report) == ["5,985 lines were deleted before line 16"]
+    report = diagnosed(tmp_path, file_of([rounds[number ^ 1] for number in range(4000)]), evidence)
+    assert sentences(report) == ["all 12,000 lines are there, but from line 2 on in another order than was decided"]
 
 
 def test_of_a_long_line_the_changed_part_is_shown_and_control_characters_are_escaped(tmp_path):

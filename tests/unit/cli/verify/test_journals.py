@@ -228,7 +228,9 @@ def test_damaged_journals_are_named_and_the_file_is_not_blamed(tmp_path, nodes, 
     five(tmp_path)
     for node in nodes:
         _flip(tmp_path, node, 500)
-    result = report(tmp_path, file_of(ROUNDS), journals=find_journal_dirs(tmp_path))
+    of_copy = report(tmp_path, file_of(ROUNDS), journals=find_journal_dirs(tmp_path))
+    assert "votesync" not in of_copy.failed[0].counterexample.hint, "a command would act on another cluster"
+    result = report(tmp_path, file_of(ROUNDS), journals=find_journal_dirs(tmp_path), is_project=True)
     assert result.summary.text.startswith(f"Damage in the {named} violates agreement; nothing is wrong with the file itself")
     shown = result.failed[0].counterexample
     assert shown.what.endswith("00000001.log is unreadable from byte 64 on")
