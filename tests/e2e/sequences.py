@@ -242,6 +242,8 @@ class Operator:
         self.transcript += f"# cp {flags}, and in the copy:\n"
         before = read_tree(self.directory)
         self.run(*line.split(), "-p", f"{other.name}-copy", directory=other)
+        if self.run("status", "-p", f"{other.name}-copy", directory=other).returncode == 0:
+            self.run("send", "from the copy", "-p", f"{other.name}-copy", directory=other)
         self.run("down", "-p", f"{other.name}-copy", "--no-keep", directory=other)
         assert read_tree(self.directory) == before, f"the copy has changed {self.directory}:\n{self.transcript}"
         self.transcript += "# back in the project\n"

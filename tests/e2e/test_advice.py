@@ -16,7 +16,7 @@ project = test_recover.project
 
 def advised_commands(output):
     """Return the commands that an output suggests for continuing with the data."""
-    printed = dict.fromkeys(COMMAND.findall(" ".join(output.split())))
+    printed = dict.fromkeys(COMMAND.findall(re.sub(r" --engine \w+", "", " ".join(output.split()))))
     commands = [command.split() for command in printed if command != "up" and "--fresh" not in command]
     return [words for words in commands if words != ["recover"]] or commands  # `recover` is the last resort
 

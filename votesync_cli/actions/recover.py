@@ -22,7 +22,7 @@ from node_runtime.recovery.rebuild import NewNode, rebuild
 from node_runtime.recovery.salvage import Salvage
 from node_runtime.recovery.survivors import LOCAL_DISK
 from votesync_cli.actions.draft import draft_compose_file, save_draft
-from votesync_cli.actions.hard_links import separate_hard_links, separate_output
+from votesync_cli.actions.hard_links import separate_output
 from votesync_cli.actions.recover_histories import count_lost_acks, find_sent_lines, write_without_lost_acks
 from votesync_cli.actions.remains import Remains, convert_recovery_errors, data_dir_of
 from votesync_cli.actions.remove import remove_cluster
@@ -171,7 +171,6 @@ def install_recovery(
     for line in engine.discard_remote_data(project):  # with no service left, this only forgets the volumes on other hosts
         print_progress(line)
     diagnose_project(engine, project).require(Intent.DISCARD)
-    separate_hard_links(engine, project, ())
     recovery.record_generation(project, plan.generation)
     with convert_recovery_errors(project):
         journals.mark_recovered(project, {} if plan.engine in selection.REMOTE_ENGINES else plan.identities)

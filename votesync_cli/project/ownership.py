@@ -15,7 +15,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from votesync_cli.advice import quote_word
-from votesync_cli.errors import CheckFailed, VotesyncError
+from votesync_cli.errors import CheckFailed, EnvironmentFault, VotesyncError
+from votesync_cli.progress import print_progress
 from votesync_cli.project.compose.file import load
 from votesync_cli.project.compose.sources import find_sources
 from votesync_cli.project.path_text import decode_path, encode_path
@@ -68,7 +69,7 @@ def require_own_state(project: ComposeProject) -> None:
 def record_owner(project: ComposeProject) -> None:
     """Name the project in a record beside each part of its data. The caller has checked that none is another project's.
 
-    Raises: EnvironmentFault.
+    Nodes work without a record, so one that cannot be written is only a warning.
     """
     directory = _resolve(project.directory)
     files = [os.path.relpath(file, project.directory) if file.parent == project.directory else file for file in project.files]
@@ -77,8 +78,11 @@ def record_owner(project: ComposeProject) -> None:
         record = _record_of(path)
         with contextlib.suppress(OSError, ValueError):
             if record.read_text(encoding="ascii") == text:
-                continue  # a full disk does not stop an `up` that has nothing to do
-        write_file(record, text)
+                continue
+        try:
+            write_file(record, text)
+        except EnvironmentFault as error:
+            print_progress(f"warning: A copy of this project might not notice whose data this is. {error.message}")
 
 
 def list_data_paths(project: ComposeProject) -> list[Path]:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from node_runtime.client.places import NoClusterError, locate
 from tests.support.cli import votesync
 from tests.support.memory_engine import MemoryEngine
 from tests.support.posix import needs_symlinks
@@ -164,6 +165,23 @@ def test_a_damaged_record_counts_as_none_and_is_written_again(lab, content):
     assert json.loads(record.read_text())["directory"] == str(lab)
 
 
+def test_a_record_that_cannot_be_written_stops_nothing(lab):
+    (lab / "shared_data/.votesync-owner").unlink()
+    (lab / "shared_data/.votesync-owner").mkdir()
+    assert "might not notice whose data" in run(lab, "generate --nodes 3").stderr
+
+
+def test_the_library_does_not_find_the_original_s_nodes_through_a_link(lab):
+    link(lab, ".votesync")
+    variables = {"ID": "0", "PORT": "1", "CLUSTER": "lab", "SHARED_DIR": f"{lab}/shared_data", "DATA_DIR": f"{lab}/{JOURNAL}"}
+    state = lab / ".votesync/local/lab/state.json"
+    state.parent.mkdir(parents=True)
+    state.write_text(json.dumps({"records": {"cluster_sync_1": {"role": "node", "environment": variables}}}))
+    assert locate(lab).output == lab / "shared_data/output.txt"
+    with pytest.raises(NoClusterError, match="belongs to the project"):
+        locate(copy(lab))
+
+
 @pytest.mark.parametrize("part", ["shared_data", ".votesync", ".votesync/data", JOURNAL])
 def test_a_link_to_a_disk_that_is_not_mounted_is_named_and_nothing_is_recovered(lab, tmp_path, part):
     link(lab, part)
@@ -171,6 +189,14 @@ def test_a_link_to_a_disk_that_is_not_mounted_is_named_and_nothing_is_recovered(
     for line in ("up", "recover --yes", "status"):
         assert f"{part} is a link to {tmp_path / 'disk'}" in run(lab, line, code=4).stderr, line
     assert not (tmp_path / "disk").exists()
+
+
+@pytest.mark.parametrize(("part", "said"), [(".votesync", "The journals are gone"), (".votesync/data", "were kept")])
+def test_down_says_what_became_of_linked_journals(lab, part, said):
+    link(lab, part)
+    output = run(lab, "down -v").stdout
+    assert said in output
+    assert (lab / JOURNAL).exists() == (said == "were kept") == ("nothing to remove" in output)
 
 
 def test_journals_behind_a_link_are_recovered(lab):
