@@ -48,11 +48,18 @@ def down(
     if volumes:
         journals.clear_member_count(project)
         journals.remove_markers(project)
-    outcome = f"removed {plural(len(removed), 'service')}" if removed else "nothing to remove"
+    outcome = "nothing to remove"
+    if removed:
+        outcome = f"removed {plural(len(removed), 'service')}"
+    elif any(str(node.data_dir) in result.others for node in project.nodes):
+        outcome = "removed the journals"
+    has_journals = not all(map(journals.is_fresh, project.nodes))
     text = f"{project.name}: {outcome}."
     if project.services and project.output.exists():
         text += f" {project.output.relative_to(project.shared_dir.parent)} was kept."
-        if volumes:
+        if volumes and has_journals:
+            text += " Journals that lie outside of .votesync were kept too."
+        elif volumes:
             text += " The journals are gone: continue it with `votesync recover`, or start again with `votesync up --fresh`."
     if run is not None:
         text += f"\nThe run was recorded: votesync runs show {run.name}"
