@@ -110,15 +110,18 @@ class Stream(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         meter = self._links.meter
+        is_cut = self._is_cut(steady_ticks())
         for chunk in self._splitter.split(data):
             message = meter.count_sent(self._route, chunk.data) if chunk.is_first else None
             if self._has_sent_last:
                 self._is_dialogue = self.reverse._is_dialogue = False
             self._has_sent_last = True
             self.reverse._has_sent_last = False
-            self._waiting.append((chunk, message, self._is_dialogue))
-            if message is not None and self._is_cut(message.sent):
+            if message is not None and is_cut:
                 meter.count_held(message)
+            elif is_cut and not self._waiting:  # the cut has come in the middle of a message
+                self._traffic.held += 1
+            self._waiting.append((chunk, message, self._is_dialogue))
         self._waiting_bytes += len(data)
         self._traffic.bytes += len(data)
         self.resume()

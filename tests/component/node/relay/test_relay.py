@@ -121,6 +121,20 @@ async def test_a_cut_holds_everything_back_until_it_is_healed():
         writer.close()
 
 
+async def test_a_cut_that_holds_only_the_rest_of_a_message_is_counted():
+    async with Link() as link, link.node():
+        reader, writer = await link.call()
+        for data in b"first\n", b"sec":
+            writer.write(data)
+            assert await reader.readexactly(len(data)) == data
+        link.fault("cut", 0, 1)
+        writer.write(b"ond\n")
+        await eventually(lambda: link.relay.traffic[0, 1].held == 1)
+        link.heal()
+        assert await reader.readline() == b"ond\n"
+        writer.close()
+
+
 async def test_a_cut_of_one_way_leaves_the_other():
     async with Link() as link, link.node():
         reader, writer = await link.call()
