@@ -12,6 +12,7 @@ from pathlib import Path
 
 from benchmarks import compare, curves, jetstream, machine, report, round_cost, single, start, store, tables, watching, writers
 from benchmarks.procs import BenchmarkError
+from benchmarks.send_latency import measure_send
 from benchmarks.store import Result
 from benchmarks.systems.base import Span
 
@@ -40,10 +41,12 @@ RUNS: Mapping[str, Run] = {
     "verify": lambda o: single.verify(o.dir, o.blocks, o.repetitions or 3),
     "up": lambda o: single.up(o.dir, o.repetitions or 5),
     "failover": lambda o: single.failover(o.dir, o.repetitions or 20),
+    "send": lambda o: measure_send(o.dir, o.repetitions or 200),
     "top": lambda o: watching.top(o.seconds or 3.0, o.repetitions or 6),
     "live": lambda o: watching.live(o.seconds or 3.0, o.repetitions or 6),
 }
-GROUPS: Mapping[str, Sequence[str]] = {"all": tuple(RUNS), "report": ()}
+# `send` needs the Docker Engine, which has to be stopped for the others.
+GROUPS: Mapping[str, Sequence[str]] = {"all": tuple(name for name in RUNS if name != "send"), "report": ()}
 
 
 def parser() -> argparse.ArgumentParser:
@@ -55,7 +58,7 @@ def parser() -> argparse.ArgumentParser:
     )
     options.add_argument("--seconds", type=float, help="of each measurement")
     options.add_argument("--warm-up", type=float, default=1.0, help="seconds before, which do not count (default: 1)")
-    options.add_argument("--repetitions", type=int, help="of each measurement (default: 1 to 20, by benchmark)")
+    options.add_argument("--repetitions", type=int, help="of each measurement (default: 1 to 200, by benchmark)")
     options.add_argument("--size", type=int, default=16, help="bytes of a message's text (default: 16)")
     options.add_argument("--only", action="append", metavar="NAME", help="compare: systems whose names begin so")
     options.add_argument("--lines", type=int, default=3_000, help="writers: lines of each of the ten processes")

@@ -186,7 +186,7 @@ RENDERERS: Mapping[str, Callable[[Result], str]] = {
     "sessions": curve,
     "leader": facts,
     "long-log": long_log,
-    **dict.fromkeys(("start", "verify", "up", "failover", "top", "live"), facts),
+    **dict.fromkeys(("start", "verify", "up", "failover", "send", "top", "live"), facts),
 }
 
 
