@@ -127,6 +127,19 @@ def tolerate_closed_pipes() -> None:
         setattr(sys, name, io.TextIOWrapper(io.BufferedWriter(file), old.encoding, old.errors, line_buffering=flushes_lines))
 
 
+def abandon_output() -> None:
+    """Drop all further output, including a write that waits for a reader that hangs. A signal handler may call this."""
+    if "stdout" in _redirected:
+        _redirected["stdout"].is_abandoned = True
+        with open(os.devnull, "wb") as nowhere:
+            os.dup2(nowhere.fileno(), _redirected["stdout"].fileno())
+
+
+def has_dropped_output() -> bool:
+    """Return whether what was printed has reached nobody, because stdout or its other end is closed."""
+    return sys.__stdout__ is None or ("stdout" in _redirected and _redirected["stdout"].is_abandoned)
+
+
 def is_output_closed() -> bool:
     """Return whether the reader of stdout has gone. Except on Windows, this is known even before the next write."""
     if "stdout" in _redirected and _redirected["stdout"].is_abandoned:

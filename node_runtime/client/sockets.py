@@ -10,20 +10,30 @@ import socket
 import ssl
 import time
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
 from typing import Any
 
-from node_runtime.client.background import JOB_POLL_S
+from node_runtime.client.background import JOB_POLL_S, Job
 from node_runtime.client.credentials import Access, Credentials
 from node_runtime.client.failover import ADDRESS_TIMEOUT_S, CONNECT_TIMEOUT_S, Link
 from node_runtime.client.lookups import Lookups
 from node_runtime.client.queries import Query
 from node_runtime.client.session import Session
 from node_runtime.errors import ClientProtocolError, Timeout
+from node_runtime.protocol.config import Address
 
 _READ_BYTES = 16 * 1024
 _NO_SIGPIPE = getattr(socket, "MSG_NOSIGNAL", 0)  # the program may have restored the default action, which ends it
 _CONNECTING = {0, errno.EINPROGRESS, errno.EWOULDBLOCK}
 _FAILURES = (OSError, UnicodeError, ClientProtocolError)  # refused, unreachable, an invalid name, or not a node
+_TUNNEL_TIMEOUT_S = 10.0  # opening one may start a process, or log in to another machine
+
+
+@dataclass(frozen=True, slots=True)
+class TunnelAddress(Address):
+    """The address of a node that is not reached over the network. `connect` returns a socket, and may block."""
+
+    connect: Callable[[], socket.socket] = field(compare=False)
 
 
 def wait(readers: Sequence[int], writers: Sequence[int], seconds: float) -> bool:
@@ -93,6 +103,7 @@ class _Connection:
         self._link = link
         self._tls = None if credentials.tls is None else _Tls(credentials, credentials.tls)
         self._lookups = lookups
+        self._tunnel: Job[socket.socket] | None = None
         self._next_address_at = math.inf
         self.addresses: list[Any] = []  # of the host, which have not been tried yet
 
@@ -101,8 +112,11 @@ class _Connection:
 
         Raises: one of `_FAILURES`.
         """
-        if self.socket is None and not self._resolve():
-            return
+        if self.socket is None:
+            address = self._link.address
+            has_found = self._open_tunnel(address) if isinstance(address, TunnelAddress) else self._resolve()
+            if not has_found:
+                return
         if not self.is_connected and not self._connect():
             return
         if self._tls is not None:
@@ -111,6 +125,19 @@ class _Connection:
             if not self._tls.is_established:
                 return
         self.is_open = True
+
+    def _open_tunnel(self, address: TunnelAddress) -> bool:
+        """Return whether the tunnel is open. One that opens after its link was dropped is closed with its last reference."""
+        if self._tunnel is None:
+            self._link.deadline = time.monotonic() + _TUNNEL_TIMEOUT_S
+            self._tunnel = Job(address.connect)
+        if self._tunnel.error is not None:
+            raise self._tunnel.error
+        self.socket = self._tunnel.result
+        if self.socket is not None:
+            self.socket.setblocking(False)
+            self.is_connected = True
+        return self.is_connected
 
     def _resolve(self) -> bool:
         addresses = self._lookups.resolve(self._link.address)

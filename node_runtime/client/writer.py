@@ -372,6 +372,8 @@ class Writer:
         self._search_pause = min(2 * self._search_pause, MAX_SEARCH_S)
         self._search_at = math.inf if self.session.is_ready else now + self._search_pause
         if error is not None:
+            if self._locator.cached_location is not None:  # `refresh` has kept the expected errors to itself
+                self.log_records.append((logging.WARNING, f"cannot look for the cluster again: {error!r}"))
             for call in self._waiting:
                 if call.deadline != math.inf:  # log records have no deadline: they wait for the cluster
                     call.finish(error)

@@ -17,6 +17,7 @@ from node_runtime.client.history import shared_dir
 from node_runtime.client.places import ClusterLocation
 from node_runtime.errors import NodeError
 from node_runtime.load.batch import SIGNAL_EXIT_CODES, print_json
+from node_runtime.load.lines import LineSplitter
 from node_runtime.load.sender import Sender, SendJob, new_session_name
 from node_runtime.protocol.config import HISTORY_DIR, Address, order_nodes_for_client, parse_peers
 from node_runtime.protocol.messages import NodeId
@@ -95,9 +96,7 @@ def _send_input(sender: Sender, first_time: int | None) -> int:
 
 
 def _read_whole_lines() -> Iterator[bytes]:
-    rest = b""
+    splitter = LineSplitter()
     while chunk := os.read(sys.stdin.fileno(), 1 << 16):
-        lines, line_feed, rest = (rest + chunk).rpartition(b"\n")
-        yield lines + line_feed
-    if rest:
-        yield rest + b"\n"
+        yield splitter.split(chunk)
+    yield splitter.finish()

@@ -19,7 +19,8 @@ from pathlib import Path
 from typing import Any
 
 from node_runtime.client.calls import Call, Closed
-from node_runtime.client.history import read_progress
+from node_runtime.client.failover import Link
+from node_runtime.client.history import SessionProgress, read_progress
 from node_runtime.client.places import ClusterLocation, Locator
 from node_runtime.client.session import Message, Session
 from node_runtime.client.sockets import Sockets, wait
@@ -56,6 +57,41 @@ def new_session_name() -> str:
     return f"{SEND_SESSION_PREFIX}{secrets.token_hex(6)}"
 
 
+class LineBatch:
+    """Whole lines of UTF-8. The valid ones become `messages`, one microsecond apart, which show at any time how far they are.
+
+    Lines are counted from 1.
+    """
+
+    def __init__(self, data: bytes, first_time: int) -> None:
+        self.line_count = data.count(b"\n")
+        self.messages: list[Message] = []
+        self.message_lines: list[int] = []  # the line of each message
+        self._refusals: Replies = []
+        for number, line in enumerate(data.decode(errors="surrogateescape").split("\n")[:-1], 1):
+            text = line.rstrip("\r")
+            if find_text_problem(text) is None:
+                self.messages.append(Message(text, first_time + len(self.messages)))
+                self.message_lines.append(number)
+            else:
+                self._refusals.append({"line": number, "code": "bad_text", "retry": False, **describe_bad_line(text)})
+
+    def list_replies(self, session: str, failure: dict[str, Any] | None) -> Replies:
+        """Return a reply for each line that is invalid or written, and then the `failure`, if there is one."""
+        replies = [{"ok": False, "session": session, **refusal} for refusal in self._refusals]
+        replies += (_describe_ack(message) for message in self.messages if message.node is not None)
+        return replies if failure is None else [*replies, failure]
+
+
+class _SendSession(Session):
+    """A session that waits for new credentials if a node refuses those that have worked before."""
+
+    def receive(self, link: Link, reply: dict[str, Any], now: float) -> list[Message]:
+        if self.acked and reply.get("code") in ("no_token", "wrong_token"):
+            reply = {**reply, "retry": True}
+        return super().receive(link, reply, now)
+
+
 class _SendSettings(LogSettings):
     """What `send` decides differently from a log: it stays in one session, and uses the nodes in the given order."""
 
@@ -64,13 +100,14 @@ class _SendSettings(LogSettings):
         super().__init__(locator, None, keeps_history=is_own)
         self.history_limit = math.inf  # a long history drops its older half instead
         self._job = job
+        self.earlier_run = self._read_earlier_run()
 
     def create_session(self, writer: int) -> Session:
         job = self._job
         options: dict[str, Any] = {"window": job.window, "patience_s": _PATIENCE_S, "needs_offsets": True}
         if job.first is None:
-            return Session(job.session, 0 if job.is_new else None, writer=writer, follows_leader=False, **options)
-        return Session(job.session, job.first - 1, invoked=self._read_last_invoked(), match_time=job.match_time, **options)
+            return _SendSession(job.session, 0 if job.is_new else None, writer=writer, follows_leader=False, **options)
+        return _SendSession(job.session, job.first - 1, invoked=self.earlier_run.invoked, match_time=job.match_time, **options)
 
     def home_node_index(self, session: str, count: int) -> int:
         return 0
@@ -81,18 +118,23 @@ class _SendSettings(LogSettings):
         if name.endswith("00") or (directory / f"{name}.jsonl").stat().st_size > _LONG_HISTORY:
             prune_histories(directory, f"{SEND_SESSION_PREFIX}*.jsonl")
 
-    def _read_last_invoked(self) -> int:
-        """Return the highest number that an earlier run has recorded in this session's history."""
+    def _read_earlier_run(self) -> SessionProgress:
+        """Return what an earlier run has recorded in this session's history."""
+        job = self._job
         directory = self.locator.location().history
-        if not self.keeps_history or directory is None:
-            return 0
+        if not self.keeps_history or directory is None or job.first is None:
+            return SessionProgress()
         try:
-            with (directory / f"{self._job.session}.jsonl").open("rb") as lines:
+            with (directory / f"{job.session}.jsonl").open("rb") as lines:
                 # After the last message that was sent, there is only a short line for each one in the window.
                 lines.seek(max(0, lines.seek(0, os.SEEK_END) - _LONG_HISTORY - 256 * WINDOW))
-                return read_progress(lines, self._job.session).invoked
+                progress = read_progress(lines, job.session)
+                if job.first > progress.invoked or job.first in progress.pending:
+                    return progress
+                lines.seek(0)
+                return read_progress(lines, job.session)
         except OSError:  # there was no such run, or the writer will warn that it cannot keep a history
-            return 0
+            return SessionProgress()
 
 
 class Sender:
@@ -115,28 +157,22 @@ class Sender:
         self._drive(lambda: self._writer.session.is_ready, timeout)
 
     def send(self, data: bytes, first_time: int) -> Replies:
-        """Append whole lines of UTF-8, one microsecond apart. Return a reply for each one that is written or invalid.
-
-        If there are others, a last reply with `retry` says why. Nothing more may be sent then.
-        """
+        """Deliver whole lines, and return their replies."""
         session_name = self._writer.session.name
-        replies: Replies = []
-        messages: list[Message] = []
-        for number, line in enumerate(data.decode(errors="surrogateescape").split("\n")[:-1], 1):
-            text = line.rstrip("\r")
-            if find_text_problem(text) is None:
-                messages.append(Message(text, first_time + len(messages)))
-            else:
-                refusal = {"ok": False, "session": session_name, "line": number, "code": "bad_text", "retry": False}
-                replies.append(refusal | describe_bad_line(text))
+        batch = LineBatch(data, first_time)
+        return batch.list_replies(session_name, self.deliver(batch))
+
+    def deliver(self, batch: LineBatch) -> dict[str, Any] | None:
+        """Append the messages of a batch. If some are not acknowledged, return a reply that says why.
+
+        Nothing more may be sent then, or after a KeyboardInterrupt: it could overtake a message whose outcome is unknown.
+        """
+        self._restore_times(batch.messages)
         call = Call()
-        call.messages = messages
+        call.messages = batch.messages
         self._writer.inbox.append(call)
         self._drive(lambda: call.is_done, self._timeout)
-        replies += (_describe_ack(message) for message in messages if message.node is not None)
-        if call.first_unacknowledged() is not None:
-            replies.append(self._describe_failure(self._writer.session))
-        return replies
+        return None if call.first_unacknowledged() is None else self._describe_failure(self._writer.session)
 
     def close(self) -> None:
         """End the session and its history."""
@@ -146,6 +182,15 @@ class Sender:
         if self._settings.keeps_history and directory is not None:
             with contextlib.suppress(OSError):  # it has no history, or the writer has warned
                 self._settings.prune_histories(directory)
+
+    def _restore_times(self, messages: list[Message]) -> None:
+        """Give messages that an earlier run has sent the times in its history, with which `verify` compares the file."""
+        sent_earlier = self._settings.earlier_run.pending
+        if sent_earlier:
+            for seq, message in enumerate(messages, self._writer.session.acked_seq + 1):
+                stamp, text = sent_earlier.pop(seq, (0, None))
+                if text == message.text:
+                    message.time = stamp
 
     def _drive(self, is_done: Callable[[], bool], timeout: float) -> None:
         """Exchange bytes with the nodes until `is_done`, or until nothing was acknowledged for `timeout` seconds."""

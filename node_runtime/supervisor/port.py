@@ -1,7 +1,8 @@
 """The supervisor's port for the operator. Each request is a JSON line, optionally followed by a binary body.
 
 For example, `{"op":…,"body":5}` is followed by five bytes. Replies have the same form. On an address that other machines can
-reach, the port requires TLS and an operator certificate of this cluster.
+reach, the port requires TLS and an operator certificate of this cluster. After the request `connect`, the connection leads to
+the node's client port instead.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from typing import BinaryIO
 
 from node_runtime import tls
 from node_runtime.errors import ConfigError, NodeError
+from node_runtime.net.splice import splice_sockets
 from node_runtime.protocol.config import Address, TlsFiles
 
 MAX_LINE = 64 * 1024
@@ -34,15 +36,20 @@ Answer = Callable[[dict[str, object], bytes], Reply]
 class OperatorPort:
     """Calls `answer` for each request, in one thread per connection. It binds the port immediately, and accepts after `open`.
 
+    `connect` returns a connection to the node's client port.
+
     Raises: ConfigError if other machines could reach it without TLS, OSError if the port is in use.
     """
 
-    def __init__(self, address: Address, cluster: str, files: TlsFiles | None, answer: Answer) -> None:
+    def __init__(
+        self, address: Address, cluster: str, files: TlsFiles | None, answer: Answer, connect: Callable[[], socket.socket]
+    ) -> None:
         if files is None and not _is_loopback(address.host):
             raise ConfigError("TLS_KEY", None, f"set, with TLS_CA and TLS_CERT, as other machines can reach {address}")
         self._cluster = cluster
         self._context = tls.server_context(files) if files is not None else None
         self._answer = answer
+        self._connect = connect
         self._slots = threading.BoundedSemaphore(MAX_CONNECTIONS)
         self._handshaking: dict[socket.socket, None] = {}  # connections that have not finished their handshake, oldest first
         self._listener = socket.socket()
@@ -80,15 +87,35 @@ class OperatorPort:
         return self._slots.acquire(timeout=1.0)
 
     def _serve(self, connection: socket.socket) -> None:
-        try:
-            with contextlib.suppress(OSError, ValueError, NodeError), connection:  # on any error, the client has to reconnect
+        # On any error, the client has to reconnect.
+        with contextlib.suppress(OSError, ValueError, NodeError), connection, contextlib.ExitStack() as stack:
+            try:
                 connection.settimeout(HANDSHAKE_SECONDS)
-                with self._authenticate(connection) as sock, sock.makefile("rb") as stream:
-                    sock.settimeout(IDLE_SECONDS)
-                    while line := stream.readline(MAX_LINE):
-                        sock.sendall(self._reply(line, stream))
-        finally:
-            self._slots.release()
+                sock = stack.enter_context(self._authenticate(connection))
+                node = self._answer_requests(sock)
+            finally:
+                self._slots.release()  # the node limits its clients itself, and they must not lock the operator out
+            if node is not None:
+                with node:
+                    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+                    sock.sendall(_encode_reply({"ok": True}, b""))
+                    splice_sockets(sock, node)
+
+    def _answer_requests(self, sock: socket.socket) -> socket.socket | None:
+        """Answer until the connection ends, or until `connect` succeeds. Return the connection to the node then."""
+        sock.settimeout(IDLE_SECONDS)
+        with sock.makefile("rb") as stream:
+            while line := stream.readline(MAX_LINE):
+                request, body = _read_request(line, stream)
+                if request.get("op") != "connect":
+                    sock.sendall(_encode_reply(*self._answer(request, body)))
+                    continue
+                try:
+                    return self._connect()
+                except OSError as error:
+                    sock.sendall(_encode_reply({"ok": False, "error": str(error), "kind": type(error).__name__}, b""))
+        return None
 
     def _authenticate(self, connection: socket.socket) -> socket.socket:
         """Return the connection, wrapped in TLS if that is configured.
@@ -111,20 +138,24 @@ class OperatorPort:
             del self._handshaking[tls_socket]
         return tls_socket
 
-    def _reply(self, line: bytes, stream: BinaryIO) -> bytes:
-        """Read the body of the request in `line`, and return the encoded reply.
 
-        Raises: ValueError if the request is malformed, after which the stream cannot be parsed any further.
-        """
-        request = json.loads(line)
-        size = request.pop("body", 0) if isinstance(request, dict) else None
-        if not isinstance(size, int) or not 0 <= size <= MAX_BODY:
-            raise ValueError("not a request")
-        body = stream.read(size)
-        if len(body) < size:
-            raise ValueError("the connection ended within a request")
-        fields, data = self._answer(request, body)
-        return json.dumps(fields | {"body": len(data)}, separators=(",", ":")).encode() + b"\n" + data
+def _read_request(line: bytes, stream: BinaryIO) -> tuple[dict[str, object], bytes]:
+    """Return the request in `line`, and read its body.
+
+    Raises: ValueError if the request is malformed, after which the stream cannot be parsed any further.
+    """
+    request = json.loads(line)
+    size = request.pop("body", 0) if isinstance(request, dict) else None
+    if not isinstance(size, int) or not 0 <= size <= MAX_BODY:
+        raise ValueError("not a request")
+    body = stream.read(size)
+    if len(body) < size:
+        raise ValueError("the connection ended within a request")
+    return request, body
+
+
+def _encode_reply(fields: dict[str, object], data: bytes) -> bytes:
+    return json.dumps(fields | {"body": len(data)}, separators=(",", ":")).encode() + b"\n" + data
 
 
 def _is_loopback(host: str) -> bool:

@@ -29,7 +29,7 @@ from node_runtime.disk.storage import OsStorage, create_durably, make_dir, open_
 from node_runtime.errors import ConfigError, NodeError
 from node_runtime.net import admin_client
 from node_runtime.platform import RESOURCE_ERRORS
-from node_runtime.protocol.config import Address, tls_files
+from node_runtime.protocol.config import Address, NodeConfig, tls_files
 from node_runtime.supervisor.bounded_log import CHECK_SECONDS, BoundedLog, read_log_limit, seek_to_data
 from node_runtime.supervisor.port import OperatorPort, Reply
 
@@ -37,6 +37,7 @@ CHUNK_SIZE = 4 * 1024 * 1024  # bytes of a file in one reply
 LOG_PREFIX = "log-"
 _GRACE_S = 4.0  # seconds between SIGTERM and SIGKILL when the container is stopped; Docker allows a second more
 _POLL_S = 0.02
+_CONNECT_S = 3.0
 _PROGRAMS = ("client", "bench", "ctl")  # what may be run next to the service
 
 
@@ -274,6 +275,19 @@ class Supervisor:
             return {"ok": False, "error": "it did not finish in time", "kind": "TimeoutError"}, b""
         return {"ok": True, "code": result.returncode, "stdout": len(result.stdout)}, result.stdout + result.stderr
 
+    def connect_to_node(self) -> socket.socket:
+        """Return a connection to the client port of this service's node.
+
+        Raises: OSError if the service is no node, or does not listen.
+        """
+        try:
+            port = NodeConfig.from_env(self._environment).client_address.port
+        except NodeError:
+            raise OSError("this service is not a node") from None
+        connection = socket.create_connection(("127.0.0.1", port), _CONNECT_S)
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        return connection
+
     def _check_reachable(self, request: dict[str, object], _body: bytes) -> Reply:
         """Check that a TCP port can be reached from this host.
 
@@ -340,8 +354,10 @@ def _set_up(command: Sequence[str], env: Mapping[str, str]) -> tuple[Child, Boun
     child = Child(command, log)
     bounded = BoundedLog(log, read_log_limit(env))
     address = Address(env.get("BIND", "127.0.0.1"), int(port))
-    answer = Supervisor(root, child, log, bounded, env).answer
-    operator_port = OperatorPort(address, env.get("CLUSTER", "votesync"), tls_files(env), answer)
+    supervisor = Supervisor(root, child, log, bounded, env)
+    operator_port = OperatorPort(
+        address, env.get("CLUSTER", "votesync"), tls_files(env), supervisor.answer, supervisor.connect_to_node
+    )
     required_file = env.get("START_IF")
     if command and (not required_file or (root / required_file).exists()):
         child.start()

@@ -7,30 +7,35 @@ each answer at once.
 from __future__ import annotations
 
 import contextlib
+import os
 import signal
-import threading
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from time import time_ns
 from typing import Annotated, Any
 
 import typer
 
+from node_runtime.client.places import CLUSTER_ENV_VAR
 from node_runtime.errors import RECOVER_HINT
-from node_runtime.load.sender import SendJob, new_session_name
+from node_runtime.load.sender import LineBatch, SendJob, new_session_name
 from node_runtime.protocol.blocks import is_session
 from node_runtime.protocol.messages import MAX_TIME
 from votesync_cli import completions
-from votesync_cli.actions.input_lines import read_input_lines
-from votesync_cli.actions.sending import ProjectRoute, Route, open_access_route
-from votesync_cli.engines.context import open_project, warn_of_project_above
-from votesync_cli.errors import Interrupted, UsageError
+from votesync_cli.actions.input_lines import InputLines, open_input_lines
+from votesync_cli.actions.send_account import RepeatedOptions, SendAccount
+from votesync_cli.actions.sending import ProjectRoute, Route, open_access_route, open_named_route
+from votesync_cli.actions.stop_signals import StopRequest
+from votesync_cli.advice import add_project_flags, format_command_line
+from votesync_cli.engines.context import compose_file_path, open_project, read_project, warn_of_project_above
+from votesync_cli.errors import Interrupted, UsageError, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.options import TimeoutOption
 from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult, plural
-
-MAX_BATCH_LINES = 20_000  # take a few seconds, which is how long Ctrl-C has to wait
+from votesync_cli.streams import has_dropped_output
 
 LinesArgument = Annotated[
     list[str] | None, typer.Argument(metavar="[LINE]...", help="Lines to append; omit them or use - to read standard input.")
@@ -94,93 +99,121 @@ def send(
     if number is not None and session is None:
         raise UsageError("--number needs --session.", "Lines are numbered within a session.")
     job = SendJob(session or new_session_name(), number, timeout, is_new=session is None)
-    with contextlib.ExitStack() as stack:
-        if access is not None:
-            route = open_access_route(access, node, job, failover=failover)
-        else:
-            warn_of_project_above(global_options)
-            engine, project = stack.enter_context(open_project(global_options))
-            route = ProjectRoute(engine, project, node, job, failover=failover)
+    stop = StopRequest()
+    with stop.listening(), contextlib.ExitStack() as stack:
+        with stop.interruptible():
+            if access is not None:
+                route = open_access_route(access, node, job, failover=failover)
+            elif os.environ.get(CLUSTER_ENV_VAR) and not _has_project(global_options):
+                route = open_named_route(os.environ[CLUSTER_ENV_VAR], node, job, failover=failover)
+            else:
+                warn_of_project_above(global_options)
+                reopen = partial(open_project, global_options)
+                engine, project = stack.enter_context(reopen())
+                route = ProjectRoute(engine, project, node, job, failover=failover, reopen=reopen)
         stack.callback(route.close)
-        yield from send_batches(route, read_input_lines(lines, encoding), job.session, time)
+        source = open_input_lines(lines, encoding, stop)
+        yield from send_lines(route, source, SendAccount(job, RepeatedOptions(access, encoding, time)), stop)
 
 
-def send_batches(route: Route, batches: Iterable[bytes], session: str, time: int | None) -> Iterator[CommandResult]:
-    """Send the batches one after the other, in parts, and yield each part's result at once. `time` is that of the first line.
-
-    Raises: Interrupted after Ctrl-C, with how far the input is written.
-    """
-    answered = 0  # lines of the input
-    in_flight = 0
-    written = 0
+def _has_project(global_options: GlobalOptions) -> bool:
+    """Return whether the options name a project, or the current directory belongs to one of votesync."""
+    if global_options.file is not None or global_options.project is not None:
+        return True
     try:
-        for data in batches:
-            first_time = time_ns() // 1000 - written if time is None else time
-            lines = data.split(b"\n")[:-1]
-            for start in range(0, len(lines), MAX_BATCH_LINES):
-                part = lines[start : start + MAX_BATCH_LINES]
-                with _postpone_ctrl_c():
-                    in_flight = len(part)
-                    replies = route.send(b"\n".join(part) + b"\n", first_time + written)
-                    if len(replies) < len(part) or any(reply.get("retry") for reply in replies):
-                        yield summarize_replies(replies, len(lines) - start, answered)
-                        return  # a later line could overtake one whose outcome is unknown
-                    sessions = [reply["session"] for reply in replies if reply.get("ok")]
-                    session = sessions[-1] if sessions else session  # it changes if another writer has the name
-                    written += len(sessions)
-                    answered += len(part)
-                    in_flight = 0
-                    yield summarize_replies(replies, len(part), answered - len(part))
+        read_project(global_options)
+    except UsageError:  # the compose file is missing, another program's, or damaged
+        file = compose_file_path(global_options)
+        return file.exists() and file.with_name(".votesync").exists()
+    return True
+
+
+def send_lines(route: Route, source: InputLines, account: SendAccount, stop: StopRequest) -> Iterator[CommandResult]:
+    """Send the batches one after the other, and yield each one's result at once. Every early end comes with the account.
+
+    Raises: Interrupted after a signal, UsageError if there are no lines, and what the route raises.
+    """
+    try:
+        yield from _send_batches(route, source, account, stop)
     except KeyboardInterrupt:
-        raise _interrupted_error(session, written, answered, in_flight) from None
+        raise _interrupted_error(source, account, stop) from None
+    except VotesyncError as error:
+        if account.has_sent or (account.line_count and source.is_stream):
+            error.hint = "\n".join([error.hint, *_describe_end(source, account)]).strip()
+        raise
+    except BaseException:  # GeneratorExit, if the results cannot be printed
+        print_progress("\n".join(_describe_end(source, account)))
+        raise
+    if stop.signal is not None:
+        raise _interrupted_error(source, account, stop)
+    if not account.line_count:
+        example = format_command_line("send hello")
+        raise UsageError("Nothing to send.", f"Pass lines as arguments or on standard input: {example}")
 
 
-@contextlib.contextmanager
-def _postpone_ctrl_c() -> Iterator[None]:
-    """Raise the KeyboardInterrupt of a first Ctrl-C at the end of the block, when the outcome of its lines is known."""
-    is_main_thread = threading.current_thread() is threading.main_thread()
-    if not is_main_thread or signal.getsignal(signal.SIGINT) is not signal.default_int_handler:
-        yield
-        return
+def _send_batches(route: Route, source: InputLines, account: SendAccount, stop: StopRequest) -> Iterator[CommandResult]:
+    has_reported_output = False
+    for data in source:
+        before = account.line_count
+        refused = before - account.written
+        session = account.session
+        batch = LineBatch(data, time_ns() // 1000 if account.next_time is None else account.next_time)
+        account.add(batch)
+        try:
+            with stop.interruptible(waits_for_lines=True):
+                failure = route.deliver(batch)
+        except (KeyboardInterrupt, VotesyncError):
+            if replies := batch.list_replies(session, None):
+                yield describe_replies(replies, before, source.encoding)
+            raise
+        result = describe_replies(batch.list_replies(session, failure), before, source.encoding)
+        if failure is not None:
+            ending = _describe_end(source, account) if stop.signal is None else []
+            yield replace(result, errors=(*result.errors, *ending))
+            return  # a later line could overtake one whose outcome is unknown
+        if result.errors:
+            refused += batch.line_count - len(batch.messages)
+            count = f"{refused} of {plural(account.line_count, 'line')} {'was' if refused == 1 else 'were'} not acknowledged."
+            result = replace(result, errors=(*result.errors, count))
+        yield result
+        if not has_reported_output and has_dropped_output():
+            has_reported_output = True
+            print_progress("note: Nothing reads the output. Lines are still sent, but their acknowledgements are not shown.")
 
-    def postpone(*_: object) -> None:
-        signal.signal(signal.SIGINT, signal.default_int_handler)
-        print_progress("Waiting for the lines that are on their way. Press Ctrl-C again to stop at once.")
 
-    signal.signal(signal.SIGINT, postpone)
-    try:
-        yield
-    finally:
-        was_pressed = signal.signal(signal.SIGINT, signal.default_int_handler) is not postpone
-    if was_pressed:
-        raise KeyboardInterrupt
+def _describe_end(source: InputLines, account: SendAccount) -> list[str]:
+    rest = account.describe_rest(has_ended=source.has_ended, has_partial_line=source.has_partial_line)
+    return [f"Ended early: {account.describe_written()}.", *rest]
 
 
-def _interrupted_error(session: str, written: int, answered: int, in_flight: int) -> Interrupted:
-    summary = f"Interrupted: {plural(written, 'line')} {'was' if written == 1 else 'were'} written"
-    if in_flight:
-        hint = f"`votesync file --session {session}` shows what has arrived."
-        return Interrupted(f"{summary}, and lines {answered + 1} to {answered + in_flight} may be.", hint)
-    return Interrupted(f"{summary}.", f"Nothing was sent from line {answered + 1} on.")
+def _interrupted_error(source: InputLines, account: SendAccount, stop: StopRequest) -> Interrupted:
+    cause = "Interrupted" if stop.signal is None or stop.signal == signal.SIGINT else f"Stopped by {stop.signal.name}"
+    _, *rest = _describe_end(source, account)
+    return Interrupted(f"{cause}: {account.describe_written()}.", "\n".join(rest))
 
 
-def summarize_replies(replies: Sequence[Mapping[str, Any]], line_count: int, before: int = 0) -> CommandResult:
-    """Return a line for each written message and an error for each other one. The exit code is 1 if there are errors.
+def describe_replies(replies: Sequence[Mapping[str, Any]], before: int = 0, encoding: str = "utf-8") -> CommandResult:
+    """Return a line for each written message and an error for each other reply. The exit code is 1 if there are errors.
 
-    `line_count` lines were sent, and `before` lines of the input came before them.
+    `before` lines of the input came before these, and the input has this `encoding`.
     """
-    acks = [{**reply, "line": before + reply["line"]} if "line" in reply else reply for reply in replies]
+    acks = [_place_refusal(reply, before, encoding) if "line" in reply else reply for reply in replies]
     written = [f"{_name_message(ack)}: {_describe_position(ack)}" for ack in acks if ack.get("ok")]
     errors = [f"{_name_message(ack)}: {_describe_failure(ack)}" for ack in acks if not ack.get("ok")]
-    errors += dict.fromkeys(ack["hint"] for ack in acks if "hint" in ack)
+    errors += dict.fromkeys(add_project_flags(ack["hint"]) for ack in acks if "hint" in ack)
     if any("byte" in ack for ack in acks):
         errors.append("Name the encoding of the text, for example --encoding cp1252 (Windows) or latin-1.")
     if any(ack.get("code") == "no_quorum" for ack in acks):
-        errors.append(RECOVER_HINT)
-    missing = line_count - len(written)
-    if missing:
-        errors.append(f"{missing} of {plural(line_count, 'line')} {'was' if missing == 1 else 'were'} not acknowledged.")
-    return CommandResult(written, acks, 1 if missing else 0, tuple(errors))
+        errors.append(add_project_flags(RECOVER_HINT))
+    return CommandResult(written, acks, 1 if errors else 0, tuple(errors))
+
+
+def _place_refusal(reply: Mapping[str, Any], before: int, encoding: str) -> Mapping[str, Any]:
+    """Return the refusal of a line in terms of the input, of which the sender has seen only a converted part."""
+    refusal = {**reply, "line": before + reply["line"]}
+    if encoding != "utf-8" and refusal.pop("byte", None) is not None:
+        refusal |= {"error": f"is not {encoding}", "hint": "Name the right encoding with --encoding."}
+    return refusal
 
 
 def _name_message(ack: Mapping[str, Any]) -> str:
@@ -202,5 +235,5 @@ def _describe_position(ack: Mapping[str, Any]) -> str:
 def _describe_failure(ack: Mapping[str, Any]) -> str:
     code = "" if ack.get("code", "unknown") == "unknown" else f" ({ack['code']})"
     reason = str(ack.get("error", "no reason given"))
-    reason = reason.removesuffix(f". {RECOVER_HINT}")  # `summarize_replies` prints the hint once
-    return f"not acknowledged{code}: {reason}"
+    reason = reason.removesuffix(f". {RECOVER_HINT}")  # `describe_replies` prints the hint once
+    return f"not acknowledged{code}: {add_project_flags(reason)}"

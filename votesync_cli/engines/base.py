@@ -6,11 +6,13 @@ the resources of a project by labels or by its own records, never by name.
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Protocol
 
+from node_runtime.protocol.config import HISTORY_DIR
 from votesync_cli.errors import CommandFailed, TimedOut
 from votesync_cli.project.services import ComposeProject, Service
 
@@ -150,6 +152,10 @@ class Engine(Protocol):
         """
         return ()
 
+    def find_history_dir(self, project: ComposeProject) -> Path:
+        """Return where a client on this machine keeps its history, so that `verify` gets it."""
+        return project.shared_dir / HISTORY_DIR
+
     def fetch_states(self, project: ComposeProject, target: Path) -> Path | None:
         """Copy the nodes' `state` and `promised` files from other machines to `target/<service>`, and return `target`.
 
@@ -211,6 +217,9 @@ class Engine(Protocol):
         self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
     ) -> ExecResult:
         """Run a command with the environment of a running service. `<service>:<port>` in it reaches that service."""
+
+    def connect_to_node(self, project: ComposeProject, node: Service) -> socket.socket:
+        """Return a socket that leads to the client port of a running node, even if this machine has no route to it."""
 
     def admin_request(
         self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0

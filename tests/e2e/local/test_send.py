@@ -40,5 +40,6 @@ def test_a_stream_has_one_connection_and_survives_its_node(make_cluster):
         sending.stdin.write("".join(f"{number}\n" for number in range(3, 25_001)))
         sending.stdin.close()
         assert sending.wait(60) == 0
+        assert sending.stderr.read().count("Nothing reads the output") == 1
     assert cluster.data().count(b" - message: ") == 25_000
     cluster.cli("verify")

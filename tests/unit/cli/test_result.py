@@ -98,12 +98,11 @@ def test_send_fails_if_a_line_is_not_acknowledged():
     good = {"ok": True, "session": "s", "seq": 1, "round": 3, "offset": 77}
     old = {"ok": True, "session": "s", "seq": 2, "round": None, "offset": None}
     bad = {"ok": False, "session": "s", "error": "no majority"}
-    assert send.summarize_replies([good, old], 2) == CommandResult(["s #1: round 3, byte 77", "s #2: written"], [good, old])
-    assert send.summarize_replies([good], 2).exit_code == 1
-    failed = send.summarize_replies([good, bad], 2)
+    assert send.describe_replies([good, old]) == CommandResult(["s #1: round 3, byte 77", "s #2: written"], [good, old])
+    failed = send.describe_replies([good, bad])
     assert failed.exit_code == 1
     assert failed.page == ["s #1: round 3, byte 77"]
-    assert failed.errors == ("s: not acknowledged: no majority", "1 of 2 lines was not acknowledged.")
+    assert failed.errors == ("s: not acknowledged: no majority",)
 
 
 def test_doctor_fails_only_for_missing_requirements():

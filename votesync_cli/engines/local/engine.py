@@ -15,6 +15,7 @@ import json
 import os
 import shutil
 import signal
+import socket
 import subprocess
 import time
 from collections.abc import Iterator, Sequence
@@ -231,6 +232,17 @@ class LocalEngine(Engine):
         except OSError as error:
             raise CommandFailed(f"Cannot run {argv[0]}: {error.strerror}.", "Check the spelling of the command.") from None
         return ExecResult(result.returncode, result.stdout, result.stderr)
+
+    def connect_to_node(self, project: ComposeProject, node: Service) -> socket.socket:
+        lifecycle = self._load_lifecycle(project, strict=True)
+        port = int(lifecycle.get_record(node.name).environment["PORT"])
+        lifecycle.require_state(node.name, "running")  # otherwise the port may be another program's
+        try:
+            connection = socket.create_connection((LOOPBACK, port), _HEALTH_TIMEOUT)
+        except OSError as error:
+            raise CommandFailed(f"Cannot connect to {node.display_name}: {error.strerror or error}.", "") from None
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        return connection
 
     def admin_request(
         self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0

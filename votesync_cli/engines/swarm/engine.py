@@ -10,6 +10,7 @@ import contextlib
 import os
 import secrets
 import shutil
+import socket
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -33,6 +34,7 @@ from votesync_cli.engines.swarm.logs import keep_logs_in_sync, log_copy_path, sy
 from votesync_cli.engines.swarm.manager import HEARTBEAT_VARIABLE, SwarmManager
 from votesync_cli.engines.swarm.preflight import check_swarm_project
 from votesync_cli.engines.swarm.supervisors import Supervisors, local_directory
+from votesync_cli.engines.tunnels import start_tunnel
 from votesync_cli.errors import CommandFailed, EnvironmentFault, VotesyncError
 from votesync_cli.project.certificates import authority_of
 from votesync_cli.project.services import ComposeProject, Service
@@ -94,6 +96,8 @@ class SwarmEngine(Engine):
         cleared, failed = query_in_parallel(erasable, lambda name: self._erase_data(project, name))
         kept = {*not_copied, *failed} | (placement.remove_placement(self.manager, project, names) - cleared.keys())
         self.manager.remove_markers(project, names)
+        if names is None:
+            shutil.rmtree(self.find_history_dir(project), ignore_errors=True)
         if not kept:
             return []
         return [f"The old data of {', '.join(sorted(kept))} stays on its host, in a volume {project.name}_*."]
@@ -110,8 +114,13 @@ class SwarmEngine(Engine):
         return removed
 
     def fetch_files(self, project: ComposeProject) -> Sequence[str]:
+        mirror.copy_histories(self.find_history_dir(project), project)
         errors = mirror.fetch_all(self.supervisors, project)
         return [f"The files of {name} are not up to date here: {error.message}" for name, error in errors.items()]
+
+    def find_history_dir(self, project: ComposeProject) -> Path:
+        """Return a directory that `fetch_files` copies like those of the hosts. A history must not be newer than the file."""
+        return local_directory(project).with_name(f"{project.name}.history")
 
     def fetch_states(self, project: ComposeProject, target: Path) -> Path | None:
         recovery.fetch_states(self.supervisors, project, target)
@@ -244,6 +253,12 @@ class SwarmEngine(Engine):
         with self.supervisors.connect(project, name) as link:
             header, output = link.ask("run", stdin, timeout, command=command[3:])
         return ExecResult(int(header["code"]), output[: header["stdout"]], output[header["stdout"] :])
+
+    def connect_to_node(self, project: ComposeProject, node: Service) -> socket.socket:
+        """Ask the node's supervisor to pass the connection on. Raises: NoTunnel if it is too old for that, among others."""
+        with contextlib.ExitStack() as cleanup:
+            link = cleanup.enter_context(self.supervisors.connect(project, node.name))
+            return start_tunnel(link.connect_to_node(), cleanup)
 
     def admin_request(
         self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0

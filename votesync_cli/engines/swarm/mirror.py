@@ -61,6 +61,24 @@ def fetch_all(supervisors: Supervisors, project: ComposeProject) -> Mapping[str,
     return errors | _fetch_matching(supervisors, project, names, lambda file_name: file_name == REMOTE_OUTPUT)
 
 
+def copy_histories(directory: Path, project: ComposeProject) -> None:
+    """Copy the histories of this machine's clients to those of the hosts, unless they are unchanged.
+
+    Raises: EnvironmentFault.
+    """
+    for source in directory.glob("*.jsonl"):
+        target = project.shared_dir / HISTORY_DIR / source.name
+        with translate_os_errors(target), contextlib.suppress(FileNotFoundError):  # it has just been pruned
+            status = source.stat()
+            if not target.exists() or (target.stat().st_size, target.stat().st_mtime_ns) != (
+                status.st_size,
+                status.st_mtime_ns,
+            ):
+                with source.open("rb") as stream, replace_atomically(target) as temporary:
+                    temporary.write_bytes(stream.read(status.st_size))
+                    os.utime(temporary, ns=(status.st_mtime_ns, status.st_mtime_ns))
+
+
 def fetch_outputs(supervisors: Supervisors, project: ComposeProject, names: Collection[str]) -> Mapping[str, VotesyncError]:
     """Copy the output files of the nodes among `names`, and the bytes that their repairs kept. Return the errors by service."""
     nodes = [node.name for node in project.nodes if node.name in names]

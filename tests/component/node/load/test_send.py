@@ -14,14 +14,15 @@ from node_runtime.client.credentials import NO_CREDENTIALS, Access
 from node_runtime.client.places import ClusterLocation
 from node_runtime.client.queries import IdentityQuery
 from node_runtime.client.sockets import run_query
-from node_runtime.load.sender import Sender, SendJob
+from node_runtime.load.sender import LineBatch, Sender, SendJob
 from node_runtime.protocol.config import Address
 from tests.component.node.client.test_client import texts
 from tests.support.gateway_node import FakeNode
 from tests.support.ports import free_port
 from tests.support.waiting import LIMIT, eventually
-from votesync_cli.actions.sending import ExecRoute, open_access_route
-from votesync_cli.commands.send import send_batches, summarize_replies
+from votesync_cli.actions.sending import open_access_route
+from votesync_cli.actions.sending_by_command import UNKNOWN_NUMBER, CommandRoute
+from votesync_cli.commands.send import describe_replies
 from votesync_cli.engines.base import ExecResult
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 
@@ -57,7 +58,7 @@ async def test_lines_are_sent_in_order_and_an_invalid_one_is_reported():
 async def test_a_bad_line_is_refused_with_its_number_its_cause_and_the_way_out(line, cause, way_out):
     async with FakeNode() as node:
         replies = await send(node, SendJob("new"), b"a\n%s\n%s\n" % (line, line))
-        first, _, hint, _ = summarize_replies(replies, 3, before=5).errors
+        first, _, hint = describe_replies(replies, before=5).errors
         assert f"line 7: not acknowledged (bad_text): {cause}" in first
         assert way_out in hint
 
@@ -144,13 +145,38 @@ async def test_with_access_a_refused_line_does_not_change_the_numbers_of_those_t
         fields = {"cluster": "test", "nodes": {0: str(node.address)}, "authority": None, "token": None}
         access.write_text(json.dumps(fields))
         with contextlib.closing(open_access_route(access, None, SendJob("job", timeout=LIMIT), failover=True)) as route:
-            answers = await asyncio.to_thread(list, send_batches(route, [b"no\x00\n", ODD.encode()], "job", None))
-        assert [(answer.errors or answer.page)[-1] for answer in answers] == [
-            "1 of 1 line was not acknowledged.",
-            "2 of 4 lines were not acknowledged.",
-        ]
+            answers = [await asyncio.to_thread(route.send, data, 1) for data in (b"no\x00\n", ODD.encode())]
         assert texts(node) == ["a", "b", "e", "f"]
-        assert [row["line"] for answer in answers for row in answer.to_json() if not row["ok"]] == [1, 2, 3]
+        assert [[row["line"] for row in answer if not row["ok"]] for answer in answers] == [[1], [1, 2]]
+        assert [row["seq"] for row in answers[1] if row["ok"]] == [3, 4]
+
+
+async def test_an_access_file_is_read_again_when_no_node_answers(tmp_path):
+    def write_access(address):
+        access.write_text(json.dumps({"cluster": "test", "nodes": {0: str(address)}, "authority": None}))
+
+    access = tmp_path / "team.votesync"
+    write_access(Address("127.0.0.1", free_port()))
+    async with FakeNode() as node:
+        with contextlib.closing(open_access_route(access, None, SendJob("job", timeout=LIMIT), failover=True)) as route:
+            write_access(node.address)
+            await asyncio.to_thread(route.send, b"a\n", 1)
+        assert texts(node) == ["a"]
+
+
+async def test_a_continued_session_gives_its_lines_the_times_that_its_history_has(tmp_path):
+    lines = b"".join(b"%d%s\n" % (number, b"x" * 16_000) for number in range(50))  # more than the end that is read first
+    async with FakeNode() as node:
+        node.is_deciding = False
+        with contextlib.closing(sender_for(node, SendJob("send-1", is_new=True, timeout=0.1), tmp_path)) as sender:
+            await asyncio.to_thread(sender.connect, LIMIT)
+            await asyncio.to_thread(sender.send, lines, 500)
+    events = [json.loads(line) for line in (tmp_path / "send-1.jsonl").read_text().splitlines()]
+    assert any(event["event"] == "unknown" for event in events)
+    async with FakeNode() as node:
+        await send(node, SendJob("send-1", first=1), lines, time=900, history=tmp_path)
+    events = [json.loads(line) for line in (tmp_path / "send-1.jsonl").read_text().splitlines()]
+    assert [message.time for message in node.file] == [event["time"] for event in events if event["event"] == "invoke"]
 
 
 async def test_an_address_counts_as_the_clusters_only_if_its_node_names_the_clusters_id():
@@ -165,8 +191,8 @@ async def test_an_address_counts_as_the_clusters_only_if_its_node_names_the_clus
     assert not await ask(Address("127.0.0.1", free_port()), "ours")
 
 
-def exec_route(project, job, run_on):
-    return ExecRoute(SimpleNamespace(run_command=run_on), project, lambda: project.nodes, job)
+def command_route(project, job, run_on):
+    return CommandRoute(SimpleNamespace(run_command=run_on), project, lambda: project.nodes, job)
 
 
 def acks(session, *numbers):
@@ -176,20 +202,22 @@ def acks(session, *numbers):
 def test_the_full_disk_of_a_client_of_an_older_release_is_reported(project):
     failed = ExecResult(4, b'{"event":"failed","error":"File too large","file":"/shared/history/send-1.jsonl"}\n')
     with pytest.raises(EnvironmentFault, match=r"Cannot write /shared/history/send-1\.jsonl: File too large"):
-        exec_route(project, SendJob("send-1", is_new=True, timeout=5), lambda *_: failed).send(b"hello\n", 500)
+        command_route(project, SendJob("send-1", is_new=True, timeout=5), lambda *_: failed).deliver(LineBatch(b"hello\n", 500))
 
 
-@pytest.mark.parametrize(("before_dying", "numbers"), [(acks(b"job", 7) + b'{"ok', [7, 8]), (b"", None)])
-def test_a_client_that_dies_runs_again_next_to_another_node_only_if_the_numbers_are_known(project, before_dying, numbers):
+@pytest.mark.parametrize(("first", "numbers"), [(7, [7, 8]), (None, [7, UNKNOWN_NUMBER])])
+def test_a_client_that_dies_runs_again_next_to_another_node_only_if_the_numbers_are_known(project, first, numbers):
     def run_on(project, name, command, stdin, timeout):
         if name == "cluster_sync_1":
-            return ExecResult(137, before_dying)
-        assert command[-2:] == ["--first=7", "--match-time"]
+            return ExecResult(137, acks(b"job", 7) + b'{"ok')
+        assert command[-1] == "--first=7"
         return ExecResult(0, acks(b"job", 7, 8))
 
-    with contextlib.nullcontext() if numbers else pytest.raises(CommandFailed, match="next to node 0 failed: exit code 137"):
-        replies = exec_route(project, SendJob("job", timeout=5), run_on).send(b"a\nb\n", 1)
-        assert [reply["seq"] for reply in replies] == numbers
+    batch = LineBatch(b"a\nb\n", 1)
+    with contextlib.nullcontext() if first else pytest.raises(CommandFailed, match="next to node 0 failed: exit code 137"):
+        command_route(project, SendJob("job", first, timeout=5), run_on).deliver(batch)
+    assert [message.seq for message in batch.messages] == numbers
+    assert [message.node is not None for message in batch.messages] == [True, bool(first)]
 
 
 @pytest.mark.parametrize(
@@ -203,7 +231,7 @@ def test_a_client_that_dies_runs_again_next_to_another_node_only_if_the_numbers_
 )
 def test_the_next_batch_has_numbers_only_if_no_other_writer_can_take_them(project, job, answer, options):
     commands = []
-    route = exec_route(project, job, lambda _project, _name, command, *_: commands.append(command) or ExecResult(0, answer))
-    route.send(b"a\n", 1)
-    route.send(b"b\n", 2)
+    route = command_route(project, job, lambda _project, _name, command, *_: commands.append(command) or ExecResult(0, answer))
+    route.deliver(LineBatch(b"a\n", 1))
+    route.deliver(LineBatch(b"b\n", 2))
     assert [word for word in commands[1] if word.startswith(("--session", "--first"))] == options
