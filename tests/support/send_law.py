@@ -8,6 +8,8 @@ import threading
 
 from tests.support.waiting import LIMIT, until
 
+MAX_LINES_AHEAD = 100  # of the acknowledgements, so that a slow machine does not get more to do
+
 
 class Stream:
     """Writes numbered lines into a `send` for as long as it runs, in pieces that end anywhere. Every 50th line is invalid."""
@@ -29,13 +31,18 @@ class Stream:
     def _produce(self):
         unwritten = b""
         number = 0
-        while not self._is_done.wait(0.003):
-            while len(unwritten) < 100:
-                number += 1
-                unwritten += b"%s %d%s\n" % (self.tag.encode(), number, b"" if number % 50 else b"\x07")
-            size = os.write(self._sink, unwritten[: self._chance.randint(1, 100)])
-            self._produced += unwritten[:size]
-            unwritten = unwritten[size:]
+        acked = 0
+        with self._acks.open("rb") as acks:
+            while not self._is_done.wait(0.003):
+                acked += acks.read().count(b"\n")
+                if number - number // 50 > acked + MAX_LINES_AHEAD:
+                    continue
+                while len(unwritten) < 100:
+                    number += 1
+                    unwritten += b"%s %d%s\n" % (self.tag.encode(), number, b"" if number % 50 else b"\x07")
+                size = os.write(self._sink, unwritten[: self._chance.randint(1, 100)])
+                self._produced += unwritten[:size]
+                unwritten = unwritten[size:]
         self._produced += unwritten[: os.write(self._sink, unwritten)]
         os.close(self._sink)
 
