@@ -202,10 +202,11 @@ class ProjectRoute:
 
     def _open_tunnel(self, node: Service) -> socket.socket:
         try:
-            return self._engine.connect_to_node(self._project, node)
+            tunnel: socket.socket = self._engine.connect_to_node(self._project, node)
         except VotesyncError as error:
             self._problem = self._problem or error.message
             raise ConnectionRefusedError(error.message) from None
+        return tunnel
 
     def _read_credentials(self, node: Service) -> Credentials:
         """Return what a client of this node needs. Raises: EnvironmentFault, CommandFailed."""

@@ -85,6 +85,8 @@ def send(
 ) -> Iterator[CommandResult]:
     """Append lines to the shared file and wait until they are written. The exit code is 1 if any line is not acknowledged.
 
+    Where there is no project, $VOTESYNC names the cluster. After Ctrl-C, SIGTERM or SIGHUP, the lines that were read are sent.
+
     Examples:
       votesync send "a line" "another"
       votesync send "- milk" "- eggs"       lines may start with a dash
@@ -155,7 +157,6 @@ def _send_batches(route: Route, source: InputLines, account: SendAccount, stop: 
     has_reported_output = False
     for data in source:
         before = account.line_count
-        refused = before - account.written
         session = account.session
         batch = LineBatch(data, time_ns() // 1000 if account.next_time is None else account.next_time)
         account.add(batch)
@@ -168,17 +169,22 @@ def _send_batches(route: Route, source: InputLines, account: SendAccount, stop: 
             raise
         result = describe_replies(batch.list_replies(session, failure), before, source.encoding)
         if failure is not None:
-            ending = _describe_end(source, account) if stop.signal is None else []
-            yield replace(result, errors=(*result.errors, *ending))
+            ending = _describe_end(source, account)
+            if not source.is_stream and not account.has_sent:
+                ending = [f"{_count_missing(account.line_count, account)} Nothing was sent."]
+            yield replace(result, errors=(*result.errors, *ending)) if stop.signal is None else result
             return  # a later line could overtake one whose outcome is unknown
         if result.errors:
-            refused += batch.line_count - len(batch.messages)
-            count = f"{refused} of {plural(account.line_count, 'line')} {'was' if refused == 1 else 'were'} not acknowledged."
-            result = replace(result, errors=(*result.errors, count))
+            refused = account.line_count - account.written
+            result = replace(result, errors=(*result.errors, _count_missing(refused, account)))
         yield result
         if not has_reported_output and has_dropped_output():
             has_reported_output = True
             print_progress("note: Nothing reads the output. Lines are still sent, but their acknowledgements are not shown.")
+
+
+def _count_missing(count: int, account: SendAccount) -> str:
+    return f"{count:,} of {plural(account.line_count, 'line')} {'was' if count == 1 else 'were'} not acknowledged."
 
 
 def _describe_end(source: InputLines, account: SendAccount) -> list[str]:

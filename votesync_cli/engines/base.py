@@ -6,7 +6,6 @@ the resources of a project by labels or by its own records, never by name.
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -218,8 +217,11 @@ class Engine(Protocol):
     ) -> ExecResult:
         """Run a command with the environment of a running service. `<service>:<port>` in it reaches that service."""
 
-    def connect_to_node(self, project: ComposeProject, node: Service) -> socket.socket:
-        """Return a socket that leads to the client port of a running node, even if this machine has no route to it."""
+    def connect_to_node(self, project: ComposeProject, node: Service) -> Any:
+        """Return a `socket.socket` that leads to the client port of a running node, even if there is no route to it.
+
+        The type is not named, because pure modules import this one.
+        """
 
     def admin_request(
         self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0
