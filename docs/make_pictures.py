@@ -274,29 +274,27 @@ def draw_example_node() -> None:
 
 
 def draw_live_page() -> None:
-    """Draw the live page after a leader has died and a message was typed, while the votes on a round are on their way."""
+    """Draw the live page after a message was typed and the leader has died, while votes travel to a candidate."""
     if (program := find_browser()) is None:
         return
     with open_live_page(program, "votesync", "--nodes", "5", "--messages", "1000", "--rate", "0.3") as page:
         page.wait_for_function("() => votesync.run.rounds.length > 2")
-        page.get_by_text("Kill the leader").click()
-        page.wait_for_function(
-            "() => votesync.run.presentState().canDecide && votesync.run.moments.some((m) => m.kind === 'down')"
-        )
+        page.click("#watch")
         page.fill("#text", "Hello, class")
         page.press("#text", "Enter")
         page.wait_for_selector("#entries .mine")
+        page.evaluate("window.since = votesync.run.end")
+        page.get_by_text("Kill the leader").click()
+        page.wait_for_function("() => votesync.run.moments.some(({ kind, start }) => kind === 'election' && start > since)")
         page.wait_for_selector("#proof:not([hidden]):not(.open)")
         page.evaluate("""() => {
           const { player, run, animationOf } = votesync;
-          const typed = run.rounds.findIndex(({ lines }) => lines.some(({ text }) => text === "Hello, class"));
-          const round = run.rounds[typed + 1] ?? run.rounds[typed];
-          const votes = animationOf(round).arrows.filter(({ kind }) => kind === "vote");
-          player.goTo(round, Math.min(...votes.map(({ startMs, endMs }) => (startMs + endMs) / 2)));
+          const election = run.moments.find(({ kind, start }) => kind === "election" && start > since);
+          player.goTo(election, animationOf(election).stages.at(-2));
           document.activeElement.blur();
         }""")
         page.mouse.move(0, 0)
-        page.wait_for_timeout(300)
+        page.wait_for_function("() => !votesync.player.isFrameRequested")
         page.screenshot(path=IMAGES / "live.png")
 
 

@@ -88,7 +88,9 @@ class Viewer:
             if node["term"] is not None and number not in self._forgetful:
                 assert node["term"] >= self.terms.get(number, 0), f"the term of node {number} goes back"
             self.terms[number] = node["term"] or 0
-        if re.search(r"asks? for votes in term|Term \d+ has no leader", frame["caption"]):
+        assert frame["caption"].count(". ") <= 1, "three sentences"
+        assert ". " not in frame["headline"] + frame["outlook"], "three sentences together"
+        if re.search(r"asks? for votes in term", frame["caption"]):
             lists = re.findall(r"Nodes? ([\d, and]+) (?:is a candidate|are candidates)", frame["caption"])
             running = {number: node for number, node in nodes.items() if node["process"] == "running"}
             drawn = [number for number, node in running.items() if node["role"] == "candidate" and not node["isPreCandidate"]]

@@ -29,6 +29,9 @@ class NodeState:
     `process` is `unknown` if a peer has lost the node and it has logged nothing since. `role` is leader, follower, candidate or
     recovering. `voters` and `learners` are the members according to its own log. `logs_state` is true if it logs
     `state` events. `followers` is as in the event `State`.
+
+    `timeout_us` is its election timeout. That runs since `timer_start`, or, if that is None, since the last heartbeat.
+    `refused_by` are the nodes whose refusals have reached it since it last asked for votes or PreVotes.
     """
 
     process: ProcessState = "unknown"
@@ -43,6 +46,9 @@ class NodeState:
     asks_pre_votes: bool = False  # if it is a candidate
     voted_for: int | None = None
     followers: Mapping[int, tuple[int | None, int]] | None = None
+    timeout_us: int | None = None
+    timer_start: int | None = None
+    refused_by: frozenset[int] = frozenset()
 
     @property
     def shown_role(self) -> str | None:
@@ -174,6 +180,7 @@ class ClusterTracker:
                 return True
             case events.Heal():
                 self._heal(event)
+                self._forget_released_timer(event)
                 return True
             case events.RoundEvent():
                 return self._apply_round_event(event)
@@ -259,6 +266,8 @@ class ClusterTracker:
             case events.State():
                 self._last[event.node] = event.last
                 self._decide(event.decided, event.terms)
+                if event.role != node.role:  # no other event has told of this role, and so none of its timer
+                    node = replace(node, timeout_us=None, timer_start=None)
                 members = replace(node, voters=event.voters, learners=event.learners, logs_state=True)
                 votes = replace(members, voted_for=event.voted_for, followers=event.followers)
                 return replace(votes, role=event.role, leader=event.leader, terms=event.terms)
@@ -290,6 +299,12 @@ class ClusterTracker:
         node = self._nodes.get(number)
         return node.process if node else None
 
+    def _forget_released_timer(self, event: events.Heal) -> None:
+        """A released timer starts over, with a timeout that is not logged. The next heartbeat restores that of a follower."""
+        node = self._nodes.get(event.node)
+        if event.fault == "hold" and node is not None and node.timer_start is not None:
+            self._nodes[event.node] = replace(node, timeout_us=None, timer_start=None)
+
     def _heal(self, event: events.Heal) -> None:
         """Remove one rule. The event names only its kind, so it is the one that expires first."""
         active = self._faults.get(event.node, [])
@@ -303,12 +318,18 @@ def _apply_election_event(node: NodeState, event: Event) -> NodeState:
     follower = "recovering" if node.role == "recovering" else "follower"
     match event:
         case events.Election():
+            node = replace(node, timeout_us=event.timeout_us, timer_start=event.t, refused_by=frozenset())
             return replace(node, role="candidate", leader=None, asks_pre_votes=event.pre)
+        case events.VoteReceived(granted=False) if event.pre == node.asks_pre_votes:
+            return replace(node, refused_by=node.refused_by | {event.voter})
         case events.Leader():
-            return replace(node, role="leader", leader=event.node)
+            return replace(node, role="leader", leader=event.node, timeout_us=None, timer_start=None)
         case events.Follow():
-            return replace(node, role=follower, leader=event.leader)
-        case events.Voted() | events.StepDown():
+            return replace(node, role=follower, leader=event.leader, timeout_us=event.timeout_us, timer_start=None)
+        case events.Voted():
+            node = replace(node, timeout_us=event.timeout_us, timer_start=event.t)
+            return replace(node, role=follower, leader=None, voted_for=event.candidate)
+        case events.StepDown():
             return replace(node, role=follower, leader=None)
         case events.Restored():
             return replace(node, role="follower")

@@ -183,11 +183,11 @@ def _render_page(engine: Engine, watcher: ClusterWatcher, hub: EventHub) -> str:
 
 
 def _read_timing(project: ComposeProject) -> dict[str, float] | None:
-    """Return the configured heartbeat interval and the mean election timeout; None if the nodes may have others."""
+    """Return the configured heartbeat interval; None if the nodes may have another."""
     if project.has_custom_nodes:
         return None
     try:
         tunables = read_tunables(project.nodes[0].environment)
     except ConfigError:  # the compose file was edited after the nodes had started
         return None
-    return {"heartbeatMs": tunables.heartbeat_ms, "timeoutMs": (tunables.election_min_ms + tunables.election_max_ms) / 2}
+    return {"heartbeatMs": tunables.heartbeat_ms}

@@ -1,9 +1,25 @@
 """Passes the events of a running cluster to the `PageBuilder`, and decides when they are shown. Does no I/O.
 
-The logs of the nodes arrive with different delays. What the page ends up with does not depend on them, because the builder
-revises what it has built. So that viewers rarely see a revision, an event is held back for `MAX_WAIT`: the log of an idle node
-cannot be told from one that is late. A round that is written ends the wait for everything before it after `SETTLE_SECONDS`,
-since its leader's log has the election that led to it.
+Strategy: the logs of the nodes arrive with different delays, and the log of an idle node cannot be told from one that is late.
+So `RoundFeed` waits a little, shows what it has, and corrects that if it was wrong. The caller passes each event to `add_event`
+as it is read, and calls `take_update` a few times a second. That does three things:
+
+1. It releases events. An event is due `MAX_WAIT` after it was read, and releases all that happened before it. A `written` event
+   is due after only `SETTLE_SECONDS`, since its leader's log has the election that led to it.
+2. It has the builder turn the released events into states and moments. If one is older than what is built, the builder goes
+   back, and the update replaces the page's states from that time on. So the result does not depend on the delays.
+3. It draws a row for each round whose `written` event is released. A round that gets another event is drawn again, and one
+   that is decided but not written is drawn after `WRITE_TIMEOUT`.
+
+For example, node 0 leads, and the log of node 2 is two seconds late:
+
+    second  is read                                   the update has
+    10.0    node 0: ballot and written of round 7     nothing yet
+    10.1    node 1: its vote                          nothing yet
+    10.3                                              the states up to `written`; row 7
+    12.0    node 2: its vote, cast before `written`   the states again, from that vote on; row 7 again, with what node 2 logged
+
+The rest of the class adds what no node can log: that it was killed or frozen (`record_processes`), and when (`_date_crashes`).
 """
 
 from __future__ import annotations

@@ -8,6 +8,7 @@ import secrets
 import shlex
 import shutil
 import subprocess
+import threading
 import time
 from collections.abc import Sequence
 from dataclasses import asdict
@@ -20,19 +21,22 @@ from votesync_cli.engines.node_status import query_node_statuses
 from votesync_cli.engines.polling import poll_for
 from votesync_cli.errors import CommandFailed, VotesyncError
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.lab.demo.elections import SHORT_LOG, SPLIT_VOTE
 from votesync_cli.lab.demo.figure_8 import FIGURE_8
 from votesync_cli.lab.demo.scenarios import SCENARIOS, VERIFY_STEP
 from votesync_cli.lab.demo.steps import Command, Setup, StatusCheck, Step, is_healthy
 from votesync_cli.votelog.cluster_state import ClusterState
 from votesync_cli.web import runner
 from votesync_cli.web.hub import EventHub
+from votesync_cli.web.page_actions import run_action
 from votesync_cli.web.watch import LOG_DELAY, ClusterWatcher
 
-LESSONS = {**SCENARIOS, "figure-8": FIGURE_8}
+LESSONS = {**SCENARIOS, "split-vote": SPLIT_VOTE, "short-log": SHORT_LOG, "figure-8": FIGURE_8}
 MIN_NODES = 3
 MAX_OUTPUT = 1500  # characters
 MAX_EVIDENCE_LINES = 3
 STEP_TIMEOUT = 30.0  # seconds within which the result of a step has to appear
+BREAKING_COMMANDS = ("votesync fault ", "votesync kill ")
 
 
 def plan_lesson(name: str, state: ClusterState, file: str, tag: str, *, has_clients: bool) -> list[Step]:
@@ -60,12 +64,17 @@ class LessonRunner:
         self._number = 0
         self._state = ""
         self._lesson: dict[str, str] = {}  # its title and its tag
-        self._first_undecided = 0  # the round, when the step began
+        self._marked_round = 0  # the one that `Focus.cells` is about
+        self._is_round_fixed = False
+        self._has_faults = False  # the lesson may have left faults or dead nodes
+        self._command_lock = threading.Lock()  # so that faults are undone after the command that is running, not before it
 
     def control(self, operation: str, name: str = "") -> None:
         """`start` a lesson, `do` the step that is shown, go on to the `next` one, or `end` the lesson.
 
-        Raises: CommandFailed if the lesson does not fit the cluster.
+        Ending a lesson early heals the cluster, which was whole when the lesson began.
+
+        Raises: CommandFailed if the lesson does not fit the cluster; VotesyncError if the cluster cannot be healed.
         """
         if operation == "start" and name in LESSONS:
             project = self._watcher.project
@@ -74,6 +83,8 @@ class LessonRunner:
             self._steps = plan_lesson(name, self._watcher.feed.state, file, tag, has_clients=bool(project.clients))
             self._lesson = {"title": LESSONS[name].summary, "tag": f"({tag})"}
             self._number = 0
+            self._is_round_fixed = False
+            self._has_faults = False
             self._show("ready")
         elif operation == "do" and self._state == "ready":
             self._do_step()
@@ -84,19 +95,29 @@ class LessonRunner:
             self._steps = ()
             self._state = ""
             self._hub.publish("lesson", None)
+            self._undo_faults()
+
+    def _undo_faults(self) -> None:
+        with self._command_lock:
+            if self._has_faults:
+                self._has_faults = False
+                run_action(self._global_options, "recover", [])
 
     def _do_step(self) -> None:
         steps = self._steps
         step = steps[self._number]
         self._show("running")
+        self._is_round_fixed |= bool(step.focus.cells)
         for command in step.commands:
-            has_succeeded, output = self._run(command)
+            has_succeeded, output = self._run(command, steps)
             if not has_succeeded or self._steps is not steps:
                 break
         time.sleep(LOG_DELAY)
         if self._steps is not steps:
             return  # the lesson was ended meanwhile
         if has_succeeded:
+            if step is steps[-2]:
+                self._has_faults = False  # only `verify` is left, and each lesson has healed the cluster by then
             evidence = select_evidence(command, output)
             self._show("done", conclusion=step.outcome, output=output, evidence=evidence, until=self._watcher.feed.end)
         else:
@@ -104,12 +125,16 @@ class LessonRunner:
             evidence = "\n".join(output.splitlines()[-MAX_EVIDENCE_LINES:])
             self._show("failed", conclusion=conclusion, output=output, evidence=evidence)
 
-    def _run(self, command: Command) -> tuple[bool, str]:
-        """Run a command. Return whether it had the expected result, and the end of its output."""
+    def _run(self, command: Command, steps: Sequence[Step]) -> tuple[bool, str]:
+        """Run a command of these steps. Return whether it had the expected result, and the end of its output."""
         has_succeeded = False
         output = ""
         for _ in poll_for(STEP_TIMEOUT if command.is_read_only else 0, 1.0):
-            code, output = run_command(self._global_options, command.line)
+            with self._command_lock:
+                if self._steps is not steps:
+                    return False, ""
+                self._has_faults |= command.line.startswith(BREAKING_COMMANDS)
+                code, output = run_command(self._global_options, command.line)
             is_matched = re.search(command.pattern, " ".join(output.split())) is not None
             has_succeeded = is_matched and code == command.exit_code
             if is_matched:
@@ -136,8 +161,8 @@ class LessonRunner:
     def _show(self, state: str, **result: Any) -> None:
         step = self._steps[self._number]
         self._state = state
-        if state in ("ready", "running"):
-            self._first_undecided = self._watcher.feed.state.decided + 1
+        if state in ("ready", "running") and not self._is_round_fixed:
+            self._marked_round = self._watcher.feed.state.decided + 1
         content = {
             **self._lesson,
             "number": self._number + 1,
@@ -145,7 +170,7 @@ class LessonRunner:
             "state": state,
             "intro": step.intro,
             "command": "\n$ ".join(command.line for command in step.commands),
-            "focus": asdict(step.focus) | {"round": self._first_undecided},
+            "focus": asdict(step.focus) | {"round": self._marked_round},
         }
         self._hub.publish("lesson", content | result)
 

@@ -9,6 +9,7 @@ import { welcome } from "./welcome.js";
 /** @import { Line, Round } from "../model/data.js" */
 /** @import { ClusterState } from "../model/states.js" */
 
+/** @typedef {{ nodes: string[], link: string[], cells: string[], round: number, text: string, pauses: boolean }} Focus */
 /**
  * @typedef {object} LessonStep
  * @property {string} title of the lesson
@@ -18,7 +19,7 @@ import { welcome } from "./welcome.js";
  * @property {string} intro
  * @property {string} command
  * @property {string} tag a part of each message of this lesson
- * @property {{ nodes: string[], link: string[], cells: string[], round: number, text: string }} focus see `Focus` in Python
+ * @property {Focus} focus
  * @property {string} [conclusion]
  * @property {string} [evidence] the lines of the output that show the result
  * @property {number} [until] the time at which the effect of a step that is done ends
@@ -40,12 +41,26 @@ export const lesson = {
   /** @type {LessonStep | null} */
   step: null,
   hasShownEffect: false,
+  sentenceSince: -Infinity, // the time of the run from which on the step's sentence is true
   /** @type {Marks["message"]} */
   message: null,
 
-  /** The state of the step as the viewer sees it. It is running until its effect was played. */
+  /** The state of the step as the viewer sees it. It is running or paused until its effect was played. */
   get state() {
-    return this.step?.state === "done" && !this.hasShownEffect ? "running" : this.step?.state;
+    if (this.step?.state !== "done" || this.hasShownEffect) return this.step?.state;
+    return player.playing ? "running" : "paused";
+  },
+
+  /**
+   * Return whether the step's sentence is about a picture. It is not about the past, or about something that is being played.
+   * @param {Picture | null} picture
+   */
+  describes(picture) {
+    if (!picture || this.state === "failed") return true;
+    const { scene, animation, ms, snapshot, isPresent } = picture;
+    if (this.state === "running" || this.state === "paused") return isPresent && snapshot.t <= this.sentenceSince;
+    const isPlayingMoment = scene.kind !== "round" && ms < animation.length;
+    return isPresent || (snapshot.t >= this.sentenceSince && !isPlayingMoment);
   },
 
   get sentence() {
@@ -62,10 +77,11 @@ export const lesson = {
     this.hasShownEffect = false;
     // The rounds of other clients would distract from the lesson.
     player.roundFilter = step && (({ lines }) => lines.some(({ text }) => text.includes(step.tag)));
-    if (begins) {
-      player.setView("ring");
-      player.goLive();
-    }
+    player.pausesAtStages = server.isPresenter && Boolean(step?.focus.pauses) && step?.state !== "ready";
+    if (begins) player.setView("ring");
+    if (begins || (server.isPresenter && !player.playing && (!step || step.state === "ready"))) player.goLive();
+    if (step?.state === "ready") this.sentenceSince = player.shownTime;
+    if (step?.state === "running") this.sentenceSince = run.end;
     this.refresh();
   },
 
@@ -83,11 +99,14 @@ export const lesson = {
    * The effect of a step was shown once the player has passed `until`, or has no earlier scene left.
    * @param {Picture} picture
    */
-  checkProgress({ scene, animation, ms }) {
+  checkProgress({ scene, animation, ms, snapshot }) {
     const until = this.step?.until;
     if (until === undefined || this.hasShownEffect) return;
     const hasMoreToPlay = player.listLaterScenes(scene).some(({ start }) => start <= until);
     this.hasShownEffect = scene.start > until || (ms >= animation.length && !hasMoreToPlay);
+    if (!this.hasShownEffect) return;
+    this.sentenceSince = snapshot.t;
+    player.pausesAtStages = false;
   },
 
   /**
@@ -102,6 +121,15 @@ export const lesson = {
     let cells = this.message && { nodes: state.members, round: this.message.round.number };
     if (focus.cells.length) cells = { nodes: focus.cells.map(Number), round: focus.round };
     return { nodes, link: ends.join("-"), cells, message: this.message };
+  },
+
+  /** Do what the lesson's button says. */
+  async goOn() {
+    const { state } = this;
+    if (state === "paused") player.setPlaying(true);
+    else if (state === "ready") await this.control("do");
+    else if (state === "done") await this.control("next");
+    else if (state === "failed") await this.control("end");
   },
 
   /** @param {string} name */

@@ -47,6 +47,7 @@ export const player = {
    * @type {((round: Round) => boolean) | null}
    */
   roundFilter: null,
+  pausesAtStages: false, // of elections
   /**
    * The round of the viewer's own message, until it has been shown.
    * @type {number | null}
@@ -104,13 +105,26 @@ export const player = {
     const elapsed = clamp(now - this.lastFrameAt, 0, MAX_FRAME_MS);
     this.lastFrameAt = now;
     if (this.scene && this.playing) {
-      this.ms += elapsed * this.speed;
+      const stage = this.findPause(this.scene, this.ms + elapsed * this.speed);
+      this.ms = stage ?? this.ms + elapsed * this.speed;
+      if (stage !== undefined) this.setPlaying(false);
       this.clockMs += elapsed * this.speed;
       this.requestFrame();
       const endMs = animationOf(this.scene).length + this.endDelayMs;
       if (this.ms >= endMs && !this.advance(this.scene)) this.ms = endMs;
     }
     this.draw();
+  },
+
+  /**
+   * Return the position at which to pause on the way to `ms`, if there is one.
+   * @param {Scene} scene
+   * @param {number} ms
+   */
+  findPause(scene, ms) {
+    const animation = animationOf(scene);
+    if (!this.pausesAtStages || !animation.isElection) return undefined;
+    return animation.stages.find((stage) => this.ms < stage && stage <= ms);
   },
 
   /**
@@ -288,6 +302,26 @@ export const player = {
     const neighbor = run.scenes[run.scenes.indexOf(this.scene) + direction];
     if (next !== undefined) this.show(this.scene, next);
     else if (neighbor) this.show(neighbor, direction > 0 ? 0 : animationOf(neighbor).steps.at(-1));
+  },
+
+  /**
+   * Go to the next (1) or the previous (-1) stage, and pause. After the last one comes the present.
+   * @param {number} direction
+   */
+  goToStage(direction) {
+    const { scene: current } = this;
+    if (!current) return;
+    // The end of a scene looks like its last stage, so going back begins before that.
+    const position = Math.min(this.ms, direction < 0 ? (animationOf(current).stages.at(-1) ?? 0) : Infinity);
+    for (let index = run.scenes.indexOf(current); index in run.scenes; index += direction) {
+      const scene = run.scenes[index];
+      if (scene.kind === "round" && this.roundFilter?.(scene) === false) continue;
+      const stages = animationOf(scene).stages.filter((ms) => scene !== current || (ms - position) * direction > 0);
+      if (!stages.length) continue;
+      this.goTo(scene, stages.at(direction > 0 ? 0 : -1));
+      return;
+    }
+    if (direction > 0) this.goLive();
   },
 
   nextViolation() {

@@ -1,7 +1,7 @@
 // A scene in slow motion: when each message leaves and arrives on the screen, and which time of the run is shown meanwhile.
 
 import { data } from "./data.js";
-import { findWritersAt, listExchangeArrows } from "./exchanges.js";
+import { findWritersAt, listExchangeArrows, STOPPED_SYMBOLS } from "./exchanges.js";
 import { clamp, indexAfter } from "./numbers.js";
 import { run } from "./run.js";
 import { states } from "./states.js";
@@ -15,11 +15,17 @@ import { states } from "./states.js";
  */
 /** @typedef {ReturnType<SceneAnimation["snapshotAt"]>} Snapshot */
 
-const SLOWDOWN = data.isCustom ? 20 : 500; // a round takes only a few milliseconds; in an exchange, nothing shows a wait
+/**
+ * How a scene is stretched. Waits are `slowdown` times longer up to `maxLinearWaitMs`, and compressed above that, or a stalled
+ * turn would take minutes. No message takes less than `messageMs`.
+ * @typedef {{ slowdown: number, maxLinearWaitMs: number, messageMs: number }} Pace
+ */
+const ROUND_PACE = { slowdown: 500, maxLinearWaitMs: 1400, messageMs: 430 }; // a round takes only a few milliseconds
+const EXCHANGE_PACE = { slowdown: 20, maxLinearWaitMs: 1400, messageMs: 900 }; // a label has to be read
+const ELECTION_PACE = { slowdown: 10, maxLinearWaitMs: 400, messageMs: 1000 }; // so that requests travel side by side
 // Durations on the screen:
-const MIN_MESSAGE_MS = data.isCustom ? 900 : 430; // a label has to be read
-const MAX_LINEAR_WAIT_MS = 1400; // longer waits are compressed, or a stalled turn would take minutes
 const LEAD_IN_MS = 900;
+const TIMEOUT_MS = 700; // between a timeout and the first request
 const DECISION_MS = 1600; // long enough to read that a round is decided, or an election won
 const ROUND_LEAD_OUT_MS = 1100;
 const MOMENT_LEAD_OUT_MS = 2800;
@@ -28,11 +34,12 @@ const MAX_AFTERMATH_US = 3e6; // after a moment, time passes until the next scen
 /**
  * Return the milliseconds on the screen for a time between two events of a scene.
  * @param {number} us
+ * @param {Pace} pace
  */
-function scaleWait(us) {
-  const ms = (us * SLOWDOWN) / 1000;
-  if (ms <= MAX_LINEAR_WAIT_MS) return ms;
-  return MAX_LINEAR_WAIT_MS + 180 * Math.log2(ms / MAX_LINEAR_WAIT_MS);
+function scaleWait(us, { slowdown, maxLinearWaitMs }) {
+  const ms = (us * slowdown) / 1000;
+  if (ms <= maxLinearWaitMs) return ms;
+  return maxLinearWaitMs + 180 * Math.log2(ms / maxLinearWaitMs);
 }
 
 export class SceneAnimation {
@@ -47,6 +54,9 @@ export class SceneAnimation {
   constructor(scene) {
     this.scene = scene;
     this.isRound = scene.kind === "round";
+    this.isElection = scene.kind === "election" || scene.kind === "tie";
+    this.pace = this.isElection ? ELECTION_PACE : ROUND_PACE;
+    if (data.isCustom) this.pace = EXCHANGE_PACE;
     const hasClients = scene.arrows.some((arrow) => arrow.kind === "send");
     this.leadIn = this.isRound && !hasClients && !data.isCustom ? LEAD_IN_MS : 0;
     const arrows = data.isCustom && scene.kind === "round" ? listExchangeArrows(scene) : scene.arrows;
@@ -63,24 +73,26 @@ export class SceneAnimation {
   /** Give each arrow and each hold its time on the screen. Return when the last one ends. */
   layOut() {
     const { scene, arrows, holds } = this;
+    const { messageMs } = this.pace;
     const spans = [...arrows, ...holds];
     const times = new Set([0, scene.decisionTime ?? 0, ...spans.flatMap(({ start, end }) => [start, end])]);
     let ms = this.leadIn;
     let previous = Math.min(...times);
     for (const t of [...times].sort((a, b) => a - b)) {
-      ms += scaleWait(t - previous);
+      ms += scaleWait(t - previous, this.pace);
       const ending = spans.filter(({ start, end }) => start < t && end === t);
-      ms = Math.max(ms, ...ending.map(({ startMs }) => startMs + MIN_MESSAGE_MS));
+      ms = Math.max(ms, ...ending.map(({ startMs }) => startMs + messageMs));
       for (const span of ending) span.endMs = ms;
       this.keyframes.push({ ms, t: t - 1 }, { ms, t }); // the state changes when a message has arrived
       if (t === 0) this.proposedAt = ms; // clients may have sent before
+      if (t === 0 && arrows[0]?.kind === "asks" && arrows[0].start === 0) ms += TIMEOUT_MS;
       if (t === scene.decisionTime) {
         this.decidedAt = ms;
         ms += DECISION_MS;
       }
       const instant = arrows.filter(({ start, end }) => start === t && end === t);
-      for (const arrow of instant) Object.assign(arrow, { startMs: ms, endMs: ms + MIN_MESSAGE_MS });
-      if (instant.length) ms += MIN_MESSAGE_MS;
+      for (const arrow of instant) Object.assign(arrow, { startMs: ms, endMs: ms + messageMs });
+      if (instant.length) ms += messageMs;
       const starting = spans.filter(({ start, startMs }) => start === t && startMs === Infinity);
       for (const span of starting) Object.assign(span, { startMs: ms, endMs: ms + 1 });
       this.keyframes.push({ ms, t });
@@ -95,6 +107,24 @@ export class SceneAnimation {
       this.#steps = [...new Set([0, ...stops, this.finishedAt + 1])].sort((a, b) => a - b);
     }
     return this.#steps;
+  }
+  /** The positions that a teacher talks about. In an election: the timeout, the requests, the votes, and the crown. */
+  get stages() {
+    const { arrows, decidedAt } = this;
+    const halfway = this.pace.messageMs / 2;
+    const decision = decidedAt < Infinity ? [decidedAt + 1] : [];
+    if (!this.isElection) return [...decision, this.finishedAt + 1];
+    const earlier = arrows.filter(({ startMs }) => startMs < decidedAt);
+    const votes = earlier.filter(({ isPreVote }) => !isPreVote);
+    const shown = votes.length ? votes : earlier; // PreVotes are a stage only if they are all that happens
+    const asks = shown.filter(({ kind }) => kind === "asks");
+    const firstOfEach = asks.filter((ask) => ask === asks.find(({ from }) => from === ask.from));
+    const requests = firstOfEach.map(({ startMs }) => startMs + halfway);
+    const answers = shown
+      .filter(({ kind, endMs }) => kind !== "asks" && endMs <= decidedAt)
+      .map(({ endMs }) => endMs - halfway);
+    const stages = [1, Math.max(...requests), Math.max(...answers), ...decision];
+    return stages.filter(Number.isFinite).sort((a, b) => a - b);
   }
   /**
    * Return the time of the run that is shown after `ms` milliseconds. It never reaches into another moment.
@@ -143,7 +173,7 @@ export class SceneAnimation {
     const isActive = (/** @type {Timed<object>} */ { startMs, endMs }) => startMs <= ms && ms < endMs;
     const isProposed = ms >= this.proposedAt;
     const proposers = scene.kind === "round" ? [scene.leader] : scene.nodes;
-    const showsVotes = isProposed && this.arrows.length && ms < this.length;
+    const showsVotes = isProposed && !this.isElection && this.arrows.length && ms < this.length;
     const hold = this.holds.find(isActive);
     const nextHold = ms >= this.decidedAt + DECISION_MS ? this.holds.find(({ startMs }) => startMs > ms) : null;
     const writtenAt = Math.max(this.leadIn, ...this.holds.map(({ endMs }) => endMs));
@@ -151,8 +181,9 @@ export class SceneAnimation {
       ...states.at(t),
       t,
       isProposed,
-      votes: new Set(showsVotes ? [...proposers, ...findSenders("vote", "late", "elects")] : []),
+      votes: new Set(showsVotes ? [...proposers, ...findSenders("vote", "late")] : []),
       refused: new Set(showsVotes ? findSenders("refusal") : []),
+      ...this.electionAt(ms),
       writer: hold?.node ?? null,
       writers: scene.kind === "violation" ? findWritersAt(scene.start) : this.holds.filter(isActive).map(({ node }) => node),
       started: [...this.arrows, ...this.holds].filter(({ startMs }) => startMs <= ms).sort((a, b) => a.startMs - b.startMs),
@@ -165,6 +196,25 @@ export class SceneAnimation {
       // From 0 to 1 while the clients' messages arrive before a round, and null otherwise.
       leadInProgress: this.isRound && ms < this.leadIn ? ms / this.leadIn : null,
     };
+  }
+  /**
+   * Return what stays on the screen of an election's messages: each node's last refusal, and the messages that got nowhere.
+   * @param {number} ms
+   */
+  electionAt(ms) {
+    /** @type {Map<number | null, string>} */
+    const reasons = new Map();
+    /** @type {Map<string, Timed<Arrow>>} */
+    const lastByLink = new Map();
+    const isShown = this.isElection && (ms < this.length || this.scene.kind === "tie");
+    for (const arrow of isShown ? this.arrows.filter(({ startMs }) => startMs <= ms) : []) {
+      if (arrow.kind === "denies" && arrow.label) reasons.set(arrow.from, arrow.label);
+      else if (arrow.kind !== "denies") reasons.delete(arrow.from);
+      if (arrow.kind === "leads") reasons.delete(arrow.to);
+      lastByLink.set(`${arrow.from}-${arrow.to}`, arrow);
+    }
+    const isStopped = (/** @type {Timed<Arrow>} */ { fate, endMs }) => fate in STOPPED_SYMBOLS && endMs <= ms;
+    return { reasons, stopped: ms < this.length ? [...lastByLink.values()].filter(isStopped) : [] };
   }
   /**
    * Return how many turns of a round are in the file after `ms` milliseconds; Infinity once the round is written.

@@ -9,6 +9,11 @@ import { capitalize, countText, joinWords, nameNodes, spellNumber } from "./word
 /** @import { Arrow, Round, Scene } from "./data.js" */
 
 const QUIET_CAPTION = "The nodes are quiet.";
+/** @type {Record<string, string | undefined>} */
+const FATE_TEXTS = {
+  dropped: "It is lost: the link is cut, or the receiver is down",
+  held: "Its arrival is not logged so far",
+};
 const PROCESS_LABELS = { down: "down", paused: "frozen", unknown: "unknown" };
 
 /**
@@ -54,10 +59,17 @@ function describeRound(round, snapshot) {
 export function describeScene(scene, snapshot) {
   if (scene.kind === "round") return describeRound(scene, snapshot);
   if (scene.kind === "violation") return `A promise is broken: ${scene.text}.`;
-  if (scene.kind === "election") return joinWords(snapshot.caption, snapshot.leaders.length > 1 ? snapshot.outlook : "");
-  const hasPreCandidates = Object.values(snapshot.nodes).some((node) => node.isPreCandidate);
-  if (["stuck", "log"].includes(scene.kind) || (scene.kind === "tie" && !hasPreCandidates)) return snapshot.caption;
-  return joinWords(snapshot.caption, snapshot.outlook);
+  const hasSeveralLeaders = snapshot.leaders.length > 1;
+  const standsAlone = ["stuck", "log", "tie"].includes(scene.kind) || (scene.kind === "election" && !hasSeveralLeaders);
+  return standsAlone ? snapshot.caption : describeWithOutlook(snapshot);
+}
+
+/**
+ * Return what happened last and what follows from it, in two sentences at most.
+ * @param {Snapshot} snapshot
+ */
+function describeWithOutlook({ caption, headline, outlook }) {
+  return outlook ? joinWords(headline, outlook) : caption;
 }
 
 /**
@@ -69,10 +81,19 @@ export function describeScene(scene, snapshot) {
 export function describePresent(scene, snapshot, invitation) {
   if (data.isCustom && scene.kind === "round") return snapshot.outlook || QUIET_CAPTION;
   if (scene.kind === "violation" || (!snapshot.canDecide && !snapshot.outlook)) return describeScene(scene, snapshot);
-  if (!snapshot.canDecide || snapshot.leaders.length > 1) return joinWords(snapshot.caption, snapshot.outlook);
+  if (!snapshot.canDecide || snapshot.leaders.length > 1) return describeWithOutlook(snapshot);
   if (snapshot.outlook) return snapshot.outlook;
+  const asking = snapshot.members.find((id) => labelNode(id, snapshot) === "pre-candidate");
+  if (asking !== undefined) return `Node ${asking} is a pre-candidate: it hears no leader. The others keep working.`;
+  if (snapshot.held.length) return `${describeHeldTimers(snapshot)} ${invitation}`;
   if (!data.live?.timing || snapshot.members.length < 2) return `Nothing to vote on. ${invitation}`;
   return `The heartbeats of node ${snapshot.leaders[0]} reset the election timers, so no election begins. ${invitation}`;
+}
+
+/** @param {Snapshot} snapshot */
+function describeHeldTimers({ held, voters }) {
+  if (voters.every((id) => held.includes(id))) return "The election timers are held, so no election begins by itself.";
+  return `The election ${held.length > 1 ? "timers" : "timer"} of ${nameNodes(held)} ${held.length > 1 ? "are" : "is"} held.`;
 }
 
 /**
@@ -190,12 +211,17 @@ export function describeMessage(arrow, scene) {
     grant: permission,
     pass: permission,
     written: ["Report to the leader", `${capitalize(round)} is in the file`],
-    asks: ["Request for a vote (RequestVote)", `The sender wants to lead term ${scene.term}`],
-    elects: ["Vote in an election", `The sender's only vote in term ${scene.term}`],
-    leads: ["First heartbeat (AppendEntries)", `The sender leads term ${scene.term}`],
+    asks: arrow.isPreVote
+      ? ["Request for a PreVote", `The sender asks whether it could win term ${arrow.term}`]
+      : ["Request for a vote (RequestVote)", `The sender wants to lead term ${arrow.term}`],
+    elects: arrow.isPreVote
+      ? ["PreVote: yes", `The sender would vote in term ${arrow.term}, but promises nothing`]
+      : ["Vote in an election", `The sender's only vote in term ${arrow.term}`],
+    denies: [`${arrow.isPreVote ? "PreVote" : "Vote"} refused for term ${arrow.term}`, arrow.label && `“${arrow.label}”`],
+    leads: ["First heartbeat (AppendEntries)", `The sender leads term ${arrow.term}`],
     send: ["A client's message", ...texts],
     ack: ["Acknowledgement", `The message is decided and written, in ${round}`],
   };
   const [title, ...details] = linesByKind[arrow.kind];
-  return [title, route, ...details];
+  return [title, route, ...details, FATE_TEXTS[arrow.fate]];
 }

@@ -10,11 +10,11 @@
  * @property {boolean} takesMessages
  * @property {number} cursor the number of the last update that the page contains
  * @property {number} openedAt when the server made the page, in Unix seconds
- * @property {{ heartbeatMs: number, timeoutMs: number } | null} timing as configured; the timeout is the mean of its range
+ * @property {{ heartbeatMs: number } | null} timing as configured
  */
 
 /**
- * A message. `from` and `to` are the nodes of its lanes, or null for a client. Only those of custom nodes have the texts.
+ * A message. `from` and `to` are the nodes of its lanes, or null for a client.
  * @typedef {object} Arrow
  * @property {string} kind
  * @property {number} lane
@@ -23,8 +23,10 @@
  * @property {number | null} to
  * @property {number} start after the start of its scene
  * @property {number} end
- * @property {string} label
- * @property {string} content
+ * @property {number} term that an election's message is about
+ * @property {boolean} isPreVote
+ * @property {string} label of a custom node's message, or the reason why a vote is refused
+ * @property {string} content of a custom node's message
  * @property {string} fate what a fault did to it, such as "dropped"
  * @property {string} fateText
  */
@@ -78,6 +80,8 @@
  * @property {number | null} term
  * @property {number | null} leader
  * @property {number | null} votedFor
+ * @property {number | null} timeout its election timeout
+ * @property {number | null} timerStart since when that runs; null if heartbeats reset it
  * @property {Terms} terms
  * @property {Record<number, { next: number | null, match: number }> | null} followers those that do not keep up
  * @property {string} fault
@@ -103,6 +107,7 @@
  * @property {boolean} isDown
  * @property {string} summary
  * @property {string} caption
+ * @property {string} headline the first sentence of the caption
  * @property {string} outlook
  */
 
@@ -148,7 +153,16 @@ function splitRows(flat, size) {
  */
 export function createArrow(kind, lane, toLane, start, duration) {
   const ends = { lane, toLane, from: nodeIds[lane] ?? null, to: nodeIds[toLane] ?? null };
-  return { kind, ...ends, start, end: start + duration, label: "", content: "", fate: "", fateText: "" };
+  const texts = { label: "", content: "", fate: "", fateText: "" };
+  return { kind, ...ends, start, end: start + duration, term: 0, isPreVote: false, ...texts };
+}
+
+/**
+ * @param {any[]} row
+ * @returns {Arrow}
+ */
+function decodeMomentArrow([kind, from, to, start, end, term, isPreVote, fate, label]) {
+  return { ...createArrow(kind, nodeIds.indexOf(from), nodeIds.indexOf(to), start, end - start), term, isPreVote, fate, label };
 }
 
 /** @param {number[]} row */
@@ -261,8 +275,7 @@ export class Moment {
 
   /** @param {any[]} row */
   constructor(row) {
-    const [start, end, kind, nodes, term, text, arrows] = row;
-    const laneOf = (/** @type {number} */ node) => nodeIds.indexOf(node);
+    const [start, end, kind, nodes, term, text, arrows, wonAt] = row;
     this.key = JSON.stringify(row);
     /** @type {number} */
     this.start = start;
@@ -272,15 +285,15 @@ export class Moment {
     this.kind = kind;
     /** @type {number[]} */
     this.nodes = nodes;
-    this.lanes = this.nodes.map(laneOf);
+    this.lanes = this.nodes.map((node) => nodeIds.indexOf(node));
     /** @type {number} */
     this.term = term;
     /** @type {string} */
     this.text = text;
-    this.arrows = splitRows(arrows, ARROW_FIELDS).map(([arrowKind, from, to, ...times]) =>
-      decodeArrow([arrowKind, laneOf(from), laneOf(to), ...times]),
-    );
-    this.decisionTime = this.arrows.find((arrow) => arrow.kind === "elects")?.end;
+    /** @type {Arrow[]} */
+    this.arrows = arrows.map(decodeMomentArrow);
+    /** @type {number | undefined} */
+    this.decisionTime = wonAt ?? undefined;
   }
 }
 

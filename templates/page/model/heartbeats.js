@@ -1,5 +1,5 @@
 // Heartbeats, and the election timers that they reset. Nodes do not log heartbeats, so they are computed from the configured
-// intervals. Who sends them, and which links delay or lose them, comes from the logged state.
+// interval. Who sends them, which links delay or lose them, and each follower's timeout come from the logged state.
 
 import { data } from "./data.js";
 
@@ -9,7 +9,7 @@ import { data } from "./data.js";
 /**
  * @typedef {object} Heartbeats
  * @property {{ from: number, to: number, progress: number, isLost: boolean }[]} inFlight
- * @property {Map<number, number>} timers the share of its election timeout that each follower has left
+ * @property {Map<number, number>} timers the time that each follower has left of its election timeout
  */
 
 const HEARTBEAT_PERIOD_MS = 1600; // on the screen
@@ -36,7 +36,7 @@ export function heartbeatsAt(state, clockMs) {
   const timing = data.live?.timing;
   if (!timing) return null;
   const now = clockMs / HEARTBEAT_PERIOD_MS; // heartbeat number n leaves at n
-  const periodsPerTimeout = timing.timeoutMs / timing.heartbeatMs;
+  const periodUs = timing.heartbeatMs * 1000;
   /** @type {Heartbeats} */
   const heartbeats = { inFlight: [], timers: new Map() };
   for (const route of state.heartbeats) {
@@ -51,10 +51,11 @@ export function heartbeatsAt(state, clockMs) {
     for (; now - beat < travel; beat--) {
       heartbeats.inFlight.push({ from, to, progress: (now - beat) / travel, isLost: isUnheard || isLost(route, beat) });
     }
-    if (receiver.process !== "running" || receiver.leader !== from || isCut) continue;
+    if (receiver.process !== "running" || receiver.leader !== from || isCut || receiver.timeout === null) continue;
+    const periodsPerTimeout = receiver.timeout / periodUs;
     while (isLost(route, beat) && now - beat - travel < periodsPerTimeout) beat--;
     const silence = state.held.includes(to) ? 0 : now - beat - travel;
-    heartbeats.timers.set(to, Math.max(0, 1 - silence / periodsPerTimeout));
+    heartbeats.timers.set(to, Math.max(0, periodsPerTimeout - silence) * periodUs);
   }
   return heartbeats;
 }

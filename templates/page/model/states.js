@@ -5,7 +5,7 @@ import { indexAfter } from "./numbers.js";
 /** @import { Frame, NodeFrame, StateUpdate, Terms, Timer } from "./data.js" */
 
 /**
- * A node, with the last round of its log, and the share of its election timeout that is left if its log tells that.
+ * A node, with the last round of its log, and the time that is left of its election timeout if its log tells that.
  * @typedef {NodeFrame & { last: number | null, timer: number | null }} NodeState
  */
 /** @typedef {Omit<Frame, "nodes"> & { nodes: Record<number, NodeState>, decided: number }} ClusterState */
@@ -20,6 +20,8 @@ const UNKNOWN_NODE = {
   term: null,
   leader: null,
   votedFor: null,
+  timeout: null,
+  timerStart: null,
   terms: [],
   followers: null,
   fault: "",
@@ -38,6 +40,7 @@ const UNKNOWN_FRAME = {
   isDown: false,
   summary: "",
   caption: "",
+  headline: "",
   outlook: "",
 };
 
@@ -142,7 +145,7 @@ export const states = {
     const nodes = {};
     for (const id of members) {
       const node = frame.nodes[id] ?? UNKNOWN_NODE;
-      const timer = node.process === "running" ? this.timeoutShareLeft(id, t) : null;
+      const timer = node.process === "running" && !frame.held.includes(id) ? this.timeLeft(id, node, t) : null;
       nodes[id] = { ...node, last: this.roundAt(id, t), timer };
     }
     return { ...frame, members, nodes, decided: this.roundAt(DECIDED, t) ?? 0 };
@@ -158,13 +161,23 @@ export const states = {
   },
 
   /**
-   * Return the share of its election timeout that a follower has left, or null while it hears its leader.
-   * @param {number} node
+   * Return the time until a node's election timer runs out, or null while it hears its leader or its log does not tell.
+   * @param {number} id
+   * @param {NodeFrame} node
    * @param {number} t
    */
-  timeoutShareLeft(node, t) {
-    const timer = this.timers.get(node)?.at(t);
-    if (!timer || t >= timer.end) return null;
-    return Math.max(0, 1 - (t - timer.start) / timer.timeout);
+  timeLeft(id, { timeout, timerStart }, t) {
+    const silence = this.timers.get(id)?.at(t);
+    if (silence && t < silence.end) return Math.max(0, silence.start + silence.timeout - t);
+    if (timeout === null || timerStart === null || t > timerStart + timeout) return null;
+    return timerStart + timeout - t;
+  },
+
+  /**
+   * Return the time that a full circle around a node stands for. It is the same for all, so the shortest arc ends first.
+   * @param {ClusterState & { t: number }} state
+   */
+  longestTimeout({ members, nodes, t }) {
+    return Math.max(1, ...members.map((id) => nodes[id].timeout ?? this.timers.get(id)?.at(t)?.timeout ?? 0));
   },
 };

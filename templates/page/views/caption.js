@@ -3,6 +3,7 @@
 import { lesson } from "../control/lesson.js";
 import { messages } from "../control/messages.js";
 import { notice } from "../control/notice.js";
+import { player } from "../control/player.js";
 import { server } from "../control/server.js";
 import { welcome } from "../control/welcome.js";
 import { describePresent, describeScene, describeWaitingMessage, introduceCluster } from "../model/captions.js";
@@ -13,7 +14,7 @@ import { offersLessons } from "./header.js";
 /** @import { LessonStep } from "../control/lesson.js" */
 /** @import { Picture } from "../control/player.js" */
 
-const BUTTON_TEXTS = { ready: "Do it", running: "Watch …", done: "Next step", failed: "End" };
+const BUTTON_TEXTS = { ready: "Do it", running: "Watch …", paused: "Go on", done: "Next step", failed: "End" };
 
 /**
  * Return the sentence about a picture.
@@ -26,16 +27,22 @@ function describePicture(picture) {
   if (!picture.isPresent) return describeScene(scene, snapshot);
   const waiting = messages.waiting.at(-1);
   if (waiting) return describeWaitingMessage(waiting.node, snapshot);
-  const invitation = server.isPresenter ? "Write a message, or break something." : "";
+  const invitation = server.isPresenter && !lesson.step ? "Write a message, or break something." : "";
   return describePresent(scene, snapshot, invitation).trim();
 }
 
-function goOnWithLesson() {
-  const { state } = lesson;
-  if (state === "ready") return lesson.control("do");
-  if (state === "done") return lesson.control("next");
-  if (state === "failed") return lesson.control("end");
-  return Promise.resolve();
+function pressLessonButton() {
+  return runOnce($("go-on"), () => lesson.goOn());
+}
+
+/** Go forward, as a presenter's clicker asks: on with the lesson, or to the next stage of what was rewound or is playing. */
+export function goForward() {
+  const { picture } = player;
+  const isRewound = picture && !picture.isPresent && !player.playing && lesson.state !== "paused";
+  const isWaiting = player.pausesAtStages && lesson.step?.state === "running"; // the election is not complete yet
+  if (isWaiting) return;
+  if (!lesson.step || !server.isPresenter || isRewound || lesson.state === "running") player.goToStage(1);
+  else pressLessonButton();
 }
 
 export const caption = {
@@ -46,19 +53,21 @@ export const caption = {
       welcome.end();
       $("play").focus();
     };
-    $("go-on").onclick = () => runOnce($("go-on"), goOnWithLesson);
+    $("go-on").onclick = pressLessonButton;
     $("end-lesson").onclick = () => lesson.control("end");
   },
 
   /** @param {Picture | null} picture */
   draw(picture) {
     const urgent = notice.text || server.problem;
-    setText($("say"), lesson.step ? lesson.sentence : urgent || describePicture(picture));
+    const isLessonLarge = lesson.step && lesson.describes(picture);
+    if (isLessonLarge) setText($("say"), lesson.sentence);
+    else setText($("say"), (!lesson.step && urgent) || describePicture(picture));
     setVisible($("offer"), welcome.isShown && picture && server.role !== "unknown");
     setVisible($("first-lesson"), server.isPresenter && offersLessons());
-    // While a step runs, a smaller line follows the picture.
-    const isPlaying = lesson.state === "running" && picture && !picture.isPresent;
-    setText($("narration"), urgent || (isPlaying ? describePicture(picture) : ""));
+    setText($("narration"), urgent);
+    // Above the picture's sentence or the conclusion, a smaller line recalls what the step is about.
+    setText($("intro"), lesson.step && (!isLessonLarge || lesson.state === "done") ? lesson.step.intro : "");
     this.drawLesson(lesson.step);
   },
 
@@ -69,13 +78,12 @@ export const caption = {
     if (!step && box.matches(":focus-within")) document.getElementById("lessons")?.focus();
     setVisible(box, step);
     setVisible($("position"), step);
-    setText($("intro"), step && lesson.state === "done" ? step.intro : ""); // the conclusion refers to it
     if (!step) return;
     const state = lesson.state ?? step.state;
     setAttributes(box, { "data-state": state });
     setText($("position"), `Step ${step.number} of ${step.steps} · ${step.title}`);
     setText($("command"), `$ ${step.command}`);
-    setText($("output"), state === "running" ? "" : (step.evidence ?? ""));
+    setText($("output"), state === "running" || state === "paused" ? "" : (step.evidence ?? ""));
     setText($("go-on"), state === "done" && step.number === step.steps ? "Finish" : BUTTON_TEXTS[state]);
     setVisible($("lesson-buttons"), server.isPresenter);
     setVisible($("end-lesson"), state !== "failed");

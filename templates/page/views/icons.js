@@ -8,6 +8,7 @@ const CHECK = "M-5.5 0.5l4 4.5 7-9";
 const CROSS = "M-4.5-4.5l9 9M4.5-4.5l-9 9";
 export const CROWN = "M-19 0l-4-18 12 8 11-15 11 15 12-8-4 18z";
 const QUESTION_MARK = "M-3.5-3.5a3.5 3.5 0 1 1 5 3.2c-1.5 .8-1.5 1.5-1.5 3M0 6.5v.2";
+const DIAMOND = "M0-16L16 0 0 16-16 0z";
 const HEART = "M0 8C-13-1-7-11 0-4.5C7-11 13-1 0 8z";
 const LABEL_COLORS = [1, 3, 2, 6, 7, 0, 5, 4]; // those of the terms
 
@@ -30,7 +31,7 @@ export const MOMENT_SYMBOLS = {
  * The kinds of messages that have the icon of another kind.
  * @type {Record<string, string>}
  */
-const SAME_ICON = { late: "vote", elects: "vote", pass: "grant", ack: "written" };
+const SAME_ICON = { late: "vote", pass: "grant", ack: "written" };
 
 /** @type {Record<string, (g: SVGElement) => void>} */
 const ICONS = {
@@ -46,7 +47,9 @@ const ICONS = {
     createShape("path", { d: "M-5 7.5h10l-5 9z", stroke: "none" }, pen);
   },
   written: (g) => createShape("circle", { r: 7 }, g),
-  asks: (g) => drawDisc(g, QUESTION_MARK),
+  asks: (g) => drawDiamond(g, QUESTION_MARK),
+  elects: (g) => drawDiamond(g, CHECK),
+  denies: (g) => drawDiamond(g, CROSS),
   heartbeat: (g) => createShape("path", { d: HEART }, g),
   leads: (g) => createShape("path", { d: CROWN, transform: "scale(.62) translate(0 8)" }, g),
   send: (g) => {
@@ -65,6 +68,27 @@ const colorsByWord = new Map();
 function drawDisc(g, glyph) {
   createShape("circle", { r: 12.5 }, g);
   createShape("path", { class: "glyph", d: glyph }, g);
+}
+
+/**
+ * Draw the shape that all messages of an election have, in contrast to the discs of a round.
+ * @param {SVGElement} g
+ * @param {string} glyph
+ */
+function drawDiamond(g, glyph) {
+  createShape("path", { class: "diamond", d: DIAMOND }, g);
+  createShape("path", { class: "glyph", d: glyph }, g);
+}
+
+/**
+ * Add the sign of a node that has voted for a candidate.
+ * @param {Element} parent
+ * @param {number} candidate
+ */
+export function drawChoice(parent, candidate) {
+  const g = createShape("g", { class: "choice" }, parent);
+  createShape("path", { class: "diamond", d: DIAMOND }, g);
+  createShape("text", { y: 6.5 }, g, candidate);
 }
 
 /**
@@ -97,6 +121,7 @@ export function drawIcon(parent, kind, label = "", fate = "") {
   const g = createShape("g", { class: classOfMessage(kind, fate) }, parent);
   if (kind !== "message") {
     ICONS[SAME_ICON[kind] ?? kind](g);
+    if (fate === "dropped" && kind !== "heartbeat") createShape("path", { class: "strike", d: "M-14 14L14-14" }, g);
     return;
   }
   const text = joinWords(STOPPED_SYMBOLS[fate], label, fate === "duplicated" && "×2");

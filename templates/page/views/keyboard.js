@@ -2,6 +2,7 @@
 
 import { player } from "../control/player.js";
 import { takeControl } from "../control/presenter.js";
+import { goForward } from "./caption.js";
 import { closeDetail } from "./detail.js";
 import { $, closestTo } from "./dom.js";
 import { openGuide } from "./header.js";
@@ -21,6 +22,8 @@ function findPlayerAction(event) {
     " ": () => player.togglePlaying(),
     ArrowLeft: () => (isOnLanes ? lanes.pan(-PAN_SHARE) : player.step(-1)),
     ArrowRight: () => (isOnLanes ? lanes.pan(PAN_SHARE) : player.step(1)),
+    PageDown: goForward,
+    PageUp: () => player.goToStage(-1),
     "+": () => lanes.zoom(0.5),
     "-": () => lanes.zoom(2),
     r: () => player.setView("ring"),
@@ -40,7 +43,8 @@ function onKeyDown(event) {
     menu.close();
     tooltip.hide();
   }
-  if (closestTo(event, "input, select, #menu")) return;
+  const isFromClicker = event.key === "PageDown" || event.key === "PageUp"; // it has to work wherever the focus was left
+  if (closestTo(event, isFromClicker ? "#menu" : "input, select, #menu")) return;
   const action = findPlayerAction(event);
   if (action) {
     takeControl();

@@ -14,13 +14,14 @@ import { MOMENT_SYMBOLS } from "./icons.js";
 /** @import { Arrow, Hold, Moment, Round, Scene } from "../model/data.js" */
 /** @import { Point } from "./dom.js" */
 
+const ELECTION_KINDS = ["asks", "elects", "leads", "election", "pre_voted", "voted", "vote_received", "leader", "follow"];
 // The kinds of events and arrows that each filter button hides.
 const RAFT_GROUPS = {
   ballots: ["ballot", "decided"],
   votes: ["vote", "late", "refusal"],
   permission: ["grant", "pass", "turn", "timeout"],
   reports: ["written", "repair", "restored"],
-  elections: ["asks", "elects", "leads", "election", "voted", "leader", "follow", "step_down"],
+  elections: [...ELECTION_KINDS, "denies", "vote_refused", "step_down"],
   clients: ["send", "ack", "ok", "fail", "unknown"],
 };
 /** @type {Record<string, string[]>} */
@@ -46,13 +47,22 @@ const COLOR_BY_KIND = invertTable({
   ballot: ["ballot", "decided", "message"],
   vote: ["vote", "late"],
   write: ["grant", "pass", "turn"],
-  gold: ["asks", "elects", "leads", "election", "voted", "leader", "follow"],
+  gold: ELECTION_KINDS,
   soft: ["written", "send", "ack", "ok"],
-  bad: ["refusal", "timeout", "step_down", "fail", "unknown", "no_quorum"],
+  bad: ["refusal", "denies", "vote_refused", "timeout", "step_down", "fail", "unknown", "no_quorum"],
   fault: ["fault", "peer_down"],
 });
 /** @type {Record<string, number[]>} */
-const DASHES = { vote: [5, 3], late: [1.5, 3], refusal: [2, 2], written: [7, 3], elects: [5, 3], leads: [1.5, 3], ack: [5, 3] };
+const DASHES = {
+  vote: [5, 3],
+  late: [1.5, 3],
+  refusal: [2, 2],
+  denies: [2, 2],
+  written: [7, 3],
+  elects: [5, 3],
+  leads: [1.5, 3],
+  ack: [5, 3],
+};
 export const MAX_DETAILED_ROUNDS = 160; // more rounds than this are not drawn one by one
 const MOMENT_PADDING_US = 1.5e6; // a fault has no messages, so the lanes show what happened around it
 const LANES_FONT = "12px system-ui, sans-serif";

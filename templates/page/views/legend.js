@@ -3,9 +3,10 @@
 import { data } from "../model/data.js";
 import { joinWords } from "../model/words.js";
 import { $, createElement, createShape, setVisible } from "./dom.js";
-import { drawIcon } from "./icons.js";
+import { drawChoice, drawIcon } from "./icons.js";
 
 /** @import { Picture } from "../control/player.js" */
+/** @import { Arrow } from "../model/data.js" */
 
 /**
  * @typedef {object} LegendItem
@@ -17,6 +18,7 @@ import { drawIcon } from "./icons.js";
 const KEYS = [
   ["Space", "pause"],
   ["← →", "step"],
+  ["PageDown, PageUp", "forward and back in a lesson or an election"],
   ["End", "go to the present"],
   ["Home", "go to the start"],
   ["R", "ring"],
@@ -43,6 +45,21 @@ function describeMessageKind(text, ...kinds) {
         animation.arrows.some(({ kind }) => kinds.includes(kind)) || (kinds[0] === "send" && animation.leadIn > 0);
       return hasKind && ms < animation.length;
     },
+  };
+}
+
+/**
+ * Return the item for those messages of an election that pass a test.
+ * @param {string} text
+ * @param {{ kind: string, isPreVote?: boolean, fate?: string }} example
+ * @param {(arrow: Arrow) => boolean} isMeant
+ * @returns {LegendItem}
+ */
+function describeElectionMessage(text, { kind, isPreVote, fate }, isMeant) {
+  return {
+    text,
+    draw: (icon) => drawIcon(createShape("g", { class: isPreVote ? "pre-vote" : "" }, icon), kind, "", fate),
+    isShown: ({ animation, ms }) => ms < animation.length && animation.arrows.some(isMeant),
   };
 }
 
@@ -101,7 +118,7 @@ const RAFT_ITEMS = [
       heartbeats?.timers.size || Object.values(snapshot.nodes).some(({ timer }) => timer !== null),
   },
   {
-    text: "pre-candidate: asks whether it could win (PreVote)",
+    text: "pre-candidate",
     draw: (icon) => createShape("circle", { class: "pre-candidate", r: 12 }, icon),
     isShown: ({ snapshot }) => Object.values(snapshot.nodes).some((node) => node.isPreCandidate && node.process === "running"),
   },
@@ -111,10 +128,19 @@ const RAFT_ITEMS = [
     isShown: ({ snapshot }) => snapshot.held.length,
   },
   describeMessageKind("a client's message", "send"),
-  describeMessageKind("request for a vote (RequestVote)", "asks"),
+  describeElectionMessage("PreVote", { kind: "asks", isPreVote: true }, ({ isPreVote }) => isPreVote),
+  describeElectionMessage("RequestVote", { kind: "asks" }, ({ kind, isPreVote }) => kind === "asks" && !isPreVote),
+  describeMessageKind("vote for a candidate", "elects"),
+  {
+    text: "voted for 2",
+    draw: (icon) => drawChoice(icon, 2),
+    isShown: () => document.querySelector("#ring .choice"),
+  },
+  describeMessageKind("refusal", "denies"),
+  describeElectionMessage("lost", { kind: "asks", fate: "dropped" }, ({ fate }) => fate === "dropped"),
   describeMessageKind("ballot (AppendEntries)", "ballot"),
-  describeMessageKind("vote: yes", "vote", "late", "elects"),
-  describeMessageKind("vote: no", "refusal"),
+  describeMessageKind("vote for a round", "vote", "late"),
+  describeMessageKind("vote against a round", "refusal"),
   describeMessageKind("new leader", "leads"),
   describeMessageKind("permission to write", "grant", "pass"),
   describeMessageKind("written", "written"),
@@ -135,7 +161,7 @@ const CUSTOM_ITEMS = [
 const RING_ITEMS = data.isCustom ? CUSTOM_ITEMS : RAFT_ITEMS;
 const LOG_ITEMS = data.isCustom
   ? []
-  : [describeCell("round of term 2, decided (committed)", true), describeCell("not decided", false)];
+  : [describeCell("round (entry) of term 2, decided (committed)", true), describeCell("not decided", false)];
 
 /** @param {LegendItem} item */
 function createLegendRow({ text, draw }) {

@@ -1,7 +1,7 @@
 // Each node's log as a row of rounds, colored by term.
 
 import { indexesOf, termAt } from "../model/states.js";
-import { createShape, findElement, setAttributes } from "./dom.js";
+import { $, createShape, findElement, setAttributes } from "./dom.js";
 
 /** @import { Marks } from "../control/lesson.js" */
 /** @import { Snapshot } from "../model/animation.js" */
@@ -13,7 +13,8 @@ const LOG_LEFT = 24; // for the number of the node
 const LOG_TOP = 18; // for the numbers of the rounds
 const CELL_WIDTH = 26;
 const DIGIT_WIDTH = 8;
-const MIN_FIELD_WIDTH = 34;
+const MIN_FIELD_WIDTH = 40; // for the heading "match", and a gap
+const LEGEND_HEIGHT = 62; // pixels below the logs, whatever the legend has at the moment
 // The fields to the right of each log: whom the node voted for, and the newest leader's indexes for it.
 const FIELDS = ["vote", "match", "next"];
 
@@ -87,9 +88,8 @@ export const logs = {
     const nodes = snapshot.members.map((id) => snapshot.nodes[id]);
     const style = getComputedStyle(this.svg);
     const scale = Number(style.getPropertyValue("--scale"));
-    const maxRowHeight = Number(style.getPropertyValue("--row"));
     const width = this.svg.clientWidth / scale;
-    const rowHeight = maxRowHeight / Math.max(1, (nodes.length / 6) ** 0.6); // rows shrink from seven nodes on
+    const rowHeight = this.chooseRowHeight(nodes.length, style, scale);
     const facts = nodes.map(({ process, last, terms }) => [process, last, terms]);
     const fields = snapshot.members.map((id) => listFields(id, snapshot));
     const key = JSON.stringify([
@@ -125,12 +125,25 @@ export const logs = {
         { class: `row ${snapshot.nodes[id].process}`, "data-log": id, transform: `translate(0 ${y})` },
         this.svg,
       );
-      setAttributes(g, { "font-size": Math.min(13, rowHeight * 0.75) });
+      setAttributes(g, { "font-size": Math.min(15, rowHeight * 0.7) });
       if (marks.nodes.includes(id)) createShape("rect", { class: "mark", y: -1, width, height: rowHeight, rx: 4 }, g);
       this.drawRow(g, id, snapshot, columns, rowHeight);
       if (marks.cells) markCells(g, marks.cells.round, marks.cells.nodes.includes(id));
       if (hasFields) this.drawFields(g, fields[row], fieldWidth, { y: rowHeight / 2 - 1 });
     });
+  },
+
+  /**
+   * Return the height with which the rows fill their panel, within the style sheet's `--row` and `--max-row`.
+   * @param {number} count
+   * @param {CSSStyleDeclaration} style
+   * @param {number} scale
+   */
+  chooseRowHeight(count, style, scale) {
+    const lowest = Number(style.getPropertyValue("--row")) / Math.max(1, (count / 6) ** 0.6); // less from seven nodes on
+    const free = $("raft").getBoundingClientRect().bottom - this.svg.getBoundingClientRect().top - LEGEND_HEIGHT;
+    const filling = Math.floor((free / scale - LOG_TOP) / count);
+    return Math.max(lowest, Math.min(filling, Number(style.getPropertyValue("--max-row"))));
   },
 
   /**

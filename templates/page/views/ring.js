@@ -6,9 +6,10 @@ import { labelNode } from "../model/captions.js";
 import { createArrow, data } from "../model/data.js";
 import { STOPPED_SYMBOLS } from "../model/exchanges.js";
 import { clamp } from "../model/numbers.js";
+import { states } from "../model/states.js";
 import { joinWords } from "../model/words.js";
 import { createShape, findElement, setAttributes, setEnds, setText, setVisible } from "./dom.js";
-import { CROWN, classOfMessage, drawIcon } from "./icons.js";
+import { CROWN, classOfMessage, drawChoice, drawIcon } from "./icons.js";
 
 /** @import { Marks } from "../control/lesson.js" */
 /** @import { Picture } from "../control/player.js" */
@@ -39,8 +40,11 @@ function buildLink(a, b, parent) {
 /**
  * @param {number} id
  * @param {Element} parent
+ * @param {Element} signs the layer for what a node says, which is no part of its name and lies above the other nodes
  */
-function buildNode(id, parent) {
+function buildNode(id, parent, signs) {
+  const outside = createShape("g", {}, signs);
+  const reason = createShape("g", { class: "reason" }, outside);
   const g = createShape("g", { class: "node", tabindex: 0, role: "button", "data-node": id }, parent);
   const shapes = {
     g,
@@ -50,13 +54,19 @@ function buildNode(id, parent) {
     timer: createShape("circle", { class: "timer", pathLength: 1, transform: "rotate(-90)" }, g),
     crown: createShape("path", { class: "crown", d: CROWN }, g),
     id: createShape("text", { class: "id" }, g, id),
-    term: createShape("text", { class: "term" }, g),
     role: createShape("text", { class: "role" }, g),
-    badge: createShape("g", {}, g),
+    term: createShape("text", { class: "term" }, g),
+    timeout: createShape("text", { class: "timeout" }, g),
+    outside,
+    badge: createShape("g", {}, outside),
+    reason,
+    reasonBox: createShape("rect", { rx: 8 }, reason),
+    reasonText: createShape("text", {}, reason),
     envelope: createShape("g", { class: "waiting" }, g),
-    fault: createShape("text", { class: "sign" }, g),
+    fault: createShape("text", { class: "sign" }, outside),
     drawnKey: "",
   };
+  for (const text of [shapes.id, shapes.role, shapes.term]) text.after(" "); // so that they are separate words
   drawIcon(shapes.envelope, "send");
   return shapes;
 }
@@ -70,6 +80,7 @@ function listFlights({ scene, ms, snapshot, heartbeats }) {
   const flights = snapshot.inFlight.map((arrow) => {
     return { ...arrow, arrow, progress: (ms - arrow.startMs) / (arrow.endMs - arrow.startMs) };
   });
+  for (const arrow of snapshot.stopped) flights.push({ ...arrow, arrow, progress: 1 });
   if (scene.kind === "round" && snapshot.leadInProgress !== null) {
     for (const to of new Set(scene.lines.map(({ node }) => node))) {
       const arrow = { ...createArrow("send", -1, -1, 0, 0), to };
@@ -80,6 +91,19 @@ function listFlights({ scene, ms, snapshot, heartbeats }) {
     flights.push({ kind: "heartbeat", from, to, progress, label: "", fate: isLost ? "dropped" : "" });
   }
   return flights.filter(({ from, to }) => [from, to].every((id) => id === null || snapshot.members.includes(id)));
+}
+
+/**
+ * Return whom a node has voted for, as long as that election is played or has no winner. Otherwise return null.
+ * @param {number} id
+ * @param {Picture} picture
+ */
+function findChoice(id, { animation, ms, snapshot }) {
+  const { process, term, votedFor } = snapshot.nodes[id];
+  const candidate = votedFor === null ? undefined : snapshot.nodes[votedFor];
+  if (process !== "running" || candidate?.process !== "running" || candidate.term !== term) return null;
+  const hasJustWon = candidate.role === "leader" && animation.decidedAt <= ms && ms < animation.length && animation.isElection;
+  return hasJustWon || (candidate.role === "candidate" && !candidate.isPreCandidate) ? votedFor : null;
 }
 
 /**
@@ -115,9 +139,10 @@ export const ring = {
   build(members) {
     const wires = createShape("g", {});
     const bodies = createShape("g", {});
-    this.svg.replaceChildren(wires, this.trails, bodies, this.flight);
+    const signs = createShape("g", { class: "signs" });
+    this.svg.replaceChildren(wires, this.trails, bodies, this.flight, signs);
     this.members = members;
-    this.nodes = new Map(members.map((id) => [id, buildNode(id, bodies)]));
+    this.nodes = new Map(members.map((id) => [id, buildNode(id, bodies, signs)]));
     this.links = new Map();
     for (const a of members) {
       for (const b of members) {
@@ -167,16 +192,17 @@ export const ring = {
   layOutNode(node, id) {
     const r = this.radius;
     const scale = Math.max(0.55, r / 48);
-    node.g.setAttribute("transform", `translate(${this.positions[id].join(" ")})`);
+    for (const g of [node.g, node.outside]) g.setAttribute("transform", `translate(${this.positions[id].join(" ")})`);
     setAttributes(node.body, { r });
     setAttributes(node.mark, { r: r * 1.36 });
     setAttributes(node.halo, { r: r * 1.14, "stroke-width": r * 0.14 });
     setAttributes(node.timer, { r: r * 1.13, "stroke-width": Math.max(3, r * 0.12) });
     setAttributes(node.crown, { transform: `translate(0 ${-r - 4}) scale(${r / 50})` });
-    setAttributes(node.id, { y: r * (data.isCustom ? 0.26 : 0.1), "font-size": r * 0.74 });
-    setAttributes(node.term, { y: r * 0.58, "font-size": Math.max(9, r * 0.33) });
+    setAttributes(node.id, { y: r * (data.isCustom ? 0.26 : 0.22), "font-size": r * 0.74 });
+    setAttributes(node.term, { y: r * 0.62, "font-size": Math.max(9, r * 0.33) });
+    setAttributes(node.timeout, { y: r * -0.48, "font-size": r * 0.29 });
     setAttributes(node.role, { y: r * 1.15 + this.fontSize + 2, "font-size": this.fontSize });
-    setAttributes(node.badge, { transform: `translate(${r * 0.8} ${-r * 0.72}) scale(${scale})` });
+    setAttributes(node.badge, { transform: `translate(${r * 0.95} ${-r * 0.72}) scale(${scale})` });
     setAttributes(node.envelope, { transform: `translate(${-r * 0.82} ${-r * 0.72}) scale(${scale * 1.25})` });
     setAttributes(node.fault, { x: r * 1.05, y: r * 0.85, "font-size": clamp(r * 0.38, 9, 18) });
     node.drawnKey = "";
@@ -192,7 +218,7 @@ export const ring = {
     for (const [name, link] of this.links) this.drawLink(link, snapshot.links[name], snapshot, name === marks.link);
     const waitingAt = picture.isLive ? messages.waiting.map(({ node }) => node) : [];
     for (const [id, node] of this.nodes) {
-      this.drawNode(node, id, snapshot);
+      this.drawNode(node, id, picture);
       this.drawTimer(node, id, picture);
       setVisible(node.envelope, waitingAt.includes(id));
       node.g.classList.toggle("marked", marks.nodes.includes(id));
@@ -218,34 +244,38 @@ export const ring = {
   },
 
   /**
-   * Draw a timer that ran out as the node logged it, or else one that heartbeats reset.
+   * Draw a timer as the node logged it, or else one that heartbeats reset. In the present, no log tells how much is left.
    * @param {NodeShapes} node
    * @param {number} id
    * @param {Picture} picture
    */
-  drawTimer({ timer }, id, { snapshot, heartbeats }) {
-    const logged = snapshot.nodes[id].timer;
-    const share = logged ?? heartbeats?.timers.get(id);
-    setVisible(timer, share !== undefined);
-    if (share === undefined) return;
+  drawTimer({ timer }, id, { snapshot, heartbeats, isPresent }) {
+    const logged = isPresent ? null : snapshot.nodes[id].timer;
+    let left = logged ?? heartbeats?.timers.get(id);
+    setVisible(timer, left !== undefined);
+    if (left === undefined) return;
+    if (logged === null && reducedMotion.matches) left = snapshot.nodes[id].timeout ?? left;
     timer.classList.toggle("heard", logged === null);
-    setAttributes(timer, { "stroke-dasharray": `${logged === null && reducedMotion.matches ? 1 : share.toFixed(3)} 1` });
+    setAttributes(timer, { "stroke-dasharray": `${(left / states.longestTimeout(snapshot)).toFixed(3)} 1` });
   },
 
   /**
    * @param {NodeShapes} node
    * @param {number} id
-   * @param {Snapshot} snapshot
+   * @param {Picture} picture
    */
-  drawNode(node, id, snapshot) {
-    const { process, term, fault } = snapshot.nodes[id];
+  drawNode(node, id, picture) {
+    const { snapshot } = picture;
+    const { process, term, fault, timeout } = snapshot.nodes[id];
+    const choice = findChoice(id, picture);
+    const reason = (process === "running" && !(picture.isPresent && snapshot.canDecide) && snapshot.reasons.get(id)) || "";
     const label = labelNode(id, snapshot);
     const leads = snapshot.leaders.includes(id);
     const writes = snapshot.writer === id || (data.isCustom && snapshot.writers.includes(id));
     let badge = snapshot.refused.has(id) ? "refusal" : "";
     if (snapshot.votes.has(id)) badge = "vote";
     const isHeld = snapshot.held.includes(id);
-    const key = [process, term, label, leads, writes, badge, fault, isHeld].join();
+    const key = [process, term, label, leads, writes, badge, fault, isHeld, timeout, choice, reason].join();
     if (key === node.drawnKey) return; // most frames change no node
     node.drawnKey = key;
     const classes = {
@@ -257,7 +287,6 @@ export const ring = {
       asking: label === "pre-candidate",
     };
     for (const [name, isSet] of Object.entries(classes)) node.g.classList.toggle(name, isSet);
-    node.g.setAttribute("aria-label", `Node ${id}, ${label || "running"}${data.isCustom ? "" : `, term ${term ?? "unknown"}`}`);
     setVisible(node.crown, leads);
     setVisible(node.halo, writes);
     const isTiny = this.radius < 13;
@@ -265,9 +294,37 @@ export const ring = {
     const prefix = this.radius < 24 || (term ?? 0) > 999 ? "t" : "term ";
     const hidesTerm = isTiny || data.isCustom || (term === null && data.live?.isForeign);
     node.term.textContent = hidesTerm ? "" : `${prefix}${term ?? "?"}`;
+    const showsTimeout = timeout !== null && process === "running" && this.radius > 30;
+    node.timeout.textContent = showsTimeout ? `${Math.round(timeout / 1000)} ms` : "";
+    // The name repeats the visible words in their order, so that somebody who controls the page by voice can say them.
+    const termText = node.term.textContent || (data.isCustom ? "" : `term ${term ?? "unknown"}`);
+    const words = [`Node ${id}`, label || "running", termText, node.timeout.textContent];
+    node.g.setAttribute("aria-label", words.filter(Boolean).join(", "));
     node.fault.textContent = (fault ? "⚡" : "") + (isHeld ? "❚❚" : "");
     node.badge.replaceChildren();
     if (badge) drawIcon(node.badge, badge);
+    else if (choice !== null) drawChoice(node.badge, choice);
+    this.drawReason(node, id, isTiny ? "" : reason, leads);
+  },
+
+  /**
+   * Show above a node why it has refused a vote. A leader has its crown there, so it says it below.
+   * @param {NodeShapes} node
+   * @param {number} id
+   * @param {string} text
+   * @param {boolean} leads
+   */
+  drawReason({ reason, reasonBox, reasonText }, id, text, leads) {
+    setVisible(reason, text);
+    setText(reasonText, text);
+    if (!text) return;
+    const size = this.fontSize + 1;
+    const width = size * (0.58 * text.length + 1);
+    const [center] = this.positions[id];
+    const x = clamp(center, width / 2 + 2, this.svg.clientWidth - width / 2 - 2) - center;
+    const y = (this.radius * 1.1 + size * 0.9) * (leads ? 1 : -1);
+    setAttributes(reasonBox, { x: x - width / 2, y: y - size * 0.75, width, height: size * 1.5 });
+    setAttributes(reasonText, { x, y: y + size * 0.35, "font-size": size });
   },
 
   /**
@@ -294,10 +351,11 @@ export const ring = {
    */
   styleDot(dot, { kind, label, fate, arrow }) {
     dot.arrow = arrow;
-    const key = [kind, label, fate].join();
+    const key = [kind, label, fate, arrow?.isPreVote].join();
     if (key === dot.drawnKey) return;
     dot.drawnKey = key;
     dot.g.replaceChildren();
+    dot.g.classList.toggle("pre-vote", Boolean(arrow?.isPreVote));
     if (arrow) createShape("circle", { class: "target", r: 24 }, dot.g);
     drawIcon(dot.g, kind, label, fate);
     dot.trail.setAttribute("class", `trail ${classOfMessage(kind, fate)}`);
@@ -316,7 +374,7 @@ export const ring = {
     const [first, last] = findCoveredPart(flight.fate);
     const eased = reducedMotion.matches ? 0.5 : progress * progress * (3 - 2 * progress);
     const traveled = gap + Math.max(0, length - 2 * gap) * (first + (last - first) * eased);
-    const scale = clamp(this.radius / 48, 0.6, 1.1).toFixed(2);
+    const scale = clamp(this.radius / 44, 0.6, 1.2).toFixed(2);
     setAttributes(dot.g, { transform: `translate(${pointAt(traveled).join(" ")}) scale(${scale})` });
     setEnds(dot.trail, pointAt(gap), pointAt(reducedMotion.matches ? length - gap : traveled));
   },

@@ -6,10 +6,12 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.e2e.browser.test_live_page import PATIENCE, expect_status, open_as_presenter, serve
+from tests.support.waiting import until
 from votesync_cli import Cluster
-from votesync_cli.lab.demo.scenarios import SCENARIOS
+from votesync_cli.web.lesson import LESSONS
 
 SCREENS = ((390, 664), (1366, 768))  # a phone without the bars of its browser, and a laptop
+NEXT_FRAMES = "async () => { for (let frame = 0; frame < 4; frame++) await new Promise(requestAnimationFrame); }"
 # Return what is wrong with the layout of a step.
 FIND_PROBLEMS = """() => {
   const isInView = (element) => {
@@ -38,13 +40,22 @@ FIND_PROBLEMS = """() => {
 def check_layout(page):
     for width, height in SCREENS:
         page.set_viewport_size({"width": width, "height": height})
-        page.evaluate("async () => { for (let frame = 0; frame < 4; frame++) await new Promise(requestAnimationFrame); }")
+        page.evaluate(NEXT_FRAMES)
         assert page.evaluate(FIND_PROBLEMS) == [], f"{width} by {height}: {page.inner_text('#caption')}"
 
 
 def start_lesson(page, title):
     page.get_by_role("button", name="Lessons", exact=True).click()
     page.get_by_role("menuitem", name=title).click()
+
+
+def pass_pauses(page, key, look):
+    """Press a key at each pause of the running step, after a look at it. Return when the step has ended."""
+    waits = "#lesson:is([data-state=paused], [data-state=done], [data-state=failed]):has(#go-on:not([aria-disabled]))"
+    while page.wait_for_selector(waits, timeout=PATIENCE).get_attribute("data-state") == "paused":
+        look()
+        page.keyboard.press(key)
+        page.evaluate(NEXT_FRAMES)
 
 
 def play_lesson(page, after_step=lambda: None):
@@ -54,7 +65,7 @@ def play_lesson(page, after_step=lambda: None):
         expect(page.locator("#go-on:focus:not([aria-disabled])")).to_have_text("Do it", timeout=PATIENCE)
         check_layout(page)
         page.keyboard.press("Enter")
-        page.wait_for_selector("#lesson:is([data-state=done], [data-state=failed])", timeout=PATIENCE)
+        pass_pauses(page, "Enter", lambda: check_layout(page))
         assert page.get_attribute("#lesson", "data-state") == "done", page.inner_text("#caption")
         after_step()
         check_layout(page)
@@ -76,12 +87,12 @@ def server(cluster):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("name", SCENARIOS)
+@pytest.mark.parametrize("name", [name for name in LESSONS if name != "figure-8"])
 def test_each_step_of_a_lesson_comes_true_on_three_nodes_and_shows_its_point(open_page, server, cluster, name):
     page = open_as_presenter(open_page, server)
     page.evaluate("votesync.player.speed = 20")
     expect_status(page, cluster)
-    start_lesson(page, SCENARIOS[name].summary)
+    start_lesson(page, LESSONS[name].summary)
     outputs = []
 
     def check_step():
@@ -93,3 +104,51 @@ def test_each_step_of_a_lesson_comes_true_on_three_nodes_and_shows_its_point(ope
     assert "passes" in outputs[-1]
     if name == "zombie-writer":
         assert "stale permission" in outputs[2]
+
+
+@pytest.mark.long
+def test_a_clicker_leads_through_the_stages_of_an_election_and_back_and_the_end_undoes_the_kill(open_page, server, cluster):
+    page = open_as_presenter(open_page, server)
+    expect_status(page, cluster)
+    start_lesson(page, "The leader dies")
+    page.wait_for_selector("#lesson[data-state=ready]")
+    page.keyboard.press("PageDown")
+    captions = []
+    pass_pauses(page, "PageDown", lambda: captions.append(page.inner_text("#say")))
+    assert "(PreVote)" in captions[0]
+    requests, votes, crown = captions[-3:]
+    assert "(RequestVote)" in requests
+    assert "votes for node" in votes
+    assert "leads term" in crown
+
+    conclusion = page.inner_text("#say")
+    rewound = []
+    while requests not in rewound:
+        assert len(rewound) < 10, rewound
+        page.keyboard.press("PageUp")
+        page.evaluate(NEXT_FRAMES)
+        rewound.append(page.inner_text("#say"))
+    assert rewound[-3:] == [crown, votes, requests]
+    assert page.locator("#ring .leading").count() == 0
+    page.keyboard.press("PageDown")
+    expect(page.locator("#say")).to_have_text(votes)
+    page.keyboard.press("End")
+    expect(page.locator("#say")).to_have_text(conclusion)
+
+    page.click("#end-lesson")
+    until(lambda: all(row.get("healthy") for row in cluster.status()), "the killed leader to run again")
+
+
+@pytest.mark.long
+def test_a_refusal_is_drawn_with_its_reason_and_the_end_of_the_lesson_heals_its_faults(open_page, server, cluster):
+    page = open_as_presenter(open_page, server)
+    expect_status(page, cluster)
+    start_lesson(page, "log is behind")
+    for _ in range(3):
+        page.click("#lesson[data-state=ready] #go-on:not([aria-disabled])", timeout=PATIENCE)
+        pass_pauses(page, "PageDown", lambda: None)
+        reasons = page.locator("#ring .reason:not([hidden])").all_text_contents()
+        page.click("#go-on")
+    assert reasons == ["your log is shorter"] * 2
+    page.click("#end-lesson")
+    until(lambda: all(row.get("healthy") and not row["faults"] for row in cluster.status()), "the timers to be released")

@@ -20,7 +20,7 @@ CHECK_FRAMES = r"""() => {
   const numbers = (list) => list.match(/\d+/g).map(Number);
   const seen = (globalThis.seen = { frames: 0, problems: [], wins: [], terms: {}, time: -Infinity });
   const check = () => {
-    const caption = text(document.body.dataset.mode === 'lesson' ? 'narration' : 'say');
+    const caption = text('say');
     const nodes = {};
     for (const node of document.querySelectorAll('#ring .node')) {
       const [, label, term] = node.getAttribute('aria-label').split(', ');
@@ -41,7 +41,7 @@ CHECK_FRAMES = r"""() => {
     forEach(/Nodes? ([\d, and]+) (?:is a candidate|are candidates), and asks? for votes in term (\d+)/g, (ids, term) => {
       for (const id of numbers(ids)) require(nodes[id].term === Number(term) && !nodes[id].isCrowned, 'a candidate');
     });
-    if (/asks? for votes in term|Term \d+ has no leader/.test(caption)) {
+    if (/asks? for votes in term/.test(caption)) {
       const named = [];
       forEach(/Nodes? ([\d, and]+) (?:is a candidate|are candidates)/g, (ids) => named.push(...numbers(ids)));
       require(named.length === Object.values(nodes).filter(({ label }) => label === 'candidate').length, 'the candidates');
@@ -56,6 +56,7 @@ CHECK_FRAMES = r"""() => {
       require(!(label === 'down' && isCrowned), 'a crown on a node that is down');
       seen.terms[id] = term;
     }
+    require((caption.match(/[.?]( |$)/g) ?? []).length <= 2, 'more than two sentences');
     require(player.picture.snapshot.t >= seen.time, 'time goes back');
     seen.time = player.picture.snapshot.t;
     seen.frames++;

@@ -41,6 +41,7 @@ def test_the_page_holds_the_timers_and_shows_the_vote(open_page, tmp_path):
         page = open_as_presenter(open_page, server)
         click_action(page, "Hold timers")
         expect_held_timers(page, 1)
+        expect_caption(page, "The election timers are held, so no election begins by itself.")
         until(lambda: page.evaluate(FIELDS) == {"0": ["0", "–", "–"]}, "the leader's vote for itself")
         assert [fault["kind"] for fault in statuses(cluster)[0]["faults"]] == ["hold"]
 
@@ -58,9 +59,9 @@ def test_the_teacher_holds_the_timers_and_chooses_the_next_leader(open_page, tmp
         term = statuses(cluster)[old]["term"]
 
         choose(page, chosen, "Make it time out now")
-        expect_caption(page, "refuse a PreVote, so the term does not rise")
+        expect_caption(page, f"refuse node {chosen}: “node {old} still leads”")
         click_action(page, "Kill the leader")
-        expect_caption(page, "Nothing is decided until a leader is elected. The election timers are held.")
+        expect_caption(page, "Nobody leads, and the election timers are held.")
         until(lambda: not statuses(cluster)[other]["healthy"], "the leader has been silent for an election timeout")
         assert statuses(cluster)[other]["term"] == term
 
@@ -109,6 +110,7 @@ def test_figure_8_has_an_old_round_on_a_majority_and_then_overwrites_it(open_pag
         play_lesson(page, look_at_logs)
         assert marked["c"] == [term + 1] * 3, "the old round is on a majority"
         assert marked["d"] == [term + 2] * 4, "and another one has taken its place"
+        assert marked["heal"] == [term + 2] * 5, "in the end on every node"
 
         def ends(step):
             return sorted(log.removeprefix(logs["hold"][0]).strip() for log in logs[step])

@@ -1,4 +1,7 @@
-"""The page's sentences about the state of a cluster, and about what changed between two states. Does no I/O."""
+"""The page's sentences about the state of a cluster, and about what changed between two states. Does no I/O.
+
+A caption has at most two sentences, so whatever needs several returns a list, with the most important one first.
+"""
 
 from __future__ import annotations
 
@@ -7,9 +10,9 @@ from collections.abc import Iterable, Iterator
 from node_runtime.net.faults.rules import LOCAL_KINDS
 from votesync_cli.result import plural
 from votesync_cli.votelog.cluster_state import ClusterState
-from votesync_cli.votelog.events import Ballot, Leader
+from votesync_cli.votelog.events import Ballot
 from votesync_cli.votelog.faults import FaultRule
-from votesync_cli.votelog.text import PRE_CANDIDATE, format_list, format_nodes
+from votesync_cli.votelog.text import format_list, format_nodes
 
 _NUMBERS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten", "eleven", "twelve")
 _MAX_NAMED_LINKS = 3
@@ -63,16 +66,10 @@ def is_down(state: ClusterState) -> bool:
 
 
 def describe_outlook(state: ClusterState) -> str:
-    """Return sentences on whether the cluster can decide rounds, and on what keeps it from electing a leader."""
-    sentences = [_describe_ability(state)]
-    if asking := list_running_nodes(state, PRE_CANDIDATE):
-        asks = "is a pre-candidate, and asks for PreVotes: its term rises"
-        if len(asking) > 1:
-            asks = "are pre-candidates, and ask for PreVotes: their terms rise"
-        sentences.append(f"{capitalize(format_nodes(asking))} {asks} only if a majority agrees.")
-    elif state.held_nodes and not can_decide(state):
-        sentences.append(f"{capitalize(_name_timers(state.held_nodes, state))} held.")
-    return " ".join(filter(None, sentences))
+    """Return one sentence on whether the cluster can decide rounds. It is empty if all is well, or if no votes are logged."""
+    if state.held_nodes and state.has_majority and not state.leaders:
+        return f"Nobody leads, and {_name_timers(state.held_nodes, state)} held."
+    return _describe_ability(state)
 
 
 def list_running_nodes(state: ClusterState, role: str) -> list[int]:
@@ -81,7 +78,6 @@ def list_running_nodes(state: ClusterState, role: str) -> list[int]:
 
 
 def _describe_ability(state: ClusterState) -> str:
-    """Return a sentence on whether the cluster can decide rounds. It is empty if all is well, or if no votes are logged."""
     if is_down(state):
         return "The cluster is down."
     if all(node.term is None for node in state.nodes.values()) or not state.voters:
@@ -119,11 +115,11 @@ def _may_have_unknown_leader(state: ClusterState) -> bool:
     return all(node.role is None for node in running)
 
 
-def describe_change(before: ClusterState, after: ClusterState) -> str:
-    """Return sentences on the processes and the faults that differ between two states; empty if none do."""
+def describe_change(before: ClusterState, after: ClusterState) -> list[str]:
+    """Return sentences on the processes and the faults that differ between two states."""
     describers = (_describe_processes, _describe_links, _describe_node_faults, _describe_timers)
     sentences = [sentence for describe in describers for sentence in describe(before, after)]
-    return " ".join(f"{capitalize(sentence)}." for sentence in sentences)
+    return [f"{capitalize(sentence)}." for sentence in sentences]
 
 
 def changed_processes(before: ClusterState, after: ClusterState) -> list[int]:
@@ -235,14 +231,6 @@ def _name_timers(nodes: list[int], state: ClusterState) -> str:
     return f"the election timers of {format_nodes(nodes)} are"
 
 
-def describe_forced_timeout(nodes: list[int], before: ClusterState) -> str:
-    """Return sentences on nodes that were made to time out. `before` is the state before that."""
-    text = f"{capitalize(format_nodes(nodes))} {'is' if len(nodes) == 1 else 'are'} made to time out."
-    if can_decide(before):
-        return f"{text} Nodes that hear their leader refuse a PreVote, so the term does not rise."
-    return text
-
-
 def _group_by_text(faults: Iterable[tuple[int, str]]) -> dict[str, list[int]]:
     groups: dict[str, list[int]] = {}
     for node, text in sorted(faults):
@@ -250,51 +238,16 @@ def _group_by_text(faults: Iterable[tuple[int, str]]) -> dict[str, list[int]]:
     return groups
 
 
-def describe_candidates(term: int, state: ClusterState, before: ClusterState) -> str:
-    """Return sentences on an election that nobody has won so far, which name all candidates. `before` is from before it."""
-    candidates = list_running_nodes(state, "candidate")
-    current = [number for number in candidates if state.nodes[number].term == term]
-    others = [number for number in candidates if number not in current]
-    text = f"Term {term} has no leader."
-    if current:
-        asks = "are candidates, and ask" if len(current) > 1 else "is a candidate, and asks"
-        text = f"{capitalize(format_nodes(current))} {asks} for votes in term {term}."
-    if others:
-        stand = "are candidates" if len(others) > 1 else "is a candidate"
-        text += f" {capitalize(format_nodes(others))} {stand} in another term."
-    had_candidates = sum((node.role, node.term) == ("candidate", term - 1) for node in before.nodes.values()) > 1
-    if current and had_candidates and not _has_rounds_of(term - 1, before):
-        return f"Nobody has a majority in term {term - 1}. {text}"
-    return text
-
-
-def _has_rounds_of(term: int, state: ClusterState) -> bool:
-    """Whether a log ends with a round of this term, or may do so. Each leader adds one when it is elected."""
-    return any(not node.logs_state or (node.terms and node.terms[-1][1] == term) for node in state.nodes.values())
-
-
-def describe_win(win: Leader, state: ClusterState) -> str:
-    """Return a sentence on an election, with the size that the cluster had then."""
-    winner = state.nodes[win.node]
-    if not winner.is_leader or winner.term != win.term:
-        return f"Node {win.node} has won term {win.term}, but no longer leads."
-    votes = len(win.votes)
-    voters = len(winner.voters or state.voters)
-    if 0 < votes <= voters < 2 * votes:
-        return f"Node {win.node} has {spell_number(votes)} of {spell_number(voters)} votes, and leads term {win.term}."
-    return f"Node {win.node} leads term {win.term}."
-
-
-def describe_stuck(first: Ballot, last_round: int, state: ClusterState) -> str:
+def describe_stuck(first: Ballot, last_round: int, state: ClusterState) -> list[str]:
     """Return sentences on the rounds that a leader proposes although it cannot reach a majority."""
     share = describe_share(len(state.reachable_voters(first.node)), state)
-    return (
-        f"Node {first.node} proposes {describe_rounds(first.round, last_round)}, but reaches only {share} nodes."
-        " That is not a majority, so the messages wait."
-    )
+    return [
+        f"Node {first.node} proposes {describe_rounds(first.round, last_round)}, but reaches only {share} nodes.",
+        "That is not a majority, so the messages wait.",
+    ]
 
 
-def describe_log_changes(dropped: dict[int, range], caught_up: Iterable[int]) -> str:
+def describe_log_changes(dropped: dict[int, range], caught_up: Iterable[int]) -> list[str]:
     """Return sentences on nodes that dropped rounds from their logs, or have caught up."""
     sentences = []
     for rounds in dict.fromkeys(dropped.values()):
@@ -307,4 +260,4 @@ def describe_log_changes(dropped: dict[int, range], caught_up: Iterable[int]) ->
         if len(nodes) > 1:
             subject = f"Nodes {format_list(nodes)} catch"
         sentences.append(f"{subject} up with the leader's log.")
-    return " ".join(sentences)
+    return sentences

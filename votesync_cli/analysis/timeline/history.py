@@ -15,7 +15,7 @@ from operator import attrgetter
 from typing import Any, NamedTuple
 
 from votesync_cli.analysis.timeline import captions
-from votesync_cli.analysis.timeline.diagram import ARROW_KINDS
+from votesync_cli.analysis.timeline.election_messages import Message
 from votesync_cli.analysis.timeline.state_moments import Moment, MomentFinder
 from votesync_cli.votelog import events
 from votesync_cli.votelog.cluster_state import ClusterState, ClusterTracker, NodeState, ProcessState
@@ -68,9 +68,9 @@ class HeartbeatRoute(NamedTuple):
 
 
 class MomentRow(NamedTuple):
-    """The frames from `start` to `end`, which the page plays as one scene. `text` is the caption of the last one.
+    """The frames from `start` to `end`, which the page plays as one scene. `text` describes the last one.
 
-    `arrows` has five numbers for each message: its kind, sender, receiver, when it left after `start`, and its duration.
+    The times of the `arrows` are after `start`, and so is `won_at`, when an election was won.
     """
 
     start: int
@@ -79,7 +79,8 @@ class MomentRow(NamedTuple):
     nodes: Sequence[int]
     term: int
     text: str
-    arrows: list[int]
+    arrows: list[Message]
+    won_at: int | None
 
 
 @dataclass(slots=True)
@@ -197,7 +198,7 @@ class StateHistory:
         self._state = self._fold.state()
         if moment := self._moment_finder.finish_step(t, before, self._state):
             self._add_moment(moment)
-        content = describe_frame(self._state, self._moment_finder.newest)
+        content = describe_frame(self._state, self._moment_finder.newest, self.origin)
         if content != self._content:
             self._content = content
             self._flush_skipped()
@@ -209,12 +210,10 @@ class StateHistory:
         if moment.end < self.origin:
             return  # before the part of the run that is shown
         start = max(moment.start, self.origin)
-        arrows: list[int] = []
-        for change in moment.changes:
-            for kind, sender, receiver, sent, arrives in change.messages:
-                arrows += (ARROW_KINDS.index(kind), sender, receiver, sent - start, arrives - sent)
-        kind, nodes, text, term = moment.describe(self._state)
-        row = MomentRow(start - self.origin, self.now, kind, nodes, term, text, arrows)
+        arrows = [_place_in_moment(message, start) for message in moment.list_messages()]
+        kind, nodes, sentences, term = moment.describe(self._state)
+        won_at = next((change.event.t - start for change in moment.changes if isinstance(change.event, events.Leader)), None)
+        row = MomentRow(start - self.origin, self.now, kind, nodes, term, " ".join(sentences), arrows, won_at)
         moments = self._rows.moments
         if moments and moments[-1].start == row.start:
             moments.pop()
@@ -241,11 +240,22 @@ class StateHistory:
         self._skipped.clear()
 
 
-def describe_frame(state: ClusterState, moment: Moment | None = None) -> dict[str, Any]:
-    """Return all that the page draws of a state, except the last rounds. `moment` is the newest one."""
+def _place_in_moment(message: Message, start: int) -> Message:
+    """Return a message with its times after `start`. An earlier moment has shown the first half of one that left before."""
+    if message.sent < start and message.kind != "leads":
+        return message._replace(sent=-1, arrives=message.arrives - start, fate="released")
+    return message._replace(sent=message.sent - start, arrives=message.arrives - start)
+
+
+def describe_frame(state: ClusterState, moment: Moment | None = None, origin: int = 0) -> dict[str, Any]:
+    """Return all that the page draws of a state, except the last rounds. `moment` is the newest one.
+
+    The page shows either the `caption`, or the `headline`, which is its first sentence, followed by the `outlook`.
+    """
+    sentences = moment.describe(state).sentences if moment else []
     faults = dict(captions.list_node_faults(state))
     return {
-        "nodes": {number: _describe_node(node, faults.get(number, "")) for number, node in state.nodes.items()},
+        "nodes": {number: _describe_node(node, faults.get(number, ""), origin) for number, node in state.nodes.items()},
         "members": _list_shown_nodes(state),
         "voters": state.voters,
         "leaders": state.leaders,
@@ -257,15 +267,17 @@ def describe_frame(state: ClusterState, moment: Moment | None = None) -> dict[st
         "canDecide": captions.can_decide(state),
         "isDown": captions.is_down(state),
         "summary": captions.summarize_state(state),
-        "caption": moment.describe(state).text if moment else "",
+        "caption": " ".join(sentences[:2]),
+        "headline": " ".join(sentences[:1]),
         "outlook": captions.describe_outlook(state),
     }
 
 
-def _describe_node(node: NodeState, fault: str) -> dict[str, Any]:
+def _describe_node(node: NodeState, fault: str, origin: int) -> dict[str, Any]:
     role = {"role": node.role, "term": node.term, "leader": node.leader, "votedFor": node.voted_for}
     role["isPreCandidate"] = node.shown_role == PRE_CANDIDATE
-    return {"process": node.process, **role, "terms": node.terms, "followers": node.followers, "fault": fault}
+    timer = {"timeout": node.timeout_us, "timerStart": None if node.timer_start is None else node.timer_start - origin}
+    return {"process": node.process, **role, **timer, "terms": node.terms, "followers": node.followers, "fault": fault}
 
 
 def _list_heartbeat_routes(state: ClusterState) -> list[HeartbeatRoute]:

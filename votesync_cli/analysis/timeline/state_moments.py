@@ -3,8 +3,9 @@
 The rules:
 
 1. Each change that a viewer should see has a topic. `TOPICS` lists them, with what causes a change and how it is described.
-2. A change continues the newest moment if that has the same topic and subject, and ended at most `SAME_MOMENT_US` ago. So the
-   cuts of a partition are one moment, and so are the votes of an election. Any other change begins a moment.
+2. A change continues the newest moment if that has the same topic and subject, and ended at most `SAME_MOMENT_US` ago or
+   sent a message that arrives now. So the cuts of a partition are one moment, and so are the votes of an election, even over
+   slow links. Any other change begins a moment.
 3. Only the newest moment is ever continued, so moments never overlap.
 4. If a node changes several things in one step, the first topic in `TOPICS` counts, and the others are added to its caption.
 5. Each state gets a caption of its own, which describes the newest moment in that state. So it cannot contradict the state.
@@ -18,7 +19,8 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from votesync_cli.analysis.timeline import captions
+from votesync_cli.analysis.timeline import captions, election_captions
+from votesync_cli.analysis.timeline.election_messages import ElectionEvent, ElectionMessages, Message
 from votesync_cli.votelog import events
 from votesync_cli.votelog.cluster_state import ClusterState, NodeState, term_at
 from votesync_cli.votelog.events import ClusterEvent, Event
@@ -28,21 +30,8 @@ SAME_MOMENT_US = 700_000
 _COMPARED_ROUNDS = 256  # more than a leader can have undecided
 
 # Events that get no note: other topics cover them, or they are too frequent.
-_ELECTION_EVENTS = events.Election | events.Voted | events.Leader | events.Follow
 _FAULT_EVENTS = events.Start | events.Stop | events.Fault | events.Heal | events.PeerDown
-_NO_NOTE = (
-    _ELECTION_EVENTS | events.VoteRefused | _FAULT_EVENTS | events.Refused | events.Dropped | events.Thinned | events.Timeout
-)
-
-
-class Message(NamedTuple):
-    """A message from one node to another. `kind` is that of an arrow."""
-
-    kind: str
-    sender: int
-    receiver: int
-    sent: int
-    arrives: int
+_NO_NOTE = _FAULT_EVENTS | events.Refused | events.Dropped | events.Thinned | events.Timeout
 
 
 class Change(NamedTuple):
@@ -66,7 +55,7 @@ class Description(NamedTuple):
 
     kind: str
     nodes: Sequence[int]
-    text: str
+    sentences: Sequence[str]
     term: int = 0
 
 
@@ -83,13 +72,18 @@ class Moment:
     def describe(self, state: ClusterState) -> Description:
         """Describe the moment as it appears in a state."""
         description = TOPICS[self.changes[0].topic](self, state)
-        return description._replace(text=" ".join(filter(None, [description.text, *self.remarks])))
+        return description._replace(sentences=[*description.sentences, *self.remarks])
 
-    def is_continued_by(self, t: int, change: Change) -> bool:
-        """Return whether a change at this time belongs to the moment."""
-        first = self.changes[0]
-        has_same_subject = first.subject == change.subject or None in (first.subject, change.subject)
-        return first.topic == change.topic and has_same_subject and t - self.end <= SAME_MOMENT_US
+    def list_messages(self) -> list[Message]:
+        """Return each message once, with its arrival if that is logged."""
+        return list({message.identity: message for change in self.changes for message in change.messages}.values())
+
+    def is_continued_by(self, t: int, changes: Sequence[Change]) -> bool:
+        """Return whether changes of one topic at this time belong to the moment."""
+        subject = next((change.subject for change in self.changes if change.subject is not None), None)
+        has_same_subject = subject is None or all(change.subject in (subject, None) for change in changes)
+        is_arrival = any(self.start <= message.sent <= self.end for change in changes for message in change.messages)
+        return changes[0].topic == self.changes[0].topic and has_same_subject and (is_arrival or t - self.end <= SAME_MOMENT_US)
 
 
 # --- what each topic says ---
@@ -100,15 +94,10 @@ def _describe_election(moment: Moment, state: ClusterState) -> Description:
     logged = [change.event for change in moment.changes if change.event is not None]
     for win in reversed(logged):
         if isinstance(win, events.Leader):
-            return Description("election", [win.node], captions.describe_win(win, state), win.term)
-    term = max(event.term for event in logged)
-    candidates = [node for node in captions.list_running_nodes(state, "candidate") if state.nodes[node].term == term]
-    return Description("tie", candidates, captions.describe_candidates(term, state, moment.before), term)
-
-
-def _describe_timeout(moment: Moment, _: ClusterState) -> Description:
-    nodes = sorted({change.event.node for change in moment.changes if change.event is not None})
-    return Description("note", nodes, captions.describe_forced_timeout(nodes, moment.before))
+            return Description("election", [win.node], [election_captions.describe_win(win, state)], win.term)
+    candidates = sorted({event.node for event in logged if isinstance(event, events.Election)})
+    term = max([logged[0].term, *(message.term for change in moment.changes for message in change.messages)])
+    return Description("tie", candidates, election_captions.describe_open_election(logged, state), term)
 
 
 def _describe_failure(moment: Moment, state: ClusterState) -> Description:
@@ -139,12 +128,11 @@ def _describe_stuck(moment: Moment, state: ClusterState) -> Description:
 def _describe_note(moment: Moment, _: ClusterState) -> Description:
     logged = [change.event for change in moment.changes if isinstance(change.event, ClusterEvent)]
     sentences = [f"{captions.capitalize(describe_group(group))}." for group in group_similar_events(logged)]
-    return Description("note", sorted({event.node for event in logged}), " ".join(sentences), logged[0].term)
+    return Description("note", sorted({event.node for event in logged}), sentences, logged[0].term)
 
 
 TOPICS: dict[str, Callable[[Moment, ClusterState], Description]] = {
-    "election": _describe_election,  # a node stands for election, votes, wins, or follows the winner
-    "timeout": _describe_timeout,  # the fault `timeout` makes a node ask for PreVotes
+    "election": _describe_election,  # a node asks for votes or PreVotes, answers, wins, or follows the winner
     "failure": _describe_failure,  # a process stops running, or a fault begins
     "recovery": _describe_recovery,  # a process runs again, or a fault ends
     "log": _describe_logs,  # a node's undecided rounds are overwritten, or it has caught up after a recovery
@@ -162,7 +150,7 @@ class MomentFinder:
     def __init__(self) -> None:
         self.newest: Moment | None = None
         self.changes: list[Change] = []  # of the current step
-        self._election_events: dict[tuple[str, int], Event] = {}  # the last one by kind and node
+        self._election_messages = ElectionMessages()
         self._last_stuck: events.Ballot | None = None
         self._behind: set[int] = set()  # nodes that missed rounds and are reachable again
 
@@ -172,8 +160,8 @@ class MomentFinder:
             self._add_ballot(event, state)
         elif isinstance(event, events.Vote):
             self._add_vote(event)
-        elif isinstance(event, _ELECTION_EVENTS):
-            self._add_election_event(event)
+        elif isinstance(event, ElectionEvent):
+            self._add_election_event(event, state)
         elif isinstance(event, ClusterEvent) and not isinstance(event, _NO_NOTE) and not event.is_routine:
             self.changes.append(Change("note", event.kind, event))
 
@@ -195,8 +183,8 @@ class MomentFinder:
             major = [change for change in of_topic if not change.is_minor]
             if moment is not None:
                 if major:
-                    moment.remarks.append(Moment(t, t, before, major).describe(after).text)
-            elif of_topic and self.newest is not None and all(self.newest.is_continued_by(t, c) for c in of_topic):
+                    moment.remarks += Moment(t, t, before, major).describe(after).sentences
+            elif of_topic and self.newest is not None and self.newest.is_continued_by(t, of_topic):
                 moment = self.newest
                 moment.end = t
                 moment.changes += of_topic
@@ -204,31 +192,22 @@ class MomentFinder:
                 moment = self.newest = Moment(t, t, before, major)
         return moment
 
-    def _add_election_event(self, event: Event) -> None:
-        def message_from(kind: str, cause_kind: str, node: int) -> list[Message]:
-            cause = self._election_events.get((cause_kind, node))
-            if cause is None or cause.term != event.term or node == event.node:
-                return []
-            return [Message(kind, node, event.node, min(cause.t, event.t), event.t)]
-
+    def _add_election_event(self, event: ElectionEvent, state: ClusterState) -> None:
+        if getattr(event, "skipped", 0):
+            return  # it only says that what has been shown still goes on
+        messages = self._election_messages.add(event, state)
         match event:
-            case events.Election(forced=True):
-                change = Change("timeout", None, event)
-            case events.Election(pre=True):
-                return
+            case events.Election(pre=True, forced=False, asked=()):
+                return  # versions up to 0.5.0 log nothing else of a PreVote, and this twice a second
             case events.Election():
-                is_repeated = any(_follows_closely(event, other) for other in self._election_events.values())
-                change = Change("election", event.term, event, is_minor=is_repeated)
-            case events.Voted():
-                wins = [win for win in self._election_events.values() if isinstance(win, events.Leader)]
-                is_late = any(win.term >= event.term for win in wins)
-                change = Change("election", None, event, message_from("asks", "election", event.candidate), is_minor=is_late)
-            case events.Leader():
-                votes = [vote for voter in event.votes for vote in message_from("elects", "voted", voter)]
-                change = Change("election", event.term, event, votes)
-            case events.Follow():
-                change = Change("election", event.term, event, message_from("leads", "leader", event.leader), is_minor=True)
-        self._election_events[event.kind, event.node] = event
+                change = Change("election", event.for_term, event, messages)
+            case events.Leader() | events.Follow():
+                change = Change("election", event.term, event, messages, is_minor=isinstance(event, events.Follow))
+            case events.VoteRefused():
+                change = Change("election", None, event, messages)
+            case _:
+                is_late = self._election_messages.is_won(messages[0].term)
+                change = Change("election", None, event, messages, is_minor=is_late)
         self.changes.append(change)
 
     def _add_ballot(self, ballot: events.Ballot, state: ClusterState) -> None:
@@ -242,8 +221,8 @@ class MomentFinder:
         """Add a vote if it is on the first round of a moment of the topic `stuck`."""
         ballot = self.newest.changes[0].event if self.newest is not None else None
         if isinstance(ballot, events.Ballot) and vote.ok and vote.first <= ballot.round <= vote.round:
-            there = Message("ballot", ballot.node, vote.node, ballot.t, vote.t)
-            back = Message("vote", vote.node, ballot.node, vote.t, vote.t)
+            there = Message("ballot", ballot.node, vote.node, ballot.t, vote.t, vote.term)
+            back = Message("vote", vote.node, ballot.node, vote.t, vote.t, vote.term)
             self.changes.append(Change("stuck", vote.term, vote, [there, back], is_minor=True))
 
 

@@ -33,16 +33,16 @@ def _plan_two_minorities(setup: Setup) -> list[Step]:
     step_down = Command(f"votesync fault timeout {s1}", state_check=lambda state: not state.leaders)
     return [
         Step(
-            "Is a round safe once a majority has it? To find out, we hold the election timers and choose the leaders.",
+            "Is a round (entry) safe once a majority has it? To find out, we hold the election timers and choose the leaders.",
             [*stop_clients, Command("votesync fault hold", state_check=is_healthy)],
             "No election begins by itself now, and no leader steps down for lack of a majority.",
             Focus([s1]),
         ),
         Step(
-            f"(a) Node {s1} steps down, and is elected again over slow links. Like every new leader, it adds a round."
+            f"(a) Node {s1} steps down, is elected again over slow links, and adds a round like every new leader."
             f" At once we cut it off, together with node {s2}.",
             [step_down, *_elect_and_cut_off(s1, [s3, s4, s5], f"{s1},{s2}", _is_undecided_on(s1, s2))],
-            f"Only nodes {s1} and {s2} have the new round. Two of five is not a majority, so it is not decided.",
+            f"Only nodes {s1} and {s2} have the new round. Two of five is not a majority, so it is not decided (committed).",
             Focus([s1, s2], cells=[s1, s2]),
         ),
         Step(
@@ -89,10 +89,10 @@ def _plan_overwriting(setup: Setup) -> list[Step]:
             Focus([s5], cells=[s2, s3, s4, s5]),
         ),
         Step(
-            "We heal the network, release the timers, and send a message.",
+            f"(e) Had the newer round of node {s1} reached a majority, node {s5} could not have won, and both would be decided."
+            " Now we heal the network, release the timers, and send a message.",
             [Command("votesync fault heal", state_check=is_healthy), Command(f'votesync send "{setup.tag_text("Figure 8")}"')],
-            f"All logs are equal. (e) Had the new round of node {s1} reached a majority, node {s5} could not have won, and both"
-            " rounds would be decided.",
+            f"Node {s1} loses both rounds too. All logs have the round of node {s5} in that place.",
             Focus(cells=[s1, s2, s3, s4, s5]),
         ),
     ]

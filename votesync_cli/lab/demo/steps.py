@@ -37,14 +37,16 @@ class Command:
 class Focus:
     """What the page marks during a step.
 
-    `nodes` may include `leader`, and `link` has the two ends of a link. In the logs of the nodes `cells`, the first round is
-    marked that was not decided when the step began. `text` is that of a message in the file.
+    `nodes` may include `leader`, and `link` has the two ends of a link. In the logs of the nodes `cells`, one round is marked:
+    the first that was not decided when the lesson first marked cells. `text` is that of a message in the file. With
+    `pauses`, the page waits for the presenter at each stage of an election.
     """
 
     nodes: Sequence[str] = ()
     link: Sequence[str] = ()
     cells: Sequence[str] = ()
     text: str = ""
+    pauses: bool = False
 
 
 @dataclass(frozen=True, slots=True)

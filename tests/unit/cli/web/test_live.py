@@ -47,7 +47,7 @@ def test_elections_faults_and_lost_nodes_are_moments_in_words():
     (second,) = [moment for moment in moments if moment.kind == "election" and moment.term == 2]
     assert second.nodes == [2]
     assert second.text == "Node 2 has three of five votes, and leads term 2. Node 0 steps down: node 2 is in term 2."
-    assert [ARROW_KINDS[kind] for kind in second.arrows[::5]].count("elects") == 2
+    assert [arrow.kind for arrow in second.arrows].count("elects") == 2
     assert second.end - second.start < 1_000_000, "a node that is started later follows too, but not in the election"
     assert all(one.end < next_one.start for one, next_one in pairwise(moments))
 

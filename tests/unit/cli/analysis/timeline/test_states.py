@@ -2,9 +2,10 @@
 
 import pytest
 
-from node_runtime.protocol.votelog import encode
+from node_runtime.protocol.votelog import VOTE_REFUSALS, encode
 from tests.support.pages import page_data
 from tests.support.run_builders import FakeCluster
+from votesync_cli.analysis.timeline.election_messages import REFUSAL_LABELS
 from votesync_cli.analysis.timeline.history import Frame, ProcessChange, Progress, StateHistory, StateRows, describe_frame
 from votesync_cli.errors import CommandFailed
 from votesync_cli.lab.demo.scenarios import SCENARIOS
@@ -104,7 +105,7 @@ def test_a_split_brain_is_told_from_the_cut_to_the_overwritten_round():
     split, stuck, healed, overwritten = script.captions
     assert split == "The network is split: nodes 0 and 1 | nodes 2, 3 and 4."
     assert stuck.startswith("Node 0 proposes round 4, but reaches only two of five nodes.")
-    assert script.rows.moments[2].arrows[1::5] == [0, 1], "the ballot, and the only vote"
+    assert [arrow.sender for arrow in script.rows.moments[2].arrows] == [0, 1], "the ballot, and the only vote"
     assert healed == "The network is healed."
     assert overwritten.startswith("The leader overwrites the undecided round 4 of nodes 0 and 1.")
 
@@ -172,18 +173,17 @@ def test_captions_tell_of_held_timers_and_of_a_pre_vote_that_does_not_raise_the_
     for node in range(3):
         script.log(node, "fault", fault="hold", detail={"kind": "hold", "from": [0, 1, 2]})
     script.now += SECOND
-    script.log(1, "election", pre=True, forced=True)
-    assert (
-        script.frame["outlook"] == "Node 1 is a pre-candidate, and asks for PreVotes: its term rises only if a majority agrees."
-    )
+    script.log(1, "election", pre=True, forced=True, asked=[0, 2])
+    for node in (0, 2):
+        script.log(node, "vote_refused", candidate=1, for_term=2, pre=True, reason="leader", rival=0)
     script.report(1, 1, 0, 3, [[1, 1]])
     script.kill(0)
-    assert script.frame["outlook"] == "Nothing is decided until a leader is elected. The election timers are held."
+    assert script.frame["outlook"] == "Nobody leads, and the election timers are held."
     script.now += SECOND
     script.log(2, "heal", fault="hold")
     assert script.captions == [
         "The election timers are held.",
-        "Node 1 is made to time out. Nodes that hear their leader refuse a PreVote, so the term does not rise.",
+        "Nodes 0 and 2 refuse node 1: “node 0 still leads”. A term rises only with two PreVotes, a node's own included.",
         "The leader, node 0, is down.",
         "The election timer of node 2 is running again.",
     ]
@@ -198,10 +198,75 @@ def test_the_caption_of_an_election_names_all_candidates_and_no_pre_candidate():
     script.log(2, "election", 2, pre=True)
     script.log(3, "election", 3)
     assert script.captions[-1].endswith(
-        "Node 3 is a candidate, and asks for votes in term 3. Node 1 is a candidate in another term."
+        "Node 3 is a candidate, and asks for votes in term 3 (RequestVote). Node 1 is a candidate in another term."
     )
     assert [number for number, node in script.frame["nodes"].items() if node["isPreCandidate"]] == [2]
     assert script.frame["nodes"][2]["role"] == "candidate", "as in earlier releases"
+
+
+def list_arrows(moment):
+    return [(arrow.kind, arrow.sender, arrow.receiver, arrow.fate, arrow.label) for arrow in moment.arrows]
+
+
+def test_each_request_is_drawn_whether_it_is_refused_lost_or_not_answered():
+    script = Script()
+    script.kill(0)
+    script.split(4)
+    script.now += SECOND
+    script.log(1, "election", pre=True, asked=[0, 2, 3, 4])
+    script.log(2, "vote_refused", candidate=1, for_term=2, pre=True, reason="shorter_log")
+    script.log(1, "vote_received", voter=2, for_term=2, pre=True, granted=False)
+    assert script.captions[-1].startswith("Node 2 refuses node 1: “your log is shorter”.")
+    assert list_arrows(script.rows.moments[-1]) == [
+        ("asks", 1, 0, "dropped", ""),
+        ("asks", 1, 2, "", ""),
+        ("asks", 1, 3, "held", ""),
+        ("asks", 1, 4, "dropped", ""),
+        ("denies", 2, 1, "", "your log is shorter"),
+    ]
+
+
+def test_a_split_vote_over_slow_links_is_one_moment():
+    script = Script()
+    script.kill(0)
+    script.now += SECOND
+    for candidate, voter in ((1, 2), (3, 4)):
+        script.log(candidate, "election", 2, asked=[node for node in range(5) if node != candidate])
+        script.log(voter, "voted", 2, candidate=candidate)
+    script.now += 2 * SECOND
+    script.log(4, "vote_refused", 2, candidate=1, for_term=2, reason="voted", rival=3)
+    assert script.captions == [
+        "The leader, node 0, is down.",
+        "The vote in term 2 is split: two for node 1, two for node 3. Node 4 refuses node 1: “already voted for 3”.",
+    ]
+
+
+def test_a_request_that_arrives_in_a_later_moment_is_drawn_in_two_halves():
+    script = Script(3)
+    script.log(1, "election", 2, asked=[2])
+    script.kill(0)
+    script.log(2, "voted", 2, candidate=1)
+    _, before, _, after = script.history.take_new_rows().moments
+    assert list_arrows(before) == [("asks", 1, 2, "held", "")]
+    assert list_arrows(after)[0] == ("asks", 1, 2, "released", "")
+
+
+def test_the_reminder_of_a_node_that_is_still_cut_off_is_not_played():
+    script = Script(3)
+    script.log(1, "election", pre=True, asked=[0, 2], skipped=97)
+    assert script.captions == []
+
+
+def test_each_reason_that_a_node_gives_has_a_label():
+    assert REFUSAL_LABELS.keys() == VOTE_REFUSALS.keys()
+
+
+def test_each_node_has_the_timeout_that_it_logged():
+    script = Script(3)
+    script.log(1, "follow", leader=0, timeout_us=450_000)
+    script.log(2, "election", pre=True, asked=[0, 1], timeout_us=700_000)
+    timers = [(node["timeout"], node["timerStart"]) for node in script.frame["nodes"].values()]
+    assert timers == [(None, None), (450_000, None), (700_000, script.now)]
 
 
 def test_heartbeats_follow_the_faults_in_their_own_direction():
