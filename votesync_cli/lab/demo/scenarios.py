@@ -22,9 +22,9 @@ def _plan_vote(setup: Setup) -> list[Step]:
     text = setup.tag_text("Hello, class")
     return [
         Step(
-            "A client sends a line. The leader puts it into a round, and all vote.",
+            "A client sends a line. The leader puts it into a round (entry), and asks all to vote (AppendEntries).",
             [Command(f'votesync send "{text}"', _WRITTEN)],
-            f"The round is decided once {setup.describe_share(setup.majority)} nodes have it on disk.",
+            f"The round is decided (committed) once {setup.describe_share(setup.majority)} nodes have it on disk.",
             Focus(["leader"], text=text),
             terminal_view=Command("votesync tail --no-follow -n 1 --event round", "majority", is_read_only=True),
         ),
@@ -50,7 +50,7 @@ def _plan_dead_leader(setup: Setup) -> list[Step]:
             f"Node {leader} is the leader. We kill it, as a power cut would.",
             [kill, Command(f'votesync send "{setup.tag_text("Who leads now?")}"', _WRITTEN)],
             "A timer runs out, another node is elected, and work goes on.",
-            Focus([leader, "leader"]),
+            Focus([leader, "leader"], pauses=True),
         ),
         Step(
             f"Node {leader} comes back. Its log lacks the rounds of the new term.",
@@ -76,8 +76,8 @@ def _plan_split_brain(setup: Setup) -> list[Step]:
     large_text = setup.tag_text("From the larger side")
     return [
         Step(
-            f"We cut the network in two, with {spell_number(larger)} nodes on the larger side. The leader, node {leader}, is on"
-            " the smaller side. Will there be two leaders, and two files?",
+            f"We cut the network in two, with {spell_number(larger)} nodes on the larger side and the leader, node {leader},"
+            " on the smaller side. Will there be two leaders, and two files?",
             [partition],
             "The larger side elects a new leader. The old one cannot reach a majority, so it steps down.",
             Focus(minority),
