@@ -193,7 +193,8 @@ def finish_run(engine: Engine, project: ComposeProject, observed: Sequence[Servi
     If the services were stopped for that, `observed` is their state before.
     """
     with store.warn_on_failure("the run is not recorded"):
-        # After a backup took the directory's place, their logs have rounds that the project has not. No later run may use them.
+        # After a backup took the directory's place, their logs have rounds that the project has not. `verify` can tell
+        # those from the journals, but `explain` would show them as the project's, so no later run may use the logs.
         unrelated = [service.service for service in observed or engine.observe(project) if service.has_other_files]
         run = record_run(engine, project, end=True)
         return store.write_run(replace(run, cut_logs=(*run.cut_logs, *unrelated))) if unrelated else run

@@ -53,8 +53,8 @@ def test_up_publishes_ports_and_down_removes_everything_but_the_data(make_cluste
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("is_removed_first", [False, True])
-def test_a_backup_that_takes_the_place_of_a_running_project_passes_verify(make_cluster, tmp_path, is_removed_first):
+@pytest.mark.parametrize("way", ["running", "removed afterwards", "stopped", "in place"])
+def test_a_project_that_was_restored_from_a_backup_passes_verify(make_cluster, tmp_path, way):
     cluster = make_cluster("swapped")
     cluster.cli("up", "--engine", "docker", "--nodes", "3", "--clients", "0")
     cluster.cli("send", "in the backup")
@@ -62,14 +62,28 @@ def test_a_backup_that_takes_the_place_of_a_running_project_passes_verify(make_c
     subprocess.run(["cp", "-a", cluster.directory, tmp_path / "backup"], check=True)
     cluster.cli("unpause", "all")
     cluster.cli("send", "only in the original")
-    cluster.directory.rename(tmp_path / "original")
-    (tmp_path / "backup").rename(cluster.directory)
-    if is_removed_first:
+    if way in ("stopped", "in place"):
+        cluster.cli("stop", "all")
+    if way == "in place":
+        for path in cluster.directory.rglob("*"):
+            if not path.is_dir():
+                path.unlink()
+        subprocess.run(["cp", "-a", f"{tmp_path}/backup/.", cluster.directory], check=True)
+    else:
+        cluster.directory.rename(tmp_path / "original")
+        (tmp_path / "backup").rename(cluster.directory)
+    if way == "removed afterwards":
         cluster.cli("down")
     cluster.cli("up", "--engine", "docker")
     cluster.cli("send", "in its place")
     assert cluster.cli("file", "--messages").stdout.splitlines() == ["in the backup", "in its place"]
     assert "FAIL" not in cluster.cli("verify").stdout
+    if way in ("stopped", "in place"):
+        assert "Left out: 1 round in the vote logs" in cluster.cli("verify", "--strict").stdout
+    else:
+        assert "replaced" not in cluster.cli("explain", "5").stdout
+    cluster.cli("down")
+    cluster.cli("verify", "--run", "latest")
 
 
 @pytest.mark.long
@@ -116,6 +130,12 @@ def test_votesync_lists_and_removes_what_compose_started(make_cluster):
     cluster.cli("wait", "--timeout", "60")
     assert cluster.output.read_text().count("Mensagem: ") == 15
     assert "FAIL" not in cluster.cli("verify").stdout
+    if way in ("stopped", "in place"):
+        assert "Left out: 1 round in the vote logs" in cluster.cli("verify", "--strict").stdout
+    else:
+        assert "replaced" not in cluster.cli("explain", "5").stdout
+    cluster.cli("down")
+    cluster.cli("verify", "--run", "latest")
     rows = cluster.rows("ps")
     assert [row["service"] for row in rows] == [service.name for service in cluster.project.services]
     assert {row["health"] for row in rows if row["role"] == "node"} == {"healthy"}

@@ -6,6 +6,7 @@ import json
 import re
 import shutil
 import tempfile
+from collections import Counter
 from dataclasses import replace
 from itertools import zip_longest
 from pathlib import Path
@@ -222,6 +223,12 @@ FILE_CORRUPTIONS = tuple(CAUSES)
 def first_different_line(data: bytes, other: bytes) -> int:
     pairs = zip_longest(data.split(b"\n"), other.split(b"\n"))
     return next(number for number, (left, right) in enumerate(pairs, 1) if left != right)
+
+
+def lacks_copy_of_message(data: bytes, original: bytes) -> bool:
+    """Whether a message that was sent several times with the same time is still there, but less often."""
+    lines = Counter(data.split(b"\n"))
+    return any(line.startswith(b"Mensagem") and line in lines for line in Counter(original.split(b"\n")) - lines)
 
 
 def _is_promised(segment: Path, start: int) -> bool:

@@ -108,6 +108,8 @@ class Trial:
         if not found:
             return
         causes = changes.CAUSES[corrupt] | (set() if self._recording.has_all_journals else {"different"})
+        if changes.lacks_copy_of_message(run.file, self._recording.run.file):
+            causes |= {"different"}  # "deleted" and "cut" mean that the text is nowhere in the file
         is_named = len(found) == 1 and found[0].cause in causes
         # Without the last rounds, a round that was moved or removed looks like another change in the same line.
         if abs(found[0].line - line) > 1 or (evidence == "complete" and not is_named):
