@@ -66,18 +66,21 @@ def test_the_copy_of_one_node_comes_back(make_cluster):
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    "words", [("--file", "my lab/compose.yml"), ("my lab/shared_data/output.txt",)], ids=["option", "FILE"]
+    "words", [("--file", "my lab/pasted/compose.yml"), ("my lab/pasted/shared_data/output.txt",)], ids=["option", "FILE"]
 )
 def test_the_advice_works_when_pasted_in_another_directory(make_cluster, tmp_path, words):
-    cluster = start_with_messages(make_cluster, "my lab")
+    cluster = start_with_messages(make_cluster, "pasted")
     cluster.cli("down")
+    name = cluster.name
+    (tmp_path / "my lab").mkdir()
+    cluster.directory = cluster.directory.rename(tmp_path / "my lab" / name)
+    cluster.output = cluster.directory / "shared_data" / "output.txt"
     good = cluster.data()
     cluster.output.write_bytes(good.replace(b"\n", b"\r\n"))
-    above = cluster.directory.parent
-    options = ("-p", cluster.project.name, "--engine", "local")
-    output = votesync(above, "verify", *words, *options, code=1, COLUMNS="40").stdout
+    options = ("-p", name, "--engine", "local")
+    output = votesync(tmp_path, "verify", *words, *options, code=1, COLUMNS="40").stdout
     commands = [line for line in output.splitlines() if line.startswith(("  mv ", "  votesync "))]
     environment = os.environ | {"PATH": install_script(tmp_path)}
-    subprocess.run(["sh", "-ec", "\n".join(commands)], cwd=above, env=environment, check=True, timeout=LIMIT)
+    subprocess.run(["sh", "-ec", "\n".join(commands)], cwd=tmp_path, env=environment, check=True, timeout=LIMIT)
     await_repair(cluster, cluster.output, good)
-    assert not (above / "compose.yml").exists()
+    assert not (tmp_path / "compose.yml").exists()
