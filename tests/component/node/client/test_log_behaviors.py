@@ -20,7 +20,7 @@ from tests.component.node.client.test_client import texts
 from tests.support.gateway_node import FakeNode
 from tests.support.ports import free_port
 from tests.support.waiting import LIMIT, eventually
-from votesync import ending
+from votesync import drain
 
 
 class Library:
@@ -249,7 +249,7 @@ async def test_invariant_118_a_failed_post_is_reported_unless_the_program_has_it
 
 
 async def test_a_program_that_keeps_running_hears_of_failed_posts(connect, complaints, monkeypatch):
-    monkeypatch.setattr(ending, "REPORT_AFTER_S", 0.0)
+    monkeypatch.setattr(drain, "REPORT_AFTER_S", 0.0)
     async with FakeNode() as node:
         user = connect(node.address.port)
         user.log.post("two\nlines")
