@@ -15,6 +15,7 @@ import typer
 from votesync_cli.chaos.fault_parser import ROLES
 from votesync_cli.errors import VotesyncError
 from votesync_cli.project.compose.sources import DEFAULT_FILE, find_sources
+from votesync_cli.project.spec import parse_node_service_name
 
 _MAX_CHARACTERS = 1024 * 1024  # characters of a compose file that are searched
 _SERVICE = re.compile(r"(?m)^( +|\t)([\w.-]+):[ \t]*(?:#.*)?$")
@@ -34,7 +35,9 @@ def from_choices(*choices: str) -> Completer:
 
 def nodes(ctx: typer.Context, incomplete: str) -> list[str]:
     """Complete a node's id, service name or role."""
-    services = [name for name in _read_service_names(ctx) if not name.startswith("client_")]
+    names = [name for name in _read_service_names(ctx) if not name.startswith("client_")]
+    # Beside the nodes of a generated file, any other name is that of another service.
+    services = [name for name in names if parse_node_service_name(name) is not None] or names
     roles = (role for role in ROLES if role != "holder")
     return _with_prefix([*map(str, range(len(services))), *roles, *services], incomplete)
 

@@ -25,6 +25,8 @@ services:
     image: x
   client_1:
     image: x
+  app:
+    image: x
 networks:
   ring:
     driver: bridge
