@@ -1,5 +1,7 @@
 """What a lesson marks, and which output it shows."""
 
+import re
+
 import pytest
 
 from votesync_cli.lab.demo.figure_8 import FIGURE_8
@@ -31,6 +33,19 @@ def test_each_step_marks_something_that_exists(name):
         assert focus != Focus(), step.intro
         assert {*focus.nodes, *focus.link, *focus.cells} <= {"leader", "7", "1", "2", "4", "5"}
         assert not focus.text or f'"{focus.text}"' in commands
+
+
+@pytest.mark.parametrize("name", LESSONS)
+def test_the_large_line_has_at_most_two_sentences(name):
+    for step in LESSONS[name].plan(Setup("0", ["1", "2", "3", "4"])):
+        for text in (step.intro, step.outcome):
+            assert len(re.findall(r"[.?](?: |$)", text)) <= 2, text
+
+
+@pytest.mark.parametrize(("size", "links"), [(3, "1<->2"), (4, "1<->2,3"), (5, "1,2<->3,4")])
+def test_no_half_of_a_split_vote_is_a_majority(size, links):
+    first, *_ = LESSONS["split-vote"].plan(Setup("0", [str(node) for node in range(1, size)]))
+    assert f'"{links}"' in first.commands[1].line
 
 
 def test_figure_8_asks_the_nodes_who_has_won_and_whether_the_cut_came_before_the_ballot():
