@@ -39,6 +39,7 @@ class FakeNode:
         self.questions = 0
         self._queued: dict[str, int] = {}
         self._blocks: dict[tuple[str, int], bytes] = {}  # by session and number
+        self._rows: dict[tuple[str, int], tuple[int, int, int]] = {}  # the number, round and offset of each
         self._round = 0
         self._size = 0
         config = NodeConfig(node, cluster, Address("127.0.0.1", port), Address("127.0.0.1", 0), {}, "", "", **settings)
@@ -73,11 +74,10 @@ class FakeNode:
         self._round += 1
         rows: dict[tuple[str, Replies, bool], list[tuple[int, int | None, int | None]]] = {}
         for message, client in self.queue:
-            row: tuple[int, int | None, int | None] = (message.seq, 1, 0)
             is_new = message.seq == self.last.get(message.session, 0) + 1
             earlier = self._blocks.get((message.session, message.seq))
             if is_new:
-                row = (message.seq, self._round, self._size)
+                self._rows[message.session, message.seq] = (message.seq, self._round, self._size)
                 self.last[message.session] = message.seq
                 self.file.append(message)
                 self._blocks[message.session, message.seq] = message.block
@@ -86,7 +86,7 @@ class FakeNode:
             elif earlier is None or not is_same_message(message.block, earlier):
                 client.failed(message.session, message.seq, "conflict", "this number has another message", False)
                 continue
-            rows.setdefault((message.session, client, not is_new), []).append(row)
+            rows.setdefault((message.session, client, not is_new), []).append(self._rows[message.session, message.seq])
         self.queue.clear()
         for (session, client, again), answered in rows.items():
             client.committed(session, answered, is_duplicate=again)
