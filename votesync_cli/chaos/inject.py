@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 
 from node_runtime.clock import steady_ticks
 from node_runtime.net.faults.store import FAULTS_FILE, load_faults, remove_faults
+from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.chaos.fault_parser import FAULT_KINDS, TIMER_KINDS, Injection, Request, parse_fault
 from votesync_cli.deploy.plan import is_outdated
 from votesync_cli.engines.base import Engine, NodeStatus, ServiceState
@@ -63,7 +64,9 @@ def inject_fault(
     words = [_NAME.sub(lambda name: project.to_service_name(name[0]), word) for word in words]
     injection = parse_fault(words, nodes, lambda role: resolve_role(engine, project, role))
     if not allows_faults(project):
-        raise CommandFailed("Fault injection is off.", "Turn it on with `votesync up --faults`; the cluster keeps its data.")
+        raise CommandFailed(
+            "Fault injection is off.", f"Turn it on with {format_command('up --faults')}; the cluster keeps its data."
+        )
     if injection.kind in TIMER_KINDS:
         _check_timer_control(engine, project)
     options: Request = {} if seed is None else {"seed": seed}
@@ -85,7 +88,8 @@ def inject_fault(
         lines = [f"Cut {text.removeprefix('cut ')}{duration}."]
     elif injection.kind == "hold":
         held = "every node" if len(applied) == len(nodes) else format_nodes(applied)
-        lines = [f"Holding the election timer of {held}{duration or ' until `votesync fault heal hold`'}."]
+        end = duration or f" until {format_command('fault heal hold')}"
+        lines = [f"Holding the election timer of {held}{end}."]
     elif injection.kind == "timeout":
         lines = [f"Made {format_nodes(applied)} time out."]
     else:
@@ -101,7 +105,7 @@ def _check_timer_control(engine: Engine, project: ComposeProject) -> None:
     if project.has_custom_nodes:
         raise CommandFailed(
             "votesync cannot control the election timers of your own nodes.",
-            "To cause an election, cut the leader off: `votesync fault partition leader`.",
+            f"To cause an election, cut the leader off: {format_command('fault partition leader')}.",
         )
     statuses = query_node_statuses(engine, project, RESPONSE_TIMEOUT_S)
     # The versions that have these faults are those that report `voted_for`.
@@ -109,7 +113,7 @@ def _check_timer_control(engine: Engine, project: ComposeProject) -> None:
     if outdated:
         raise CommandFailed(
             f"The older version of votesync on {format_nodes(outdated)} cannot hold or force election timers.",
-            "Upgrade the nodes with `votesync up`; the cluster keeps its data.",
+            f"Upgrade the nodes with {format_command('up')}; the cluster keeps its data.",
         )
 
 
@@ -127,7 +131,7 @@ def _describe_partition(partition: Injection, titles: Mapping[int, str], down: s
         names = ", ".join(titles[node] for node in group)
         yield f"  {names}: {'majority' if running_count >= quorum else 'no majority'}"
     if max(running_counts) < quorum:
-        yield f"No side has {quorum} running nodes, so nothing can be decided until `votesync fault heal`."
+        yield f"No side has {quorum} running nodes, so nothing can be decided until {format_command('fault heal')}."
 
 
 def send_to_all_nodes(
@@ -155,7 +159,9 @@ def send_to_all_nodes(
         for reply in replies:
             if reply.get("ok") is not True:
                 name = project.find_service(str(node)).name
-                raise CommandFailed(f"{name} refused: {reply.get('error')}", "See `votesync fault --help`.")
+                raise CommandFailed(
+                    f"{name} refused: {reply.get('error')}", f"See {format_command('fault --help', ProjectFlags())}."
+                )
             if reply.get("applied") or reply.get("healed"):
                 affected.add(node)
     return tuple(sorted(affected)), unreached
@@ -259,7 +265,7 @@ def resolve_role(engine: Engine, project: ComposeProject, role: str) -> list[int
         hint = "Name a node instead, or let the nodes answer `status` (docs/reference/node-contract.md)."
         raise CommandFailed(f"The nodes do not report which of them is the {role}.", hint)
     if not matching:
-        raise CommandFailed(f"The cluster has no {role} right now.", "Name a node instead, or see `votesync status`.")
+        raise CommandFailed(f"The cluster has no {role} right now.", f"Name a node instead, or see {format_command('status')}.")
     return matching
 
 

@@ -8,6 +8,7 @@ from typing import Annotated
 import typer
 
 from votesync_cli.actions.remove import remove_cluster
+from votesync_cli.advice import format_command, format_command_line
 from votesync_cli.engines import selection
 from votesync_cli.engines.context import compose_sources, open_engine, read_project_or_empty, warn_of_project_above
 from votesync_cli.errors import UsageError
@@ -60,8 +61,8 @@ def down(
         if volumes and has_journals:
             text += " Journals that lie outside of .votesync were kept too."
         elif volumes:
-            text += " The journals are gone: continue it with `votesync recover`, or start again with `votesync up --fresh`."
+            text += f" The journals are gone: continue it with {format_command('recover')}, or start again with {format_command('up --fresh')}."
     if run is not None:
-        text += f"\nThe run was recorded: votesync runs show {run.name}"
+        text += f"\nThe run was recorded: {format_command_line(f'runs show {run.name}')}"
     facts = {"project": project.name, "removed": removed, "also": list(result.others)}
     return Said("down", text, facts | {"run": run.name if run is not None else None})

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from node_runtime.protocol.config import HISTORY_DIR
+from votesync_cli.advice import format_command
 from votesync_cli.errors import CommandFailed, TimedOut
 from votesync_cli.project.services import ComposeProject, Service
 
@@ -231,16 +232,15 @@ class Engine(Protocol):
 
 def no_such_service_error(project: ComposeProject, name: str) -> CommandFailed:
     """Return the error for a service that has not been created."""
-    return CommandFailed(f"{name} does not exist in project {project.name}.", "Start the cluster with `votesync up`.")
+    return CommandFailed(f"{name} does not exist in project {project.name}.", f"Start the cluster with {format_command('up')}.")
 
 
 def already_exists_error(name: str) -> CommandFailed:
     """Return the error for a service that another process has just created."""
-    return CommandFailed(f"{name} already exists.", "See `votesync ps`, then run the command again.")
+    return CommandFailed(f"{name} already exists.", f"See {format_command('ps')}, then run the command again.")
 
 
-def no_response_error(
-    name: str, timeout: float, hint: str = "See `votesync ps`, or allow more time with --timeout."
-) -> TimedOut:
+def no_response_error(name: str, timeout: float, hint: str = "") -> TimedOut:
     """Return the error for a service that does not answer a request in time."""
+    hint = hint or f"See {format_command('ps')}, or allow more time with --timeout."
     return TimedOut(f"{name} did not respond within {timeout:g} seconds.", hint)

@@ -8,7 +8,6 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from node_runtime import platform
 from votesync_cli.advice import format_command
 from votesync_cli.engines import selection
 from votesync_cli.engines.base import Engine, ServiceState, no_such_service_error
@@ -19,7 +18,6 @@ from votesync_cli.project.compose import file as files
 from votesync_cli.project.compose.sources import DEFAULT_FILE, ComposeSources, find_sources
 from votesync_cli.project.ownership import require_own_state
 from votesync_cli.project.services import ComposeProject, Service
-from votesync_cli.result import shorten_path
 
 
 def compose_sources(global_options: GlobalOptions) -> ComposeSources:
@@ -85,19 +83,6 @@ def read_project_or_empty(global_options: GlobalOptions) -> ComposeProject:
         if file.exists():
             print_progress(f"{error.message} Continuing without the file.")
         return ComposeProject(name=resolve_project_name(global_options), directory=file.parent, file=file, services=())
-
-
-def project_flags(project: ComposeProject) -> str:
-    """Return the options that the suggested commands need to find this project from this shell."""
-    sources = find_sources(None, os.environ)
-    file_flag = ""
-    if project.files != sources.files:
-        file_flag = f" --file {platform.shell_quote(shorten_path(project.file))}"
-        sources = find_sources(project.file, os.environ)
-    name_flag = ""
-    if project.name != files.read_project_name(sources):
-        name_flag = f" -p {project.name}"
-    return name_flag + file_flag
 
 
 @contextlib.contextmanager

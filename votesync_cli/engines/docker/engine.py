@@ -13,7 +13,7 @@ from typing import Any
 
 from docker.api.client import APIClient
 
-from votesync_cli.advice import format_command
+from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.engines.base import (
     Engine,
     ExecResult,
@@ -285,9 +285,10 @@ class DockerEngine(Engine):
         for summary in self._list_all_containers(project):
             other = labels.other_directory(project, summary.get("Labels") or {})
             if other is not None:
+                down = format_command("down", ProjectFlags(project.name))
                 raise EnvironmentFault(
                     f"Another project named {project.name} is running from {other}.",
-                    "Give this one another name (-p NAME), or run `votesync down` in that directory.",
+                    f"Give this one another name (-p NAME), or run {down} in that directory.",
                 )
 
     def _create_and_start(self, request: dict[str, Any], name: str, service: str) -> None:

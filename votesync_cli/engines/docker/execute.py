@@ -18,6 +18,7 @@ from docker.api.client import APIClient
 from docker.utils.socket import frames_iter
 
 from node_runtime.net import admin_client
+from votesync_cli.advice import format_command
 from votesync_cli.engines.base import ExecResult, no_response_error
 from votesync_cli.engines.docker.connection import NAMED_PIPE
 from votesync_cli.engines.docker.sdk_errors import translate_sdk_errors
@@ -51,7 +52,7 @@ def ask_through_exec(run: Callable[[Sequence[str]], ExecResult], name: str, requ
         return answer
     output = (result.stderr or result.stdout).decode("utf-8", "replace")
     reason = " ".join(output.split()[-40:]) or f"exit code {result.code}"
-    raise CommandFailed(f"{name} does not respond: {reason}.", "See `votesync ps`.")
+    raise CommandFailed(f"{name} does not respond: {reason}.", f"See {format_command('ps')}.")
 
 
 def exec_in_container(
@@ -93,7 +94,7 @@ def exec_in_container(
             description = f"`{' '.join(command[:5])}` in {service}"
             raise TimedOut(
                 f"{description} did not finish within {timeout:g} seconds.",
-                "See `votesync status`, or allow more time with --timeout.",
+                f"See {format_command('status')}, or allow more time with --timeout.",
             )
         return ExecResult(_wait_for_exit_code(api, str(created["Id"]), deadline), bytes(outputs[1]), bytes(outputs[2]))
 
@@ -118,4 +119,4 @@ def _wait_for_exit_code(api: APIClient, exec_id: str, deadline: float) -> int:
         state: dict[str, Any] = api.exec_inspect(exec_id)
         if not state.get("Running") and state.get("ExitCode") is not None:
             return int(state["ExitCode"])
-    raise EnvironmentFault("A command closed its output but did not exit.", "See `votesync status`.")
+    raise EnvironmentFault("A command closed its output but did not exit.", f"See {format_command('status')}.")

@@ -25,6 +25,7 @@ from pathlib import Path
 
 from node_runtime.net import admin_client
 from node_runtime.net.faults.store import FAULTS_FILE
+from votesync_cli.advice import format_command
 from votesync_cli.engines.base import (
     Engine,
     ExecResult,
@@ -228,7 +229,7 @@ class LocalEngine(Engine):
             raise TimedOut(message, "Allow more time with --timeout.") from None
         except PermissionError:
             message = f"Cannot run a command for {name}: it belongs to another user."
-            raise EnvironmentFault(message, "Run the command as the user who ran `votesync up`.") from None
+            raise EnvironmentFault(message, f"Run the command as the user who ran {format_command('up')}.") from None
         except OSError as error:
             raise CommandFailed(f"Cannot run {argv[0]}: {error.strerror}.", "Check the spelling of the command.") from None
         return ExecResult(result.returncode, result.stdout, result.stderr)
@@ -255,10 +256,12 @@ class LocalEngine(Engine):
         try:
             return admin_client.send_request(record.environment["DATA_DIR"], request, timeout)
         except TimeoutError:
-            raise no_response_error(name, timeout, "See `votesync ps` and the log of the node.") from None
+            raise no_response_error(name, timeout, f"See {format_command('ps')} and the log of the node.") from None
         except (KeyError, OSError, ValueError) as error:
             message = f"{name} does not respond: {getattr(error, 'strerror', None) or error}."
-            raise CommandFailed(message, "It may still be starting. See `votesync ps` and the log of the node.") from None
+            raise CommandFailed(
+                message, f"It may still be starting. See {format_command('ps')} and the log of the node."
+            ) from None
 
     def _assign_ports(self, project: ComposeProject, previous: PortMap) -> PortMap:
         take = partial(self._reservations.choose, str(_engine_dir(project)), avoid_time_wait=project.has_custom_nodes)
@@ -273,7 +276,7 @@ class LocalEngine(Engine):
             if not self._reservations.reserve(str(_engine_dir(project)), port):
                 raise EnvironmentFault(
                     f"Port {port} of {name} is now in use by another program.",
-                    "Stop that program, or run `votesync down` and `votesync up` to get new ports.",
+                    f"Stop that program, or run {format_command('down')} and {format_command('up')} to get new ports.",
                 )
         held = self._reservations.held
         descriptors = []

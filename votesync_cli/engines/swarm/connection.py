@@ -17,7 +17,6 @@ from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
 
 CONNECT_TIMEOUT = 2.0
 _REPLY_MARGIN = 5.0  # seconds that a reply may take beyond the timeout of the request
-_DOCTOR_HINT = "`votesync doctor --engine swarm` shows which hosts and ports cannot be reached."
 
 
 class SupervisorReply(NamedTuple):
@@ -49,9 +48,9 @@ class SupervisorConnection:
             if len(data) < header["body"]:
                 raise ValueError("the reply is incomplete")
         except TimeoutError:
-            raise no_response_error(self._title, timeout, _DOCTOR_HINT) from None
+            raise no_response_error(self._title, timeout, _advise_doctor()) from None
         except (OSError, ValueError) as error:
-            raise EnvironmentFault(f"The connection to {self._title} was lost ({error}).", _DOCTOR_HINT) from None
+            raise EnvironmentFault(f"The connection to {self._title} was lost ({error}).", _advise_doctor()) from None
         if header.get("ok") is not True:
             raise self._refusal_error(op, header, timeout)
         return SupervisorReply(header, data)
@@ -72,8 +71,8 @@ class SupervisorConnection:
         if header.get("kind") == "TimeoutError":
             return no_response_error(self._title, timeout)
         if header.get("kind") == "ConnectionRefusedError":
-            return CommandFailed(f"{self._title} does not respond: it is starting or stopping.", "See `votesync ps`.")
-        return CommandFailed(f"{self._title} refused: {header.get('error')}.", "See `votesync ps`.")
+            return CommandFailed(f"{self._title} does not respond: it is starting or stopping.", f"See {format_command('ps')}.")
+        return CommandFailed(f"{self._title} refused: {header.get('error')}.", f"See {format_command('ps')}.")
 
 
 @contextlib.contextmanager
@@ -88,7 +87,7 @@ def connect_supervisor(
         connection = socket.create_connection((address, port), CONNECT_TIMEOUT)
     except OSError as error:
         raise EnvironmentFault(
-            f"{title} cannot be reached at {address}:{port} ({error.strerror or error}).", f"Is the host up? {_DOCTOR_HINT}"
+            f"{title} cannot be reached at {address}:{port} ({error.strerror or error}).", f"Is the host up? {_advise_doctor()}"
         ) from None
     with connection:
         try:
@@ -96,9 +95,13 @@ def connect_supervisor(
         except OSError as error:
             raise EnvironmentFault(
                 f"{title} and this machine do not trust each other ({error}).",
-                "Use the directory that it was started from. If its keys are lost: `votesync down`, then `votesync up`.",
+                f"Use the directory that it was started from. If its keys are lost: {format_command('down')}, then {format_command('up')}.",
             ) from None
         with sock:
             if isinstance(sock, ssl.SSLSocket) and expected not in {None, peer_identity(sock)[1:3]}:
-                raise EnvironmentFault(f"At {address}:{port}, a service other than {title} answers.", _DOCTOR_HINT)
+                raise EnvironmentFault(f"At {address}:{port}, a service other than {title} answers.", _advise_doctor())
             yield SupervisorConnection(sock, title)
+
+
+def _advise_doctor() -> str:
+    return f"{format_command('doctor --engine swarm')} shows which hosts and ports cannot be reached."

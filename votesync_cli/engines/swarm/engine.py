@@ -15,6 +15,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from votesync_cli.advice import format_command
 from votesync_cli.engines.base import (
     EXITED_STATES,
     Engine,
@@ -172,7 +173,7 @@ class SwarmEngine(Engine):
             if link.ask("look").header["state"] != "created" or service is None or service.role != "node":
                 link.ask("start", timeout=10.0)
             elif name in self.manager.list_markers(project):
-                hint = f"Put a new one in its place: `votesync replace {service.id}`."
+                hint = f"Put a new one in its place: {format_command(f'replace {service.id}')}."
                 raise CommandFailed(f"{name} cannot start: {JOURNAL_LOST}.", hint)
             else:
                 self.first_starts.start(project, name, link)

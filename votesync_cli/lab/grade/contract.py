@@ -341,9 +341,7 @@ class _Probe:
         self._wait(lambda: self._read(exchange, STEP), self.setup.timeout / 10)
         if exchange.reply is not None:
             return []
-        return [
-            'The node did not answer {"op":"status"}, which `votesync up` sends. Answer unknown requests with {"ok":false}.'
-        ]
+        return ['The node did not answer {"op":"status"}, which `up` sends. Answer unknown requests with {"ok":false}.']
 
     def _wait(self, condition: Callable[[], bool], seconds: float) -> None:
         deadline = Deadline(seconds, self._trial_cluster.lag)

@@ -196,7 +196,7 @@ def judge_last_seq(wrong: WrongLastSeq) -> Breach:
     )
     hint = (
         "Count the session's messages in the file, which is right on every node and after a restart. "
-        "Clients rely on last_seq to continue: `votesync start clients` fails without it."
+        "Clients rely on last_seq to continue: `start clients` fails without it."
     )
     return Breach(FailureReport(what, lines, hint))
 
