@@ -61,7 +61,8 @@ def down(
         if volumes and has_journals:
             text += " Journals that lie outside of .votesync were kept too."
         elif volumes:
-            text += f" The journals are gone: continue it with {format_command('recover')}, or start again with {format_command('up --fresh')}."
+            text += f" The journals are gone: continue it with {format_command('recover')},"
+            text += f" or start again with {format_command('up --fresh')}."
     if run is not None:
         text += f"\nThe run was recorded: {format_command_line(f'runs show {run.name}')}"
     facts = {"project": project.name, "removed": removed, "also": list(result.others)}

@@ -95,7 +95,8 @@ def connect_supervisor(
         except OSError as error:
             raise EnvironmentFault(
                 f"{title} and this machine do not trust each other ({error}).",
-                f"Use the directory that it was started from. If its keys are lost: {format_command('down')}, then {format_command('up')}.",
+                f"Use the directory that it was started from."
+                f" If its keys are lost: {format_command('down')}, then {format_command('up')}.",
             ) from None
         with sock:
             if isinstance(sock, ssl.SSLSocket) and expected not in {None, peer_identity(sock)[1:3]}:
