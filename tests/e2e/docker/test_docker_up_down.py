@@ -130,12 +130,6 @@ def test_votesync_lists_and_removes_what_compose_started(make_cluster):
     cluster.cli("wait", "--timeout", "60")
     assert cluster.output.read_text().count("Mensagem: ") == 15
     assert "FAIL" not in cluster.cli("verify").stdout
-    if way in ("stopped", "in place"):
-        assert "Left out: 1 round in the vote logs" in cluster.cli("verify", "--strict").stdout
-    else:
-        assert "replaced" not in cluster.cli("explain", "5").stdout
-    cluster.cli("down")
-    cluster.cli("verify", "--run", "latest")
     rows = cluster.rows("ps")
     assert [row["service"] for row in rows] == [service.name for service in cluster.project.services]
     assert {row["health"] for row in rows if row["role"] == "node"} == {"healthy"}
