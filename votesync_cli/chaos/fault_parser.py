@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
+from votesync_cli.advice import format_command_line
 from votesync_cli.durations import parse_duration
 from votesync_cli.errors import UsageError, nearest
 from votesync_cli.project.spec import parse_node_id
@@ -20,19 +21,19 @@ from votesync_cli.project.spec import parse_node_id
 TIMER_KINDS = ("hold", "timeout")
 FAULT_KINDS = ("partition", "cut", "delay", "rate", "drop", "dup", "reorder", "skew", "fsync", "eio", "move", *TIMER_KINDS)
 EXAMPLES = {
-    "partition": "votesync fault partition 0,1/2",
-    "cut": "votesync fault cut 0:1",
-    "delay": "votesync fault delay 1 80ms±20ms",
-    "rate": "votesync fault rate 1 5Mbit",
-    "drop": "votesync fault drop 1 10%",
-    "dup": "votesync fault dup 10%",
-    "reorder": "votesync fault reorder 0,1 30%",
-    "skew": "votesync fault skew 1 +2s",
-    "fsync": "votesync fault fsync 1 200ms",
-    "eio": "votesync fault eio 1",
-    "move": "votesync fault move 1",
-    "hold": "votesync fault hold",
-    "timeout": "votesync fault timeout 1",
+    "partition": "fault partition 0,1/2",
+    "cut": "fault cut 0:1",
+    "delay": "fault delay 1 80ms±20ms",
+    "rate": "fault rate 1 5Mbit",
+    "drop": "fault drop 1 10%",
+    "dup": "fault dup 10%",
+    "reorder": "fault reorder 0,1 30%",
+    "skew": "fault skew 1 +2s",
+    "fsync": "fault fsync 1 200ms",
+    "eio": "fault eio 1",
+    "move": "fault move 1",
+    "hold": "fault hold",
+    "timeout": "fault timeout 1",
 }  # all are valid in a cluster of three nodes
 # The nodes accept no more than these.
 _MAX_DELAY_MS = 60_000.0
@@ -75,7 +76,8 @@ def parse_fault(words: Sequence[str], nodes: Sequence[int], resolve: RoleResolve
     kind = words[0] if words else ""
     if kind not in FAULT_KINDS:
         raise UsageError(
-            f"Unknown fault {kind!r}.", f"Use {', '.join(FAULT_KINDS)}, list or heal. For example: {EXAMPLES['partition']}"
+            f"Unknown fault {kind!r}.",
+            f"Use {', '.join(FAULT_KINDS)}, list or heal. For example: {_format_example('partition')}",
         )
     parse = getattr(_FaultParser(kind, tuple(nodes), resolve), f"parse_{kind}")
     injection: Injection = parse(list(words[1:]))
@@ -266,7 +268,11 @@ class _FaultParser:
 
     def _usage_error(self, what: str) -> UsageError:
         """Return the error, with an example of this kind of fault as its hint."""
-        return UsageError(f"{what[0].upper()}{what[1:]}.", f"For example: {EXAMPLES[self.kind]}")
+        return UsageError(f"{what[0].upper()}{what[1:]}.", f"For example: {_format_example(self.kind)}")
+
+
+def _format_example(kind: str) -> str:
+    return format_command_line(EXAMPLES[kind])
 
 
 def _parse_delay(text: str) -> tuple[float, float] | None:

@@ -153,7 +153,7 @@ def test_an_invalid_fault_is_rejected_with_a_reason_and_an_example(text, says):
 
 def test_every_example_works_on_three_nodes():
     for kind, example in EXAMPLES.items():
-        assert parse_fault(example.split()[2:], range(3), lambda role: [0]).kind == kind
+        assert parse_fault(example.split()[1:], range(3), lambda role: [0]).kind == kind
 
 
 def test_roles_are_resolved_only_if_used():
