@@ -58,7 +58,9 @@ export const lesson = {
   describes(picture) {
     if (!picture || this.state === "failed") return true;
     const { scene, animation, ms, snapshot, isPresent } = picture;
-    if (this.state === "running" || this.state === "paused") return isPresent && snapshot.t <= this.sentenceSince;
+    const isUnchanged =
+      ms >= animation.length && snapshot.t <= this.sentenceSince && run.lastTimeOf(scene) >= this.sentenceSince;
+    if (this.state === "running" || this.state === "paused") return isUnchanged;
     const isPlayingMoment = scene.kind !== "round" && ms < animation.length;
     return isPresent || (snapshot.t >= this.sentenceSince && !isPlayingMoment);
   },

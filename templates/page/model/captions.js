@@ -82,9 +82,9 @@ export function describePresent(scene, snapshot, invitation) {
   if (data.isCustom && scene.kind === "round") return snapshot.outlook || QUIET_CAPTION;
   if (scene.kind === "violation" || (!snapshot.canDecide && !snapshot.outlook)) return describeScene(scene, snapshot);
   if (!snapshot.canDecide || snapshot.leaders.length > 1) return describeWithOutlook(snapshot);
-  if (snapshot.outlook) return snapshot.outlook;
   const asking = snapshot.members.find((id) => labelNode(id, snapshot) === "pre-candidate");
-  if (asking !== undefined) return `Node ${asking} is a pre-candidate: it hears no leader. The others keep working.`;
+  if (asking !== undefined) return joinWords(`Node ${asking} is a pre-candidate: it hears no leader.`, snapshot.outlook);
+  if (snapshot.outlook) return snapshot.outlook;
   if (snapshot.held.length) return `${describeHeldTimers(snapshot)} ${invitation}`;
   if (!data.live?.timing || snapshot.members.length < 2) return `Nothing to vote on. ${invitation}`;
   return `The heartbeats of node ${snapshot.leaders[0]} reset the election timers, so no election begins. ${invitation}`;

@@ -229,7 +229,7 @@ def test_the_conclusion_of_a_step_waits_for_its_animation(page, cluster):
     heal(page, cluster)
     page.locator("#orders >> text=Lessons").click()
     page.locator("#menu button").first.click()
-    page.evaluate(RECORD_CAPTIONS.replace("'say'", "'narration'"))
+    page.evaluate("captions.length = 0")
     with page.expect_response(lambda response: '"do"' in (response.request.post_data or "")):
         page.get_by_role("button", name="Do it").click()
         page.locator("#play").click()

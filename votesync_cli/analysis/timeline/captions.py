@@ -116,10 +116,10 @@ def _may_have_unknown_leader(state: ClusterState) -> bool:
 
 
 def describe_change(before: ClusterState, after: ClusterState) -> list[str]:
-    """Return sentences on the processes and the faults that differ between two states."""
+    """Return one sentence on the processes and the faults that differ between two states, if any do."""
     describers = (_describe_processes, _describe_links, _describe_node_faults, _describe_timers)
-    sentences = [sentence for describe in describers for sentence in describe(before, after)]
-    return [f"{capitalize(sentence)}." for sentence in sentences]
+    clauses = [clause for describe in describers for clause in describe(before, after)]
+    return [f"{capitalize('; '.join(clauses))}."] if clauses else []
 
 
 def changed_processes(before: ClusterState, after: ClusterState) -> list[int]:

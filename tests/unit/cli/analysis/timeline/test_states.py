@@ -80,6 +80,13 @@ def test_deaths_get_one_caption_and_a_true_outlook(dead, caption, outlook):
     assert script.frame["outlook"] == outlook
 
 
+def test_simultaneous_failures_are_one_sentence_so_that_the_outlook_fits_beside_it():
+    script = Script(3)
+    script.log(1, "fault", fault="delay", detail={"kind": "delay", "from": [1], "to": [2], "amount": 300})
+    script.kill(0)
+    assert script.captions == ["The leader, node 0, is down; the link 1–2 has a fault: delay 300 ms."]
+
+
 def test_a_node_that_others_have_lost_is_not_called_down():
     script = Script(3)
     script.kill(1)
