@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from types import SimpleNamespace
 from typing import Any
 
+from node_runtime import platform
 from node_runtime.errors import NodeError
 from node_runtime.log_writer import LogWriter
 from node_runtime.protocol import sentences
@@ -107,7 +108,7 @@ class TextLog:
         try:
             descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o644)
             size = os.fstat(descriptor).st_size
-            is_torn = size > 0 and os.pread(descriptor, 1, size - 1) != b"\n"
+            is_torn = size > 0 and platform.read_at(descriptor, 1, size - 1) != b"\n"
         except OSError as error:
             raise VoteLogUnavailableError(f"cannot open {path}: {error.strerror}. Fix that, or remove LOGS=text.") from error
         self._file = LogWriter(descriptor)

@@ -383,5 +383,7 @@ def _parse_last(text: str | None, *, follow: bool) -> int | None:
     if text == "all":
         return None
     if not text.isascii() or not text.isdigit() or len(text) > 12:
-        raise UsageError(f"-n takes a number of rounds or all, not {text!r}.", "For example: votesync tail -n 50")
+        raise UsageError(
+            f"-n takes a number of rounds or all, not {text!r}.", f"For example: {format_command_line('tail -n 50')}"
+        )
     return int(text)

@@ -15,6 +15,7 @@ from typing import Any, Literal
 from node_runtime.errors import ConfigError
 from node_runtime.protocol.config import Address, NodeConfig, TlsFiles, Tunables, format_links, format_peers
 from node_runtime.protocol.messages import MAX_NODES, Policy
+from votesync_cli.advice import format_command
 from votesync_cli.errors import UsageError, check_range
 
 CLIENT_PORT = 5000
@@ -358,7 +359,7 @@ def build_spec(
     except (TypeError, AttributeError, ValueError):
         raise UsageError(
             "The settings under x-votesync in the compose file are damaged.",
-            "Recreate the file with `votesync generate --force`.",
+            f"Recreate the file with {format_command('generate --force')}.",
         ) from None
 
 
