@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from node_runtime import platform
+from votesync_cli.advice import format_command
 from votesync_cli.analysis.timeline.page import describe_verdict
 from votesync_cli.jsonlines import parse_json_lines
 from votesync_cli.runs.following import read_file_stamp
@@ -71,7 +72,9 @@ class FileChecker(threading.Thread):
         try:
             result = self._run_verify()
         except subprocess.TimeoutExpired as error:
-            self._publish_outdated(f"Not checked: that took more than {error.timeout:g} seconds. Run `votesync verify`.")
+            self._publish_outdated(
+                f"Not checked: that took more than {error.timeout:g} seconds. Run {format_command('verify')}."
+            )
             return
         except CommandCancelled:
             self._publish_outdated(BUSY)

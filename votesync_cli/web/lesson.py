@@ -15,6 +15,7 @@ from dataclasses import asdict
 from typing import Any
 
 from votesync_cli.actions.faults import start_fault
+from votesync_cli.advice import format_command
 from votesync_cli.chaos.fault_parser import FAULT_KINDS
 from votesync_cli.engines.context import open_project
 from votesync_cli.engines.node_status import query_node_statuses
@@ -45,7 +46,8 @@ def plan_lesson(name: str, state: ClusterState, file: str, tag: str, *, has_clie
     Raises: CommandFailed if the cluster does not fit the lesson, or is not healthy.
     """
     if len(state.voters) < MIN_NODES:
-        raise CommandFailed("A lesson needs at least three nodes.", f"Run `votesync up --nodes {MIN_NODES}` first.")
+        command = format_command(f"up --nodes {MIN_NODES}")
+        raise CommandFailed("A lesson needs at least three nodes.", f"Run {command} first.")
     if state.faults or not is_healthy(state):
         raise CommandFailed("A lesson needs all nodes, a leader, and no faults.", "Click on Heal first.")
     leader = state.leaders[0]

@@ -171,7 +171,7 @@ class LiveHandlers:
     async def _read_presenter_request(self, request: Request) -> dict[str, Any]:
         """Return the body of a request that only the presenter may send."""
         if not self._guard.is_presenter(request.headers):
-            raise HTTPException(403, "Only the presenter can do this. Open the address that `votesync live` printed.")
+            raise HTTPException(403, "Only the presenter can do this. Open the address that the server printed.")
         if body := await _read_body(request):
             return body
         raise HTTPException(400, "The request body is empty, too long, or not a JSON object.")

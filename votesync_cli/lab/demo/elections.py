@@ -12,6 +12,7 @@ from votesync_cli.lab.demo.steps import Command, Focus, Scenario, Setup, StateCh
 from votesync_cli.votelog.cluster_state import ClusterState
 
 SLOW_LINK_SECONDS = 2  # the two candidates may time out this far apart
+_WRITTEN = r"#1: round \d+"
 _HOLD = Command("votesync fault hold", state_check=is_healthy)
 
 
@@ -27,6 +28,7 @@ def _plan_split_vote(setup: Setup) -> list[Step]:
     first = left[0]
     second = right[0]
     delay = Command(f'votesync fault delay "{",".join(left)}<->{",".join(right)}" {SLOW_LINK_SECONDS}s')
+    send = Command(f'votesync send "{setup.tag_text("After the tie")}"', _WRITTEN)
     return [
         Step(
             "Can an election end without a winner? We hold the election timers, slow down some links, and kill the leader.",
@@ -42,7 +44,7 @@ def _plan_split_vote(setup: Setup) -> list[Step]:
         ),
         Step(
             "We heal the links, and release the timers. Each node draws its timeout at random, so one of them will be first.",
-            [Command("votesync fault heal", state_check=can_decide)],
+            [Command("votesync fault heal", state_check=can_decide), send],
             "In a new term, every node may vote again. Random timeouts make another tie unlikely.",
             Focus(["leader"]),
         ),
@@ -59,7 +61,7 @@ def _plan_short_log(setup: Setup) -> list[Step]:
     leader = setup.leader
     behind, winner, *_ = setup.followers
     others = [leader, *setup.followers[1:]]
-    send = Command(f'votesync send --node {leader} --no-failover "{setup.tag_text("Do not lose me")}"', r"#1: round \d+")
+    send = Command(f'votesync send --node {leader} --no-failover "{setup.tag_text("Do not lose me")}"', _WRITTEN)
     step_down = Command(f"votesync fault timeout {leader}", state_check=lambda state: not state.leaders)
     return [
         Step(

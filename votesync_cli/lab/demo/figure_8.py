@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from votesync_cli.advice import format_command
 from votesync_cli.errors import CommandFailed
 from votesync_cli.lab.demo.steps import Command, Focus, Scenario, Setup, StateCheck, Step, is_healthy
 from votesync_cli.votelog.cluster_state import ClusterState, term_at
@@ -22,7 +23,8 @@ _HEAL_DELAY = Command("votesync fault heal delay")
 
 def _plan(setup: Setup) -> list[Step]:
     if setup.size != NODES:
-        raise CommandFailed("Figure 8 needs five nodes.", f"Run `votesync up --nodes {NODES}` first.")
+        command = format_command(f"up --nodes {NODES}")
+        raise CommandFailed("Figure 8 needs five nodes.", f"Run {command} first.")
     return [*_plan_two_minorities(setup), *_plan_overwriting(setup)]
 
 
