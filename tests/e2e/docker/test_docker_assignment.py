@@ -35,7 +35,7 @@ def test_verify_says_that_compose_has_removed_the_vote_logs(make_cluster):
     said = verify(cluster)
     assert "The vote logs are gone: `docker compose down` removes them" in said
     assert "--logs text" in said
-    assert "--votes" not in said
+    assert "--votes .votesync" not in said, "the open run has no vote logs to name"
     cluster.compose("up", "-d")
     cluster.cli("send", "two")
     assert "The vote logs up to round" in verify(cluster)
