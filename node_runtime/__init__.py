@@ -2,7 +2,7 @@
 
 The main terms (docs/internals/architecture.md has a diagram):
 
-- A client's `Message` has a session and a sequence number, which make it unique, and a time.
+- A client's `RoundMessage` has a session and a sequence number, which make it unique, and a time.
 - A `Round` is one entry of the replicated log: sorted messages that are voted on together.
 - A `Ballot` proposes rounds, a `Vote` confirms that they are on a node's disk; a majority decides a round.
 - A `Turn` is the permission to write one part of a round; a `Grant` gives it to the writer, `Written` reports the write.

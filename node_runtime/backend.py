@@ -42,7 +42,7 @@ from node_runtime.net.faults.store import FAULTS_FILE, load_faults, save_faults
 from node_runtime.net.peers.transport import Transport
 from node_runtime.protocol.client_lines import ok_line
 from node_runtime.protocol.config import Address, NodeConfig
-from node_runtime.protocol.messages import KEY_SIZE, MAX_NODES, Message, NodeId
+from node_runtime.protocol.messages import KEY_SIZE, MAX_NODES, NodeId, RoundMessage
 from node_runtime.status import (
     HOLD_ADVICE,
     QUORUM_ADVICE,
@@ -116,7 +116,7 @@ class Backend:
 
     # --- messages and reads ---
 
-    def submit(self, messages: list[Message], client: Replies) -> None:
+    def submit(self, messages: list[RoundMessage], client: Replies) -> None:
         """Queue a client's messages for the core."""
         # The first branch is a shortcut for the most common case.
         size = len(messages[0].block) if len(messages) == 1 else sum(map(len, map(_block_of, messages)))

@@ -20,7 +20,7 @@ from node_runtime.net.clients.interfaces import Replies
 from node_runtime.output_lock import REFUSING
 from node_runtime.protocol.client_lines import ok_line
 from node_runtime.protocol.config import NodeConfig
-from node_runtime.protocol.messages import Message
+from node_runtime.protocol.messages import RoundMessage
 
 WHY = "another cluster was writing the same output.txt when this node started: stop one of the two, and restart the other"
 
@@ -80,7 +80,7 @@ class RefusingNode:
 
     fault = members
 
-    def submit(self, messages: list[Message], client: Replies) -> None:
+    def submit(self, messages: list[RoundMessage], client: Replies) -> None:
         """Refuse messages."""
         for message in messages:
             self._answer_soon(client.failed, message.session, message.seq, UNAVAILABLE, WHY, True)

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from node_runtime.core.log import Log
 from node_runtime.core.search import Searches
-from node_runtime.protocol.messages import MAX_SEQ, Message, MessagePosition
+from node_runtime.protocol.messages import MAX_SEQ, MessagePosition, RoundMessage
 
 
 class Accepted(NamedTuple):
@@ -48,7 +48,7 @@ Answer = Accepted | Refused | ReadResult
 class Pending(NamedTuple):
     """A message that waits for its answer, and the client that gets the answer."""
 
-    message: Message
+    message: RoundMessage
     client: Any
 
 

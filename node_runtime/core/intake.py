@@ -21,7 +21,7 @@ from node_runtime.core.log import Log
 from node_runtime.core.rounds import are_consecutive
 from node_runtime.protocol.blocks import TimedBlock, is_same_message
 from node_runtime.protocol.budget import MESSAGE_OVERHEAD, PENDING_MESSAGES
-from node_runtime.protocol.messages import Message, Round
+from node_runtime.protocol.messages import Round, RoundMessage
 
 _message_of = attrgetter("message")
 _session_of = attrgetter("session")
@@ -81,7 +81,7 @@ class Intake:
         self.sessions = log.sessions
 
         self.queues: dict[str, SessionQueue] = {}
-        self.outbox: list[Message] = []  # to be forwarded to the leader
+        self.outbox: list[RoundMessage] = []  # to be forwarded to the leader
         self.answers = AnswerQueue(log)
         self.cursor: RoundCursor | None = None
 
@@ -108,19 +108,19 @@ class Intake:
             return 4 * count < 3 * self._max_messages and 4 * size < 3 * self.max_bytes
         return count < self._max_messages and size < self.max_bytes
 
-    def hold(self, messages: Sequence[Message]) -> None:
+    def hold(self, messages: Sequence[RoundMessage]) -> None:
         """Count messages that wait outside the queues against the capacity."""
         self.held += len(messages)
         self._held_bytes += sum(map(len, map(_block_of, messages)))
 
-    def release(self, messages: Sequence[Message]) -> None:
+    def release(self, messages: Sequence[RoundMessage]) -> None:
         """Undo `hold`."""
         self.held -= len(messages)
         self._held_bytes -= sum(map(len, map(_block_of, messages)))
 
     # --- adding and removing messages ---
 
-    def submit(self, messages: Sequence[Message], client: Any, written: int, now: int) -> list[Message]:
+    def submit(self, messages: Sequence[RoundMessage], client: Any, written: int, now: int) -> list[RoundMessage]:
         """Queue new messages, and look up those that are already in the file, which holds the rounds up to `written`.
 
         Return the messages that follow a gap in their session, as far as this node knows. They are not queued (invariant 36).
@@ -143,13 +143,13 @@ class Intake:
                 return []
         if len(messages) == 1 or is_run(messages):
             return self._submit_run(messages, client, written, now)
-        after_gap: list[Message] = []
+        after_gap: list[RoundMessage] = []
         for _, group in groupby(enumerate(messages), _run_key):
             run = [message for _, message in group]
             after_gap += self._submit_run(run, client, written, now)
         return after_gap
 
-    def _submit_run(self, run: Sequence[Message], client: Any, written: int, now: int) -> list[Message]:
+    def _submit_run(self, run: Sequence[RoundMessage], client: Any, written: int, now: int) -> list[RoundMessage]:
         """Do what `submit` does, for messages of one session with consecutive numbers."""
         session = run[0].session
         queue = self.queues.get(session)
@@ -171,8 +171,8 @@ class Intake:
         return []
 
     def _handle_repeats(
-        self, run: Sequence[Message], queue: SessionQueue | None, client: Any, written: int, now: int
-    ) -> Sequence[Message]:
+        self, run: Sequence[RoundMessage], queue: SessionQueue | None, client: Any, written: int, now: int
+    ) -> Sequence[RoundMessage]:
         """Handle the messages of a run whose numbers are in the file or in the queue. Return the rest, which is to be queued.
 
         Either the client is retrying, or another client uses the same session.
@@ -202,7 +202,7 @@ class Intake:
                 self.answers.ready.append(Refused(client, message.session, message.seq, "conflict"))
         return run[queued_count:]
 
-    def refuse_gap(self, message: Message, client: Any) -> None:
+    def refuse_gap(self, message: RoundMessage, client: Any) -> None:
         """Refuse a message that follows a gap, and tell the client which number is expected."""
         queue = self.queues.get(message.session)
         last_seq = queue.last_seq if queue else self.sessions.last_seq(message.session)
@@ -268,14 +268,14 @@ class Intake:
         self.answers.refuse(taken, "no_quorum")
 
 
-def is_run(messages: Sequence[Message]) -> bool:
+def is_run(messages: Sequence[RoundMessage]) -> bool:
     """Return True if these are one or more messages of one session, with consecutive numbers."""
     if not messages:
         return False
     return are_consecutive(messages, messages[0].seq) and len(set(map(_session_of, messages))) == 1
 
 
-def _run_key(item: tuple[int, Message]) -> tuple[str, int]:
+def _run_key(item: tuple[int, RoundMessage]) -> tuple[str, int]:
     """Return a key that stays the same along a run, in which seq and the position in the list grow together."""
     position, message = item
     return message.session, message.seq - position

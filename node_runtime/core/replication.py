@@ -16,7 +16,7 @@ from node_runtime.core.quorum import majority, reached_by_majority
 from node_runtime.core.rounds import build_round, check_round, split_by_writer, summarize_round
 from node_runtime.core.state import CoreState, FileHealth, Leader, PeerProgress, Proposal
 from node_runtime.core.steps import LinkChanged, Persisted
-from node_runtime.protocol.messages import ANY_JOURNAL, Ballot, Compacted, Message, NodeId, Policy, Round, Vote, VoteResult
+from node_runtime.protocol.messages import ANY_JOURNAL, Ballot, Compacted, NodeId, Policy, Round, RoundMessage, Vote, VoteResult
 from node_runtime.protocol.round_codec import encode_member_round
 
 MAX_BALLOT_BYTES = 256 * 1024
@@ -71,7 +71,7 @@ def update_peers(core: CoreState, leader: Leader) -> None:
         leader.peers[node] = progress
 
 
-def propose(core: CoreState, messages: list[Message], participants: frozenset[NodeId]) -> None:
+def propose(core: CoreState, messages: list[RoundMessage], participants: frozenset[NodeId]) -> None:
     """Append a new round to the leader's log and have it written to the journal. `send_ballots` sends it to the peers.
 
     `participants` are the nodes with messages in this round, or in one that is proposed together with it.

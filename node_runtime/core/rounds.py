@@ -18,7 +18,7 @@ from typing import Any
 from node_runtime.core.sessions import SessionTable
 from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.budget import PENDING_MESSAGES
-from node_runtime.protocol.messages import MAX_MESSAGE, Message, NodeId, Policy, Round, Turn, VoteResult, new_turn
+from node_runtime.protocol.messages import MAX_MESSAGE, NodeId, Policy, Round, RoundMessage, Turn, VoteResult, new_turn
 from node_runtime.protocol.round_codec import encode_round
 
 MAX_ROUND_BYTES = 1024 * 1024
@@ -35,12 +35,12 @@ class PendingMessages:
     """The messages that the leader has received from all nodes and not yet proposed, in one queue per session."""
 
     def __init__(self) -> None:
-        self._queues: dict[str, list[Message]] = {}
+        self._queues: dict[str, list[RoundMessage]] = {}
         self.count_by_node: defaultdict[NodeId, int] = defaultdict(int)  # the number of pending messages of each node
         self.count = 0
         self.bytes = 0
 
-    def add(self, messages: Iterable[Message], sessions: SessionTable) -> int:
+    def add(self, messages: Iterable[RoundMessage], sessions: SessionTable) -> int:
         """Add the messages that continue their session, and return how many were added.
 
         Duplicates are dropped. So are messages after a gap, because sequence numbers have no gaps (invariant 36); their node
@@ -72,7 +72,7 @@ class PendingMessages:
             self.bytes += sum(map(len, map(_block_of, run)))
         return self.count - count_before
 
-    def take(self, limit: int) -> list[Message]:
+    def take(self, limit: int) -> list[RoundMessage]:
         """Remove and return the sorted messages of the next round: at most `limit` messages and `MAX_ROUND_BYTES`.
 
         Sessions are served round-robin, so that none starves (invariant 67). In a first pass each gets an equal share; a second
@@ -81,8 +81,8 @@ class PendingMessages:
         has_one_per_session = len(self._queues) == self.count
         if has_one_per_session and self.count <= limit and self.bytes <= MAX_ROUND_BYTES - MAX_BLOCK:
             return self._take_all()
-        messages: list[Message] = []
-        last_taken: dict[str, Message] = {}  # by session
+        messages: list[RoundMessage] = []
+        last_taken: dict[str, RoundMessage] = {}  # by session
         free_bytes = MAX_ROUND_BYTES
         for is_first_pass in (True, False):
             sessions = list(self._queues)
@@ -104,7 +104,7 @@ class PendingMessages:
         messages.sort()
         return messages
 
-    def _take_all(self) -> list[Message]:
+    def _take_all(self) -> list[RoundMessage]:
         """Remove and return all messages, sorted. This is the fast path for when each session has one message and all fit."""
         messages = sorted(map(list.pop, self._queues.values()))
         self._queues.clear()
@@ -112,7 +112,9 @@ class PendingMessages:
         self.count = self.bytes = 0
         return messages
 
-    def _take_from_session(self, session: str, previous: Message | None, max_count: int, max_bytes: int) -> list[Message]:
+    def _take_from_session(
+        self, session: str, previous: RoundMessage | None, max_count: int, max_bytes: int
+    ) -> list[RoundMessage]:
         """Remove and return the next messages of a session: at most `max_count` messages and `max_bytes`.
 
         The first message is taken even if it alone exceeds `max_bytes`. `previous` is the session's last message in the round
@@ -142,7 +144,7 @@ class PendingMessages:
         return run
 
 
-def split_by_writer(messages: list[Message], writer_turns: int) -> list[list[Message]]:
+def split_by_writer(messages: list[RoundMessage], writer_turns: int) -> list[list[RoundMessage]]:
     """Divide sorted messages into rounds, and return the messages of each.
 
     They stay one round unless the writers would have more than `writer_turns` turns each, on average. In that case each writer
@@ -159,28 +161,28 @@ def split_by_writer(messages: list[Message], writer_turns: int) -> list[list[Mes
     writer_of_session = dict(zip(reversed(sessions), map(_node_of, reversed(messages)), strict=True))
     writer_of_message = list(map(writer_of_session.__getitem__, sessions))
 
-    rounds: list[list[Message]] = []
+    rounds: list[list[RoundMessage]] = []
     for writer in dict.fromkeys(writer_of_message):  # each writer once, in order of appearance
         is_from_writer = map(writer.__eq__, writer_of_message)
         rounds.append(list(compress(messages, is_from_writer)))
     return rounds
 
 
-def are_consecutive(messages: Sequence[Message], first: int) -> bool:
+def are_consecutive(messages: Sequence[RoundMessage], first: int) -> bool:
     """Return True if the messages have the sequence numbers `first`, `first + 1`, and so on."""
     return list(map(_seq_of, messages)) == list(range(first, first + len(messages)))
 
 
-def _select_consecutive(run: list[Message], seq: int) -> list[Message]:
+def _select_consecutive(run: list[RoundMessage], seq: int) -> list[RoundMessage]:
     """Return the messages with the sequence numbers `seq`, `seq + 1`, and so on, skipping all others."""
-    taken: list[Message] = []
+    taken: list[RoundMessage] = []
     for message in run:
         if message.seq == seq + len(taken):
             taken.append(message)
     return taken
 
 
-def build_round(last: Round, term: int, policy: Policy, messages: list[Message]) -> Round:
+def build_round(last: Round, term: int, policy: Policy, messages: list[RoundMessage]) -> Round:
     """Build the round that follows `last`. Without messages it is the no-op with which a leader starts its term."""
     return encode_round(last.index + 1, term, last.digest, policy, last.end, messages)
 

@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 from node_runtime.core.log import Log
 from node_runtime.protocol.blocks import is_same_message
 from node_runtime.protocol.budget import SEARCH_INDEX, SEARCH_MESSAGES, memory_of_messages
-from node_runtime.protocol.messages import Message, MessagePosition, Round
+from node_runtime.protocol.messages import MessagePosition, Round, RoundMessage
 
 SEGMENT = 256  # rounds
 SEARCH_PAUSE = 10_000  # ticks between two steps that search, so that other work is not delayed
@@ -66,7 +66,7 @@ class _RoundIndex:
 class Search:
     """A search for messages that `client` has sent again. They are consecutive messages of one session, all in the log."""
 
-    def __init__(self, messages: Sequence[Message], client: Any, index: int) -> None:
+    def __init__(self, messages: Sequence[RoundMessage], client: Any, index: int) -> None:
         self.messages = messages
         self.client = client
         self.session = messages[0].session
@@ -144,7 +144,7 @@ class Searches:
     def __iter__(self) -> Iterator[Search]:
         return chain(self._in_file, self._scanning, self._new)
 
-    def begin(self, messages: Sequence[Message], client: Any) -> bool:
+    def begin(self, messages: Sequence[RoundMessage], client: Any) -> bool:
         """Start a search for consecutive messages of one session, all in the log. Return False if too many are running."""
         size = memory_of_messages(messages)
         if len(self) > 0 and self._bytes + size > SEARCH_MESSAGES:
@@ -198,7 +198,7 @@ class Searches:
         self._new.append(search)  # the next `run` finds it done, and returns it
         self.due_at = min(self.due_at, self._paused_until)
 
-    def _last_possible_round(self, message: Message) -> int:
+    def _last_possible_round(self, message: RoundMessage) -> int:
         return min(self._log.sessions.round_of(message.session, message.seq), self._log.decided)
 
     def _try_expected_round(self, search: Search) -> bool:

@@ -28,10 +28,10 @@ from node_runtime.protocol.messages import (
     Grant,
     HardState,
     Member,
-    Message,
     NodeId,
     Policy,
     Round,
+    RoundMessage,
     Turn,
 )
 from node_runtime.protocol.values import value_class
@@ -295,7 +295,7 @@ class ReadQuery(NamedTuple):
 
     client: Any
     session: str
-    messages: list[Message]
+    messages: list[RoundMessage]
     asked_at: int
 
 

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from node_runtime.core.answers import Answer
 from node_runtime.core.search import Search
 from node_runtime.protocol.checkpoint import Checkpoint
-from node_runtime.protocol.messages import HardState, Member, Message, NodeId, PeerMessage, Round
+from node_runtime.protocol.messages import HardState, Member, NodeId, PeerMessage, Round, RoundMessage
 from node_runtime.protocol.values import value_class
 
 # --- inputs ---
@@ -35,7 +35,7 @@ new_received: Callable[[Iterable[Any]], Received] = partial(tuple.__new__, Recei
 class Submitted:
     """A client has sent messages to this node. `client` is opaque to the core, and comes back with the answers."""
 
-    messages: list[Message]
+    messages: list[RoundMessage]
     client: Any
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from operator import attrgetter
 
-from node_runtime.protocol.messages import Message
+from node_runtime.protocol.messages import RoundMessage
 
 MIB = 1024 * 1024
 
@@ -46,7 +46,7 @@ def max_memory(nodes: int, clients: int) -> int:
 _block_of = attrgetter("block")
 
 
-def memory_of_messages(messages: Iterable[Message]) -> int:
+def memory_of_messages(messages: Iterable[RoundMessage]) -> int:
     """Return the memory that pending messages use, including their overhead."""
     sizes = list(map(len, map(_block_of, messages)))
     return sum(sizes) + MESSAGE_OVERHEAD * len(sizes)

@@ -25,7 +25,7 @@ from node_runtime.protocol.blocks import (
     native_block,
     native_blocks,
 )
-from node_runtime.protocol.messages import MAX_SEQ, MAX_SESSION, MAX_TIME, Message, MessagePosition, NodeId, new_message
+from node_runtime.protocol.messages import MAX_SEQ, MAX_SESSION, MAX_TIME, MessagePosition, NodeId, RoundMessage, new_message
 
 MAX_LINE = 64 * 1024  # bytes of one request, not counting its newline
 _LEADING = " \t\ufeff"  # ignored at the start of a request; .NET starts a UTF-8 stream with a byte order mark
@@ -77,7 +77,7 @@ def read_request(line: str) -> dict[str, Any]:
     return value
 
 
-def read_single_append(data: bytes, node: NodeId, *, match_time: bool = False) -> Message | None:
+def read_single_append(data: bytes, node: NodeId, *, match_time: bool = False) -> RoundMessage | None:
     """Return the message if `data` is exactly one short line that appends one printable text. Otherwise return None.
 
     This is the fast path for what most clients send, with the fields in the documented order. It gives the same result as
@@ -119,7 +119,7 @@ def read_session(request: dict[str, Any]) -> str:
     return session
 
 
-def read_append(request: dict[str, Any], node: NodeId, into: list[Message], *, match_time: bool = False) -> Append:
+def read_append(request: dict[str, Any], node: NodeId, into: list[RoundMessage], *, match_time: bool = False) -> Append:
     """Validate an append request and add its messages to `into`: all of them, or none if any is invalid.
 
     Raises: ClientProtocolError, with the sequence number of the invalid message.

@@ -40,7 +40,7 @@ MessagePosition = tuple[int, int | None, int | None]
 """Where a message is: (seq, round, offset in the file). The last two are None if they are unknown."""
 
 
-class Message(NamedTuple):
+class RoundMessage(NamedTuple):
     """A client's message. The fields are in the order of the sort key, so `sorted()` gives the order within a round.
 
     `node` is the node that received it from the client. That node renders `block`, the message's two lines in the shared file.
@@ -53,8 +53,8 @@ class Message(NamedTuple):
     block: bytes
 
 
-new_message: Callable[[Iterable[Any]], Message] = partial(tuple.__new__, Message)
-"""Like `Message._make`, but runs no Python code. A node creates hundreds of thousands of messages per second."""
+new_message: Callable[[Iterable[Any]], RoundMessage] = partial(tuple.__new__, RoundMessage)
+"""Like `RoundMessage._make`, but runs no Python code. A node creates hundreds of thousands of messages per second."""
 
 
 class Policy(IntEnum):
@@ -238,7 +238,7 @@ class Forward:
     """A node passes its clients' messages to the leader, in order. The leader drops duplicates (invariant 35)."""
 
     term: int
-    messages: tuple[Message, ...]
+    messages: tuple[RoundMessage, ...]
 
 
 @value_class

@@ -25,9 +25,9 @@ from node_runtime.protocol.messages import (
     MAX_TIME,
     Digest,
     Member,
-    Message,
     Policy,
     Round,
+    RoundMessage,
     SessionSpans,
 )
 from node_runtime.protocol.wire import Reader, encode_columns, encode_name
@@ -56,7 +56,7 @@ _seq_of = attrgetter("seq")
 _block_of = attrgetter("block")
 
 
-def encode_round(index: int, term: int, parent: Digest, policy: Policy, offset: int, messages: Sequence[Message]) -> Round:
+def encode_round(index: int, term: int, parent: Digest, policy: Policy, offset: int, messages: Sequence[RoundMessage]) -> Round:
     """Build a round from messages that are already sorted, and have no gaps within a session."""
     sessions, session_indexes = _index_sessions(messages)
     times = array("q", map(_time_of, messages))
@@ -92,7 +92,7 @@ def encode_round(index: int, term: int, parent: Digest, policy: Policy, offset: 
     )
 
 
-def _index_sessions(messages: Sequence[Message]) -> tuple[SessionSpans, array[int]]:
+def _index_sessions(messages: Sequence[RoundMessage]) -> tuple[SessionSpans, array[int]]:
     """Return the sessions in the order of their first messages, and for each message the index of its session."""
     message_sessions = tuple(map(_session_of, messages))
     count_by_session = Counter(message_sessions)

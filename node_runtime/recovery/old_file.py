@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from node_runtime.disk.storage import Storage, open_file
 from node_runtime.protocol.blocks import CONTROL, SESSION
-from node_runtime.protocol.messages import MAX_NODES, MAX_TIME, Message
+from node_runtime.protocol.messages import MAX_NODES, MAX_TIME, RoundMessage
 
 TEXT_SESSION = "recovered-text"  # for lines of the text protocol, whose sessions are not in the file
 
@@ -34,7 +34,7 @@ class OldFile:
             return self.storage.pread(handle, size, offset)
 
 
-def parse_messages(data: bytes, last_seq: Callable[[str], int]) -> list[Message]:
+def parse_messages(data: bytes, last_seq: Callable[[str], int]) -> list[RoundMessage]:
     """Return the messages of the well-formed blocks at the start of `data`.
 
     A session has no gaps (invariant 36), so each block gets its session's next sequence number.
@@ -50,7 +50,7 @@ def parse_messages(data: bytes, last_seq: Callable[[str], int]) -> list[Message]
         session, time = _parse_session_and_time(body)
         counts[session] += 1
         seq = last_seq(session) + counts[session]
-        messages.append(Message(time, node, session, seq, block[0]))
+        messages.append(RoundMessage(time, node, session, seq, block[0]))
         offset = block.end()
     return _with_ascending_keys(messages)
 
@@ -62,7 +62,7 @@ def _parse_session_and_time(body: str) -> tuple[str, int]:
     return details[1], min(int(details[2]), MAX_TIME)
 
 
-def _with_ascending_keys(messages: Sequence[Message]) -> list[Message]:
+def _with_ascending_keys(messages: Sequence[RoundMessage]) -> list[RoundMessage]:
     """Give the messages ascending sort keys, or a node that joins later would reject their round (invariant 50).
 
     The file does not have the times of messages in the text protocol. Their positions are used instead; the blocks do not

@@ -35,7 +35,7 @@ from node_runtime.net.faults.rules import FaultRule
 from node_runtime.relay import sockets
 from node_runtime.relay.framing import Chunk, MessageSplitter
 from node_runtime.relay.links import LinkTable
-from node_runtime.relay.traffic import Message, Route
+from node_runtime.relay.traffic import RelayedMessage, Route
 
 REPEAT_S = 2.0  # how long the connection of a repeated message waits for a reply
 DRAW_TICKS = 50_000  # between two draws for a stream; one for each read would punish a node that writes byte by byte
@@ -83,7 +83,9 @@ class Stream(asyncio.Protocol):
         self._faults = links.faults[route[0]]
         self._traffic = links.meter.traffic[route]
         self._splitter = MessageSplitter()
-        self._waiting = deque[tuple[Chunk, Message | None, bool]]()  # with the message that it begins, and `_is_dialogue`
+        self._waiting = deque[
+            tuple[Chunk, RelayedMessage | None, bool]
+        ]()  # with the message that it begins, and `_is_dialogue`
         self._waiting_bytes = 0
         self._delayed = DelayQueue(self.resume)
         self._is_dialogue = True
@@ -94,7 +96,9 @@ class Stream(asyncio.Protocol):
         self._next_draw = 0  # tick
         self._latest_due = 0  # tick at which all that is delayed will have been forwarded
         self._earliest_due = 0  # tick before which nothing may be forwarded, since it would pass a chunk that keeps its place
-        self._unfinished: tuple[Message, list[int]] | None = None  # is recorded with its delays when the rest of it has come
+        self._unfinished: tuple[RelayedMessage, list[int]] | None = (
+            None  # is recorded with its delays when the rest of it has come
+        )
         self._is_attached = False
         self._is_ending = False
 
@@ -169,7 +173,7 @@ class Stream(asyncio.Protocol):
     def _is_cut(self, now: int) -> bool:
         return self._faults.active and self._faults.is_cut_to(self._route[1], now)
 
-    def _apply_faults(self, chunk: Chunk, message: Message | None, is_dialogue: bool, now: int) -> None:
+    def _apply_faults(self, chunk: Chunk, message: RelayedMessage | None, is_dialogue: bool, now: int) -> None:
         """Decide whether and when a chunk is forwarded, and record that."""
         self._waiting_bytes -= len(chunk.data)
         is_line = self._splitter.has_lines and self.reverse._splitter.has_lines
@@ -216,7 +220,7 @@ class Stream(asyncio.Protocol):
             return None
         return max(rule.draw_hold() for rule in rules)
 
-    def _record(self, chunk: Chunk, message: Message | None, delays: list[int]) -> None:
+    def _record(self, chunk: Chunk, message: RelayedMessage | None, delays: list[int]) -> None:
         if message is not None:
             self._record_unfinished()
             self._unfinished = message, delays

@@ -49,7 +49,7 @@ class Traffic:
 
 
 @dataclass(slots=True)
-class Message:
+class RelayedMessage:
     """A message that the relay has begun to read at tick `sent`. `data` is its start, and `size` its length so far."""
 
     number: int
@@ -119,7 +119,7 @@ class TrafficMeter:
         self._log = log
         self._numbers = itertools.count(1)
 
-    def count_sent(self, route: Route, data: bytes) -> Message:
+    def count_sent(self, route: Route, data: bytes) -> RelayedMessage:
         """Count a message that a node has begun to send."""
         traffic = self.traffic[route]
         traffic.messages += 1
@@ -127,16 +127,16 @@ class TrafficMeter:
             self.before_message()
         if not traffic.names_own_address:
             traffic.names_own_address = self._own_addresses[route[0]] in _decompress_start(data)
-        return Message(next(self._numbers), route, data[:MAX_CONTENT], len(data), steady_ticks())
+        return RelayedMessage(next(self._numbers), route, data[:MAX_CONTENT], len(data), steady_ticks())
 
-    def count_held(self, message: Message) -> None:
+    def count_held(self, message: RelayedMessage) -> None:
         """Count a message that a cut holds back."""
         if not message.is_held:
             message.is_held = True
             self.traffic[message.route].held += 1
             self._record(message, "held", ())
 
-    def count_forwarded(self, message: Message, delays: Sequence[int], *, is_throttled: bool = False) -> None:
+    def count_forwarded(self, message: RelayedMessage, delays: Sequence[int], *, is_throttled: bool = False) -> None:
         """Count a message of which a copy is forwarded after each of these delays, in ticks."""
         traffic = self.traffic[message.route]
         fate = ""
@@ -161,14 +161,14 @@ class TrafficMeter:
     def count_repeated(self, route: Route, data: bytes) -> None:
         """Count a line that the relay delivers once more, after its first copy has been counted."""
         self.traffic[route].line_faults += 1
-        self.count_forwarded(Message(next(self._numbers), route, data[:MAX_CONTENT], len(data), steady_ticks()), [0, 0])
+        self.count_forwarded(RelayedMessage(next(self._numbers), route, data[:MAX_CONTENT], len(data), steady_ticks()), [0, 0])
 
-    def _record(self, message: Message, fate: str, delays: Sequence[int]) -> None:
+    def _record(self, message: RelayedMessage, fate: str, delays: Sequence[int]) -> None:
         if self._log is not None:
             self._log.add(lambda: _describe_message(message, fate, delays))
 
 
-def _describe_message(message: Message, fate: str, delays: Sequence[int]) -> dict[str, Any]:
+def _describe_message(message: RelayedMessage, fate: str, delays: Sequence[int]) -> dict[str, Any]:
     source, target = message.route
     now = steady_ticks()
     fields: dict[str, Any] = {"message": message.number, "from": source, "to": target, "sent": message.sent}

@@ -23,7 +23,7 @@ from node_runtime.protocol import blocks as records
 from node_runtime.protocol import codec, round_codec, votelog
 from node_runtime.protocol.checkpoint import Checkpoint, decode_head, encode_head
 from node_runtime.protocol.config import NodeConfig
-from node_runtime.protocol.messages import GENESIS, Message, Policy
+from node_runtime.protocol.messages import GENESIS, Policy, RoundMessage
 from tests.support.disks import SimulatedDiskFixture, make_rounds, open_journal, write_journal
 from tests.support.formats import decode_frame, messages_of
 from votesync_cli.chaos.fault_parser import parse_fault
@@ -39,11 +39,11 @@ class FakeNode:
     """A fake node and client connection for the protocol handlers."""
 
     def __init__(self) -> None:
-        self.submitted: list[Message] = []
+        self.submitted: list[RoundMessage] = []
         self.replies: list[str] = []
         self.is_closed = False
 
-    def submit(self, messages: list[Message], client: Any) -> None:
+    def submit(self, messages: list[RoundMessage], client: Any) -> None:
         """Every accepted message can be encoded (invariant 38)."""
         for message in messages:
             round_codec.encode_round(1, 1, GENESIS, Policy.TURNS, 0, [message])

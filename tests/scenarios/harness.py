@@ -29,7 +29,7 @@ from node_runtime.core.steps import (
     TurnDone,
     WriteTurn,
 )
-from node_runtime.protocol.messages import Ballot, HardState, Message, PeerMessage, Policy, Round
+from node_runtime.protocol.messages import Ballot, HardState, PeerMessage, Policy, Round, RoundMessage
 from node_runtime.protocol.round_codec import file_bytes_of
 
 MILLISECOND = 1000
@@ -257,7 +257,7 @@ class Group:
         assert self.peers[me].state.is_ready_leader
         return self.peers[me]
 
-    def submit(self, me: int, *messages: Message, client: Any = "client") -> None:
+    def submit(self, me: int, *messages: RoundMessage, client: Any = "client") -> None:
         """Send messages from a client to a node, all at once."""
         self.peers[me].feed(Submitted(list(messages), client))
 

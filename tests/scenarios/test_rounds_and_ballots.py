@@ -11,10 +11,10 @@ from node_runtime.protocol.messages import (
     Ballot,
     Forward,
     Grant,
-    Message,
     PeerMessage,
     Policy,
     Round,
+    RoundMessage,
     Vote,
     VoteReply,
     VoteResult,
@@ -53,7 +53,7 @@ def ready_leader(nodes: int = 3, rounds_in_flight: int = 4) -> Peer:
     return peer
 
 
-def propose(peer: Peer, *messages: Message) -> list[Round]:
+def propose(peer: Peer, *messages: RoundMessage) -> list[Round]:
     """Its clients send these; the window passes."""
     peer.core.step(peer.group.now, [Submitted(list(messages), "x")])
     peer.group.now += 10 * MILLISECOND

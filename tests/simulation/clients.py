@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from node_runtime.core.steps import ReadRequested, Submitted
 from node_runtime.protocol.blocks import native_body, render_block
-from node_runtime.protocol.messages import Message, MessagePosition
+from node_runtime.protocol.messages import MessagePosition, RoundMessage
 from tests.simulation.plan import MILLI
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ class SimConnection:
         self.known = 0  # the last sequence number acknowledged before the client's query
         self._due = 0
 
-    def send(self, messages: list[Message]) -> None:
+    def send(self, messages: list[RoundMessage]) -> None:
         """Send messages to the node."""
         self.sent.update({(message.session, message.seq): message.block for message in messages})
         self._to_node(Submitted(messages, self))
@@ -276,6 +276,6 @@ class ConflictingClient(SimClient):
         """Do nothing: a refusal is expected."""
 
 
-def build_message(node: int, session: str, seq: int, time: int, text: str) -> Message:
+def build_message(node: int, session: str, seq: int, time: int, text: str) -> RoundMessage:
     """Build a message as the node's client port does."""
-    return Message(time, node, session, seq, render_block(node, native_body(session, time, text)))
+    return RoundMessage(time, node, session, seq, render_block(node, native_body(session, time, text)))

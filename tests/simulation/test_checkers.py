@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from node_runtime.core.steps import WriteTurn
-from node_runtime.protocol.messages import Ballot, Message, Round, VoteReply, VoteRequest
+from node_runtime.protocol.messages import Ballot, Round, RoundMessage, VoteReply, VoteRequest
 from node_runtime.protocol.round_codec import encode_round
 from tests.simulation.checkers import Violation
 from tests.simulation.log_checkers import MajorityHolds
@@ -27,7 +27,7 @@ def world():
     return world
 
 
-def other_round(world: World, change: Callable[[Message], Message], term: int = 1) -> Round:
+def other_round(world: World, change: Callable[[RoundMessage], RoundMessage], term: int = 1) -> Round:
     """A round like the last one with messages, with its first message changed, where the next one belongs."""
     last = world.truth.rounds[-1]
     model = next(round_ for round_ in reversed(world.truth.rounds) if round_.count)

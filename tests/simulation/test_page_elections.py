@@ -13,7 +13,7 @@ from votesync_cli.votelog.events import LogReader
 
 
 def describe(sender, receiver, message):
-    """Return a message of the simulator as `Message.route` would."""
+    """Return a message of the simulator as `ElectionMessage.route` would."""
     if isinstance(message, VoteRequest):
         return ("asks", sender, receiver, message.term, message.pre)
     return ("elects" if message.granted else "denies", sender, receiver, message.requested_term, message.pre)

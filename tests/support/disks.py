@@ -11,7 +11,7 @@ from typing import Protocol
 from node_runtime.disk.journal import HardState, Journal
 from node_runtime.disk.storage import OsStorage, Storage
 from node_runtime.protocol.blocks import native_body, render_block
-from node_runtime.protocol.messages import GENESIS, Message, Policy, Round
+from node_runtime.protocol.messages import GENESIS, Policy, Round, RoundMessage
 from node_runtime.protocol.round_codec import encode_round
 from tests.simulation.disk import SimDisk
 
@@ -33,7 +33,7 @@ def make_rounds(count: int, *, after: Round | None = None, term: int = 1, messag
             node = client % 4
             session = f"c{client}"
             block = render_block(node, native_body(session, index, body))
-            batch.append(Message(index * 10 + client, node, session, index, block))
+            batch.append(RoundMessage(index * 10 + client, node, session, index, block))
         last = encode_round(index, term, parent, Policy.TURNS, offset, batch)
         rounds.append(last)
     return rounds

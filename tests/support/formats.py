@@ -6,7 +6,7 @@ from typing import NamedTuple
 from node_runtime.errors import PeerProtocolError
 from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.codec import FRAME, read_header, read_message
-from node_runtime.protocol.messages import Message, PeerMessage, Round
+from node_runtime.protocol.messages import PeerMessage, Round, RoundMessage
 
 
 class Frame(NamedTuple):
@@ -38,7 +38,7 @@ def render_round(blocks: Iterable[bytes]) -> bytes:
     return joined + SEPARATOR if joined else b""
 
 
-def messages_of(round_: Round) -> Iterator[Message]:
+def messages_of(round_: Round) -> Iterator[RoundMessage]:
     """Yield the messages of a round in order."""
     next_seqs = list(round_.sessions.firsts)
     start = round_.blocks_start
@@ -46,6 +46,6 @@ def messages_of(round_: Round) -> Iterator[Message]:
         round_.times, round_.nodes, round_.session_indexes, round_.lengths, strict=True
     ):
         session = round_.sessions.names[session_index]
-        yield Message(time, node, session, next_seqs[session_index], round_.encoded[start : start + length])
+        yield RoundMessage(time, node, session, next_seqs[session_index], round_.encoded[start : start + length])
         start += length
         next_seqs[session_index] += 1

@@ -11,7 +11,7 @@ from node_runtime.net.clients.interfaces import Replies
 from node_runtime.protocol.blocks import is_same_message, native_block
 from node_runtime.protocol.client_lines import ok_line
 from node_runtime.protocol.config import Address, NodeConfig
-from node_runtime.protocol.messages import Message
+from node_runtime.protocol.messages import RoundMessage
 from tests.support.waiting import LIMIT
 
 
@@ -30,11 +30,11 @@ class FakeNode:
         self.room = room
         self.is_deciding = True
         self.leader = True
-        self.file: list[Message] = []
+        self.file: list[RoundMessage] = []
         self.content = bytearray()  # of the file
         self.last: dict[str, int] = {}
         self.refused: list[str] = []
-        self.queue: deque[tuple[Message, Replies]] = deque()
+        self.queue: deque[tuple[RoundMessage, Replies]] = deque()
         self.most_queued = 0
         self.questions = 0
         self._queued: dict[str, int] = {}
@@ -57,7 +57,7 @@ class FakeNode:
         """Where clients connect."""
         return self.gateway.addresses[0]
 
-    def submit(self, messages: list[Message], client: Replies) -> None:
+    def submit(self, messages: list[RoundMessage], client: Replies) -> None:
         for message in messages:
             expected = max(self.last.get(message.session, 0), self._queued.get(message.session, 0)) + 1
             if message.seq > expected:

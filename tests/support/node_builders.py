@@ -5,15 +5,15 @@ from __future__ import annotations
 from node_runtime.core.log import ORIGIN, Log
 from node_runtime.core.rounds import build_round
 from node_runtime.protocol.blocks import native_block
-from node_runtime.protocol.messages import Message, Policy, Round
+from node_runtime.protocol.messages import Policy, Round, RoundMessage
 
 
-def make_message(session: str = "a", seq: int = 1, time: int = 1, node: int = 0, text: str | None = None) -> Message:
+def make_message(session: str = "a", seq: int = 1, time: int = 1, node: int = 0, text: str | None = None) -> RoundMessage:
     """Return a message. By default, its text is its sequence number."""
-    return Message(time, node, session, seq, native_block(node, session, time, str(seq) if text is None else text))
+    return RoundMessage(time, node, session, seq, native_block(node, session, time, str(seq) if text is None else text))
 
 
-def chain_rounds(*rounds: tuple[int, list[Message]], after: Round = ORIGIN, policy: Policy = Policy.TURNS) -> list[Round]:
+def chain_rounds(*rounds: tuple[int, list[RoundMessage]], after: Round = ORIGIN, policy: Policy = Policy.TURNS) -> list[Round]:
     """Return consecutive rounds, one for each (term, messages)."""
     built: list[Round] = []
     for term, messages in rounds:

@@ -8,7 +8,7 @@ from typing import Any, Protocol
 
 from node_runtime.errors import ClientProtocolError
 from node_runtime.net.clients.pacing import SLICE
-from node_runtime.protocol.messages import Message, MessagePosition, NodeId
+from node_runtime.protocol.messages import MessagePosition, NodeId, RoundMessage
 
 
 class WaitReason(Enum):
@@ -46,7 +46,7 @@ class GatewayBackend(Protocol):
     def cluster_id(self) -> str | None:
         """The identity of the cluster, if the node was given one."""
 
-    def submit(self, messages: list[Message], client: Replies) -> None:
+    def submit(self, messages: list[RoundMessage], client: Replies) -> None:
         """Queue valid messages in order. The node checks them for gaps and duplicates."""
 
     def ask_last_seq(self, session: str, answer: Callable[[int | None], None]) -> None:

@@ -29,7 +29,7 @@ from node_runtime.protocol.client_lines import (
     read_session,
     read_single_append,
 )
-from node_runtime.protocol.messages import MAX_SESSION, Message, MessagePosition, NodeId
+from node_runtime.protocol.messages import MAX_SESSION, MessagePosition, NodeId, RoundMessage
 
 _SUBMIT_AT = 1024  # messages after which the node is asked whether it can take more
 _DUPLICATES_PER_REQUEST = 64  # this many duplicates in a batch count as one request of overhead
@@ -175,8 +175,8 @@ class JsonHandler:
         self.messages_added = 0
         self.overhead = 0
         self._sessions: dict[str, SessionReplies] = {}
-        self._single: Message | None = None  # the one outstanding message of the fast path
-        self._unsubmitted: list[Message] = []  # parsed, but not submitted yet
+        self._single: RoundMessage | None = None  # the one outstanding message of the fast path
+        self._unsubmitted: list[RoundMessage] = []  # parsed, but not submitted yet
         self._pending_hellos = 0  # unanswered `hello` requests
         self._has_room = True  # in the node's queue
         self.wait_reason = WaitReason.MORE_INPUT

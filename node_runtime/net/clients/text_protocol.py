@@ -15,7 +15,7 @@ from node_runtime.net.clients.interfaces import GatewayBackend, ReplySink, WaitR
 from node_runtime.net.clients.pacing import SLICE
 from node_runtime.protocol.blocks import find_text_problem, render_block
 from node_runtime.protocol.client_lines import MAX_LINE
-from node_runtime.protocol.messages import MAX_TIME, Message, MessagePosition, NodeId
+from node_runtime.protocol.messages import MAX_TIME, MessagePosition, NodeId, RoundMessage
 
 PREFIX = b"client/"
 
@@ -84,7 +84,7 @@ class TextHandler:
         self._backend = backend
         self._sink = sink
         self._request = b""  # the last message that was submitted and not answered `committed`
-        self._message: Message | None = None
+        self._message: RoundMessage | None = None
         self.messages_added = 0
         self.overhead = 0
         self._owes_reply = False  # the client is waiting for the reply to that message
@@ -180,7 +180,7 @@ class TextHandler:
             self._seq = 0
         self._seq += 1
         self._is_committed = False
-        self._message = Message(time, self._node, self._session, self._seq, render_block(self._node, body))
+        self._message = RoundMessage(time, self._node, self._session, self._seq, render_block(self._node, body))
 
     def _answer_committed(self) -> None:
         self._owes_reply = False

@@ -37,7 +37,7 @@ REFUSAL_LABELS = {
 }
 
 
-class Message(NamedTuple):
+class ElectionMessage(NamedTuple):
     """A message from one node to another. `kind` is that of an arrow, and `term` the term that it is about.
 
     `fate` is empty if its arrival is logged. If not, it is `dropped` where the link is cut or the receiver is down, and
@@ -75,7 +75,7 @@ class ElectionMessages:
     """Takes the election events of all nodes in the order of time."""
 
     def __init__(self) -> None:
-        self._under_way: dict[tuple[object, ...], Message] = {}  # by route
+        self._under_way: dict[tuple[object, ...], ElectionMessage] = {}  # by route
         self._candidacies: dict[int, events.Election] = {}  # the last one of each node
         self._wins: dict[int, events.Leader] = {}
 
@@ -83,33 +83,36 @@ class ElectionMessages:
         """Return whether this term, or a later one, has had a leader."""
         return any(win.term >= term for win in self._wins.values())
 
-    def add(self, event: ElectionEvent, state: ClusterState) -> list[Message]:
+    def add(self, event: ElectionEvent, state: ClusterState) -> list[ElectionMessage]:
         """Return the messages that arrive or leave with an event. `state` is that before it."""
         node = event.node
         t = event.t
         match event:
             case events.Election():
                 self._candidacies[node] = event
-                return [self._send(Message("asks", node, peer, t, t, event.for_term, event.pre), state) for peer in event.asked]
+                return [
+                    self._send(ElectionMessage("asks", node, peer, t, t, event.for_term, event.pre), state)
+                    for peer in event.asked
+                ]
             case events.VoteReceived():
                 kind = "elects" if event.granted else "denies"
-                return [self._receive(Message(kind, event.voter, node, t, t, event.for_term, event.pre))]
+                return [self._receive(ElectionMessage(kind, event.voter, node, t, t, event.for_term, event.pre))]
             case events.Leader():
                 return self._add_win(event)
             case events.Follow():
                 win = self._wins.get(event.leader)
                 if win is None or win.term != event.term:
                     return []
-                return [Message("leads", event.leader, node, min(win.t, t), t, event.term)]
+                return [ElectionMessage("leads", event.leader, node, min(win.t, t), t, event.term)]
         return self._add_answer(event, state)
 
-    def _add_answer(self, event: Answer, state: ClusterState) -> list[Message]:
-        answer = Message("elects", event.node, event.candidate, event.t, event.t, event.term)
+    def _add_answer(self, event: Answer, state: ClusterState) -> list[ElectionMessage]:
+        answer = ElectionMessage("elects", event.node, event.candidate, event.t, event.t, event.term)
         if isinstance(event, events.PreVoted):
             answer = answer._replace(term=event.for_term, is_pre_vote=True)
         elif isinstance(event, events.VoteRefused):
             answer = answer._replace(kind="denies", term=event.for_term, is_pre_vote=event.pre, label=label_refusal(event))
-        request = Message("asks", event.candidate, event.node, event.t, event.t, answer.term, answer.is_pre_vote)
+        request = ElectionMessage("asks", event.candidate, event.node, event.t, event.t, answer.term, answer.is_pre_vote)
         answer = self._send(answer, state)
         candidacy = self._candidacies.get(event.candidate)
         if candidacy is not None and not candidacy.asked and (candidacy.for_term, candidacy.pre) == request.route[-2:]:
@@ -117,14 +120,14 @@ class ElectionMessages:
             return [request._replace(sent=min(candidacy.t, event.t))]
         return [self._receive(request), answer]
 
-    def _add_win(self, win: events.Leader) -> list[Message]:
+    def _add_win(self, win: events.Leader) -> list[ElectionMessage]:
         """Return the winner's votes whose arrival was not logged, and forget the messages about older terms."""
         self._wins[win.node] = win
         self._under_way = {route: message for route, message in self._under_way.items() if message.term >= win.term - 1}
-        votes = [Message("elects", voter, win.node, win.t, win.t, win.term) for voter in win.votes]
+        votes = [ElectionMessage("elects", voter, win.node, win.t, win.t, win.term) for voter in win.votes]
         return [self._receive(vote) for vote in votes if vote.route in self._under_way]
 
-    def _send(self, message: Message, state: ClusterState) -> Message:
+    def _send(self, message: ElectionMessage, state: ClusterState) -> ElectionMessage:
         receiver = state.nodes.get(message.receiver)
         fault = state.link_faults.get((message.sender, message.receiver))
         is_dropped = (receiver is not None and receiver.process == "down") or (fault is not None and fault.kind == "cut")
@@ -135,6 +138,6 @@ class ElectionMessages:
             self._under_way[message.route] = message
         return message
 
-    def _receive(self, arrival: Message) -> Message:
+    def _receive(self, arrival: ElectionMessage) -> ElectionMessage:
         sent = self._under_way.pop(arrival.route, None)
         return arrival if sent is None else sent._replace(arrives=max(sent.sent, arrival.arrives), fate="")

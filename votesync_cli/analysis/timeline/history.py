@@ -15,7 +15,7 @@ from operator import attrgetter
 from typing import Any, NamedTuple
 
 from votesync_cli.analysis.timeline import captions
-from votesync_cli.analysis.timeline.election_messages import Message
+from votesync_cli.analysis.timeline.election_messages import ElectionMessage
 from votesync_cli.analysis.timeline.state_moments import Moment, MomentFinder
 from votesync_cli.votelog import events
 from votesync_cli.votelog.cluster_state import ClusterState, ClusterTracker, NodeState, ProcessState
@@ -79,7 +79,7 @@ class MomentRow(NamedTuple):
     nodes: Sequence[int]
     term: int
     text: str
-    arrows: list[Message]
+    arrows: list[ElectionMessage]
     won_at: int | None
 
 
@@ -240,7 +240,7 @@ class StateHistory:
         self._skipped.clear()
 
 
-def _place_in_moment(message: Message, start: int) -> Message:
+def _place_in_moment(message: ElectionMessage, start: int) -> ElectionMessage:
     """Return a message with its times after `start`. An earlier moment has shown the first half of one that left before."""
     if message.sent < start and message.kind != "leads":
         return message._replace(sent=-1, arrives=message.arrives - start, fate="released")

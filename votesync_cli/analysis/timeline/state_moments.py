@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from votesync_cli.analysis.timeline import captions, election_captions
-from votesync_cli.analysis.timeline.election_messages import ElectionEvent, ElectionMessages, Message
+from votesync_cli.analysis.timeline.election_messages import ElectionEvent, ElectionMessage, ElectionMessages
 from votesync_cli.votelog import events
 from votesync_cli.votelog.cluster_state import ClusterState, NodeState, term_at
 from votesync_cli.votelog.events import ClusterEvent, Event
@@ -44,7 +44,7 @@ class Change(NamedTuple):
     topic: str
     subject: int | str | None = None
     event: Event | None = None
-    messages: Sequence[Message] = ()
+    messages: Sequence[ElectionMessage] = ()
     node: int = -1
     dropped: range = range(0)
     is_minor: bool = False
@@ -74,7 +74,7 @@ class Moment:
         description = TOPICS[self.changes[0].topic](self, state)
         return description._replace(sentences=[*description.sentences, *self.remarks])
 
-    def list_messages(self) -> list[Message]:
+    def list_messages(self) -> list[ElectionMessage]:
         """Return each message once, with its arrival if that is logged."""
         return list({message.identity: message for change in self.changes for message in change.messages}.values())
 
@@ -221,8 +221,8 @@ class MomentFinder:
         """Add a vote if it is on the first round of a moment of the topic `stuck`."""
         ballot = self.newest.changes[0].event if self.newest is not None else None
         if isinstance(ballot, events.Ballot) and vote.ok and vote.first <= ballot.round <= vote.round:
-            there = Message("ballot", ballot.node, vote.node, ballot.t, vote.t, vote.term)
-            back = Message("vote", vote.node, ballot.node, vote.t, vote.t, vote.term)
+            there = ElectionMessage("ballot", ballot.node, vote.node, ballot.t, vote.t, vote.term)
+            back = ElectionMessage("vote", vote.node, ballot.node, vote.t, vote.t, vote.term)
             self.changes.append(Change("stuck", vote.term, vote, [there, back], is_minor=True))
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from node_runtime.disk.journal import Journal
-from node_runtime.protocol.messages import GENESIS, Member, Message, Policy, Round
+from node_runtime.protocol.messages import GENESIS, Member, Policy, Round, RoundMessage
 from node_runtime.protocol.round_codec import encode_member_round, encode_round
 from tests.support.files import find_files
 from tests.support.portable_storage import PortableStorage
@@ -29,7 +29,7 @@ def chain(contents: Sequence[Sequence[tuple[int, str, int, str]]], after: Round 
     made: list[Round] = []
     last = after
     for rows in contents:
-        messages = [Message(row[2], row[0], row[1], 1, blocks(row)) for row in rows]
+        messages = [RoundMessage(row[2], row[0], row[1], 1, blocks(row)) for row in rows]
         parent, index, offset = (last.digest, last.index + 1, last.end) if last else (GENESIS, 1, 0)
         last = encode_round(index, term, parent, Policy.TURNS, offset, messages)
         made.append(last)

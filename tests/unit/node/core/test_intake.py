@@ -13,7 +13,7 @@ from node_runtime.core.rounds import turns_of
 from node_runtime.core.search import SEARCH_PAUSE
 from node_runtime.core.settlement import settle_round
 from node_runtime.protocol.blocks import TimedBlock
-from node_runtime.protocol.messages import Message, MessagePosition, Round
+from node_runtime.protocol.messages import MessagePosition, Round, RoundMessage
 from tests.support.node_builders import chain_rounds, make_log, make_message
 
 RETRY, TIMEOUT = 500, 5000
@@ -26,7 +26,7 @@ def intake_of(*messages: tuple[str, int], log: Log | None = None, client: str = 
     return intake
 
 
-def numbers(messages: Iterable[Message]) -> list[tuple[str, int]]:
+def numbers(messages: Iterable[RoundMessage]) -> list[tuple[str, int]]:
     return [(message.session, message.seq) for message in messages]
 
 

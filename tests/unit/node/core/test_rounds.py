@@ -20,7 +20,7 @@ from node_runtime.core.rounds import (
 )
 from node_runtime.core.sessions import SessionTable
 from node_runtime.protocol.blocks import SEPARATOR
-from node_runtime.protocol.messages import Message, Policy, Round, VoteResult
+from node_runtime.protocol.messages import Policy, Round, RoundMessage, VoteResult
 from node_runtime.protocol.round_codec import encode_round, file_bytes_of
 from tests.support.formats import messages_of
 from tests.support.node_builders import chain_rounds, make_log, make_message
@@ -29,7 +29,7 @@ NODES = st.integers(0, 4)
 
 
 @st.composite
-def streams(draw: st.DrawFn) -> list[Message]:
+def streams(draw: st.DrawFn) -> list[RoundMessage]:
     """Messages of a few sessions, each numbered from 1, with any times, in the order in which they arrive."""
     seqs: dict[str, int] = {}
     made = []
@@ -39,7 +39,7 @@ def streams(draw: st.DrawFn) -> list[Message]:
     return made
 
 
-def drain(pool: PendingMessages, most: int) -> list[list[Message]]:
+def drain(pool: PendingMessages, most: int) -> list[list[RoundMessage]]:
     taken = []
     while pool.count:
         taken.append(pool.take(most))

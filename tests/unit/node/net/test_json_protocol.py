@@ -12,7 +12,7 @@ from node_runtime.net.clients.interfaces import Replies, WaitReason
 from node_runtime.net.clients.json_protocol import JsonHandler, SessionOwners
 from node_runtime.net.clients.pacing import SLICE
 from node_runtime.protocol.client_lines import MAX_LINE
-from node_runtime.protocol.messages import Message
+from node_runtime.protocol.messages import RoundMessage
 from tests.support.work import steps
 
 
@@ -20,7 +20,7 @@ class FakeGateway:
     """The node and the connection of one conversation; answers when the test says so."""
 
     def __init__(self, owners: SessionOwners | None = None) -> None:
-        self.submitted: list[Message] = []
+        self.submitted: list[RoundMessage] = []
         self.replies: list[dict[str, Any]] = []
         self.is_closed = False
         self.room = True
@@ -28,7 +28,7 @@ class FakeGateway:
         self.asked: list[Callable[[int | None], None]] = []
         self.handler = JsonHandler(1, self, self, owners=owners)
 
-    def submit(self, messages: list[Message], client: Replies) -> None:
+    def submit(self, messages: list[RoundMessage], client: Replies) -> None:
         assert client is self.handler
         self.submitted += messages
 

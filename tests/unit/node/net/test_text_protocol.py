@@ -10,14 +10,14 @@ from node_runtime.errors import ClientProtocolError
 from node_runtime.net.clients.interfaces import Replies
 from node_runtime.net.clients.text_protocol import TextHandler, parse_text_message, parse_timestamp
 from node_runtime.protocol.client_lines import MAX_LINE
-from node_runtime.protocol.messages import MAX_TIME, Message
+from node_runtime.protocol.messages import MAX_TIME, RoundMessage
 
 
 class FakeGateway:
     """The node and the connection of one conversation; the test decides."""
 
     def __init__(self) -> None:
-        self.submitted: list[Message] = []
+        self.submitted: list[RoundMessage] = []
         self.replies: list[str] = []
         self.is_closed = False
         self.room = True
@@ -25,7 +25,7 @@ class FakeGateway:
         self.left = b""
         self.handler = TextHandler("t1-ab-1", 1, self, self)
 
-    def submit(self, messages: list[Message], client: Replies) -> None:
+    def submit(self, messages: list[RoundMessage], client: Replies) -> None:
         assert client is self.handler
         self.submitted += messages
 
@@ -75,7 +75,7 @@ def seed(number: int, time: str = "368186") -> bytes:
     return f"client/id{{2}}/timestamp{{{time}}}/message{{client 2 time: {time} - message: {number}}}".encode()
 
 
-def keys(messages: list[Message]) -> list[tuple[str, int]]:
+def keys(messages: list[RoundMessage]) -> list[tuple[str, int]]:
     return [(m.session, m.seq) for m in messages]
 
 
@@ -86,7 +86,7 @@ def test_the_documented_message():
     gateway.decide()
     assert gateway.replies == ["committed"]
     block = b"Container 1 \nMensagem: client 2 time: 368186 - message: 3\n"
-    assert gateway.submitted == [Message(368186, 1, "t1-ab-1", 1, block)]
+    assert gateway.submitted == [RoundMessage(368186, 1, "t1-ab-1", 1, block)]
 
 
 def test_each_connection_numbers_its_messages():

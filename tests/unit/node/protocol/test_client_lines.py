@@ -11,20 +11,20 @@ from node_runtime.errors import ClientProtocolError
 from node_runtime.protocol import codec
 from node_runtime.protocol.blocks import find_text_problem, native_body, render_block
 from node_runtime.protocol.client_lines import MAX_LINE, append_requests, read_append, read_request, read_single_append
-from node_runtime.protocol.messages import MAX_MESSAGE, MAX_SEQ, MAX_TIME, Forward, Message
+from node_runtime.protocol.messages import MAX_MESSAGE, MAX_SEQ, MAX_TIME, Forward, RoundMessage
 
 GOOD = {"op": "append", "session": "c2", "seq": 3, "time": 368186, "message": "3"}
 texts = st.text(st.characters(codec="utf-8"), max_size=300).filter(lambda text: find_text_problem(text) is None)
 
 
-def taken(request: dict[str, Any]) -> list[Message]:
-    into: list[Message] = []
+def taken(request: dict[str, Any]) -> list[RoundMessage]:
+    into: list[RoundMessage] = []
     read_append(request, 4, into)
     return into
 
 
 def refusal(request: dict[str, Any]) -> ClientProtocolError:
-    into: list[Message] = []
+    into: list[RoundMessage] = []
     with pytest.raises(ClientProtocolError) as caught:
         read_append(request, 4, into)
     assert into == [], "all of a request or nothing"
@@ -35,8 +35,8 @@ def refusal(request: dict[str, Any]) -> ClientProtocolError:
 
 def test_an_append_as_in_the_documentation():
     block = render_block(4, native_body("c2", 368186, "3"))
-    assert taken(GOOD) == [Message(368186, 4, "c2", 3, block)]
-    assert isinstance(taken(GOOD)[0], Message)
+    assert taken(GOOD) == [RoundMessage(368186, 4, "c2", 3, block)]
+    assert isinstance(taken(GOOD)[0], RoundMessage)
 
 
 def test_a_batch_has_consecutive_numbers():
@@ -127,7 +127,7 @@ requests = st.builds(dict.__or__, valid_requests, changes)  # from random values
 
 @given(requests)
 def test_invariant_38_every_accepted_request_can_be_encoded(request):
-    into: list[Message] = []
+    into: list[RoundMessage] = []
     try:
         append = read_append(request, 4, into)
     except ClientProtocolError:
@@ -151,7 +151,7 @@ def test_any_line_is_a_request_or_rejected(line):
 
 @given(st.lists(st.tuples(st.integers(0, MAX_TIME), texts), min_size=1, max_size=20), st.integers(1, 1000))
 def test_the_node_reads_what_the_client_writes(messages, first):
-    got: list[Message] = []
+    got: list[RoundMessage] = []
     for line in append_requests("c2", first, messages):
         assert line.endswith(b"\n")
         assert len(line) <= MAX_LINE + 1

@@ -25,12 +25,12 @@ from node_runtime.protocol.messages import (
     Invite,
     JoinRequest,
     Member,
-    Message,
     PeerMessage,
     Policy,
     ReadReply,
     ReadRequest,
     Round,
+    RoundMessage,
     TimeoutNow,
     TurnRefused,
     Vote,
@@ -77,7 +77,7 @@ OPENINGS = [
 
 
 @st.composite
-def messages_in_order(draw: st.DrawFn, most: int = 12) -> list[Message]:
+def messages_in_order(draw: st.DrawFn, most: int = 12) -> list[RoundMessage]:
     """Messages sorted for a round; each session's numbers have no gaps and ascend with the order."""
     rows = draw(st.lists(st.tuples(st.integers(0, MAX_TIME), NODES, SESSIONS, TEXTS), max_size=most))
     first = draw(st.integers(1, MAX_SEQ - most))
@@ -85,7 +85,7 @@ def messages_in_order(draw: st.DrawFn, most: int = 12) -> list[Message]:
     messages = []
     for time, node, session, text in sorted(rows):
         seq = given_out[session] = given_out.get(session, first - 1) + 1
-        messages.append(Message(time, node, session, seq, render_block(node, native_body(session, time, text))))
+        messages.append(RoundMessage(time, node, session, seq, render_block(node, native_body(session, time, text))))
     return messages
 
 
@@ -214,7 +214,7 @@ def test_frames_are_decoded_at_any_position_in_a_buffer():
 def test_the_encoding_of_each_kind_is_fixed():
     """The wire format is a promise between versions: a change here asks for a new PROTOCOL_VERSION."""
     block = render_block(1, native_body("c1", 5, "x"))
-    round_ = round_codec.encode_round(2, 1, GENESIS, Policy.TURNS, 0, [Message(5, 1, "c1", 1, block)])
+    round_ = round_codec.encode_round(2, 1, GENESIS, Policy.TURNS, 0, [RoundMessage(5, 1, "c1", 1, block)])
     frames = {
         type(message): codec.encode_frame(TAG, 1, message)
         for message in (
@@ -222,7 +222,7 @@ def test_the_encoding_of_each_kind_is_fixed():
             VoteReply(1, 2, False, True),
             Ballot(1, 2, 3, 4, GENESIS, 5, 6, 7, (round_,)),
             Vote(1, 2, 3, VoteResult.GAP),
-            Forward(1, (Message(5, 1, "c1", 1, block),)),
+            Forward(1, (RoundMessage(5, 1, "c1", 1, block),)),
             Grant(1, 2, GENESIS, 3, 4, frozenset({0, 63})),
             Written(1, 2, GENESIS, 3, 4, True),
             TurnRefused(1, 2, 3, 4, True),

@@ -18,12 +18,12 @@ from node_runtime.protocol.messages import (
     Forward,
     Grant,
     Member,
-    Message,
     PeerMessage,
     Policy,
     ReadReply,
     ReadRequest,
     Round,
+    RoundMessage,
     TurnRefused,
     Vote,
     VoteReply,
@@ -38,7 +38,7 @@ HEADER = codec.FRAME.size
 
 
 def small_round(messages: int = 3) -> Round:
-    rows = [Message(5 + n, n, f"c{n % 2}", 1 + n // 2, b"Container 0 \nMensagem: x\n") for n in range(messages)]
+    rows = [RoundMessage(5 + n, n, f"c{n % 2}", 1 + n // 2, b"Container 0 \nMensagem: x\n") for n in range(messages)]
     return round_codec.encode_round(1, 1, GENESIS, Policy.TURNS, 0, rows)
 
 
@@ -212,7 +212,7 @@ def test_invariant_38_an_inconsistent_round_is_rejected(spoil):
 
 def test_invariant_38_an_empty_session_cannot_hide_an_invalid_index():
     """One session with count 0 and a message that points at session 5: each tally alone looks right."""
-    one = round_codec.encode_round(1, 1, GENESIS, Policy.TURNS, 0, [Message(5, 0, "c0", 1, b"block")])
+    one = round_codec.encode_round(1, 1, GENESIS, Policy.TURNS, 0, [RoundMessage(5, 0, "c0", 1, b"block")])
     bad = bytearray(one.encoded)
     struct.pack_into("<I", bad, ROUND_HEAD + 11, 0)  # the session's count
     struct.pack_into("<I", bad, ROUND_HEAD + 15 + 8 + 2, 5)  # the message's session
@@ -243,7 +243,7 @@ def test_a_round_of_a_later_version_is_refused_by_its_name():
     ids=str,
 )
 def test_invariant_50_forwarded_messages_out_of_bounds_are_refused(changes):
-    good = Message(5, 1, "c1", 1, b"block")
+    good = RoundMessage(5, 1, "c1", 1, b"block")
     for message, fits in ((good, True), (good._replace(**changes), False)):
         frame = codec.encode_frame(TAG, 1, Forward(1, (good, message)))
         if fits:

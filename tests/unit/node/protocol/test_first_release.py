@@ -8,9 +8,9 @@ from node_runtime.protocol.messages import (
     Ballot,
     Forward,
     Grant,
-    Message,
     PeerMessage,
     Policy,
+    RoundMessage,
     TimeoutNow,
     TurnRefused,
     Vote,
@@ -22,7 +22,7 @@ from node_runtime.protocol.messages import (
 from tests.support.formats import decode_frame
 
 TAG = b"cluster0"
-MESSAGE = Message(5, 3, "s", 1, b"Container 3 \nMensagem: x\n")
+MESSAGE = RoundMessage(5, 3, "s", 1, b"Container 3 \nMensagem: x\n")
 HELLO = "56530200636c75737465723003000000000087766cf5"
 FRAMES: list[tuple[PeerMessage, str]] = [
     (

@@ -18,13 +18,13 @@ from node_runtime.protocol.codec import (
     to_legacy_frame,
 )
 from node_runtime.protocol.config import Address
-from node_runtime.protocol.messages import Forward, Message, PeerMessage
+from node_runtime.protocol.messages import Forward, PeerMessage, RoundMessage
 from tests.support.peers import FaultyPeer, Peer, each_loop, free_addresses, peers_of, vote
 from tests.support.waiting import LIMIT, eventually
 
 
 def big(size: int) -> Forward:
-    return Forward(1, (Message(1, 0, "c", 1, b"x" * size),))
+    return Forward(1, (RoundMessage(1, 0, "c", 1, b"x" * size),))
 
 
 @each_loop

@@ -7,14 +7,14 @@ import pytest
 
 from node_runtime.clock import steady_ticks
 from node_runtime.net.peers.outbound import MAX_QUEUE
-from node_runtime.protocol.messages import Forward, Message
+from node_runtime.protocol.messages import Forward, RoundMessage
 from tests.support.peers import FaultyPeer, each_loop, free_addresses, peers_of, vote
 from tests.support.waiting import eventually
 
 
 def forward(number: int, size: int) -> Forward:
     """A message of about this size."""
-    return Forward(1, (Message(1, 0, "c", number, b"x" * size),))
+    return Forward(1, (RoundMessage(1, 0, "c", number, b"x" * size),))
 
 
 class Stamping(FaultyPeer):

@@ -23,7 +23,7 @@ from node_runtime.net.peers.inbound import (
 from node_runtime.protocol import codec
 from node_runtime.protocol.codec import read_hello_answer
 from node_runtime.protocol.config import Address
-from node_runtime.protocol.messages import ANY_JOURNAL, Forward, Message
+from node_runtime.protocol.messages import ANY_JOURNAL, Forward, RoundMessage
 from tests.support.peers import CLUSTER, Peer, RawConnection, close_all, each_loop, free_addresses, peers_of, vote
 from tests.support.waiting import eventually, run
 
@@ -137,7 +137,7 @@ def test_segment_boundaries_do_not_matter(sizes, cuts):
     async def main():  # Hypothesis calls no coroutines
         peer = Peer(0, free_addresses(2))
         port = PeerServer(peer.config, peer, EventReporter(peer))
-        messages = [Forward(number, (Message(1, 0, "c", 1, b"x" * (size + 1)),)) for number, size in enumerate(sizes)]
+        messages = [Forward(number, (RoundMessage(1, 0, "c", 1, b"x" * (size + 1)),)) for number, size in enumerate(sizes)]
         data = codec.encode_hello(TAG, 1) + b"".join(codec.encode_frame(TAG, 1, message) for message in messages)
         inbound = InboundConnection(port)
         with socket.socket() as sock:

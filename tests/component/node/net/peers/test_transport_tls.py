@@ -12,7 +12,7 @@ import pytest
 from node_runtime.net.peers.outbound import STALLED_SWEEPS, OutboundConnection
 from node_runtime.protocol.codec import encode_frame, encode_hello
 from node_runtime.protocol.config import Address, TlsFiles
-from node_runtime.protocol.messages import Forward, Message, PeerMessage
+from node_runtime.protocol.messages import Forward, PeerMessage, RoundMessage
 from node_runtime.tls import client_context, peer_identity
 from tests.support.peers import ANSWER, CLUSTER, Peer, each_loop, free_addresses, vote
 from tests.support.waiting import eventually
@@ -54,7 +54,7 @@ async def test_peers_exchange_messages_of_every_size_over_tls(authority):
         await eventually(lambda: one.linked() and two.linked())
         messages: list[PeerMessage] = [
             vote(1),
-            *(Forward(1, (Message(1, 0, "c", 1, b"x" * size),)) for size in (1, 16_384, 300_000, 3_000_000)),
+            *(Forward(1, (RoundMessage(1, 0, "c", 1, b"x" * size),)) for size in (1, 16_384, 300_000, 3_000_000)),
             vote(2),
         ]
         one.say(1, *messages)
