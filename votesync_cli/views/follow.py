@@ -14,20 +14,18 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from node_runtime import platform
 from votesync_cli.engines.base import LogLine
 from votesync_cli.progress import print_progress
 from votesync_cli.runs.following import VIEWER_NICENESS, ClusterFollower
 from votesync_cli.streams import stop_if_output_is_closed
+from votesync_cli.votelog.events import Event
 from votesync_cli.votelog.rounds import RoundView, StreamItem
 from votesync_cli.votelog.sampling import Sampler
 from votesync_cli.votelog.stream import Selection, VoteStream
 from votesync_cli.votelog.voters import VoterHistory
-
-if TYPE_CHECKING:
-    from votesync_cli.views.status_line import StatusLine
 
 REDRAW_SECONDS = 0.1  # between two updates of the output
 BACKLOG_END_SECONDS = 0.5  # without a line, after which all old lines are assumed to have been read
@@ -47,6 +45,16 @@ class TailOutput(Protocol):
 
     def finish(self) -> None:
         """Complete what was printed so far. More items may follow."""
+
+
+class LastLine(Protocol):
+    """A line below the output that follows the events, such as the `StatusLine` of a terminal."""
+
+    def apply(self, event: Event) -> None:
+        """Learn from the next event of a log."""
+
+    def update(self) -> None:
+        """Draw the line, if it was erased or has changed."""
 
 
 class JsonOutput:
@@ -190,7 +198,7 @@ def follow_logs(
     *,
     sample: bool,
     why_quiet: Callable[[], str] = lambda: "",
-    status_line: StatusLine | None = None,
+    status_line: LastLine | None = None,
 ) -> int:
     """Print old and new rounds until all nodes have exited or the output is closed, and return the exit code.
 
