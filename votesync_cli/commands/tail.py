@@ -19,7 +19,7 @@ from node_runtime import platform
 from node_runtime.protocol.link_records import RECORD_START
 from node_runtime.protocol.votelog import decode
 from votesync_cli import completions
-from votesync_cli.advice import format_command_line
+from votesync_cli.advice import format_command_line, quote_word
 from votesync_cli.engines.base import Engine, LogLine, NodeStatus
 from votesync_cli.engines.context import last_lines, open_engine
 from votesync_cli.engines.idle_clients import idle_clients_hint, idle_clients_reason
@@ -32,6 +32,7 @@ from votesync_cli.options import RunOption, parse_point_in_time
 from votesync_cli.progress import print_progress
 from votesync_cli.project.services import ComposeProject, parse_container_name
 from votesync_cli.project.spec import parse_node_id
+from votesync_cli.result import shorten_path
 from votesync_cli.runs.evidence import RunEvidence
 from votesync_cli.runs.following import ClusterFollower, start_of_last_rounds
 from votesync_cli.runs.locate import find_evidence_source
@@ -308,9 +309,8 @@ def _select_in_run(run_evidence: RunEvidence, names: Sequence[str], events: froz
     assert isinstance(run_evidence.logs, LogFiles)
     nodes = run_evidence.logs.node_ids()
     if not nodes:
-        raise Inconclusive(
-            f"Run {run_evidence.title} has no vote logs.", f"See what it has: {format_command_line('runs show')}"
-        )
+        command = format_command_line(f"runs show {quote_word(shorten_path(run_evidence.directory))}")
+        raise Inconclusive(f"Run {run_evidence.title} has no vote logs.", f"See what it has: {command}")
     end = run_evidence.run.kept.timestamp() if run_evidence.run and run_evidence.run.kept else time.time()
     project = run_evidence.run.project if run_evidence.run else ""
     node_ids = frozenset(_find_recorded_node(parse_container_name(project, name) or name, nodes) for name in names)
