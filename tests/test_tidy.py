@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
+from votesync_cli.app import COMMANDS
+
 ROOT = Path(__file__).resolve().parent.parent
 LONGEST_FUNCTION = 60
 LONGEST_MODULE = 800
@@ -130,3 +132,33 @@ def test_exceptions_to_lint_rules_have_reasons():
     reason = r"(noqa: [A-Z0-9, ]+|ignore\[[\w, -]+\])\s*(#|-|\()\s*\w"
     bare = (f"{at} {line}" for at, line in lines(r"#\s*(noqa|type: ignore)") if not re.search(reason, line))
     none(bare, "say beside the exception why it is one:")
+
+
+MAY_SPELL_COMMANDS = (
+    "votesync_cli/advice",
+    "votesync_cli/analysis/report/",  # in documents that are read elsewhere
+    "votesync_cli/analysis/timeline/page",  # likewise
+    "votesync_cli/project/compose/file",  # likewise
+    "votesync_cli/project/spec",  # in the help of options
+    "votesync_cli/lab/demo/",  # as the script of a demo
+    "votesync_cli/engines/docker/sdk_errors",  # in a table whose hints get the options when they are used
+)
+
+
+def find_spelled_commands(node: ast.AST) -> Iterator[int]:
+    """Yield the line of each string with a suggested command, other than docstrings and help texts."""
+    is_docstring = isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)
+    if is_docstring or (isinstance(node, ast.keyword) and node.arg == "help"):
+        return
+    if isinstance(node, ast.Constant) and re.search(rf"(`|: |^ +|&& )votesync (({'|'.join(COMMANDS)})\b|$)", str(node.value)):
+        yield node.lineno
+    for child in ast.iter_child_nodes(node):
+        yield from find_spelled_commands(child)
+
+
+def test_suggested_commands_are_made_in_one_place():
+    assert list(find_spelled_commands(ast.parse('"`votesync up`"\nhint = "Run `votesync up`."'))) == [2]
+    cli = (source for source in CODE if source.name.startswith("votesync_cli/"))
+    checked = (source for source in cli if not source.name.startswith(MAY_SPELL_COMMANDS))
+    found = (f"{source.name}:{line}" for source in checked for line in find_spelled_commands(source.tree))
+    none(found, "use votesync_cli/advice.py, which adds the options that select the project:")
