@@ -28,7 +28,7 @@ from node_runtime.protocol.config import Address, NodeConfig, Tunables
 from node_runtime.protocol.messages import Policy
 from node_runtime.startup import open_node
 from node_runtime.tls import client_context
-from votesync_cli.project.certificates import CertificateAuthority, open_authority
+from votesync_cli.cluster.project.certificates import CertificateAuthority, open_authority
 
 NODES = 5
 WARM_UP = 10

@@ -36,10 +36,10 @@ from rich.console import Console
 from rich.terminal_theme import TerminalTheme
 from rich.text import Text
 
-from votesync_cli.actions.watch import ClusterControls
-from votesync_cli.engines.context import open_project
+from votesync_cli.cluster.engines.context import open_project
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.views.tui.cluster import Nodes, TopApp
+from votesync_cli.views.top.screen import Nodes, TopApp
+from votesync_cli.views.top.watch import ClusterControls
 
 HERE = Path(__file__).resolve().parent
 IMAGES = HERE / "images"

@@ -48,7 +48,7 @@ def unavailable(reason):
 @pytest.fixture(scope="session")
 def engine():
     """The engine of this machine; without one, these tests are skipped, or fail if one is required."""
-    from votesync_cli.engines.docker.engine import DockerEngine
+    from votesync_cli.cluster.engines.docker.engine import DockerEngine
 
     try:
         docker = DockerEngine.connect(LIMIT)

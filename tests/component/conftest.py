@@ -7,10 +7,10 @@ import pytest
 
 from tests.support import local_projects as toy
 from tests.support.waiting import LOOPS, run, until
-from votesync_cli.engines.local.engine import LocalEngine
-from votesync_cli.project.compose.file import load, render
-from votesync_cli.project.compose.sources import find_sources
-from votesync_cli.project.spec import ClusterSpec
+from votesync_cli.cluster.engines.local.engine import LocalEngine
+from votesync_cli.cluster.project.compose.file import load, render
+from votesync_cli.cluster.project.compose.sources import find_sources
+from votesync_cli.cluster.project.spec import ClusterSpec
 
 
 def pytest_pyfunc_call(pyfuncitem):

@@ -6,8 +6,8 @@ import subprocess
 import sys
 
 from tests.support.cli import ROOT, votesync
-from votesync_cli.project.compose.file import load
-from votesync_cli.project.compose.sources import find_sources
+from votesync_cli.cluster.project.compose.file import load
+from votesync_cli.cluster.project.compose.sources import find_sources
 
 
 class Workspace:

@@ -102,7 +102,7 @@ def offered():
             inner = {member: getattr(value, member, None) for member in members(value)} if inspect.isclass(value) else {}
             names |= {name: parameters(value)} | {f"{name}.{member}": parameters(one) for member, one in inner.items()}
             todo += [result for one in (value, *inner.values()) for result in _results(one)]
-    options = importlib.import_module("votesync_cli.options").ClusterOptions  # `Cluster` passes its further keywords on to this
+    options = importlib.import_module("votesync_cli.lab.cluster").ClusterOptions  # `Cluster` passes further keywords on to this
     if hasattr(options, "parameters"):  # since 0.2.0, its signature is just `**settings`
         return names | {"options": [f"{option.name}=" for option in options.parameters()]}
     return names | {"options": parameters(options)}
@@ -112,7 +112,7 @@ def list_options():
     """Return the options of each command and subcommand; `/` stands for `votesync` itself."""
     import typer
 
-    from votesync_cli import app
+    from votesync_cli.commands import app
 
     root = typer.main.get_command(app.app)
     parent = root.context_class(root, **root.context_settings)

@@ -13,7 +13,7 @@ from typing import NamedTuple
 import typer
 
 from tests.support.files import find_files
-from votesync_cli.app import app, load_command
+from votesync_cli.commands.app import app, load_command
 
 HERE = Path(__file__).parent
 RELEASES = [path.parent.name for path in find_files(HERE, "*/cli-cases.json")]

@@ -21,7 +21,11 @@ def test_the_lowest_versions_of_all_dependencies(tmp_path):
     python = tmp_path / "venv" / "bin" / "python"
     subprocess.run([sys.executable, "-m", "venv", tmp_path / "venv"], check=True)
     subprocess.run([python, "-m", "pip", "install", "-qq", "--disable-pip-version-check", ROOT, *lowest, *tools], check=True)
-    tests = ["tests/component/cli/test_cli.py", "tests/component/cli/views/test_top.py", "tests/released/test_stored.py"]
+    tests = [
+        "tests/component/cli/commands/test_cli.py",
+        "tests/component/cli/views/top/test_top.py",
+        "tests/released/test_stored.py",
+    ]
     done = subprocess.run(
         [python, "-m", "pytest", "-q", "-m", "not long", *tests], cwd=ROOT, capture_output=True, text=True, check=False
     )

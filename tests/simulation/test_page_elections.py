@@ -8,8 +8,8 @@ from tests.simulation.checkers import Checker
 from tests.simulation.plan import Plan
 from tests.simulation.runner import run_plan
 from tests.simulation.world import World
-from votesync_cli.analysis.timeline.history import StateHistory
-from votesync_cli.votelog.events import LogReader
+from votesync_cli.evidence.votelog.events import LogReader
+from votesync_cli.views.timeline.history import StateHistory
 
 
 def describe(sender, receiver, message):

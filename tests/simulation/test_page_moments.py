@@ -13,10 +13,10 @@ from tests.simulation.checkers import Checker
 from tests.simulation.plan import MILLI, Plan
 from tests.simulation.runner import run_plan
 from tests.simulation.world import World
-from votesync_cli.analysis.timeline.history import StateRows
-from votesync_cli.votelog.events import LogReader
-from votesync_cli.web.feed import MAX_WAIT, WRITE_TIMEOUT, RoundFeed
-from votesync_cli.web.watch import UPDATE_INTERVAL
+from votesync_cli.evidence.votelog.events import LogReader
+from votesync_cli.lab.live.feed import MAX_WAIT, WRITE_TIMEOUT, RoundFeed
+from votesync_cli.lab.live.watch import UPDATE_INTERVAL
+from votesync_cli.views.timeline.history import StateRows
 
 SEEDS = [3, 10, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(100, 130))]
 OBSERVE_EVERY_US = 700 * MILLI

@@ -11,9 +11,9 @@ from tests.simulation.checkers import Checker, Violation
 from tests.simulation.plan import MILLI, Plan
 from tests.simulation.runner import run_plan
 from tests.simulation.world import World
-from votesync_cli.analysis.timeline.history import DECIDED, UNKNOWN, ProcessChange, StateHistory, describe_frame
-from votesync_cli.votelog.cluster_state import ClusterTracker, term_at
-from votesync_cli.votelog.events import LogReader
+from votesync_cli.evidence.votelog.cluster_state import ClusterTracker, term_at
+from votesync_cli.evidence.votelog.events import LogReader
+from votesync_cli.views.timeline.history import DECIDED, UNKNOWN, ProcessChange, StateHistory, describe_frame
 
 
 class PageShowsTheTruth(Checker):

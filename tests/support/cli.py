@@ -12,7 +12,7 @@ from unittest import mock
 import pytest
 
 from tests.support.waiting import LIMIT
-from votesync_cli.app import main
+from votesync_cli.commands.app import main
 
 ROOT = Path(__file__).resolve().parents[2]
 

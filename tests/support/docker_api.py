@@ -12,8 +12,8 @@ from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from urllib.parse import unquote
 
-from votesync_cli.engines.docker.create import Isolation
-from votesync_cli.engines.docker.engine import DockerEngine
+from votesync_cli.cluster.engines.docker.create import Isolation
+from votesync_cli.cluster.engines.docker.engine import DockerEngine
 
 
 class Exchange(BaseHTTPRequestHandler):

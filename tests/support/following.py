@@ -4,8 +4,8 @@ from pathlib import Path
 
 from tests.support.local_projects import node, project
 from tests.support.memory_engine import MemoryEngine
+from votesync_cli.evidence.runs.following import ClusterFollower
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.runs.following import ClusterFollower
 
 
 def follower_of(lines):

@@ -9,9 +9,9 @@ from dataclasses import replace
 import psutil
 
 from tests.support.ports import RESERVED
-from votesync_cli.engines.local.processes import find_marked_processes
-from votesync_cli.project.project_files import make_directory, service_user
-from votesync_cli.project.services import ComposeProject, Healthcheck, Mount, Service
+from votesync_cli.cluster.engines.local.processes import find_marked_processes
+from votesync_cli.cluster.project.project_files import make_directory, service_user
+from votesync_cli.cluster.project.services import ComposeProject, Healthcheck, Mount, Service
 
 # Announces its start, then waits forever; on SIGTERM it prints "bye" and exits with 0.
 WAITER = """

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from node_runtime.net.faults.rules import FaultController, LinkFaults
-from votesync_cli.engines.base import Engine, LogLine, ServiceState
+from votesync_cli.cluster.engines.base import Engine, LogLine, ServiceState
 from votesync_cli.errors import CommandFailed
 
 

@@ -1,8 +1,8 @@
 """The data of the page for a made-up run."""
 
-from votesync_cli.analysis.timeline.diagram import draw_timeline
-from votesync_cli.analysis.timeline.recorded_page import RecordedPage
-from votesync_cli.votelog.blocks import parse_file_rounds
+from votesync_cli.evidence.votelog.blocks import parse_file_rounds
+from votesync_cli.views.timeline.diagram import draw_timeline
+from votesync_cli.views.timeline.recorded_page import RecordedPage
 
 
 def page_data(maker, recording=None):

@@ -1,8 +1,8 @@
 """Projects that exist only as the text of a compose file."""
 
-from votesync_cli.project.compose.file import load, render
-from votesync_cli.project.compose.sources import ComposeSources
-from votesync_cli.project.spec import ClusterSpec
+from votesync_cli.cluster.project.compose.file import load, render
+from votesync_cli.cluster.project.compose.sources import ComposeSources
+from votesync_cli.cluster.project.spec import ClusterSpec
 
 
 def parse(text, file, name, environment):

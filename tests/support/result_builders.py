@@ -6,26 +6,26 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from votesync_cli.analysis.bench import build_bench_result
-from votesync_cli.analysis.snapshot import RoundMeter, build_snapshot, build_who_result
-from votesync_cli.analysis.stats import Distribution
 from votesync_cli.chaos.inject import FaultDone, fault_table
 from votesync_cli.chaos.plan import draw_chaos_plan, schedule_table
 from votesync_cli.chaos.results import ChaosResult, Counts, Outcome, TimelineRow, timeline_table
+from votesync_cli.cluster.deploy.plan import Operation
+from votesync_cli.cluster.engines.base import NodeStatus, ServiceState
 from votesync_cli.commands import doctor, ps, send, status, up, wait
 from votesync_cli.commands.doctor import Check
-from votesync_cli.deploy.plan import Operation
-from votesync_cli.engines.base import NodeStatus, ServiceState
+from votesync_cli.evidence.runs.results import RunSummary, run_details, run_listing
+from votesync_cli.evidence.runs.store import Run
 from votesync_cli.lab.compare.results import Comparison, Contender, ContenderResult, Cost
 from votesync_cli.lab.grade.card import ScenarioResult
 from votesync_cli.lab.grade.failure_report import FailureReport as Story
 from votesync_cli.lab.grade.judge import Grade, PromiseGrade
 from votesync_cli.lab.grade.promises import PROMISES
 from votesync_cli.result import CommandResult, Result, Said
-from votesync_cli.runs.results import RunSummary, run_details, run_listing
-from votesync_cli.runs.store import Run
 from votesync_cli.verify.self_test import DamageTrial, trial_table
 from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict
+from votesync_cli.views.bench.figures import build_bench_result
+from votesync_cli.views.stats import Distribution
+from votesync_cli.views.top.snapshot import RoundMeter, build_snapshot, build_who_result
 
 ZONE = UTC
 

@@ -17,11 +17,11 @@ from pathlib import Path
 
 from node_runtime.protocol.votelog import EVENTS, Event, encode
 from tests.support.verify_builders import Row, blocks, closed_round, write_history
-from votesync_cli.analysis.report.model import RunReport
 from votesync_cli.commands.report import compute_report
-from votesync_cli.runs.evidence import RunEvidence
-from votesync_cli.votelog.log_index import VoteLogIndex
-from votesync_cli.votelog.recording import Recording, add_histories, build_recording, read_events
+from votesync_cli.evidence.runs.evidence import RunEvidence
+from votesync_cli.evidence.votelog.log_index import VoteLogIndex
+from votesync_cli.evidence.votelog.recording import Recording, add_histories, build_recording, read_events
+from votesync_cli.views.report.model import RunReport
 
 EPOCH = 1_700_000_000  # Unix seconds at the zero of the clock
 

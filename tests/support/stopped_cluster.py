@@ -9,7 +9,7 @@ from node_runtime.protocol.config import NodeConfig
 from node_runtime.recovery.old_file import OldFile
 from node_runtime.recovery.rebuild import NewNode, rebuild
 from node_runtime.recovery.survivors import LOCAL_DISK
-from votesync_cli.project import journals
+from votesync_cli.cluster.project import journals
 
 
 def file_with(count):

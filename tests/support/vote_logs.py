@@ -7,9 +7,9 @@ from collections.abc import Sequence
 
 from node_runtime.protocol.votelog import Event, encode
 from tests.support.run_builders import EPOCH, FakeCluster
-from votesync_cli.votelog.events import ClusterEvent, LogReader, NodeMessages
-from votesync_cli.votelog.rounds import RoundView, StreamItem, VoteView
-from votesync_cli.votelog.stream import VoteStream
+from votesync_cli.evidence.votelog.events import ClusterEvent, LogReader, NodeMessages
+from votesync_cli.evidence.votelog.rounds import RoundView, StreamItem, VoteView
+from votesync_cli.evidence.votelog.stream import VoteStream
 
 
 def read_stream(maker: FakeCluster, events: Sequence[Event] | None = None) -> list[StreamItem]:

@@ -20,8 +20,8 @@ CORNERS = [
     "node_runtime/[bdlns]*.py",
     "node_runtime/disk/storage.py",
     "node_runtime/net/*",
-    "votesync_cli/actions/stop_signals.py",  # checks the platform itself
-    "votesync_cli/engines/local/*",
+    "votesync_cli/operations/stop_signals.py",  # checks the platform itself
+    "votesync_cli/cluster/engines/local/*",
     "votesync_cli/lab/demo/process.py",
     "votesync_cli/lab/demo/player.py",
     "votesync_cli/lab/grade/trial_cluster.py",
@@ -47,7 +47,7 @@ for place, gone in names.items():
 
 import votesync_cli
 import_all()
-from votesync_cli.app import COMMANDS, app
+from votesync_cli.commands.app import COMMANDS, app
 for command in COMMANDS:
     try:
         app([command, "--help"], prog_name="votesync")

@@ -13,16 +13,16 @@ from typing import Any
 
 from node_runtime.client.history import now_mono, read_events
 from votesync_cli.chaos.results import Counts, Outcome, TimelineRow
-from votesync_cli.deploy.readiness import unmet_conditions
-from votesync_cli.engines.base import Engine, NodeStatus
-from votesync_cli.engines.node_status import query_node_statuses
-from votesync_cli.engines.polling import query_in_parallel, wait_until
-from votesync_cli.project import project_files
-from votesync_cli.project.services import ComposeProject
+from votesync_cli.cluster.deploy.readiness import unmet_conditions
+from votesync_cli.cluster.engines.base import Engine, NodeStatus
+from votesync_cli.cluster.engines.node_status import query_node_statuses
+from votesync_cli.cluster.engines.polling import query_in_parallel, wait_until
+from votesync_cli.cluster.project import project_files
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.evidence.votelog.events import Event, Leader, LogReader, Start, Timeout
+from votesync_cli.evidence.votelog.recording import clock_offset
+from votesync_cli.evidence.votelog.wording import describe_event
 from votesync_cli.verify.verdict import Report, Status
-from votesync_cli.votelog.events import Event, Leader, LogReader, Start, Timeout
-from votesync_cli.votelog.recording import clock_offset
-from votesync_cli.votelog.wording import describe_event
 
 _TIMELINE_EVENTS = frozenset({"start", "stop", "leader", "step_down", "timeout", "repair", "restored", "fault", "heal"})
 _COMMON_FIELDS = frozenset({"ts", "mono", "node", "event"})

@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from votesync_cli.advice import format_command_line
+from votesync_cli.cluster.project.spec import parse_node_id
 from votesync_cli.durations import parse_duration
 from votesync_cli.errors import UsageError, nearest
-from votesync_cli.project.spec import parse_node_id
 
 # The nodes' kinds, and `partition`, which they get as several cuts. Importing their list from `node_runtime` would slow down
 # the start of every command, so a test keeps the two equal.

@@ -11,15 +11,15 @@ from node_runtime.clock import steady_ticks
 from node_runtime.net.faults.store import FAULTS_FILE, load_faults, remove_faults
 from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.chaos.fault_parser import FAULT_KINDS, TIMER_KINDS, Injection, Request, parse_fault
-from votesync_cli.deploy.plan import is_outdated
-from votesync_cli.engines.base import Engine, NodeStatus, ServiceState
-from votesync_cli.engines.node_status import ask_node, no_response_reason, observe_nodes, query_node_statuses
-from votesync_cli.engines.polling import query_in_parallel
+from votesync_cli.cluster.deploy.plan import is_outdated
+from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState
+from votesync_cli.cluster.engines.node_status import ask_node, no_response_reason, observe_nodes, query_node_statuses
+from votesync_cli.cluster.engines.polling import query_in_parallel
+from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed, UsageError
-from votesync_cli.project.services import ComposeProject
+from votesync_cli.evidence.votelog.faults import FaultRule, describe_expiry, merge_cuts_by_node
+from votesync_cli.evidence.votelog.text import format_nodes
 from votesync_cli.result import CommandResult, PagePart, Table
-from votesync_cli.votelog.faults import FaultRule, describe_expiry, merge_cuts_by_node
-from votesync_cli.votelog.text import format_nodes
 
 T = TypeVar("T")
 

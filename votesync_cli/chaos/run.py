@@ -19,13 +19,13 @@ from votesync_cli.chaos.fault_parser import FAULT_KINDS
 from votesync_cli.chaos.inject import nodes_with_role, send_to_all_nodes
 from votesync_cli.chaos.plan import TARGET_ROLES, PlannedFault, fault_requests, select_targets, starts_and_ends
 from votesync_cli.chaos.results import Outcome
-from votesync_cli.engines.base import EXITED_STATES, Engine
-from votesync_cli.engines.node_status import query_node_statuses
-from votesync_cli.engines.polling import poll_for, query_in_parallel
+from votesync_cli.cluster.engines.base import EXITED_STATES, Engine
+from votesync_cli.cluster.engines.node_status import query_node_statuses
+from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
+from votesync_cli.cluster.project.project_files import chown_to_invoking_user
+from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import Interrupted, VotesyncError
 from votesync_cli.progress import print_progress
-from votesync_cli.project.project_files import chown_to_invoking_user
-from votesync_cli.project.services import ComposeProject, Service
 
 _CHECK_INTERVAL_S = 3.0  # between two checks for services that have ended
 _UNDO_TIMEOUT_S = 10.0  # how long the end of a run keeps trying to restart nodes

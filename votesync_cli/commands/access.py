@@ -15,18 +15,18 @@ from typing import Annotated
 import typer
 
 from node_runtime import platform
-from votesync_cli.actions.survey import diagnose_project
 from votesync_cli.advice import format_command, format_command_line
-from votesync_cli.engines import selection
-from votesync_cli.engines.base import ServiceState
-from votesync_cli.engines.cluster_id import read_cluster_id
-from votesync_cli.engines.context import in_current_directory, open_project, read_project
+from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.base import ServiceState
+from votesync_cli.cluster.engines.cluster_id import read_cluster_id
+from votesync_cli.cluster.engines.context import in_current_directory, open_project, read_project
+from votesync_cli.cluster.project.project_files import HISTORY_DIR, translate_os_errors
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.state import Intent
 from votesync_cli.errors import CommandFailed
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.progress import print_progress
-from votesync_cli.project.project_files import HISTORY_DIR, translate_os_errors
-from votesync_cli.project.services import ComposeProject
-from votesync_cli.project.state import Intent
 from votesync_cli.result import CommandResult, FileContent
 
 HostOption = Annotated[
@@ -76,7 +76,7 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
         "read_token": None,
     }
     if project.is_secured:
-        from votesync_cli.project.certificates import authority_of
+        from votesync_cli.cluster.project.certificates import authority_of
 
         authority = authority_of(project)
         with translate_os_errors(authority.ca_file.parent):

@@ -13,13 +13,13 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.analysis.bench import LoadPlan, build_bench_result, parse_load_report
-from votesync_cli.engines.context import is_remote, open_project, running_nodes, warn_of_project_above
+from votesync_cli.cluster.engines.context import is_remote, open_project, running_nodes, warn_of_project_above
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.commands.options import parse_duration_option
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.options import parse_duration_option
 from votesync_cli.progress import print_progress
-from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import CommandResult
+from votesync_cli.views.bench.figures import LoadPlan, build_bench_result, parse_load_report
 
 ClientsOption = Annotated[int, typer.Option("--clients", metavar="N", help="Number of sessions, spread over the nodes.")]
 InFlightOption = Annotated[int, typer.Option("--in-flight", metavar="N", help="Unacknowledged messages per session.")]
@@ -69,6 +69,6 @@ def _show_live_table(
     """Return a context that shows how fast the shared file grows, if it is on this machine and stderr is a terminal."""
     if global_options.json or not global_options.can_redraw or not sys.stderr.isatty() or is_remote(global_options, project):
         return contextlib.nullcontext()
-    from votesync_cli.views.bench import live_table
+    from votesync_cli.views.bench.live_table import live_table
 
     return live_table(project, seconds, color=global_options.color)

@@ -15,8 +15,6 @@ import typer
 
 from node_runtime.net.faults.rules import LOCAL_KINDS
 from node_runtime.protocol.messages import MAX_NODES
-from votesync_cli import completions
-from votesync_cli.actions.start import start_cluster
 from votesync_cli.advice import format_command
 from votesync_cli.chaos import evaluation
 from votesync_cli.chaos.fault_parser import FAULT_KINDS
@@ -24,8 +22,8 @@ from votesync_cli.chaos.inject import RESPONSE_TIMEOUT_S, allows_faults
 from votesync_cli.chaos.plan import CHAOS_KINDS, PlannedFault, draw_chaos_plan, schedule_table, without_roles
 from votesync_cli.chaos.results import ChaosResult, find_inconclusive_reasons, timeline_table
 from votesync_cli.chaos.run import ChaosRun
-from votesync_cli.engines.base import Engine, ServiceState
-from votesync_cli.engines.context import (
+from votesync_cli.cluster.engines.base import Engine, ServiceState
+from votesync_cli.cluster.engines.context import (
     compose_file_path,
     in_current_directory,
     open_engine,
@@ -33,17 +31,19 @@ from votesync_cli.engines.context import (
     read_project,
     warn_of_project_above,
 )
-from votesync_cli.engines.node_status import query_node_statuses
+from votesync_cli.cluster.engines.node_status import query_node_statuses
+from votesync_cli.cluster.project import project_files
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.commands import completions
+from votesync_cli.commands.options import ClusterOptions, parse_duration_option
 from votesync_cli.errors import CommandFailed, UsageError
+from votesync_cli.evidence.runs import recorder
+from votesync_cli.evidence.runs.checking import check_file, read_for_checker
+from votesync_cli.evidence.runs.evidence import RunEvidence
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.options import ClusterOptions, parse_duration_option
+from votesync_cli.operations.start import start_cluster
 from votesync_cli.progress import print_progress
-from votesync_cli.project import project_files
-from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import CommandResult, PagePart, plural
-from votesync_cli.runs import recorder
-from votesync_cli.runs.checking import check_file, read_for_checker
-from votesync_cli.runs.evidence import RunEvidence
 from votesync_cli.verify.verdict import Report
 
 SeedOption = Annotated[int | None, typer.Option("--seed", metavar="N", help="Repeat the faults of an earlier run.")]

@@ -11,14 +11,14 @@ from pathlib import Path
 
 from node_runtime import platform
 from votesync_cli.advice import format_command
-from votesync_cli.engines import selection
-from votesync_cli.engines.context import compose_file_path, read_project
-from votesync_cli.engines.local.ports import has_wildcard_server, is_port_free
+from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.context import compose_file_path, read_project
+from votesync_cli.cluster.engines.local.ports import has_wildcard_server, is_port_free
+from votesync_cli.cluster.project import project_files
+from votesync_cli.cluster.project.spec import CLIENT_PORT, DEFAULT_BASE_IMAGE, PEER_PORT
 from votesync_cli.errors import VotesyncError, importing
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.programs import command_output
-from votesync_cli.project import project_files
-from votesync_cli.project.spec import CLIENT_PORT, DEFAULT_BASE_IMAGE, PEER_PORT
 from votesync_cli.result import CommandResult, Table, plural
 
 MIN_FREE_BYTES = 512 * 1024 * 1024  # enough for an image, five journals and some reserve
@@ -149,7 +149,7 @@ def _check_ports() -> Check:
 def _check_hosts() -> list[Check]:
     """Check for each host of the swarm that the other hosts and this machine can reach its ports."""
     with importing():
-        from votesync_cli.engines.swarm.network_check import check_hosts
+        from votesync_cli.cluster.engines.swarm.network_check import check_hosts
 
     image = os.environ.get("VOTESYNC_BASE_IMAGE") or DEFAULT_BASE_IMAGE
     fix = "Open the port in the firewalls between these hosts: docs/guides/hosts.md lists all that are needed."

@@ -7,15 +7,15 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.actions.remove import remove_cluster
 from votesync_cli.advice import format_command, format_command_line
-from votesync_cli.engines import selection
-from votesync_cli.engines.context import compose_sources, open_engine, read_project_or_empty, warn_of_project_above
+from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.context import compose_sources, open_engine, read_project_or_empty, warn_of_project_above
+from votesync_cli.cluster.project import journals
+from votesync_cli.cluster.project.services import describe_other_services
 from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.remove import remove_cluster
 from votesync_cli.progress import print_progress
-from votesync_cli.project import journals
-from votesync_cli.project.services import describe_other_services
 from votesync_cli.result import Said, plural
 from votesync_cli.views.steps import show_steps
 

@@ -7,15 +7,15 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.analysis.explain import Explanation
-from votesync_cli.analysis.explain_custom import explain_custom
-from votesync_cli.analysis.lookup import explain_line, explain_message, explain_round
+from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.errors import Inconclusive, UsageError
+from votesync_cli.evidence.runs.custom import read_custom_run
+from votesync_cli.evidence.runs.evidence import EvidenceOverrides, open_run_evidence
+from votesync_cli.evidence.runs.locate import find_evidence_source
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.options import HistoryOption, RunOption, VotesOption
-from votesync_cli.runs.custom import read_custom_run
-from votesync_cli.runs.evidence import EvidenceOverrides, open_run_evidence
-from votesync_cli.runs.locate import find_evidence_source
+from votesync_cli.views.explain.custom import explain_custom
+from votesync_cli.views.explain.explanation import Explanation
+from votesync_cli.views.explain.lookup import explain_line, explain_message, explain_round
 
 TARGET_PATTERN = re.compile(
     r"[lL]?(?P<line>0*[1-9]\d{0,14})|[rR](?P<round>\d{1,15})|(?P<session>[\w.:-]{1,64}):(?P<seq>\d{1,16})", re.ASCII

@@ -11,16 +11,16 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli import completions
-from votesync_cli.actions.faults import heal_faults, start_fault
 from votesync_cli.chaos import inject
 from votesync_cli.chaos.fault_parser import FAULT_KINDS
 from votesync_cli.chaos.inject import FaultDone
-from votesync_cli.engines.context import open_project, warn_of_project_above
+from votesync_cli.cluster.engines.context import open_project, warn_of_project_above
+from votesync_cli.commands import completions
+from votesync_cli.commands.options import parse_duration_option
+from votesync_cli.commands.typer_adapter import CommandApp
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.options import parse_duration_option
+from votesync_cli.operations.faults import heal_faults, start_fault
 from votesync_cli.result import CommandResult
-from votesync_cli.typer_adapter import CommandApp
 
 fault = CommandApp(
     no_args_is_help=True,

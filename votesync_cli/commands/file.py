@@ -16,15 +16,15 @@ from votesync.entries import Entry, EntryParser, LogReplaced
 from votesync.read_cursor import Cursor
 from votesync.read_file import read_chunk
 from votesync_cli.advice import ProjectFlags, format_command, format_command_line
-from votesync_cli.engines.base import Engine
-from votesync_cli.engines.context import is_remote, lines_from_chunks, open_engine, read_project
-from votesync_cli.engines.polling import POLL_INTERVAL
+from votesync_cli.cluster.engines.base import Engine
+from votesync_cli.cluster.engines.context import is_remote, lines_from_chunks, open_engine, read_project
+from votesync_cli.cluster.engines.polling import POLL_INTERVAL
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.commands.options import parse_point_in_time
 from votesync_cli.errors import CommandFailed, Inconclusive, TimedOut, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import pick_attributes
-from votesync_cli.options import parse_point_in_time
 from votesync_cli.progress import print_progress
-from votesync_cli.project.services import ComposeProject
 from votesync_cli.streams import stop_if_output_is_closed
 
 Chunks = Generator[bytes, None, None]
@@ -125,7 +125,7 @@ def _read_from_nodes(access: Path, cursor: Cursor, *, follow: bool) -> Chunks:
     """Yield the file as the nodes of an access file send it."""
     from node_runtime.client.places import ClusterLocation, Locator
     from votesync.read_blocking import read_chunks
-    from votesync_cli.actions.access_file import load_access
+    from votesync_cli.operations.access_file import load_access
 
     locator = Locator(access)
     locator.cached_location = ClusterLocation(load_access(access))

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import shutil
 
-from votesync_cli.actions.draft import draft_compose_file, save_draft
-from votesync_cli.actions.survey import warn_of_unfit_journals
 from votesync_cli.advice import format_command_line, quote_word
-from votesync_cli.engines.context import in_current_directory
+from votesync_cli.cluster.engines.context import in_current_directory
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.commands.options import ClusterOptions, ForceOption
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.options import ClusterOptions, ForceOption
+from votesync_cli.operations.draft import draft_compose_file, save_draft
+from votesync_cli.operations.survey import warn_of_unfit_journals
 from votesync_cli.programs import command_output
-from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import Said, plural, shorten_path
 
 

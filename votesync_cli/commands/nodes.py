@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from votesync_cli.actions.services import apply_action
-from votesync_cli.engines.context import warn_of_project_above
+from votesync_cli.cluster.engines.context import warn_of_project_above
+from votesync_cli.commands.options import NodesArgument
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.options import NodesArgument
+from votesync_cli.operations.services import apply_action
 from votesync_cli.result import Said
 
 

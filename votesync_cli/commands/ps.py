@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from votesync_cli.engines.base import EXITED_STATES, ServiceState
-from votesync_cli.engines.context import open_engine, read_project_or_empty
+from votesync_cli.cluster.engines.base import EXITED_STATES, ServiceState
+from votesync_cli.cluster.engines.context import open_engine, read_project_or_empty
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.result import CommandResult, Table

@@ -14,25 +14,25 @@ from node_runtime import platform
 from node_runtime.recovery.evidence import Basis, Disagreement
 from node_runtime.recovery.salvage import DiscardingSink, Salvage
 from node_runtime.recovery.survivors import Survivor
-from votesync_cli.actions.draft import draft_compose_file, read_or_draft_project, save_draft
-from votesync_cli.actions.recover import RecoveryPlan, install_recovery, old_generation_dir, prepare_recovery, read_plan
-from votesync_cli.actions.recover_histories import count_lost_acks, find_sent_lines
-from votesync_cli.actions.remains import Remains, convert_recovery_errors, read_remains
-from votesync_cli.actions.remove import stop_all
-from votesync_cli.actions.survey import diagnose_project
 from votesync_cli.advice import format_command
-from votesync_cli.engines import selection
-from votesync_cli.engines.base import Engine
-from votesync_cli.engines.context import open_engine, warn_of_project_above
+from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.base import Engine
+from votesync_cli.cluster.engines.context import open_engine, warn_of_project_above
+from votesync_cli.cluster.project.ownership import require_own_data
+from votesync_cli.cluster.project.project_files import HISTORY_DIR, relative_to_cwd
+from votesync_cli.cluster.project.recovery import RecoveryDir
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.state import ORDINARY_STATES, RECOVERABLE_STATES, Intent, ProjectDiagnosis, ProjectState
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import pick_attributes
+from votesync_cli.operations.draft import draft_compose_file, read_or_draft_project, save_draft
+from votesync_cli.operations.recover import RecoveryPlan, install_recovery, old_generation_dir, prepare_recovery, read_plan
+from votesync_cli.operations.recover_histories import count_lost_acks, find_sent_lines
+from votesync_cli.operations.remains import Remains, convert_recovery_errors, read_remains
+from votesync_cli.operations.remove import stop_all
+from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.progress import print_progress
-from votesync_cli.project.ownership import require_own_data
-from votesync_cli.project.project_files import HISTORY_DIR, relative_to_cwd
-from votesync_cli.project.recovery import RecoveryDir
-from votesync_cli.project.services import ComposeProject
-from votesync_cli.project.state import ORDINARY_STATES, RECOVERABLE_STATES, Intent, ProjectDiagnosis, ProjectState
 from votesync_cli.result import CommandResult, PagePart, Table, plural
 from votesync_cli.verify.findings import printable_text
 

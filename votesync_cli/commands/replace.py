@@ -7,21 +7,21 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.actions.draft import create_mounted_directories
-from votesync_cli.actions.survey import diagnose_project
 from votesync_cli.advice import format_command
-from votesync_cli.deploy.membership import SETTLE_SECONDS, change_members, wait_until_replaceable
-from votesync_cli.deploy.plan import Operation
-from votesync_cli.engines import selection
-from votesync_cli.engines.context import open_project, warn_of_project_above
+from votesync_cli.cluster.deploy.membership import SETTLE_SECONDS, change_members, wait_until_replaceable
+from votesync_cli.cluster.deploy.plan import Operation
+from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.context import open_project, warn_of_project_above
+from votesync_cli.cluster.project import journals
+from votesync_cli.cluster.project.state import Intent
+from votesync_cli.commands.options import TimeoutOption
 from votesync_cli.errors import UsageError
+from votesync_cli.evidence.runs import recorder
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.options import TimeoutOption
+from votesync_cli.operations.draft import create_mounted_directories
+from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.progress import print_progress
-from votesync_cli.project import journals
-from votesync_cli.project.state import Intent
 from votesync_cli.result import Said
-from votesync_cli.runs import recorder
 
 NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="An id or a service name.", show_default=False)]
 

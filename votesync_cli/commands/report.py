@@ -10,27 +10,27 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.actions.pages import read_windows, save_page
 from votesync_cli.advice import format_command
-from votesync_cli.analysis.report.clients import ClientSummary, OrderReader, summarize_clients
-from votesync_cli.analysis.report.markdown import render_markdown
-from votesync_cli.analysis.report.model import ReportEvidence, RunReport, build_report
-from votesync_cli.analysis.report.page import render_html
-from votesync_cli.analysis.report.plots import draw_report_plots
-from votesync_cli.analysis.report.scan import scan_rounds
-from votesync_cli.analysis.report.tables import build_headline
-from votesync_cli.analysis.timeline.verdict import locate_violations
+from votesync_cli.cluster.project import project_files
+from votesync_cli.cluster.project.compose.file import template_file
+from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.errors import Inconclusive
+from votesync_cli.evidence.runs import store
+from votesync_cli.evidence.runs.checking import check_file, read_for_checker
+from votesync_cli.evidence.runs.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, RunEvidence, open_run_evidence
+from votesync_cli.evidence.runs.locate import find_evidence_source
+from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.options import HistoryOption, RunOption, VotesOption
-from votesync_cli.project import project_files
-from votesync_cli.project.compose.file import template_file
 from votesync_cli.result import CommandResult
-from votesync_cli.runs import store
-from votesync_cli.runs.checking import check_file, read_for_checker
-from votesync_cli.runs.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, RunEvidence, open_run_evidence
-from votesync_cli.runs.locate import find_evidence_source
-from votesync_cli.votelog.recording import Recording
+from votesync_cli.views.report.clients import ClientSummary, OrderReader, summarize_clients
+from votesync_cli.views.report.markdown import render_markdown
+from votesync_cli.views.report.model import ReportEvidence, RunReport, build_report
+from votesync_cli.views.report.page import render_html
+from votesync_cli.views.report.plots import draw_report_plots
+from votesync_cli.views.report.scan import scan_rounds
+from votesync_cli.views.report.tables import build_headline
+from votesync_cli.views.timeline.building import read_windows, save_page
+from votesync_cli.views.timeline.verdict import locate_violations
 
 HtmlOption = Annotated[
     Path | None,

@@ -8,24 +8,24 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli import completions
 from votesync_cli.advice import format_command, format_command_line, quote_word
-from votesync_cli.engines.context import compose_sources, open_engine, read_project_or_empty, warn_of_project_above
+from votesync_cli.cluster.engines.context import compose_sources, open_engine, read_project_or_empty, warn_of_project_above
+from votesync_cli.cluster.project.ownership import require_own_state
+from votesync_cli.cluster.project.spec import WATCH_RATE
+from votesync_cli.commands import completions
+from votesync_cli.commands.typer_adapter import CommandApp
 from votesync_cli.errors import CommandFailed, UsageError
+from votesync_cli.evidence.runs import recorder, store
+from votesync_cli.evidence.runs.extent import files_in
+from votesync_cli.evidence.runs.gather import CopyBudget
+from votesync_cli.evidence.runs.locate import find_runs_directory, resolve_run_directory
+from votesync_cli.evidence.runs.logs import read_file_lines
+from votesync_cli.evidence.runs.prune import find_prune_candidates, parse_age, remove_runs
+from votesync_cli.evidence.runs.results import RunSummary, format_size, prune_result, run_details, run_listing, size_notice
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import parse_json_lines
 from votesync_cli.progress import print_progress
-from votesync_cli.project.ownership import require_own_state
-from votesync_cli.project.spec import WATCH_RATE
 from votesync_cli.result import CommandResult, Said
-from votesync_cli.runs import recorder, store
-from votesync_cli.runs.extent import files_in
-from votesync_cli.runs.gather import CopyBudget
-from votesync_cli.runs.locate import find_runs_directory, resolve_run_directory
-from votesync_cli.runs.logs import read_file_lines
-from votesync_cli.runs.prune import find_prune_candidates, parse_age, remove_runs
-from votesync_cli.runs.results import RunSummary, format_size, prune_result, run_details, run_listing, size_notice
-from votesync_cli.typer_adapter import CommandApp
 
 runs = CommandApp(
     invoke_without_command=True,
@@ -118,7 +118,7 @@ def pack(
       votesync runs pack
       votesync runs pack latest -o homework.tar.gz
     """
-    from votesync_cli.runs.pack import archive_name, pack_run
+    from votesync_cli.evidence.runs.pack import archive_name, pack_run
 
     runs_dir = find_runs_directory(compose_sources(global_options))
     record = _find_run(runs_dir, run)

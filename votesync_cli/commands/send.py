@@ -23,16 +23,16 @@ from node_runtime.errors import RECOVER_HINT
 from node_runtime.load.sender import LineBatch, SendJob, new_session_name
 from node_runtime.protocol.blocks import is_session
 from node_runtime.protocol.messages import MAX_TIME
-from votesync_cli import completions
-from votesync_cli.actions.input_lines import InputLines, open_input_lines
-from votesync_cli.actions.send_account import RepeatedOptions, SendAccount
-from votesync_cli.actions.sending import ProjectRoute, Route, open_access_route, open_named_route
-from votesync_cli.actions.stop_signals import StopRequest
 from votesync_cli.advice import add_project_flags, format_command_line
-from votesync_cli.engines.context import compose_file_path, open_project, read_project, warn_of_project_above
+from votesync_cli.cluster.engines.context import compose_file_path, open_project, read_project, warn_of_project_above
+from votesync_cli.commands import completions
+from votesync_cli.commands.options import TimeoutOption
 from votesync_cli.errors import Interrupted, UsageError, VotesyncError
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.options import TimeoutOption
+from votesync_cli.operations.input_lines import InputLines, open_input_lines
+from votesync_cli.operations.send_account import RepeatedOptions, SendAccount
+from votesync_cli.operations.sending import ProjectRoute, Route, open_access_route, open_named_route
+from votesync_cli.operations.stop_signals import StopRequest
 from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult, plural
 from votesync_cli.streams import has_dropped_output

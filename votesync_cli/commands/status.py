@@ -6,17 +6,17 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from node_runtime.errors import RECOVER_HINT
-from votesync_cli.actions.survey import diagnose_project
 from votesync_cli.advice import add_project_flags, format_command
-from votesync_cli.engines.base import EXITED_STATES, NodeStatus
-from votesync_cli.engines.context import open_project
-from votesync_cli.engines.node_status import query_node_statuses
+from votesync_cli.cluster.engines.base import EXITED_STATES, NodeStatus
+from votesync_cli.cluster.engines.context import open_project
+from votesync_cli.cluster.engines.node_status import query_node_statuses
+from votesync_cli.cluster.project.kept_files import describe_kept_files
+from votesync_cli.cluster.project.state import ORDINARY_STATES, Intent
+from votesync_cli.commands.options import TimeoutOption
+from votesync_cli.evidence.votelog.text import describe_damaged_part, describe_role, format_nodes
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.options import TimeoutOption
-from votesync_cli.project.kept_files import describe_kept_files
-from votesync_cli.project.state import ORDINARY_STATES, Intent
+from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.result import CommandResult, Table
-from votesync_cli.votelog.text import describe_damaged_part, describe_role, format_nodes
 
 _NUMBERS = ("term", "leader", "decided", "written", "lag", "queue")
 _UNITS = "DECIDED and LAG count rounds, WRITTEN counts bytes, and QUEUE counts messages."

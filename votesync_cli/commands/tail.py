@@ -18,28 +18,34 @@ import typer
 from node_runtime import platform
 from node_runtime.protocol.link_records import RECORD_START
 from node_runtime.protocol.votelog import decode
-from votesync_cli import completions
 from votesync_cli.advice import format_command_line, quote_word
-from votesync_cli.engines.base import Engine, LogLine, NodeStatus
-from votesync_cli.engines.context import last_lines, open_engine
-from votesync_cli.engines.idle_clients import idle_clients_hint, idle_clients_reason
-from votesync_cli.engines.kept_logs import list_kept_logs
-from votesync_cli.engines.node_status import ask_node, query_node_statuses
-from votesync_cli.engines.polling import poll_for
+from votesync_cli.cluster.engines.base import Engine, LogLine, NodeStatus
+from votesync_cli.cluster.engines.context import last_lines, open_engine
+from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_reason
+from votesync_cli.cluster.engines.kept_logs import list_kept_logs
+from votesync_cli.cluster.engines.node_status import ask_node, query_node_statuses
+from votesync_cli.cluster.engines.polling import poll_for
+from votesync_cli.cluster.project.services import ComposeProject, parse_container_name
+from votesync_cli.cluster.project.spec import parse_node_id
+from votesync_cli.commands import completions
+from votesync_cli.commands.options import RunOption, parse_point_in_time
 from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
+from votesync_cli.evidence.runs.evidence import RunEvidence
+from votesync_cli.evidence.runs.following import ClusterFollower, start_of_last_rounds
+from votesync_cli.evidence.runs.locate import find_evidence_source
+from votesync_cli.evidence.runs.logs import LogFiles
+from votesync_cli.evidence.runs.round_messages import ByteReader, read_from_files, read_from_project, read_messages
+from votesync_cli.evidence.votelog.events import CLUSTER_EVENT_KINDS, ClusterEvent, LogReader
+from votesync_cli.evidence.votelog.rounds import ROUND, RoundView
+from votesync_cli.evidence.votelog.sampling import Sampler
+from votesync_cli.evidence.votelog.stream import Selection, VoteStream
+from votesync_cli.evidence.votelog.voters import VoterHistory
+from votesync_cli.evidence.votelog.wording import describe_group, group_similar_events
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.options import RunOption, parse_point_in_time
 from votesync_cli.progress import print_progress
-from votesync_cli.project.services import ComposeProject, parse_container_name
-from votesync_cli.project.spec import parse_node_id
 from votesync_cli.result import shorten_path
-from votesync_cli.runs.evidence import RunEvidence
-from votesync_cli.runs.following import ClusterFollower, start_of_last_rounds
-from votesync_cli.runs.locate import find_evidence_source
-from votesync_cli.runs.logs import LogFiles
-from votesync_cli.runs.round_messages import ByteReader, read_from_files, read_from_project, read_messages
 from votesync_cli.streams import stop_if_output_is_closed
-from votesync_cli.views.follow import (
+from votesync_cli.views.tail.follow import (
     Backlog,
     JsonOutput,
     TailOutput,
@@ -48,15 +54,9 @@ from votesync_cli.views.follow import (
     print_logs_to_end,
     take_batches,
 )
-from votesync_cli.votelog.events import CLUSTER_EVENT_KINDS, ClusterEvent, LogReader
-from votesync_cli.votelog.rounds import ROUND, RoundView
-from votesync_cli.votelog.sampling import Sampler
-from votesync_cli.votelog.stream import Selection, VoteStream
-from votesync_cli.votelog.voters import VoterHistory
-from votesync_cli.votelog.wording import describe_group, group_similar_events
 
 if TYPE_CHECKING:
-    from votesync_cli.views.status_line import StatusLine
+    from votesync_cli.views.tail.status_line import StatusLine
 
 DEFAULT_LAST_ROUNDS = 20  # earlier rounds that are shown before following
 WRITE_TIMEOUT = 1.0  # seconds; a healthy cluster writes a round within this time
@@ -199,7 +199,7 @@ def _open_display(
 ) -> Iterator[StatusLine | None]:
     """Add a status line to the output of the pipeline if it goes to a terminal, and complete the output when the block ends."""
     from votesync_cli.views import terminal  # imported late: --json does not need rich
-    from votesync_cli.views.status_line import StatusLine
+    from votesync_cli.views.tail.status_line import StatusLine
 
     console = terminal.create_console(sys.stdout, color=global_options.color, plain=global_options.plain)
     try:
@@ -307,6 +307,7 @@ def _select_in_run(run_evidence: RunEvidence, names: Sequence[str], events: froz
     Raises: Inconclusive if the run has no vote logs; UsageError.
     """
     assert isinstance(run_evidence.logs, LogFiles)
+    assert run_evidence.directory is not None
     nodes = run_evidence.logs.node_ids()
     if not nodes:
         command = format_command_line(f"runs show {quote_word(shorten_path(run_evidence.directory))}")
@@ -320,6 +321,7 @@ def _select_in_run(run_evidence: RunEvidence, names: Sequence[str], events: froz
 
 def _show_recorded_run(run_evidence: RunEvidence, display: DisplayOptions) -> int:
     assert isinstance(run_evidence.logs, LogFiles)
+    assert run_evidence.directory is not None
     pipeline = _build_pipeline(display, run_evidence.logs.node_ids(), partial(read_from_files, [run_evidence.file]))
     return print_logs_to_end(run_evidence.logs.lines_by_time(display.selection.since), pipeline)
 
@@ -344,7 +346,9 @@ def _build_pipeline(display: DisplayOptions, nodes: Sequence[int], read_file: By
 
 
 def _build_output(display: DisplayOptions, nodes: Sequence[int], voters: VoterHistory, read_file: ByteReader) -> TailOutput:
-    from votesync_cli.views import round_table, tail, terminal  # imported late: --json does not need rich
+    from votesync_cli.views import terminal
+    from votesync_cli.views.tail import printer as tail
+    from votesync_cli.views.tail import round_table
 
     global_options = display.global_options
     console = terminal.create_console(sys.stdout, color=global_options.color, plain=global_options.plain)

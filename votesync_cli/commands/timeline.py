@@ -8,7 +8,18 @@ from typing import Annotated, Any
 
 import typer
 
-from votesync_cli.actions.pages import (
+from votesync_cli.advice import format_command_line
+from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
+from votesync_cli.errors import Inconclusive, UsageError
+from votesync_cli.evidence.runs.evidence import EvidenceOverrides, open_run_evidence
+from votesync_cli.evidence.runs.locate import find_evidence_source
+from votesync_cli.evidence.votelog.log_index import VoteLogIndex
+from votesync_cli.evidence.votelog.recording import Recording
+from votesync_cli.evidence.votelog.rounds import MAX_LOST_ROUNDS
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.progress import print_progress
+from votesync_cli.views.explain.lookup import describe_coverage
+from votesync_cli.views.timeline.building import (
     build_timeline,
     has_violations,
     read_recording,
@@ -16,21 +27,10 @@ from votesync_cli.actions.pages import (
     render_whole_run,
     save_page,
 )
-from votesync_cli.advice import format_command_line
-from votesync_cli.analysis.lookup import describe_coverage
-from votesync_cli.analysis.timeline.diagram import WHOLE_RUN, DiagramScope, Timeline
-from votesync_cli.analysis.timeline.shiviz import render_shiviz as as_shiviz
-from votesync_cli.analysis.timeline.svg import render_svg as as_svg
-from votesync_cli.analysis.timeline.verdict import read_verdict
-from votesync_cli.errors import Inconclusive, UsageError
-from votesync_cli.global_options import GlobalOptions
-from votesync_cli.options import HistoryOption, RunOption, VotesOption
-from votesync_cli.progress import print_progress
-from votesync_cli.runs.evidence import EvidenceOverrides, open_run_evidence
-from votesync_cli.runs.locate import find_evidence_source
-from votesync_cli.votelog.log_index import VoteLogIndex
-from votesync_cli.votelog.recording import Recording
-from votesync_cli.votelog.rounds import MAX_LOST_ROUNDS
+from votesync_cli.views.timeline.diagram import WHOLE_RUN, DiagramScope, Timeline
+from votesync_cli.views.timeline.shiviz import render_shiviz as as_shiviz
+from votesync_cli.views.timeline.svg import render_svg as as_svg
+from votesync_cli.views.timeline.verdict import read_verdict
 
 MAX_SVG_ROUNDS = 300  # with more, a static picture is hard to read
 

@@ -8,15 +8,15 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.actions.watch import HISTORY_SECONDS, ClusterControls, take_cluster_snapshot
-from votesync_cli.analysis.snapshot import ClusterSnapshot, RoundMeter, build_who_result
-from votesync_cli.engines.context import open_project
-from votesync_cli.engines.node_status import query_node_statuses
+from votesync_cli.cluster.engines.context import open_project
+from votesync_cli.cluster.engines.node_status import query_node_statuses
+from votesync_cli.commands.options import TimeoutOption
+from votesync_cli.evidence.votelog.sampling import Sampler
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.options import TimeoutOption
 from votesync_cli.result import CommandResult
 from votesync_cli.streams import stop_if_output_is_closed
-from votesync_cli.votelog.sampling import Sampler
+from votesync_cli.views.top.snapshot import ClusterSnapshot, RoundMeter, build_who_result
+from votesync_cli.views.top.watch import HISTORY_SECONDS, ClusterControls, take_cluster_snapshot
 
 OnceOption = Annotated[bool, typer.Option("--once", help="Show one screen and exit.")]
 IntervalOption = Annotated[
@@ -41,7 +41,8 @@ def top(global_options: GlobalOptions, once: OnceOption = False, interval: Inter
         query_node_statuses(engine, project, timeout)  # fails at once if the project has no nodes on this engine
         controls = ClusterControls(global_options, engine, project, interval)
         if global_options.interactive:  # the full-screen view
-            from votesync_cli.views.tui import application, cluster
+            from votesync_cli.views.top import screen as cluster
+            from votesync_cli.views.tui import application
 
             application.run_app(lambda: cluster.TopApp(controls), global_options)
         elif global_options.json:  # a stream of snapshots
@@ -49,7 +50,7 @@ def top(global_options: GlobalOptions, once: OnceOption = False, interval: Inter
                 yield snapshot
                 stop_if_output_is_closed()
         else:  # a terminal that cannot be redrawn, as with --plain: print only what changes
-            from votesync_cli.views.top import print_changes
+            from votesync_cli.views.top.text import print_changes
 
             print_changes(controls.follow(RoundMeter(), Sampler()), global_options)
 

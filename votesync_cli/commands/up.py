@@ -8,19 +8,19 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.actions.draft import draft_compose_file
-from votesync_cli.actions.start import StartResult, choose_intent, start_cluster
-from votesync_cli.actions.survey import diagnose_project
 from votesync_cli.advice import advise_for, format_command_list, get_project_flags
-from votesync_cli.deploy.plan import Operation, effective_operations, plan
-from votesync_cli.deploy.readiness import agreed_leader
-from votesync_cli.engines.base import NodeStatus
-from votesync_cli.engines.context import in_current_directory, open_engine, warn_of_project_above
+from votesync_cli.cluster.deploy.plan import Operation, effective_operations, plan
+from votesync_cli.cluster.deploy.readiness import agreed_leader
+from votesync_cli.cluster.engines.base import NodeStatus
+from votesync_cli.cluster.engines.context import in_current_directory, open_engine, warn_of_project_above
+from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
+from votesync_cli.cluster.project.state import Intent, ProjectState
+from votesync_cli.commands.options import ClusterOptions, ForceOption, parse_timeout, starting_option
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.options import ClusterOptions, ForceOption, parse_timeout, starting_option
+from votesync_cli.operations.draft import draft_compose_file
+from votesync_cli.operations.start import StartResult, choose_intent, start_cluster
+from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.progress import print_progress
-from votesync_cli.project.services import OUTPUT_FILE, ComposeProject
-from votesync_cli.project.state import Intent, ProjectState
 from votesync_cli.result import CommandResult, Said, Table, plural
 from votesync_cli.views.steps import show_steps
 

@@ -13,16 +13,22 @@ from typing import Annotated
 import typer
 
 from votesync_cli.advice import ProjectFlags, advise_for
-from votesync_cli.engines.context import is_remote
+from votesync_cli.cluster.engines.context import is_remote
+from votesync_cli.cluster.project.compose.sources import OVERRIDES
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.errors import UsageError
+from votesync_cli.evidence.runs.checking import check_with_own_votes, read_for_checker
+from votesync_cli.evidence.runs.evidence import (
+    ROUND_END_WAIT_SECONDS,
+    EvidenceOverrides,
+    EvidenceSource,
+    RunEvidence,
+    open_run_evidence,
+)
+from votesync_cli.evidence.runs.locate import find_evidence_source, find_other_project
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.options import HistoryOption, RunOption, VotesOption
-from votesync_cli.project.compose.sources import OVERRIDES
-from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import CommandResult
-from votesync_cli.runs.checking import check_with_own_votes, read_for_checker
-from votesync_cli.runs.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, EvidenceSource, RunEvidence, open_run_evidence
-from votesync_cli.runs.locate import find_evidence_source, find_other_project
 from votesync_cli.verify import self_test as selftest
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.diagnosis import diagnose

@@ -11,15 +11,15 @@ import typer
 
 from node_runtime.protocol.config import has_default_rate
 from votesync_cli.advice import format_command
-from votesync_cli.engines.base import EXITED_STATES, Engine, ServiceState, no_such_service_error
-from votesync_cli.engines.context import last_lines, open_project
-from votesync_cli.engines.node_status import not_working_reason
-from votesync_cli.engines.polling import poll_for, query_in_parallel
+from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, ServiceState, no_such_service_error
+from votesync_cli.cluster.engines.context import last_lines, open_project
+from votesync_cli.cluster.engines.node_status import not_working_reason
+from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.commands.options import parse_timeout
 from votesync_cli.errors import Inconclusive, TimedOut
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.options import parse_timeout
 from votesync_cli.progress import print_progress
-from votesync_cli.project.services import ComposeProject
 from votesync_cli.result import CommandResult
 
 REQUEST_TIMEOUT = 30.0  # seconds for starting a Python process next to a client

@@ -27,26 +27,26 @@ from typing import Any
 
 from node_runtime import platform
 from node_runtime.protocol.config import Address, LoadConfig, order_nodes_for_client, parse_peers
-from votesync_cli.actions.faults import heal_faults, start_fault
-from votesync_cli.actions.services import apply_action
 from votesync_cli.advice import ProjectFlags, advise_for, format_command_line, quote_word
 from votesync_cli.chaos.inject import FaultDone
+from votesync_cli.cluster.engines.context import read_project
+from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE
+from votesync_cli.cluster.project.project_files import HISTORY_DIR
+from votesync_cli.cluster.project.spec import project_name
 from votesync_cli.commands.down import down
+from votesync_cli.commands.options import ClusterOptions
 from votesync_cli.commands.ps import ps
 from votesync_cli.commands.send import send
 from votesync_cli.commands.status import status
 from votesync_cli.commands.tail import tail
 from votesync_cli.commands.up import up
 from votesync_cli.commands.verify import verify
-from votesync_cli.engines.context import read_project
 from votesync_cli.errors import CommandFailed, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.load import Load
-from votesync_cli.options import ClusterOptions
+from votesync_cli.operations.faults import heal_faults, start_fault
+from votesync_cli.operations.services import apply_action
 from votesync_cli.progress import redirect_progress
-from votesync_cli.project.compose.sources import DEFAULT_FILE
-from votesync_cli.project.project_files import HISTORY_DIR
-from votesync_cli.project.spec import project_name
 from votesync_cli.result import Said
 from votesync_cli.verify.verdict import Report
 

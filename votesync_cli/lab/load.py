@@ -11,7 +11,7 @@ from types import TracebackType
 from node_runtime.errors import NodeError
 from node_runtime.load.batch import Latencies, run_batch
 from node_runtime.protocol.config import LoadConfig
-from votesync_cli.engines.polling import wait_until
+from votesync_cli.cluster.engines.polling import wait_until
 from votesync_cli.errors import CommandFailed, TimedOut
 from votesync_cli.result import plural
 

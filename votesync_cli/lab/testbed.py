@@ -13,19 +13,19 @@ from typing import Any
 
 from node_runtime import platform
 from node_runtime.protocol.config import Address
-from votesync_cli.actions.services import apply_action
-from votesync_cli.engines.base import Engine
-from votesync_cli.engines.context import open_project, read_project
-from votesync_cli.engines.local.ports import is_port_free
+from votesync_cli.cluster.engines.base import Engine
+from votesync_cli.cluster.engines.context import open_project, read_project
+from votesync_cli.cluster.engines.local.ports import is_port_free
+from votesync_cli.cluster.project.project_files import make_directory, translate_os_errors
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.spec import LINKS_SERVICE, LOOPBACK, node_service_name
 from votesync_cli.errors import EnvironmentFault
+from votesync_cli.evidence.runs.printed import read_printed_records
+from votesync_cli.evidence.votelog.activity import ActivityReader, PrintedLine
+from votesync_cli.evidence.votelog.sections import read_sections
 from votesync_cli.lab.cluster import Cluster, Node
 from votesync_cli.lab.work_dirs import copy_folder, link_surroundings
-from votesync_cli.project.project_files import make_directory, translate_os_errors
-from votesync_cli.project.services import ComposeProject
-from votesync_cli.project.spec import LINKS_SERVICE, LOOPBACK, node_service_name
-from votesync_cli.runs.printed import read_printed_records
-from votesync_cli.votelog.activity import ActivityReader, PrintedLine
-from votesync_cli.votelog.sections import read_sections
+from votesync_cli.operations.services import apply_action
 
 _MAX_LINE = 1 << 20  # bytes
 _TAIL_BYTES = 4096
@@ -126,7 +126,9 @@ class TemporaryCluster(Cluster):
         if self._reservation is not None:
             self._reservation.close()
         if self.is_local and self._work.exists():
-            from votesync_cli.engines.local.strays import kill_processes_in  # the local engine does not exist on Windows
+            from votesync_cli.cluster.engines.local.strays import (
+                kill_processes_in,  # the local engine does not exist on Windows
+            )
 
             kill_processes_in(self._work)
 
@@ -177,7 +179,7 @@ class TemporaryCluster(Cluster):
 
     def partition_network(self, sides: Sequence[Sequence[int]]) -> None:
         """Let the containers of these groups of nodes reach only those of their own group. Raises: EnvironmentFault."""
-        from votesync_cli.engines.docker.partition import set_partition  # the Docker SDK is slow to import
+        from votesync_cli.cluster.engines.docker.partition import set_partition  # the Docker SDK is slow to import
 
         services = [[node_service_name(node) for node in side] for side in sides]
         set_partition(read_project(self._global_options), services)

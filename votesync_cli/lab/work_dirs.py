@@ -13,7 +13,7 @@ from itertools import islice
 from pathlib import Path, PurePath
 
 from node_runtime import platform
-from votesync_cli.project.project_files import chown_to_invoking_user, make_directory
+from votesync_cli.cluster.project.project_files import chown_to_invoking_user, make_directory
 
 MAX_FILES = 1000
 MAX_BYTES = 32 * 1024 * 1024

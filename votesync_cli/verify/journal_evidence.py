@@ -30,7 +30,7 @@ from node_runtime.disk.storage import OsStorage, open_file
 from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.messages import DIGEST_SIZE, Round
 from node_runtime.protocol.round_codec import file_bytes_of
-from votesync_cli.project.services import JOURNAL_DIR
+from votesync_cli.cluster.project.services import JOURNAL_DIR
 
 _PAYLOAD_LENGTH = slice(8, 12)  # its position in the head of a frame
 

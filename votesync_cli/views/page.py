@@ -15,10 +15,10 @@ from rich.table import Table as RichTable
 from rich.text import Text
 
 from votesync_cli.advice import COMMAND_PATTERN
+from votesync_cli.evidence.votelog.text import PRE_CANDIDATE, SPARKLINE_BARS, spell_out_symbols
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.result import FileContent, PagePart, Quote, Table
 from votesync_cli.views.terminal import UNLIMITED_WIDTH, create_console, print_lines
-from votesync_cli.votelog.text import PRE_CANDIDATE, SPARKLINE_BARS, spell_out_symbols
 
 MAX_BAR_WIDTH = 40  # columns of the longest bar
 MIN_BAR_WIDTH = 6  # the same on a narrow terminal

@@ -12,11 +12,11 @@ from datetime import tzinfo
 from typing import Literal, NamedTuple
 
 from node_runtime.protocol import sentences
+from votesync_cli.evidence.votelog.events import ClusterEvent
+from votesync_cli.evidence.votelog.rounds import VOTE_KINDS, RoundView, VoteView
+from votesync_cli.evidence.votelog.text import format_count, format_duration, format_time_of_day, spell_out_symbols
+from votesync_cli.evidence.votelog.wording import describe_group, describe_rejection, event_severity, group_similar_events
 from votesync_cli.views.terminal import UNLIMITED_WIDTH
-from votesync_cli.votelog.events import ClusterEvent
-from votesync_cli.votelog.rounds import VOTE_KINDS, RoundView, VoteView
-from votesync_cli.votelog.text import format_count, format_duration, format_time_of_day, spell_out_symbols
-from votesync_cli.votelog.wording import describe_group, describe_rejection, event_severity, group_similar_events
 
 VOTE_SYMBOLS = {"yes": "✓", "late": "~", "no": "✗", "silent": "·"}
 SILENT = VoteView("silent")

@@ -1,5 +1,5 @@
 // Decodes what Python sends into objects with named fields. No other module knows the position of a value in a row.
-// The rows are built in votesync_cli/analysis/timeline. Times are in microseconds from the start of the run.
+// The rows are built in votesync_cli/views/timeline. Times are in microseconds from the start of the run.
 
 /**
  * What only a live page has.

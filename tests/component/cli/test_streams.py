@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 from tests.windows.session import run
-from votesync_cli.app import COMMANDS
+from votesync_cli.commands.app import COMMANDS
 
 TEXT = "smile 😀, café ✓, 日本"
 

@@ -9,7 +9,7 @@ import pytest
 from playwright.sync_api import ConsoleMessage, Page, expect, sync_playwright
 
 from tests.support.run_builders import FakeCluster, sample_run, verdict_rows
-from votesync_cli.app import app
+from votesync_cli.commands.app import app
 
 Open = Callable[..., Page]
 TIMEOUT_MS = 60_000  # for a busy machine

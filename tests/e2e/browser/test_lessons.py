@@ -8,7 +8,7 @@ from playwright.sync_api import expect
 from tests.e2e.browser.test_live_page import PATIENCE, expect_status, open_as_presenter, serve
 from tests.support.waiting import until
 from votesync_cli import Cluster
-from votesync_cli.web.lesson import LESSONS
+from votesync_cli.lab.live.lesson import LESSONS
 
 SCREENS = ((390, 664), (1366, 768))  # a phone without the bars of its browser, and a laptop
 NEXT_FRAMES = "async () => { for (let frame = 0; frame < 4; frame++) await new Promise(requestAnimationFrame); }"

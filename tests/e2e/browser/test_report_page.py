@@ -6,7 +6,7 @@ import pytest
 from playwright.sync_api import Page
 
 from tests.support.run_builders import disordered_sample_run
-from votesync_cli.app import app
+from votesync_cli.commands.app import app
 
 LIGHT, DARK = ("rgb(255, 255, 255)", "rgb(27, 31, 36)"), ("rgb(20, 23, 27)", "rgb(232, 236, 240)")
 

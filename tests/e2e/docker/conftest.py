@@ -5,7 +5,7 @@ import os
 import pytest
 
 from tests.e2e.docker.docker_cluster import Cluster, docker, wipe
-from votesync_cli.engines.docker.build_context import image_name
+from votesync_cli.cluster.engines.docker.build_context import image_name
 
 
 @pytest.fixture
@@ -13,7 +13,7 @@ def make_cluster(base_image, tmp_path, request, monkeypatch):
     """Projects of one test, by a short name; leftovers are found by label and removed."""
     made = []
     if "compose" not in request.node.name:  # as on a machine without it: asking compose v1 for its hashes takes a second
-        monkeypatch.setattr("votesync_cli.engines.docker.config_hash.COMPOSE_COMMANDS", ())
+        monkeypatch.setattr("votesync_cli.cluster.engines.docker.config_hash.COMPOSE_COMMANDS", ())
 
     def make(name):
         made.append(Cluster(tmp_path / name, f"vst{os.getpid()}-{name.replace(' ', '')}", base_image))

@@ -14,7 +14,7 @@ import pytest
 from node_runtime.net import admin_client
 from tests.e2e.docker.docker_cluster import docker
 from tests.support.waiting import LIMIT, until
-from votesync_cli.engines.docker.execute import ask_directly, ask_through_exec
+from votesync_cli.cluster.engines.docker.execute import ask_directly, ask_through_exec
 from votesync_cli.errors import CommandFailed, TimedOut
 
 

@@ -13,7 +13,7 @@ from tests.support.cli import python
 from tests.support.sshd import ssh_server
 from tests.support.waiting import LIMIT, until
 from tests.windows.desktop import desktop
-from votesync_cli.engines.docker.contexts import find_endpoint
+from votesync_cli.cluster.engines.docker.contexts import find_endpoint
 
 pytestmark = pytest.mark.long
 

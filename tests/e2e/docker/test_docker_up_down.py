@@ -11,7 +11,7 @@ import pytest
 from tests.e2e.docker.docker_cluster import containers, docker, networks
 from tests.support.ports import RESERVED, free_port
 from tests.support.waiting import LIMIT, until
-from votesync_cli.engines.docker.labels import container_name
+from votesync_cli.cluster.engines.docker.labels import container_name
 
 UP = ("up", "--engine", "docker", "--nodes", "1", "--messages", "3")
 QUICK = (*UP, "--no-wait")

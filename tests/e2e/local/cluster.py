@@ -14,7 +14,7 @@ from node_runtime.protocol import votelog
 from tests.e2e.workspace import Workspace
 from tests.support.ports import free_port
 from tests.support.waiting import LIMIT, until
-from votesync_cli.engines.local.engine import LocalEngine
+from votesync_cli.cluster.engines.local.engine import LocalEngine
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.verdict import Status

@@ -4,7 +4,7 @@ import pytest
 
 from node_runtime.protocol.config import KEPT_LOG_FILE
 from tests.support.waiting import until
-from votesync_cli.votelog.blocks import parse_file_rounds
+from votesync_cli.evidence.votelog.blocks import parse_file_rounds
 
 
 def list_writers(cluster):

@@ -16,7 +16,7 @@ import pytest
 from tests.e2e.local.raft_bugs import CAUGHT_BY, SCENARIOS, breaks_a_promise, raft_with
 from tests.support.cli import ROOT, votesync
 from tests.support.ports import free_port
-from votesync_cli.engines.local.ports import PortReservations
+from votesync_cli.cluster.engines.local.ports import PortReservations
 
 NODES = ROOT / "tests" / "e2e" / "local" / "graded_nodes"
 NAIVE = shlex.join(["python", f"{ROOT}/examples/nodes/naive.py"])

@@ -6,11 +6,11 @@ import pytest
 
 from tests.support.terminal import Terminal
 from tests.support.waiting import until
-from votesync_cli.actions.watch import ClusterControls
-from votesync_cli.analysis.snapshot import RoundMeter
+from votesync_cli.evidence.votelog.sampling import Sampler
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.views.status_line import ERASE_LINE
-from votesync_cli.votelog.sampling import Sampler
+from votesync_cli.views.tail.status_line import ERASE_LINE
+from votesync_cli.views.top.snapshot import RoundMeter
+from votesync_cli.views.top.watch import ClusterControls
 
 
 def await_status(terminal, *parts):

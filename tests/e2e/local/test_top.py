@@ -1,9 +1,9 @@
 """`votesync top` on a real cluster: its leader is killed and started again with a key."""
 
 from tests.support.waiting import LIMIT, eventually, run
-from votesync_cli.actions.watch import ClusterControls, take_cluster_snapshot
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.views.tui.cluster import Nodes, TopApp
+from votesync_cli.views.top.screen import Nodes, TopApp
+from votesync_cli.views.top.watch import ClusterControls, take_cluster_snapshot
 
 
 def test_a_key_kills_the_leader_and_another_node_takes_over(make_cluster):

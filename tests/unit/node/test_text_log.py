@@ -9,12 +9,12 @@ from msgspec.structs import fields
 from node_runtime.protocol.sentences import VOTE_EXPLANATION
 from node_runtime.protocol.votelog import EVENTS
 from node_runtime.text_log import Narrator
-from tests.unit.cli.votelog.test_events import SAMPLES
+from tests.unit.cli.evidence.votelog.test_events import SAMPLES
+from votesync_cli.evidence.votelog.events import CLUSTER_EVENT_KINDS, EVENT_TYPES, LogReader
+from votesync_cli.evidence.votelog.stream import VoteStream
+from votesync_cli.evidence.votelog.text import spell_out_symbols
+from votesync_cli.evidence.votelog.wording import describe_group, group_similar_events
 from votesync_cli.views.rounds import SentenceRenderer
-from votesync_cli.votelog.events import CLUSTER_EVENT_KINDS, EVENT_TYPES, LogReader
-from votesync_cli.votelog.stream import VoteStream
-from votesync_cli.votelog.text import spell_out_symbols
-from votesync_cli.votelog.wording import describe_group, group_similar_events
 
 
 def event(kind, **more):

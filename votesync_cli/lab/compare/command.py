@@ -10,8 +10,9 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli import completions
-from votesync_cli.actions.pages import save_page
+from votesync_cli.cluster.project.compose.file import template_file
+from votesync_cli.commands import completions
+from votesync_cli.commands.options import check_known
 from votesync_cli.errors import TimedOut, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.compare import page
@@ -22,9 +23,8 @@ from votesync_cli.lab.grade.card import ScenarioResult
 from votesync_cli.lab.grade.play import play_scenario
 from votesync_cli.lab.grade.scenarios import SCENARIOS
 from votesync_cli.lab.grade.setup import GradeSetup
-from votesync_cli.options import check_known
 from votesync_cli.progress import print_progress
-from votesync_cli.project.compose.file import template_file
+from votesync_cli.views.timeline.building import save_page
 
 _PARALLEL_CLUSTERS = 6
 DEFAULT_SCENARIOS = ("all-at-once", "equal-times", "dead-node", "frozen-node", "restart", "minority-cut", "loss", "duplicates")

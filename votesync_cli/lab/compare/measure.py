@@ -7,17 +7,17 @@ from typing import Any
 
 from node_runtime.protocol.block_parser import BODY_START
 from votesync_cli.advice import format_command
-from votesync_cli.analysis.report.clients import OrderReader, summarize_clients
-from votesync_cli.analysis.stats import compute_distribution, jain_index
-from votesync_cli.engines.polling import poll_for, wait_until
+from votesync_cli.cluster.engines.polling import poll_for, wait_until
 from votesync_cli.errors import CommandFailed
+from votesync_cli.evidence.runs.checking import read_for_checker
+from votesync_cli.evidence.runs.evidence import EvidenceOverrides, RunEvidence
 from votesync_cli.lab.cluster import Cluster
 from votesync_cli.lab.compare.results import Contender, Cost
 from votesync_cli.lab.testbed import TemporaryCluster
-from votesync_cli.runs.checking import read_for_checker
-from votesync_cli.runs.evidence import EvidenceOverrides, RunEvidence
 from votesync_cli.verify.check import check
 from votesync_cli.verify.history import Histories
+from votesync_cli.views.report.clients import OrderReader, summarize_clients
+from votesync_cli.views.stats import compute_distribution, jain_index
 
 WRITE_TIMEOUT = 10.0  # seconds to wait for acknowledged entries, since some nodes answer before they write
 STATUS_TIMEOUT = 60.0

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from votesync_cli.analysis.report.chart import CHAR_WIDTH, Chart, linear_scale
-from votesync_cli.analysis.report.plots import NARROW_WIDTH, WIDE_WIDTH, Plot, draw_waits, make_row_chart
 from votesync_cli.lab.compare.results import LEGEND, Comparison
+from votesync_cli.views.report.chart import CHAR_WIDTH, Chart, linear_scale
+from votesync_cli.views.report.plots import NARROW_WIDTH, WIDE_WIDTH, Plot, draw_waits, make_row_chart
 
 
 def render_html(result: Comparison, template: str, style: str) -> str:

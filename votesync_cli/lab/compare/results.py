@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from votesync_cli.analysis.stats import Distribution
+from votesync_cli.evidence.votelog.text import format_duration
 from votesync_cli.lab.grade.card import ScenarioResult, ScoreCard
 from votesync_cli.lab.grade.card_output import format_repeat_command
 from votesync_cli.lab.grade.judge import Grade
@@ -14,7 +14,7 @@ from votesync_cli.lab.grade.promises import ANSWERED, CLOCKS, MINORITY, RECOVERY
 from votesync_cli.lab.grade.scenarios import SCENARIOS
 from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.result import PagePart, Table
-from votesync_cli.votelog.text import format_duration
+from votesync_cli.views.stats import Distribution
 
 _LIVENESS = frozenset({ANSWERED, MINORITY, CLOCKS, RECOVERY})  # promises that a node breaks by making no progress
 

@@ -16,15 +16,15 @@ from typing import Annotated
 import typer
 
 from node_runtime import platform
-from votesync_cli import completions
-from votesync_cli.engines.selection import connect_docker
+from votesync_cli.cluster.engines.selection import connect_docker
+from votesync_cli.cluster.project.services import OUTPUT_FILE
+from votesync_cli.cluster.project.spec import DEFAULT_BASE_IMAGE
+from votesync_cli.commands import completions
+from votesync_cli.commands.options import check_known
 from votesync_cli.errors import Interrupted, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.demo.scenarios import SCENARIOS
-from votesync_cli.options import check_known
 from votesync_cli.progress import print_progress
-from votesync_cli.project.services import OUTPUT_FILE
-from votesync_cli.project.spec import DEFAULT_BASE_IMAGE
 from votesync_cli.result import CommandResult, Table
 
 NamesArgument = Annotated[

@@ -13,8 +13,8 @@ from typing import Any
 
 from votesync_cli.advice import format_command
 from votesync_cli.errors import CommandFailed
+from votesync_cli.evidence.votelog.cluster_state import ClusterState, term_at
 from votesync_cli.lab.demo.steps import Command, Focus, Scenario, Setup, StateCheck, Step, is_healthy
-from votesync_cli.votelog.cluster_state import ClusterState, term_at
 
 NODES = 5
 SLOW_LINK_SECONDS = 5  # the time that is left to notice the winner of an election, and to cut its links

@@ -13,17 +13,17 @@ from pathlib import Path
 from typing import Any
 
 from node_runtime import platform
-from votesync_cli.engines.polling import poll_for
+from votesync_cli.cluster.engines.polling import poll_for
+from votesync_cli.cluster.project.services import OUTPUT_FILE
 from votesync_cli.errors import CommandFailed, Interrupted, TimedOut
+from votesync_cli.evidence.votelog.blocks import parse_file_rounds
+from votesync_cli.evidence.votelog.text import format_duration
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import parse_json_lines
 from votesync_cli.lab.demo.process import RunningCommand
 from votesync_cli.lab.demo.scenarios import SCENARIOS, VERIFY_STEP
 from votesync_cli.lab.demo.steps import Command, Setup, Step
-from votesync_cli.project.services import OUTPUT_FILE
 from votesync_cli.views.terminal import colorize, create_console
-from votesync_cli.votelog.blocks import parse_file_rounds
-from votesync_cli.votelog.text import format_duration
 
 WIDTH = 78  # columns of narration; short lines are easier to read on a projector
 OUTPUT_TIMEOUT = 60.0  # seconds to wait for a step's expected output

@@ -15,10 +15,14 @@ from typing import Annotated, Literal, NamedTuple
 
 import typer
 
-from votesync_cli import completions
 from votesync_cli.chaos.run import treat_termination_as_interrupt
-from votesync_cli.engines.context import compose_sources
+from votesync_cli.cluster.engines.context import compose_sources
+from votesync_cli.cluster.project.project_files import write_file
+from votesync_cli.cluster.project.spec import MAX_CUSTOM_NODES
+from votesync_cli.commands import completions
+from votesync_cli.commands.options import check_known, parse_timeout
 from votesync_cli.errors import Inconclusive, check_range
+from votesync_cli.evidence.runs.locate import find_runs_directory
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.grade.card import CONTRACT, ScenarioResult, ScoreCard
 from votesync_cli.lab.grade.card_output import CardOutput
@@ -30,11 +34,7 @@ from votesync_cli.lab.grade.retry import retry_run
 from votesync_cli.lab.grade.run_store import RunStore
 from votesync_cli.lab.grade.scenarios import SCENARIOS, scenarios_up_to
 from votesync_cli.lab.grade.setup import DEFAULT_NODES, DEFAULT_TIMEOUT, GradeSetup
-from votesync_cli.options import check_known, parse_timeout
 from votesync_cli.progress import print_progress
-from votesync_cli.project.project_files import write_file
-from votesync_cli.project.spec import MAX_CUSTOM_NODES
-from votesync_cli.runs.locate import find_runs_directory
 
 MIN_NODES = 3  # fewer have no minority that may fail
 MAX_REPEAT = 1000

@@ -15,7 +15,7 @@ from node_runtime.client.history import History, now_mono
 from node_runtime.protocol.blocks import SEPARATOR, native_body
 from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.protocol.text_lines import COMMITTED, SLEEP, split_reply, text_request
-from votesync_cli.engines.polling import poll_for
+from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.lab.grade import contract_rules as rules
 from votesync_cli.lab.grade.connection import NodeConnection, split_line

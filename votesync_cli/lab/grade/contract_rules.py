@@ -14,11 +14,17 @@ from node_runtime.protocol.block_parser import BODY_PREFIX, BODY_START, HEADER_P
 from node_runtime.protocol.blocks import SEPARATOR
 from node_runtime.protocol.client_lines import hello_request
 from node_runtime.protocol.text_lines import SLEEP
+from votesync_cli.evidence.votelog.node_output import (
+    NodeOutput,
+    QuotedLine,
+    describe_failure,
+    escape_for_terminal,
+    quote_output,
+)
 from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.lab.grade.failure_report import FailureReport
 from votesync_cli.lab.grade.promises import ANSWERED, NO_LOSS, ORDER
 from votesync_cli.lab.grade.trial import TrialMessage, WrongLastSeq
-from votesync_cli.votelog.node_output import NodeOutput, QuotedLine, describe_failure, escape_for_terminal, quote_output
 
 SHOWN_LINES = 4  # of a file that lacks a message
 SLOW_HINT = "If it only needs more time, use --timeout."

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from votesync_cli.evidence.votelog.sections import CriticalSection, is_marker_without_time
 from votesync_cli.lab.grade.trial import Trial
-from votesync_cli.votelog.sections import CriticalSection, is_marker_without_time
 
 SPLIT_DELAY = 0.2  # seconds for which a writer is held while both sides of a cut answer
 CALM_DELAY = 0.02  # the same in a phase that `stalls`

@@ -10,10 +10,7 @@ from typing import Any, NamedTuple
 
 from node_runtime.protocol.block_parser import BODY_START
 from node_runtime.protocol.blocks import parse_body
-from votesync_cli.jsonlines import parse_json_object
-from votesync_cli.lab.grade.trial import Trial, TrialMessage
-from votesync_cli.verify.verdict import Place
-from votesync_cli.votelog.node_output import (
+from votesync_cli.evidence.votelog.node_output import (
     NodeOutput,
     QuotedLine,
     describe_failure,
@@ -21,7 +18,10 @@ from votesync_cli.votelog.node_output import (
     list_own_lines,
     quote_output,
 )
-from votesync_cli.votelog.sections import Overlap
+from votesync_cli.evidence.votelog.sections import Overlap
+from votesync_cli.jsonlines import parse_json_object
+from votesync_cli.lab.grade.trial import Trial, TrialMessage
+from votesync_cli.verify.verdict import Place
 
 TEXT_LENGTH = 40  # characters of a message that are shown
 LINE_LENGTH = 160  # and of a line of the file

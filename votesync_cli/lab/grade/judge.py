@@ -11,6 +11,8 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from node_runtime.protocol.block_parser import find_blocks
+from votesync_cli.evidence.votelog.node_output import describe_failure, quote_output
+from votesync_cli.evidence.votelog.sections import find_overlaps
 from votesync_cli.lab.grade import promises as named
 from votesync_cli.lab.grade.exclusion import explain_doubt, explain_missing_sections
 from votesync_cli.lab.grade.failure_report import (
@@ -23,8 +25,6 @@ from votesync_cli.lab.grade.failure_report import (
 )
 from votesync_cli.lab.grade.trial import PhaseOutcome, Trial, TrialMessage
 from votesync_cli.verify.verdict import Report, Status, Verdict
-from votesync_cli.votelog.node_output import describe_failure, quote_output
-from votesync_cli.votelog.sections import find_overlaps
 
 _TEXT_PROTOCOL_REASON = "the text protocol cannot show it"
 

@@ -10,6 +10,7 @@ from threading import Event
 
 from node_runtime.client.history import History, now_mono
 from node_runtime.protocol.blocks import SEPARATOR
+from votesync_cli.evidence.votelog.sections import find_overlaps, is_marker_without_time
 from votesync_cli.lab.grade.card import ScenarioResult
 from votesync_cli.lab.grade.client_group import ClientGroup
 from votesync_cli.lab.grade.clients import JsonClient, TextClient, TrialClient
@@ -27,7 +28,6 @@ from votesync_cli.lab.grade.steering import NoLeader, Steering
 from votesync_cli.lab.grade.trial import PhaseOutcome, SplitWriting, Trial, TrialMessage, read_all_blocks
 from votesync_cli.lab.grade.trial_cluster import REUSE_ADVICE, TrialCluster
 from votesync_cli.lab.grade.waiting import Deadline, await_clients
-from votesync_cli.votelog.sections import find_overlaps, is_marker_without_time
 
 NO_ANSWER_WAIT = 1.0  # seconds that clients keep trying in a phase that requires no answers
 SLOW_DISK_SECONDS = 1.0  # seconds for which the disk is slow in a phase that `stalls`

@@ -11,7 +11,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
-from votesync_cli.engines.polling import wait_until
+from votesync_cli.cluster.engines.polling import wait_until
 from votesync_cli.lab.grade.clients import JsonClient
 from votesync_cli.lab.grade.fault_log import FaultLog
 from votesync_cli.lab.grade.reader import FileWatcher

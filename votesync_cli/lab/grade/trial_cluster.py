@@ -18,15 +18,15 @@ from node_runtime.client.history import now_mono
 from node_runtime.protocol.block_parser import find_blocks
 from node_runtime.protocol.config import Address
 from votesync_cli.advice import format_command
-from votesync_cli.engines.polling import poll_for
+from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.errors import CommandFailed, EnvironmentFault
+from votesync_cli.evidence.votelog.activity import PrintedLine
+from votesync_cli.evidence.votelog.node_output import NodeOutput, excerpt_output
+from votesync_cli.evidence.votelog.sections import CriticalSection, read_sections
 from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.traffic import Traffic
 from votesync_cli.lab.testbed import TemporaryCluster
 from votesync_cli.progress import print_progress
-from votesync_cli.votelog.activity import PrintedLine
-from votesync_cli.votelog.node_output import NodeOutput, excerpt_output
-from votesync_cli.votelog.sections import CriticalSection, read_sections
 
 LINKS_LIMIT = 60.0  # seconds for the service that holds the links to start
 TIME_WAIT_LIMIT = 75.0  # seconds; Linux keeps a closed connection for 60
@@ -148,7 +148,7 @@ class TrialCluster:
 
     def unexpected_ports(self, node: int) -> list[int]:
         """Return the ports on which a local node listens besides PORT and CLUSTER_PORT."""
-        from votesync_cli.engines.local.listening import unexpected_ports  # the local engine does not exist on Windows
+        from votesync_cli.cluster.engines.local.listening import unexpected_ports  # the local engine does not exist on Windows
 
         return unexpected_ports(self._pids[node]) if node in self._pids else []
 
@@ -280,7 +280,7 @@ class TrialCluster:
 
 
 def _list_process_tree(pid: int) -> list[int]:
-    from votesync_cli.engines.local.processes import list_descendants  # the local engine does not exist on Windows
+    from votesync_cli.cluster.engines.local.processes import list_descendants  # the local engine does not exist on Windows
 
     return [pid, *(process.pid for process in list_descendants(pid))]
 

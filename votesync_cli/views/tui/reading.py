@@ -21,11 +21,11 @@ from textual.strip import Strip
 from textual.style import Style
 from textual.widgets import Static
 
-from votesync_cli.analysis.timeline.diagram import Timeline
 from votesync_cli.errors import VotesyncError
 from votesync_cli.views import page
 from votesync_cli.views.terminal import STYLES, SYMBOL_PATTERN, verbatim_console
-from votesync_cli.views.timeline import DiagramRow, TextDiagram
+from votesync_cli.views.timeline.diagram import Timeline
+from votesync_cli.views.timeline.text import DiagramRow, TextDiagram
 from votesync_cli.views.tui.application import Application
 
 

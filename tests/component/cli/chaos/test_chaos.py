@@ -13,11 +13,11 @@ from tests.support.waiting import until
 from votesync_cli.chaos.evaluation import describe_progress
 from votesync_cli.chaos.plan import PlannedFault
 from votesync_cli.chaos.run import ChaosRun
+from votesync_cli.cluster.engines.base import NodeStatus
+from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.chaos import require_all_nodes_running
-from votesync_cli.engines.base import NodeStatus
 from votesync_cli.errors import CommandFailed, Interrupted
 from votesync_cli.progress import redirect_progress
-from votesync_cli.project.services import ComposeProject
 
 
 def step(number: int, kind: str, target: str, at: float = 0.0, lasts: float = 0.0) -> PlannedFault:

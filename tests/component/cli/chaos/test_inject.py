@@ -5,8 +5,8 @@ import pytest
 from tests.support.memory_engine import MemoryEngine
 from tests.support.projects import generated
 from votesync_cli.chaos import inject
+from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed
-from votesync_cli.project.services import ComposeProject
 
 
 @pytest.fixture

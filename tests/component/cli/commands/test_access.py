@@ -6,11 +6,11 @@ import pytest
 
 from tests.e2e.workspace import Workspace
 from tests.support.local_projects import node, project
+from votesync_cli.cluster.engines.base import ServiceState
+from votesync_cli.cluster.engines.context import read_project
+from votesync_cli.cluster.project.services import Port
 from votesync_cli.commands.access import _make_stdout_private, client_addresses
-from votesync_cli.engines.base import ServiceState
-from votesync_cli.engines.context import read_project
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.project.services import Port
 
 
 def test_a_stopped_container_is_listed_where_it_will_be_published(tmp_path):

@@ -17,7 +17,7 @@ import pytest
 from tests.support import cli
 from tests.support.run_builders import FakeCluster, disordered_sample_run, sample_run, verdict_rows
 from tests.support.waiting import LIMIT
-from votesync_cli.runs import store
+from votesync_cli.evidence.runs import store
 
 
 @pytest.fixture
@@ -242,5 +242,5 @@ def test_a_page_that_is_written_window_by_window_has_the_data_of_the_whole_run(t
 
     at_once = write_page()
     assert '"violations":[["order"' in at_once
-    monkeypatch.setattr("votesync_cli.votelog.log_index.WINDOW_ROUNDS", 2)
+    monkeypatch.setattr("votesync_cli.evidence.votelog.log_index.WINDOW_ROUNDS", 2)
     assert write_page() == at_once

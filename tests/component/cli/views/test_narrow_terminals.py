@@ -10,16 +10,16 @@ import termios
 
 import pytest
 
-from votesync_cli.analysis.snapshot import RoundMeter, build_snapshot
+from votesync_cli.cluster.engines.base import NodeStatus
 from votesync_cli.commands import doctor, status
-from votesync_cli.engines.base import NodeStatus
+from votesync_cli.evidence.votelog.rounds import RoundView
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.result import CommandResult, Result
 from votesync_cli.views.page import show_result
-from votesync_cli.views.tail import TailPrinter
+from votesync_cli.views.tail.printer import TailPrinter
 from votesync_cli.views.terminal import create_console
-from votesync_cli.views.top import print_changes
-from votesync_cli.votelog.rounds import RoundView
+from votesync_cli.views.top.snapshot import RoundMeter, build_snapshot
+from votesync_cli.views.top.text import print_changes
 
 SAID = {"role": "follower", "term": 3, "leader": 0, "decided": 7, "last": 9, "written": 512, "queue": 1, "healthy": True}
 STATUS = status.status_table("p", tuple(NodeStatus(f"cluster_sync_{n + 1}", n, "running", SAID) for n in range(3)))

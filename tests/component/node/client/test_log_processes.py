@@ -22,7 +22,7 @@ from tests.support.gateway_node import FakeNode
 from tests.support.ports import free_port
 from tests.support.waiting import LIMIT, eventually
 from votesync_cli import Cluster
-from votesync_cli.project.certificates import open_authority
+from votesync_cli.cluster.project.certificates import open_authority
 
 
 @pytest.fixture(scope="module")

@@ -22,16 +22,16 @@ from node_runtime.tls import client_context
 from tests.support.ports import free_port, free_ports
 from tests.support.projects import generated
 from tests.support.waiting import LIMIT, until
-from votesync_cli.engines.local.logs import read_chunks
-from votesync_cli.engines.swarm import mirror
-from votesync_cli.engines.swarm.connection import SupervisorConnection, connect_supervisor
-from votesync_cli.engines.swarm.deployed import SwarmService
-from votesync_cli.engines.swarm.engine import SwarmEngine
-from votesync_cli.engines.swarm.logs import log_copy_path, sync_log
+from votesync_cli.cluster.engines.local.logs import read_chunks
+from votesync_cli.cluster.engines.swarm import mirror
+from votesync_cli.cluster.engines.swarm.connection import SupervisorConnection, connect_supervisor
+from votesync_cli.cluster.engines.swarm.deployed import SwarmService
+from votesync_cli.cluster.engines.swarm.engine import SwarmEngine
+from votesync_cli.cluster.engines.swarm.logs import log_copy_path, sync_log
+from votesync_cli.cluster.project.certificates import open_authority
+from votesync_cli.cluster.project.kept_files import describe_kept_files
+from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
-from votesync_cli.project.certificates import open_authority
-from votesync_cli.project.kept_files import describe_kept_files
-from votesync_cli.project.services import ComposeProject
 
 TALKER = "import sys, time; print('up', flush=True); sys.stderr.write('here\\n'); time.sleep(1000)"
 STUBBORN = "import signal, time; signal.signal(signal.SIGTERM, signal.SIG_IGN); print('up', flush=True); time.sleep(1000)"
@@ -412,7 +412,7 @@ def test_a_first_start_that_is_undone_before_there_is_a_journal_loses_none(begin
 
 
 def test_a_new_node_is_not_mistaken_for_the_one_before_whose_container_is_still_ending(begin, project, monkeypatch):
-    monkeypatch.setattr("votesync_cli.engines.swarm.first_start._START_TIMEOUT", 0.3)
+    monkeypatch.setattr("votesync_cli.cluster.engines.swarm.first_start._START_TIMEOUT", 0.3)
     engine, manager = _engine(project, begin, sys.executable, "-c", TALKER)
     engine.first_starts.start_in_background(project, "cluster_sync_1", "another run")
     engine.first_starts.close()

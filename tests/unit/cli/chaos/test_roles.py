@@ -3,7 +3,7 @@
 import pytest
 
 from votesync_cli.chaos.inject import nodes_with_role
-from votesync_cli.engines.base import NodeStatus
+from votesync_cli.cluster.engines.base import NodeStatus
 
 
 def node(number: int, role: str = "follower", term: int = 3, writer: int | None = None) -> NodeStatus:

@@ -5,12 +5,12 @@ import shlex
 import pytest
 from typer.testing import CliRunner
 
-from votesync_cli.app import app
+from votesync_cli.commands.app import app
 from votesync_cli.lab.demo.grep import grep
 from votesync_cli.lab.demo.player import WIDTH, format_command, plan_start, shorten_verdict
 from votesync_cli.lab.demo.scenarios import VERIFY_STEP
 from votesync_cli.lab.demo.steps import Setup
-from votesync_cli.web.lesson import LESSONS
+from votesync_cli.lab.live.lesson import LESSONS
 
 
 def commands(name):

@@ -16,7 +16,7 @@ from node_runtime.protocol.votelog import encode
 from tests.support.cli import ROOT, votesync
 from tests.support.verify_builders import closed_round, file_of, good_rounds, write_histories, write_output
 from tests.support.vote_builders import NODES, logs_of
-from votesync_cli.runs import store
+from votesync_cli.evidence.runs import store
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.normalize import normalized_file
 from votesync_cli.verify.promises import PROMISES, RULES, promise_of

@@ -8,7 +8,7 @@ import pytest
 from tests.support.cli import votesync
 from tests.support.files import find_files
 from tests.support.verify_builders import closed_round, file_of, good_rounds, write_histories, write_output
-from votesync_cli.runs import store
+from votesync_cli.evidence.runs import store
 from votesync_cli.verify.summary import summarize
 
 ROUNDS = good_rounds(10)

@@ -7,9 +7,9 @@ import pytest
 
 from tests.support import snapshots
 from tests.support.result_builders import sample_results
+from votesync_cli.evidence.votelog.text import format_list, spell_out_symbols
 from votesync_cli.result import PagePart, Quote, Table
 from votesync_cli.views.page import MAX_BAR_WIDTH, page_in_words, render_page_text
-from votesync_cli.votelog.text import format_list, spell_out_symbols
 
 RESULTS = sample_results()
 SIGNS = re.compile(r"[^\x20-\x7e]|[@#*]{2,}| {2,}|\t")

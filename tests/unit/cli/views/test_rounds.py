@@ -10,13 +10,13 @@ from rich.console import Console
 from tests.support import snapshots
 from tests.support.run_builders import FakeCluster
 from tests.support.vote_logs import make_cluster_event, read_stream
+from votesync_cli.evidence.votelog.events import ClusterEvent
+from votesync_cli.evidence.votelog.rounds import RoundView, StreamItem
+from votesync_cli.evidence.votelog.text import format_count, format_duration, sparkline
+from votesync_cli.evidence.votelog.wording import describe_group, group_similar_events
 from votesync_cli.views.rounds import DenseTable, SentenceRenderer
-from votesync_cli.views.tail import TailPrinter
+from votesync_cli.views.tail.printer import TailPrinter
 from votesync_cli.views.terminal import PIPE_TABLE_WIDTH, UNLIMITED_WIDTH
-from votesync_cli.votelog.events import ClusterEvent
-from votesync_cli.votelog.rounds import RoundView, StreamItem
-from votesync_cli.votelog.text import format_count, format_duration, sparkline
-from votesync_cli.votelog.wording import describe_group, group_similar_events
 
 
 def story() -> list[StreamItem]:

@@ -7,7 +7,7 @@ import pytest
 from node_runtime.protocol.block_parser import find_blocks
 from node_runtime.protocol.blocks import SEPARATOR, native_block, render_block
 from votesync.entries import EntryParser
-from votesync_cli.votelog.blocks import parse_file_rounds
+from votesync_cli.evidence.votelog.blocks import parse_file_rounds
 
 DAMAGED_FILE = b"".join(
     [

@@ -17,7 +17,7 @@ from node_runtime.tls import client_context, load_token
 from tests.support.gateway_node import FakeNode
 from tests.support.peers import each_loop
 from tests.support.waiting import LIMIT, eventually
-from votesync_cli.project.certificates import CertificateAuthority, open_authority
+from votesync_cli.cluster.project.certificates import CertificateAuthority, open_authority
 
 
 @pytest.fixture(scope="module")

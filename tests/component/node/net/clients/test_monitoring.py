@@ -16,7 +16,7 @@ from tests.scenarios.harness import Group
 from tests.support.cli import ROOT
 from tests.support.gateway_node import FakeNode
 from tests.support.waiting import LIMIT, eventually
-from votesync_cli.project.certificates import open_authority
+from votesync_cli.cluster.project.certificates import open_authority
 
 
 async def say(node: FakeNode, *chunks: bytes) -> str:

@@ -16,7 +16,7 @@ from node_runtime.protocol.messages import Forward, PeerMessage, RoundMessage
 from node_runtime.tls import client_context, peer_identity
 from tests.support.peers import ANSWER, CLUSTER, Peer, each_loop, free_addresses, vote
 from tests.support.waiting import eventually
-from votesync_cli.project.certificates import CertificateAuthority, open_authority
+from votesync_cli.cluster.project.certificates import CertificateAuthority, open_authority
 
 
 @pytest.fixture(scope="module")

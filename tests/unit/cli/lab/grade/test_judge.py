@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 
 from tests.support.grade_builders import SECOND, make_trial, resend, round_bytes, sent_message
+from votesync_cli.evidence.votelog.node_output import NodeOutput
+from votesync_cli.evidence.votelog.sections import CriticalSection
 from votesync_cli.lab.grade import promises as named
 from votesync_cli.lab.grade.judge import Grade, judge_trial
 from votesync_cli.lab.grade.trial import PhaseOutcome, ReaderViolation, Reply, SplitWriting, Trial, TrialFault, TrialMessage
-from votesync_cli.votelog.node_output import NodeOutput
-from votesync_cli.votelog.sections import CriticalSection
 
 FIRST, SECOND_ONE = sent_message("c0", 1, 0.0, 0.1), sent_message("c1", 1, 0.2, 0.3, node=1)
 GOOD = round_bytes(FIRST) + round_bytes(SECOND_ONE, node=1)

@@ -1,0 +1,42 @@
+"""What `up` and `status` say about the bytes that a repair has kept."""
+
+import pytest
+
+from tests.support.projects import generated
+from tests.support.stopped_cluster import file_with
+from votesync_cli.cluster.project.kept_files import describe_kept_files
+
+FILE = file_with(20_000)
+START = FILE.index(b"Container", 1_000_000)
+PART = FILE[START : FILE.index(b"Container", START + 1000)]
+
+
+def describe(directory, kept, name=f"output-kept-{START}-0123456789ab.txt"):
+    project = generated(directory)
+    project.shared_dir.mkdir()
+    project.output.write_bytes(FILE)
+    (project.shared_dir / name).write_bytes(kept)
+    note = describe_kept_files(project)
+    assert name in note
+    return note
+
+
+@pytest.mark.parametrize(
+    "kept",
+    [PART[130:-70], b"".join(sorted(PART.splitlines(keepends=True))), PART.replace(b"\n", b"\r\n")],
+    ids=["moved by a deletion", "sorted", "CRLF"],
+)
+def test_kept_lines_that_are_all_in_the_file_can_be_deleted(tmp_path, kept):
+    assert "Every line of that is in the file" in describe(tmp_path, kept)
+
+
+def test_an_edited_line_is_quoted_without_its_control_characters(tmp_path):
+    note = describe(tmp_path, PART.replace(b"client", b"\x1b[2Jmy edit", 1))
+    assert "in one line: 'Mensagem: \\x1b[2Jmy edit writer" in note
+    assert "no message is lost" in note
+
+
+def test_nothing_is_claimed_about_a_file_that_was_not_compared(tmp_path):
+    note = describe(tmp_path, PART, "output-kept-renamed.txt")
+    assert "was not compared" in note
+    assert "lost" not in note

@@ -1,0 +1,46 @@
+"""The recorded answers of docker compose are what the real one says, and it reads generated files as votesync does."""
+
+import json
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.compose.cases import CASES
+from tests.compose.real import ANSWERS, ask_compose, find_compose
+from votesync_cli.cluster.project.compose.file import load, render
+from votesync_cli.cluster.project.compose.sources import find_sources
+from votesync_cli.cluster.project.spec import ClusterSpec
+
+pytestmark = pytest.mark.long
+
+
+@pytest.fixture(scope="module")
+def compose():
+    """The command of docker compose 2 or later, which is fetched if there is none."""
+    if find_compose() is None:
+        script = Path(ANSWERS).with_name("fetch.sh")
+        fetched = subprocess.run(["bash", script], capture_output=True, text=True, check=False)
+        if fetched.returncode != 0:
+            pytest.skip(f"docker compose is not installed and cannot be fetched: {fetched.stderr.strip()[-200:]}")
+    return find_compose()
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_the_recorded_answer_is_that_of_the_real_compose(compose, tmp_path, name):
+    recorded = json.loads(ANSWERS.read_text("utf-8"))[name]
+    assert ask_compose(compose, CASES[name], tmp_path) == recorded, "to record them again: python -m tests.compose.real"
+
+
+@pytest.mark.parametrize(
+    "settings", [{}, {"listen": "0.0.0.0", "copies": True}, {"publish": 7000}, {"node": "python my.py '😀 $x é'"}], ids=str
+)
+def test_a_generated_file_means_the_same_after_compose_has_rewritten_it(compose, tmp_path, settings):
+    (tmp_path / "compose.yml").write_text(render(ClusterSpec(cluster="demo", nodes=3, **settings)), "utf-8")
+    done = subprocess.run([*compose, "-p", "demo", "config"], cwd=tmp_path, capture_output=True, check=False)
+    assert (done.returncode, done.stderr) == (0, b"")
+    (tmp_path / "all.yml").write_bytes(done.stdout)
+    generated = load(find_sources(tmp_path / "compose.yml", {}), "demo")
+    rewritten = load(find_sources(tmp_path / "all.yml", {}), "demo")
+    assert rewritten.services == generated.services
+    assert rewritten.notes == ()

@@ -1,0 +1,99 @@
+"""Services that are neither nodes nor clients change nothing about the cluster, and containers' names stand for services."""
+
+from dataclasses import replace
+
+import pytest
+import yaml
+
+from tests.support.projects import generated
+from votesync_cli.cluster.engines.docker import labels
+from votesync_cli.cluster.project.compose.file import load, render
+from votesync_cli.cluster.project.compose.sources import ComposeSources
+from votesync_cli.cluster.project.spec import ClusterSpec
+from votesync_cli.errors import ComposeFileError, UsageError
+
+LEFT = "Left to `docker compose`, as neither node nor client: app."
+
+# Each is valid for Compose, and would be refused, or get a note, in a node.
+OTHERS = {
+    "plain": {"image": "x", "command": "python app.py | tee log"},
+    "named volume": {"image": "postgres", "volumes": ["db:/var/lib/postgresql"]},
+    "public ports": {"image": "nginx", "ports": ["80:80", "53:53/udp"]},
+    "build from a repository": {"build": "https://example.org/app.git"},
+    "inline Dockerfile": {"build": {"dockerfile_inline": "FROM x"}},
+    "extends": {"extends": {"file": "base.yml", "service": "web"}},
+    "provider": {"provider": {"type": "model"}},
+    "missing env_file": {"image": "x", "env_file": "secret.env"},
+    "raw env_file": {"image": "x", "env_file": [{"path": "a.env", "format": "raw"}]},
+    "unset variable": {"image": "x", "environment": {"PASSWORD": "${PASSWORD}"}},
+    "required variable": {"image": "x", "environment": {"PASSWORD": "${PASSWORD:?set it}"}},
+    "PEERS of its own": {"image": "x", "environment": {"PEERS": "a,b"}},
+    "ID of its own": {"image": "x", "environment": ["ID=0"]},
+    "waits for a node": {"image": "x", "cpus": 1, "depends_on": {"cluster_sync_1": {"condition": "service_healthy"}}},
+}
+
+
+def read(directory, services=None, **top_level):
+    (directory / "compose.yml").write_text(render(ClusterSpec(cluster="lab", nodes=3)))
+    (directory / "compose.override.yml").write_text(yaml.safe_dump({"services": services or {}, **top_level}))
+    return load(ComposeSources((directory / "compose.yml", directory / "compose.override.yml"), {}), "lab")
+
+
+@pytest.mark.parametrize("app", OTHERS.values(), ids=OTHERS)
+def test_another_service_adds_one_note_and_changes_nothing_else(tmp_path, app):
+    project = read(tmp_path, {"app": app}, volumes={"db": {}}, networks={"back": {}})
+    assert project == replace(read(tmp_path), other_services=("app",), notes=(LEFT,))
+
+
+def test_what_concerns_the_cluster_still_gets_its_note(tmp_path):
+    variable = {"environment": {"SEED": "1${DIGIT}"}}
+    services = {"app": {"image": "x", **variable}, "cluster_sync_1": {"depends_on": ["app"], **variable}}
+    notes = read(tmp_path, services, networks={"default": {"driver": "macvlan"}}).notes
+    assert [note.rpartition(": ")[2] for note in notes] == [
+        "votesync does not wait for app.",
+        "votesync ignores `networks`.",
+        "the variable DIGIT is not set, so it is empty.",
+        "app.",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("services", "says"),
+    [
+        ({"cluster_sync_4": {"environment": {"SEED": "1"}}}, "cluster_sync_4: has no `image` and no `build`"),
+        ({"client_9": {"extends": "client_1", "environment": {"ID": "8"}}}, "does not read `extends`"),
+        ({"client_1": {"environment": {"TEXT": "${WORDS:?say what}"}}}, "WORDS is not set: say what"),
+        ({"mine": {"image": "x", "env_file": "gone.env", "environment": {"ID": "3", "PEERS": "x"}}}, "no file gone.env"),
+    ],
+)
+def test_a_mistake_in_the_cluster_is_not_taken_for_another_service(tmp_path, services, says):
+    with pytest.raises(ComposeFileError, match=says):
+        read(tmp_path, services)
+
+
+@pytest.mark.parametrize("text", ["app", "lab-app-1", "lab_app_1"])
+def test_naming_another_service_leads_to_compose(tmp_path, text):
+    with pytest.raises(UsageError, match="app is neither a node nor a client") as caught:
+        read(tmp_path, {"app": {"image": "x"}}).find_service(text)
+    assert "docker compose" in caught.value.hint
+
+
+def test_the_container_of_another_service_is_ours_only_if_votesync_created_it(tmp_path):
+    project = read(tmp_path, {"app": {"image": "x"}})
+    container = {"Command": "python -m node_runtime ctl status", "Labels": {labels.SERVICE: "app"}}
+    assert not labels.is_ours(project, container)
+    container["Labels"][labels.ROLE] = "client"
+    assert labels.is_ours(project, container)
+
+
+@pytest.mark.parametrize("project", ["lab", "my-lab_1", "cluster_sync"])
+@pytest.mark.parametrize("service", ["cluster_sync_1", "cluster_sync_2", "client_1"])
+@pytest.mark.parametrize("form", ["{}-{}-1", "{}_{}_1", "{}_{}.1.k2v8z0q4m7w1x9c3b5n6j8h0d"], ids=["v2", "v1", "swarm"])
+def test_a_service_is_found_by_the_name_of_its_container(tmp_path, project, service, form):
+    assert generated(tmp_path, cluster=project).find_service(form.format(project, service)).name == service
+
+
+@pytest.mark.parametrize("text", ["other-cluster_sync_1-1", "lab-cluster_sync_4-1", "lab-cluster_sync_1-2", "lab-0-1"])
+def test_any_other_container_is_refused_by_the_name_that_was_typed(tmp_path, text):
+    with pytest.raises(UsageError, match=f"There is no service '{text}'"):
+        generated(tmp_path, cluster="lab").find_service(text)

@@ -1,0 +1,92 @@
+"""The plots of the report: round ticks for any data, gaps, texts that do not overlap, nothing beyond the axes."""
+
+import re
+from dataclasses import replace
+from itertools import pairwise
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from tests.support.run_builders import sample_run
+from votesync_cli.views.report.chart import DOT, Chart, duration_scale, linear_scale, row_scale
+from votesync_cli.views.report.event_rows import FaultSpan
+from votesync_cli.views.report.plots import draw_report_plots
+from votesync_cli.views.report.vote_stats import LeadershipPeriod
+
+
+@pytest.mark.parametrize(
+    ("high", "unit", "ticks"),
+    [
+        (0, 1, ["0", "1"]),
+        (3, 1, ["0", "1", "2", "3"]),
+        (450, 1, ["0", "100", "200", "300", "400"]),
+        (12_345, 1, ["0", "5,000", "10,000"]),
+        (340, 1000, ["0", "0.1", "0.2", "0.3"]),
+        (1_700_000, 1_000_000, ["0", "0.5", "1", "1.5"]),
+    ],
+)
+def test_linear_axes_have_round_ticks(high, unit, ticks):
+    assert list(linear_scale(high, 5, unit).ticks.values()) == ticks
+
+
+@pytest.mark.parametrize(
+    ("values", "ticks"),
+    [
+        ([0], ["1µs", "2µs"]),
+        ([1000], ["1ms", "2ms"]),
+        ([3100, 18_000], ["2ms", "5ms", "10ms", "20ms"]),
+        ([900, 1_300_000], ["1ms", "10ms", "100ms", "1s"]),
+    ],
+)
+def test_axes_for_durations_have_round_ticks(values, ticks):
+    assert list(duration_scale(values, 6).ticks.values()) == ticks
+
+
+@given(st.lists(st.integers(0, 10**10), min_size=1), st.integers(6, 16))
+def test_durations_of_any_size_lie_within_their_axis(values, most):
+    axis = duration_scale(values, most)
+    assert axis.low <= max(1, min(values))
+    assert max(values) < axis.high
+    assert len(axis.ticks) >= 2
+    places = [axis.position_of(value) for value in sorted(values)]
+    assert places == sorted(places)
+    assert 0 <= places[0] <= places[-1] <= 1
+
+
+def test_a_line_has_a_gap_where_there_is_no_data():
+    chart = Chart(180, 100, linear_scale(10, 5), linear_scale(10, 5), "")
+    chart.draw_line("p50", [(0, 0), (5, 5), None, (10, 10)], DOT)
+    assert '<path class="p50 line" d="M64.0 110.0L114.0 60.0M164.0 10.0">' in chart.to_svg("", "")
+
+
+@given(st.lists(st.tuples(st.integers(0, 1000), st.text("abc", min_size=1, max_size=30)), max_size=20))
+def test_notes_do_not_overlap_and_fit_the_chart(notes):
+    chart = Chart(380, 100, linear_scale(1000, 1), row_scale(["row"]), "", above=2)
+    chart.draw_notes((value, text, "fault") for value, text in sorted(notes))
+    texts = re.findall(r'<text x="([\d.-]+)" y="(\d+)" class="fault">(\w+)<', chart.to_svg("", ""))
+    assert bool(texts) == bool(notes)
+    for row in {y for _, y, _ in texts}:
+        ends = [(float(x), float(x) + 6.4 * len(text)) for x, y, text in texts if y == row]
+        assert all(start >= 0 and end <= 380.1 for start, end in ends)
+        assert all(end < start for (_, end), (start, _) in pairwise(ends))
+
+
+def test_names_are_escaped():
+    chart = Chart(380, 100, linear_scale(1, 1), row_scale(["<b>"]), "a & b")
+    chart.draw_bar("leads", 0, 1, '"<i>"', 0)
+    drawn = chart.to_svg('"<u>"', "<s>")
+    assert not re.search(r"<[buis]>", drawn)
+    assert 'aria-label="&quot;&lt;u&gt;&quot;. &lt;s&gt;"' in drawn
+
+
+def test_leaders_and_faults_before_and_after_the_plotted_time_are_left_out(tmp_path):
+    model, late = sample_run().report(tmp_path), 10**9
+    assert "leads term" in draw_report_plots(model)["lanes"].wide
+    model.fault_spans = [FaultSpan(-9, -1, "cut", (0,)), FaultSpan(late, late + 1, "cut", (0,))]
+    model.votes = replace(
+        model.votes, leaderships=[LeadershipPeriod(0, 1, -9, -1, ""), LeadershipPeriod(1, 2, late, late + 1, "")]
+    )
+    for plot in draw_report_plots(model).values():
+        drawn = plot.wide.partition("</desc>")[2]
+        assert not re.search("cut at|term", drawn)

@@ -1,0 +1,232 @@
+"""The content of a report on fictitious runs: votes, leaders, waits, moments, tables, and its Markdown."""
+
+import json
+
+import pytest
+
+from tests.support import snapshots
+from tests.support.run_builders import EPOCH, FakeCluster, sample_run
+from tests.support.verify_builders import write_history
+from votesync_cli.evidence.votelog.fault_intervals import FaultInterval, find_noticed_intervals
+from votesync_cli.evidence.votelog.recording import find_downtimes, parse_manual_actions
+from votesync_cli.verify.history import read_histories
+from votesync_cli.views.report import tables
+from votesync_cli.views.report.clients import summarize_clients
+from votesync_cli.views.report.event_rows import FaultSpan, manual_action_rows
+from votesync_cli.views.report.highlights import MAX_DRAWN, REASON_KINDS
+from votesync_cli.views.report.incidents import group_incidents
+from votesync_cli.views.report.markdown import code_block, escape_markdown, render_markdown
+from votesync_cli.views.report.vote_stats import find_leadership_periods
+
+
+@pytest.fixture(scope="module")
+def model(tmp_path_factory):
+    """The report of the story."""
+    return sample_run().report(tmp_path_factory.mktemp("story"))
+
+
+# --- votes, turns, leaders ---
+
+
+def test_each_node_has_its_votes_turns_and_terms(model):
+    own = {node.node: node for node in model.votes.nodes}
+    assert (own[0].yes, own[0].terms, own[2].terms) == (4, 1, 1)
+    assert dict(own[2].no) == {"session": 1}
+    assert all(node.yes + node.late + node.silent + sum(node.no.values()) == 4 for node in own.values())
+    assert sum(node.turns for node in own.values()) == 3 + 2 + 2 + 1
+    assert (model.votes.elections, model.votes.terms, model.votes.stalls) == (2, 2, 1)
+    assert model.votes.states == {"written": 4}
+
+
+def test_a_leader_leads_until_it_steps_down(model):
+    first, second = model.votes.leaderships
+    assert (first.node, first.term, first.why) == (0, 1, "node 2 is in term 2")
+    assert (second.node, second.term, second.why) == (2, 2, "the run ended")
+    assert first.end <= second.start
+    assert model.votes.leaderless == second.start - first.end
+
+
+def test_a_dead_leader_leads_until_another_node_loses_contact():
+    maker = FakeCluster()
+    maker.round(0)
+    maker.now += 500_000
+    lost = maker.now
+    maker.log_event(1, "peer_down", peer=0, reason="connection lost")
+    maker.log_event(1, "election", after=400_000, term=2, pre=False)
+    maker.log_event(1, "leader", term=2, votes=[1, 2, 3], took_us=900)
+    first, second = find_leadership_periods(maker.recording().events)
+    assert (first.end, first.why) == (lost, "the connection was lost")
+    assert second.node == 1
+
+
+def test_a_node_is_down_since_contact_was_lost():
+    maker = FakeCluster()
+    maker.log_event(1, "peer_down", after=700_000, peer=3, reason="connection lost")
+    lost_at = maker.now
+    maker.now += 1_000_000
+    maker.start(3)
+    (down,) = find_noticed_intervals(maker.recording())
+    assert (down.node, down.kind, down.start, down.is_open) == (3, "down", lost_at, False)
+
+
+def test_simultaneous_faults_are_merged():
+    intervals = [
+        FaultInterval(3, 1_500_000, 9_000_000, "down", ""),
+        FaultInterval(1, 8_000_000, 9_000_000, "down", ""),
+        FaultInterval(0, 100, 3_000_000, "cut", ""),
+        FaultInterval(2, 200, 3_000_100, "cut", ""),
+        FaultInterval(4, 300, 4_000_000, "cut", ""),
+    ]
+    spans = [incident.span for incident in group_incidents(intervals)]
+    down = FaultSpan(1_500_000, 9_000_000, "down", (3,))
+    assert spans[:3] == [FaultSpan(100, 3_000_100, "cut", (0, 2)), FaultSpan(300, 4_000_000, "cut", (4,)), down]
+    assert [span.describe(5) for span in spans] == ["cut at nodes 0 and 2", "cut at node 4", "node 3 down", "node 1 down"]
+    assert FaultSpan(0, 1, "cut", (0, 1, 2)).describe(3) == "cut at all nodes"
+
+
+def test_manual_actions_are_listed_and_a_pause_lasts_until_unpause():
+    rows: list[object] = [
+        {"ts": 1000.5, "mono": 500_000, "verb": "pause", "what": "cluster_sync_3"},
+        {"ts": 1000.6, "mono": 600_000, "verb": "fault", "what": "cut 0 1"},  # the nodes tell of it
+        {"ts": 1002, "mono": 2_000_000, "verb": "unpause", "what": "cluster_sync_3"},
+        {"ts": 2003.0, "mono": 77, "verb": "pause", "what": "cluster_sync_1"},  # after a reboot
+        {"ts": "x"},
+        [1],
+    ]
+    actions = parse_manual_actions([*(json.dumps(row).encode() for row in rows), b"torn {"])
+    events, paused = manual_action_rows(actions, 1_000_000_000), find_downtimes(actions, 1_000_000_000, 1_100_000_000)
+    assert [(event.t, event.kind) for event in events] == [(500_000, "pause"), (2_000_000, "unpause"), (1_003_000_000, "pause")]
+    assert paused == [(500_000, 2_000_000, 2), (1_003_000_000, 1_100_000_000, 0)]
+    assert FaultSpan(0, 1, "paused", (2,)).describe(5) == "node 2 paused"
+
+
+def test_events_before_the_cluster_was_recreated_are_ignored():
+    maker = FakeCluster()
+    maker.round(0)
+    for node in range(5):
+        maker.log_event(node, "start", term=0, version=1, cluster="made", nodes=5, pid=2, last=0, writer="winner")
+    kept = maker.recording().events
+    assert {event.kind for event in kept} == {"start"}
+    assert len(kept) == 5
+
+
+# --- clients ---
+
+
+def test_latency_is_measured_from_the_first_attempt_to_the_acknowledgement(model):
+    assert model.wait.samples == 8
+    own = {client.session: client for client in model.clients or ()}
+    assert own["3"].wait.maximum > 250_000  # its turn stalled
+    assert (own["4"].sent, own["4"].acked, own["4"].open) == (1, 1, 0)
+    assert sum(bucket.samples for bucket in model.wait_histogram) == 8
+
+
+def test_events_of_another_clock_are_placed_by_wall_clock_time(tmp_path):
+    maker = sample_run()
+    history = [row | {"mono": row["mono"] + 7_000_000_000} for row in maker.histories["3"]]  # same time of day
+    people = summarize_clients(read_histories([write_history(tmp_path / "shifted.jsonl", history)]), EPOCH * 10**6)
+    assert people.wall_clock_messages == 2
+    assert people.sends[b"3"][0] == maker.histories["3"][1]["mono"]
+    assert people.rows[0].wait == sample_run().report(tmp_path / "plain").clients[3].wait
+
+
+def test_the_rates_add_up_to_the_number_of_messages(model):
+    cut = model.curves.grid
+    assert sum(model.curves.rate) * cut.width / 1e6 == pytest.approx(8)
+    assert model.messages == 8
+
+
+# --- moments ---
+
+
+def test_notable_moments_are_elections_stalls_rejections_and_slow_rounds(model):
+    kinds = {reason.kind for moment in model.highlights for reason in moment.reasons}
+    assert kinds == {"election", "stall", "refusal", "slow"}
+    assert all(moment.svg.startswith("<svg") for moment in model.highlights)
+    stalled = next(moment for moment in model.highlights if any(reason.kind == "stall" for reason in moment.reasons))
+    assert stalled.first == 4
+    assert "turn 0 stalled: no answer from node 3 for 250ms" in [reason.text for reason in stalled.reasons]
+
+
+def test_only_the_most_interesting_moments_are_drawn_and_the_others_listed(tmp_path):
+    maker = FakeCluster()
+    for number in range(3 * MAX_DRAWN):
+        maker.round(1, stalls=None if number % 3 else 1)
+        maker.round(1)
+    maker.elect(1)
+    maker.round(1)
+    model = maker.report(tmp_path)
+    shown = [moment for moment in model.highlights if moment.svg]
+    assert len(shown) == MAX_DRAWN
+    assert len(model.highlights) > MAX_DRAWN
+    assert any(reason.kind == "election" for moment in shown for reason in moment.reasons)
+    assert max(moment.rank for moment in shown) <= REASON_KINDS.index("stall")
+    assert all(moment.undrawn for moment in model.highlights if not moment.svg)
+
+
+def test_an_election_after_the_last_round_is_included(tmp_path):
+    maker = FakeCluster()
+    maker.round(1)
+    maker.elect(1)
+    moment = maker.report(tmp_path).highlights[-1]
+    assert (moment.name, moment.last) == ("round 2 to the end", None)
+    assert "leads term 2" in moment.svg
+
+
+# --- words ---
+
+
+def test_events_are_chronological_and_merged_over_all_nodes(model):
+    texts = [event.text for event in model.events]
+    assert texts[0] == "nodes 0, 1, 2, 3 and 4 started with an empty journal"
+    assert "node 2 voted no on round 3: session" in texts
+    assert "node 3: cut from 3 to 0" in texts
+    assert [event.t for event in model.events] == sorted(event.t for event in model.events)
+    assert model.fault_spans[0].kind == "cut"
+
+
+def test_a_long_table_keeps_its_first_and_last_rows(tmp_path):
+    maker = FakeCluster()
+    for _ in range(300):
+        maker.now += 2_000_000
+        maker.fault(1, "cut", 600_000)
+    cut = tables.events_table(maker.report(tmp_path))
+    assert len(cut.table.rows) == tables.MAX_EVENT_ROWS
+    assert "rows between the first 100 and the last 100 are omitted" in cut.left_out
+    assert "started" in cut.table.rows[0][2]
+
+
+def test_the_report_as_json_is_one_valid_object(model):
+    (row,) = model.to_json()
+    again = json.loads(json.dumps(row))
+    assert again["messages"] == 8
+    assert again["wait"]["p99"] == model.wait.p99
+    assert again["verdict"][-1]["verdict"] == "PASS"
+    assert "svg" not in str([key for moment in again["moments"] for key, value in moment.items() if value])
+
+
+@pytest.mark.parametrize(
+    ("plain", "marked"),
+    [
+        ("a|b", r"a\|b"),
+        ("<img src=x>", r"\<img src=x\>"),
+        ("`x` *y*", r"\`x\` \*y\*"),
+        ("two\nlines", "two lines"),
+        ("[a](javascript:b)", r"\[a\](javascript:b)"),
+        ("&lt;", r"\&lt;"),
+    ],
+)
+def test_text_is_escaped_in_markdown(plain, marked):
+    assert escape_markdown(plain) == marked
+
+
+def test_a_code_fence_is_longer_than_any_fence_inside():
+    assert code_block("``` a ````").startswith("`````\n")
+
+
+def test_a_short_run_has_few_intervals_so_that_its_curves_are_smooth(model):
+    assert model.curves.grid.parts <= 10
+
+
+def test_the_report_as_markdown(model):
+    snapshots.assert_matches("report_md", "".join(render_markdown(model)))

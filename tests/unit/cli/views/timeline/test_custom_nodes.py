@@ -1,0 +1,183 @@
+"""The critical sections that nodes of your own print, and what `timeline` and `explain` make of their recorded runs."""
+
+import json
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from node_runtime.protocol.blocks import SEPARATOR, native_block
+from node_runtime.protocol.votelog import encode
+from tests.support.cli import votesync
+from votesync_cli.evidence.votelog.activity import label_message
+from votesync_cli.evidence.votelog.sections import CriticalSection, find_overlaps, is_marker_without_time, read_sections
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.lab.live.command import render_recorded_page
+
+NOW = 1_800_000_000
+
+
+@pytest.mark.parametrize("time", ["1800000000.25", "1800000000250", "1800000000250000", "1800000000250000000"])
+def test_times_may_be_in_seconds_or_smaller_units(time):
+    assert read_sections(1, [f"ENTER {time}", f"[node 1] LEAVE: {time}\r"], -NOW * 10**6) == [
+        CriticalSection(250_000, 250_000, 1)
+    ]
+
+
+def test_a_node_that_died_in_its_section_holds_nothing_afterwards():
+    died = read_sections(0, [f"ENTER {NOW}", f"ENTER {NOW + 5}LEAVE {NOW + 6}", f"LEAVE {NOW + 9}"], -NOW * 10**6)
+    assert died == [CriticalSection(0, 0, 0, has_left=False, uncertainty=999_999), CriticalSection(5_000_000, 6_000_000, 0)]
+    assert find_overlaps([*died, CriticalSection(1_000_000, 2_000_000, 1), CriticalSection(7_000_000, 8_000_000, 1)]) == []
+    assert len(find_overlaps([*died, CriticalSection(-5, 1_000_000, 1)])) == 1
+
+
+@given(st.integers(1, 10**6 - 2), st.sampled_from(["{}.{:06}", "{}{:06}", "{}{:06}000"]), st.integers(0, 30), st.booleans())
+def test_output_that_is_cut_off_anywhere_shows_no_false_overlap(microseconds, form, length, is_restarted):
+    cut_off = f"ENTER {form.format(NOW, microseconds)}"[:length]
+    line = f"{cut_off}ENTER {NOW + 5}.5" if is_restarted else cut_off
+    entered = read_sections(0, [line], -NOW * 10**6)
+    assert find_overlaps([*entered, CriticalSection(-5, microseconds, 1)]) == []
+
+
+def test_a_mark_without_a_unix_time_is_recognized():
+    assert [is_marker_without_time(line) for line in ("ENTER", "LEAVE 12.5", f"ENTER {NOW}", "ENTERING")] == [
+        True,
+        True,
+        False,
+        False,
+    ]
+
+
+@given(st.lists(st.tuples(st.integers(0, 30), st.integers(0, 5), st.integers(0, 2))))
+def test_an_overlap_is_found_exactly_if_two_nodes_were_inside_at_once(rows):
+    sections = [CriticalSection(start, start + length, node) for start, length, node in rows]
+    is_there = any(a.node != b.node and a.start < b.end and b.start < a.end for a in sections for b in sections)
+    assert bool(find_overlaps(sections)) == is_there
+
+
+@pytest.fixture
+def run(tmp_path):
+    """A recorded run: c0:1 is written twice by overlapping nodes, and c0:2 is acknowledged and lost. Times are milliseconds."""
+
+    def event(kind, at, **fields):
+        return json.dumps({"event": kind, "session": "c0", "mono": at * 1000, **fields})
+
+    history = [
+        event("begin", 0, ts=float(NOW), boot="b", to=None, **{"from": 1}),
+        event("invoke", 10, seq=1, time=7, text="a", node=0),
+        event("resend", 11, node=1, to=1, **{"from": 1}),
+        event("ok", 45, seq=1, round=None, offset=None),
+        event("invoke", 50, seq=2, time=8, text="b", node=0),
+        event("ok", 60, seq=2, round=None, offset=None),
+    ]
+    files = {
+        "history/client_0.jsonl": "\n".join(history),
+        "votes/cluster_sync_1.log": f"ENTER {NOW}.020\nLEAVE {NOW}.040\nException in thread Thread-1:\nKeyError: 'b'",
+        "votes/cluster_sync_2.log": f"ENTER {NOW}.030\nLEAVE {NOW}.050",
+        "clients/links.log": "",
+    }
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(text + "\n", "utf-8")
+    (tmp_path / "output.txt").write_bytes(b"".join(native_block(node, "c0", 7, "a") + SEPARATOR for node in (0, 1)))
+    return tmp_path
+
+
+def test_the_timeline_has_a_bar_for_each_section_and_marks_the_overlap(run):
+    votesync(run, "timeline", "--run", ".", "--svg", "a.svg")
+    assert "node 1 is in the critical section" in (run / "a.svg").read_text("utf-8")
+    head, *rows = map(json.loads, votesync(run, "timeline", "--run", ".", "--json").stdout.splitlines())
+    assert head["lanes"] == ["node 0", "node 1", "client c0"]
+    assert head["notes"] == ["Node 0 printed KeyError: 'b'"]
+    bars = [(row["lane"], row["start"], row["end"], row["round"]) for row in rows if row["is"] == "holds"]
+    assert bars == [("node 0", 10_000, 30_000, 1), ("node 1", 20_000, 40_000, 2)]
+    assert [(row["rule"], row["start"], row["end"]) for row in rows if row["is"] == "violation"] == [
+        ("one-writer", 20_000, 30_000)
+    ]
+
+
+def test_the_timeline_can_be_limited_to_rounds_of_the_file(run):
+    for choice in ("--last", "1"), ("--rounds", "2"):
+        shown = votesync(run, "timeline", "--run", ".", *choice).stdout
+        assert "node 1 is in the critical section for 20.0ms" in shown
+        assert "node 0 is in" not in shown
+
+
+def test_the_page_has_the_rounds_of_the_file_and_the_overlap(run):
+    page = render_recorded_page(GlobalOptions(), run)
+    assert "node 1 entered the critical section while node 0 was in it" in page
+    assert '[4,1,"c0","a",40000,2]' in page
+
+
+def test_explain_names_what_went_wrong_with_a_message(run):
+    for question in "c0:1", "4", "r2":
+        twice = votesync(run, "explain", question, "--run", ".").stdout
+        assert "Message c0:1 is in the file 2 times, in lines 1, 4." in twice
+        assert "node 1 entered the critical section while node 0 was in it" in twice
+    lost = votesync(run, "explain", "c0:2", "--run", ".").stdout
+    assert "Message c0:2 was acknowledged, but it is not in the file." in lost
+    assert "Node 0 printed KeyError: 'b'" in lost
+    assert "has no block or round r9" in votesync(run, "explain", "r9", "--run", ".", code=3).stderr
+
+
+def record(at, **fields):
+    """A line of the links' log at this millisecond."""
+    return encode({"ts": round(NOW + at / 1000, 6), "mono": at * 1000, **fields})
+
+
+def message_record(at, text, *, sent=None, arrives=None, **fields):
+    arrivals = [at * 1000] if arrives is None else [time * 1000 for time in arrives]
+    route = {"message": at, "from": 0, "to": 1}
+    return record(at, **route, sent=(sent or at) * 1000, arrives=arrivals, size=len(text), text=text, **fields)
+
+
+@pytest.mark.parametrize(
+    ("text", "label"),
+    [
+        ('{"sender": "a", "kind": "request", "clock": 3}', "request"),
+        ('{"term":1,"msgType":"AppendEntries","entries":[{"text":"cut off he', "AppendEntries"),
+        ("{'type': 2, 'id': 1}", "2"),
+        ('{"RequestVote": {"term": 4}}', "RequestVote"),
+        ('["token", 4]', "token"),
+        ("REQUEST 4 1 and more", "REQUEST 4 1"),
+        ("\x1b[2Jand-a-very-long-word", "\\x1b[2Jand-a-very-l…"),
+    ],
+)
+def test_a_message_is_labelled_with_its_type_or_its_first_words(text, label):
+    assert label_message(text) == label
+
+
+def test_the_timeline_shows_messages_what_faults_did_to_them_and_printed_lines(run):
+    records = [
+        message_record(12, '{"type":"ask"}\n'),
+        message_record(13, "LOST 1\n", arrives=[], fate="dropped"),
+        message_record(14, "SLOW\n", arrives=[19], fate="delayed"),
+        message_record(15, "LATE\n", arrives=[], fate="held"),
+        record(16, message=5, **{"from": 1}, to=0, sent=16_000, arrives=[16_000], size=2, hex="00ff"),
+        record(17, printed="waiting \x1b[2J", service="cluster_sync_2"),
+        message_record(18, "LATE\n", sent=15, fate="held"),
+        record(19, unrecorded=7),
+        message_record(19, "cut off")[:-20],
+    ]
+    (run / "clients/links.log").write_bytes(b"".join(records))
+    shown = votesync(run, "timeline", "--run", ".", "--plain").stdout
+    assert "7 messages or printed lines came too fast to be recorded." in shown
+    assert [line for line in shown.splitlines() if line.startswith("at 0.00") and "c0:1" not in line] == [
+        'at 0.002000 seconds: node 0: ask to node 1: {"type":"ask"}',
+        "at 0.003000 seconds: node 0: LOST 1 to node 1, dropped",
+        "at 0.004000 seconds: node 0: SLOW to node 1, delayed by 5.00 milliseconds",
+        "at 0.005000 seconds: node 0: LATE to node 1, held by a cut",
+        "at 0.006000 seconds: node 1: 2 bytes to node 0: 00 ff",
+        "at 0.007000 seconds: node 1 prints: waiting \\x1b[2J",
+        "at 0.008000 seconds: node 0: LATE to node 1, delivered after being held for 3.00 milliseconds",
+    ]
+
+
+def test_a_failure_is_shown_with_the_messages_before_it_on_the_clock_of_the_verdict(run):
+    early = [message_record(at, f"early {at}") for at in range(-100, 0)]
+    late = [message_record(at, f"late {at}") for at in range(100, 200)]
+    (run / "clients/links.log").write_bytes(b"".join(early + late))
+    (run / "verdict.jsonl").write_text(json.dumps({"verdict": "FAIL", "origin_mono": 10_000}), "utf-8")
+    shown = votesync(run, "timeline", "--run", ".", "--plain", "--verdict", "verdict.jsonl").stdout
+    assert "at 0.020000 seconds, round 2: violation of: one-writer" in shown
+    assert [f"{text} to" in shown for text in ("early -41", "early -40", "late 110", "late 120")] == [False, True, True, False]

@@ -1,1 +1,0 @@
-"""Operations on a cluster that several commands share, so that no command has to call another one."""

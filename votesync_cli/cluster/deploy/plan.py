@@ -1,0 +1,109 @@
+"""Compares the desired with the observed state, and returns the steps of `up` with their reasons, and their rollback.
+
+An operation is one call on an engine (`recreate` is two). Removals come first, then nodes, then clients. A second `up` has
+nothing to do, because a client that finished and exited with 0 is left alone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Literal
+
+from votesync_cli.cluster.engines.base import ServiceState
+from votesync_cli.cluster.project.services import ComposeProject, Service
+
+OperationKind = Literal["create", "start", "unpause", "recreate", "remove", "stop", "pause", "nothing"]
+
+
+@dataclass(frozen=True, slots=True)
+class Operation:
+    """One step: what to do with which service, and why."""
+
+    kind: OperationKind
+    service: str
+    role: str
+    reason: str = ""
+
+    @property
+    def activity(self) -> str:
+        """What happens during this step, such as `creating`."""
+        return "stopping" if self.kind == "stop" else f"{self.kind.removesuffix('e')}ing"
+
+    @property
+    def progress_line(self) -> str:
+        """The progress line of this step."""
+        action = self.activity.capitalize()
+        if self.kind in {"recreate", "remove"}:
+            return f"{action} {self.service}: {self.reason}"
+        return f"{action} {self.service}"
+
+
+def plan(
+    project: ComposeProject, observed: Iterable[ServiceState], placement: Mapping[str, str] | None = None
+) -> tuple[Operation, ...]:
+    """Return the operations that turn the observed services into the project's. `placement` is from `describe_placement`."""
+    by_name = {existing.service: existing for existing in observed}
+    wanted = {service.name for service in project.services}
+    orphans = [existing for name, existing in sorted(by_name.items()) if name not in wanted]
+    orphans.sort(key=lambda orphan: orphan.role != "client")  # clients first
+    operations = []
+    for orphan in orphans:
+        reason = f"not in {project.file.name} any more"
+        if orphan.host:
+            reason += f"; it is on {orphan.host}"
+        operations.append(Operation("remove", orphan.service, orphan.role, reason))
+    placement = placement or {}
+    for service in project.services:
+        operations.append(_plan_service(service, by_name.get(service.name), placement.get(service.name, "")))
+    return tuple(operations)
+
+
+def is_outdated(service: Service, existing: ServiceState) -> bool:
+    """Return whether a service was created with other settings or directories than it would get now."""
+    return existing.is_misplaced or existing.config_hash not in {"", service.config_hash}
+
+
+def _plan_service(service: Service, existing: ServiceState | None, placement: str) -> Operation:
+    def step(kind: OperationKind, reason: str) -> Operation:
+        return Operation(kind, service.name, service.role, reason)
+
+    if existing is None:
+        return step("create", f"not created yet; {placement}" if placement else "not created yet")
+    if existing.state == "dead":
+        return step("recreate", existing.problem or "left over from a failed removal")
+    if not existing.is_recorded:
+        return step("recreate", "running, but votesync's record of it is missing")
+    if is_outdated(service, existing):
+        return step("recreate", "the project was moved or restored" if existing.is_misplaced else "configuration changed")
+    match existing.state:
+        case "running" | "restarting":
+            return step("nothing", f"already {existing.state}")
+        case "paused":
+            return step("unpause", "paused")
+        case "created":
+            return step("start", "created but never started")
+    if service.role == "client" and existing.exit_code == 0:
+        return step("nothing", "finished")
+    if existing.exit_code is None:
+        return step("start", "exited")
+    return step("start", f"exited with code {existing.exit_code}")
+
+
+def plan_rollback(done: Sequence[Operation]) -> tuple[Operation, ...]:
+    """Return the steps that undo exactly `done`, in reverse order.
+
+    Recreated services are removed, since the old ones are gone.
+    """
+    opposite: dict[OperationKind, OperationKind] = {
+        "create": "remove",
+        "recreate": "remove",
+        "start": "stop",
+        "unpause": "pause",
+    }
+    return tuple(Operation(opposite[step.kind], step.service, step.role) for step in reversed(done) if step.kind in opposite)
+
+
+def effective_operations(operations: Iterable[Operation]) -> tuple[Operation, ...]:
+    """Return the operations that do something."""
+    return tuple(step for step in operations if step.kind != "nothing")

@@ -1,0 +1,83 @@
+"""Whether a cluster is ready: its nodes agree on a leader, are connected to a majority and report that they are healthy."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Literal, get_args
+
+from votesync_cli.cluster.engines.base import NodeStatus
+
+ReadyCondition = Literal["answer", "leader", "agreement", "majority", "health"]  # later ones depend on earlier ones
+
+
+@dataclass(frozen=True, slots=True)
+class UnmetCondition:
+    """A condition that some nodes do not meet yet."""
+
+    condition: ReadyCondition
+    nodes: tuple[NodeStatus, ...]
+
+    @property
+    def reason(self) -> str:
+        """The reason that the first of these nodes gives."""
+        return self.nodes[0].problem or self.nodes[0].get("why") or "no reason given"
+
+    def __str__(self) -> str:
+        """Return what is being waited for."""
+        names = ", ".join(node.service for node in self.nodes[:3]) + (" …" if len(self.nodes) > 3 else "")
+        match self.condition:
+            case "leader":
+                return "a leader"
+            case "agreement":
+                return "the nodes to agree on a leader"
+            case "answer":
+                return f"{names} to answer"
+            case "majority":
+                return f"{names} to reach a majority of the nodes"
+        return f"{names} to become healthy ({self.reason})"
+
+
+def unmet_conditions(nodes: Sequence[NodeStatus]) -> tuple[UnmetCondition, ...]:
+    """Return the conditions that keep the cluster from being ready, the most basic first. Empty if it is ready."""
+    leaders = {node.get("leader") for node in nodes} - {None}
+    waiting: dict[ReadyCondition, list[NodeStatus]] = {condition: [] for condition in get_args(ReadyCondition)}
+    for node in nodes:
+        condition = _first_unmet_condition(node.status, len(nodes), leaders_differ=len(leaders) > 1)
+        if condition is not None:
+            waiting[condition].append(node)
+    return tuple(UnmetCondition(condition, tuple(unready)) for condition, unready in waiting.items() if unready)
+
+
+def unrepairable_nodes(nodes: Sequence[NodeStatus]) -> list[str]:
+    """Return the nodes with damaged journals if too few others are left to elect a leader that could repair them."""
+    if any(node.get("leader") is not None for node in nodes):
+        return []
+    damaged = [node.service for node in nodes if node.get("role") == "recovering"]
+    intact = len(nodes) - len(damaged)
+    has_majority = 2 * intact > len(nodes)
+    return [] if has_majority else damaged
+
+
+def agreed_leader(nodes: Sequence[NodeStatus]) -> int | None:
+    """Return the leader if all nodes that answer name the same one, else None."""
+    named = {node.get("leader") for node in nodes if node.status is not None}
+    return next(iter(named)) if len(named) == 1 else None
+
+
+def _first_unmet_condition(status: Mapping[str, Any] | None, count: int, *, leaders_differ: bool) -> ReadyCondition | None:
+    if status is None:
+        return "answer"
+    if "leader" not in status:  # a custom node reports only whether it is healthy
+        return None if status.get("healthy") else "health"
+    if status["leader"] is None:
+        return "leader"
+    if leaders_differ:
+        return "agreement"
+    peers = status.get("peers")
+    connected = 1  # the node itself
+    if isinstance(peers, Mapping):
+        connected += sum(1 for peer in peers.values() if peer.get("connected"))
+    if 2 * connected <= count:
+        return "majority"
+    return None if status.get("healthy") else "health"

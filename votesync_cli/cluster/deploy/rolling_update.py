@@ -1,0 +1,92 @@
+"""Recreates the nodes of a working cluster one at a time, the leader last, so that clients can keep writing."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+
+from votesync_cli.advice import add_project_flags, format_command
+from votesync_cli.cluster.deploy.plan import Operation
+from votesync_cli.cluster.deploy.rollout import Rollout
+from votesync_cli.cluster.engines.base import NodeStatus
+from votesync_cli.cluster.engines.node_status import query_node_statuses
+from votesync_cli.cluster.engines.polling import poll_for
+from votesync_cli.errors import TimedOut, VotesyncError
+from votesync_cli.progress import print_progress
+
+REJOIN_SECONDS = 5.0  # after this, a node with new settings is assumed to be unable to talk to those with the old ones
+
+
+def disruptive_steps(run: Rollout, steps: Sequence[Operation]) -> list[Operation]:
+    """Return the steps that recreate a healthy node. Empty for custom nodes, which cannot report that they have caught up."""
+    recreated = [step for step in steps if (step.role, step.kind) == ("node", "recreate")]
+    if not recreated or run.project.has_custom_nodes:
+        return []
+    healthy = {node.service for node in query_node_statuses(run.engine, run.project, 5.0) if node.is_healthy}
+    return [step for step in recreated if step.service in healthy]
+
+
+def roll_update(run: Rollout, steps: Sequence[Operation], *, wait: bool) -> None:
+    """Execute the steps one at a time, each after all members have caught up. The timeout applies to each node separately.
+
+    Raises: VotesyncError. The remaining nodes are then left as they are.
+    """
+    remaining = list(steps)
+    timeout = run.deadline - time.monotonic()
+    try:
+        while remaining and (members := _wait_for_members(run, wait=wait)):
+            leaders = {member.service for member in members if member.get("role") == "leader"}
+            remaining.sort(key=lambda step: step.service in leaders)  # the leader last
+            run.deadline = time.monotonic() + timeout
+            run.execute([remaining.pop(0)])
+    except VotesyncError:
+        if remaining:
+            print_progress(
+                f"Stopped the update. Still running as before: {', '.join(sorted(step.service for step in remaining))}"
+            )
+        raise
+    if remaining:
+        print_progress("Not all nodes have rejoined. Recreating the others at once, which interrupts clients.")
+        run.execute(remaining)
+
+
+def _wait_for_members(run: Rollout, *, wait: bool) -> Sequence[NodeStatus]:
+    """Wait until all members are healthy and have caught up, and return them. Return () if waiting cannot help.
+
+    Raises: TimedOut, and CommandFailed or EnvironmentFault if a node has exited.
+    """
+    recreated = {step.service for step in run.done if step.kind == "recreate"}
+    target_round = None
+    give_up_at = time.monotonic() + REJOIN_SECONDS
+    for _ in poll_for(run.deadline - time.monotonic()):
+        members = _current_members(query_node_statuses(run.engine, run.project, 5.0))
+        lagging = [member for member in members if not member.is_healthy]
+        is_cut_off = any(member.status and member.service in recreated for member in lagging)
+        if not lagging:
+            # The target is set only once, since clients keep writing.
+            target_round = target_round or max(member.get("decided", 0) for member in members)
+            lagging = [member for member in members if member.get("decided", 0) < target_round]
+            if not lagging:
+                return members
+        if wait:
+            run.check_alive("node")
+            if run.is_upgrade or not is_cut_off:  # some settings, such as TLS, work only once all nodes have them
+                give_up_at = time.monotonic() + REJOIN_SECONDS
+        if time.monotonic() > give_up_at:
+            return ()
+    reason = lagging[0].problem or lagging[0].get("why") or "it is still catching up"
+    raise TimedOut(
+        f"{lagging[0].service} has not rejoined the cluster: {add_project_flags(reason.rstrip('.'))}.",
+        f"Run {format_command('up')} again to continue,"
+        " or add --no-wait to recreate the others anyway (docs/guides/upgrades.md).",
+    )
+
+
+def _current_members(nodes: Sequence[NodeStatus]) -> Sequence[NodeStatus]:
+    """Return the nodes, except those that have yet to be added to the cluster. If none is healthy, return all."""
+    peers = set[str]()
+    for node in nodes:
+        if node.is_healthy:
+            peers.update(node.get("peers", ()))
+    members = [node for node in nodes if node.is_healthy or str(node.node) in peers]
+    return members or nodes

@@ -1,0 +1,177 @@
+"""Executes the steps of a plan, waits until the cluster is ready, and rolls back after a failure."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+
+from node_runtime.errors import RECOVER_HINT
+from votesync_cli.advice import add_project_flags, format_command
+from votesync_cli.cluster.deploy.exits import explain_exit
+from votesync_cli.cluster.deploy.membership import transfer_leadership
+from votesync_cli.cluster.deploy.plan import Operation, plan_rollback
+from votesync_cli.cluster.deploy.readiness import UnmetCondition, unmet_conditions, unrepairable_nodes
+from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, NodeStatus
+from votesync_cli.cluster.engines.node_status import query_node_statuses
+from votesync_cli.cluster.engines.polling import poll_for
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.spec import parse_node_service_name
+from votesync_cli.errors import CheckFailed, CommandFailed, TimedOut, VotesyncError
+from votesync_cli.progress import Phase, Step, print_progress, report_activity, report_step
+from votesync_cli.result import plural
+
+
+@dataclass(slots=True)
+class Rollout:
+    """One run of `up` on an engine. `done` lists the steps executed so far; `deadline` is on the monotonic clock.
+
+    `before_removal` is called with the name of each node that is about to be removed. `is_upgrade` is True if the nodes get
+    another version, but no setting that would keep new nodes from talking to old ones. `after_undo` is called if a rollback
+    leaves the services as they were before.
+    """
+
+    engine: Engine
+    project: ComposeProject
+    deadline: float
+    done: list[Operation] = field(default_factory=list)
+    before_removal: Callable[[str], None] = lambda _: None
+    after_undo: Callable[[], None] = lambda: None
+    is_upgrade: bool = False
+
+    def announce(self, steps: Sequence[Operation]) -> None:
+        """Report all services of a plan, so that a display has its rows from the start."""
+        for step in steps:
+            if step.kind == "nothing":
+                self._report(step, step.reason.removeprefix("already "), "done")
+            else:
+                self._report(step, "waiting", "pending")
+
+    def _report(self, step: Operation, state: str, phase: Phase, line: str = "") -> None:
+        ids = {service.name: service.id for service in self.project.services}
+        service_id = ids.get(step.service, parse_node_service_name(step.service))
+        report_step(Step(step.role, step.service, state, phase, id=service_id), line)
+
+    def execute(self, steps: Sequence[Operation]) -> None:
+        """Execute these steps in order.
+
+        Raises: VotesyncError.
+        """
+        for step in steps:
+            if time.monotonic() > self.deadline:
+                raise TimedOut(f"Timed out before starting {step.service}.", "Allow more time with --timeout.")
+            if step.kind != "nothing":
+                self._report(step, step.activity, "busy", step.progress_line)
+                if step.role == "node" and step.kind in {"remove", "recreate"}:
+                    transfer_leadership(self.engine, self.project, step.service)
+                    self.before_removal(step.service)
+                self._execute_step(step)
+                if step.kind == "remove":
+                    self._report(step, "removed", "done")
+                else:  # a node is done only when it is ready
+                    self._report(step, "started", "busy" if step.role == "node" else "done")
+
+    def _execute_step(self, step: Operation) -> None:
+        engine = self.engine
+        project = self.project
+        name = step.service
+        if step.kind in {"remove", "recreate"}:
+            engine.remove(project, name)
+        match step.kind:
+            case "create" | "recreate":
+                self.done.append(step)  # recorded first, because a failed create can leave something to remove
+                engine.create(project, project.service(name))
+                return
+            case "start":
+                engine.start(project, name)
+            case "unpause":
+                self._unpause(name)
+            case "stop":
+                engine.stop(project, name, 2.0)
+            case "pause":
+                engine.pause(project, name)
+        self.done.append(step)
+
+    def _unpause(self, name: str) -> None:
+        """Resume a service, unless another process has done so since the plan was made.
+
+        Raises: VotesyncError.
+        """
+        try:
+            self.engine.unpause(self.project, name)
+        except CommandFailed:
+            if not any((service.service, service.state) == (name, "running") for service in self.engine.observe(self.project)):
+                raise
+
+    def wait_until_ready(self) -> Sequence[NodeStatus]:
+        """Wait until the cluster is ready, and return the last status of its nodes.
+
+        Raises: CommandFailed if a node exited, CheckFailed if a majority lost part of their journals, TimedOut.
+        """
+        progress = ""
+        for _ in poll_for(self.deadline - time.monotonic()):
+            nodes = query_node_statuses(self.engine, self.project, 5.0)
+            unmet = unmet_conditions(nodes)
+            _report_readiness(nodes, unmet)
+            if not unmet:
+                report_activity("")
+                return nodes
+            self.check_alive("node")
+            if damaged := unrepairable_nodes(nodes):
+                raise CheckFailed(
+                    f"The journals of {', '.join(damaged)} are incomplete, which takes a majority of others to repair."
+                    " Perhaps they were copied while the nodes were writing (a backup, `git stash`).",
+                    "Restore a copy that was made while all nodes were paused or stopped (docs/guides/backup.md), continue with"
+                    f" what is left ({format_command('recover')}), or start over ({format_command('up --fresh')})."
+                    " Neither deletes anything.",
+                )
+            if progress != str(unmet[0]):
+                progress = str(unmet[0])
+                report_activity(f"Waiting for {progress}", f"Waiting for {progress} …")
+        reason = f" ({unmet[0].reason.rstrip('.')})" if unmet[0].condition == "answer" else ""
+        hint = f"Allow more time with --timeout, or run {format_command('up --no-wait')} and see {format_command('status')}."
+        if all(node.get("leader") is None for node in nodes):
+            hint += f" {add_project_flags(RECOVER_HINT)}"
+        raise TimedOut(f"The cluster is not ready: timed out waiting for {progress}{reason}.", hint)
+
+    def check_alive(self, role: str) -> None:
+        """For the role "client", check that no client has failed. For "node", check that no other service has exited.
+
+        Raises: CommandFailed, EnvironmentFault.
+        """
+        checks_clients = role == "client"
+        wanted = {service.name for service in self.project.services if (service.role == "client") == checks_clients}
+        for service in self.engine.observe(self.project):
+            if service.service not in wanted or service.state not in EXITED_STATES:
+                continue
+            if checks_clients and not service.exit_code:
+                continue  # it has finished its work
+            raise explain_exit(self.engine, self.project, service, "up")
+
+    def roll_back(self, *, is_new_project: bool) -> None:
+        """Undo this run in reverse order. With `is_new_project`, nothing existed before, so the network is removed too."""
+        steps = plan_rollback(self.done)
+        actions: list[Callable[[], object]] = [partial(self._execute_step, step) for step in steps]
+        if all(step.kind not in {"recreate", "remove"} for step in self.done):
+            actions.append(self.after_undo)
+        if steps:
+            print_progress(f"Rolling back {plural(len(steps), 'service')} (--no-rollback keeps them)")
+        if is_new_project:
+            actions.append(partial(self.engine.teardown, self.project))
+        for action in actions:
+            try:
+                action()
+            except VotesyncError as error:  # continue with the remaining steps
+                print_progress(f"Rollback: {error.message} {error.hint}")
+        self.done = []
+
+
+def _report_readiness(nodes: Sequence[NodeStatus], unmet: Sequence[UnmetCondition]) -> None:
+    unready = {node.service for condition in unmet for node in condition.nodes}
+    for node in nodes:
+        role = str(node.get("role", ""))
+        if node.service in unready:
+            report_step(Step("node", node.service, "started", "busy", role, node.node))
+        else:
+            report_step(Step("node", node.service, "ready", "done", role, node.node))

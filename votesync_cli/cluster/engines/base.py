@@ -1,0 +1,246 @@
+"""The interface of an engine, which runs the services of a compose file.
+
+Each method performs one action. `plan` and `rollout` decide which actions are needed, and in which order. An engine identifies
+the resources of a project by labels or by its own records, never by name.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Protocol
+
+from node_runtime.protocol.config import HISTORY_DIR
+from votesync_cli.advice import format_command
+from votesync_cli.cluster.project.services import ComposeProject, Service
+from votesync_cli.errors import CommandFailed, TimedOut
+
+ACTIVE_STATES = frozenset({"running", "restarting", "paused"})  # states of a service that may hold its files
+EXITED_STATES = frozenset({"exited", "dead"})  # states of a service that no longer runs
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceState:
+    """The current state of a service, as the engine reports it.
+
+    `state` is one of Docker's: created, running, paused, restarting, exited, dead. `health` is starting, healthy, unhealthy, or
+    "" without a healthcheck. `config_hash` identifies the configuration that the service was started with; it is "" if another
+    tool started it. `oom_killed` is True if it ran out of memory. `is_recorded` is False if the service runs but the engine has
+    lost its record of it. With several hosts, `host` is the one that it runs on, and `problem` says what is wrong there.
+
+    `is_misplaced` is True if it uses other directories than the project's, because the project was moved or restored.
+    `has_other_files` is True if these are known to be other files, not the project's under an old path.
+    `cluster_id` is the identity that a node was started with.
+    """
+
+    service: str
+    role: str
+    id: int
+    state: str
+    health: str = ""
+    config_hash: str = ""
+    pid: int | None = None
+    container: str | None = None
+    exit_code: int | None = None
+    client_address: str | None = None
+    oom_killed: bool = False
+    is_recorded: bool = True
+    host: str | None = None
+    problem: str = ""
+    is_misplaced: bool = False
+    has_other_files: bool = False
+    cluster_id: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class NodeStatus:
+    """The status that a node reports, or why it reports none."""
+
+    service: str
+    node: int
+    state: str
+    status: Mapping[str, Any] | None
+    problem: str = ""
+
+    @property
+    def name(self) -> str:
+        """The name of the node in messages, such as `node 1`."""
+        return f"node {self.node}"
+
+    @property
+    def is_healthy(self) -> bool:
+        """Whether the node reports that it can get messages decided."""
+        return self.get("healthy") is True
+
+    def get(self, field: str, default: Any = None) -> Any:
+        """Return a field of the status, or `default`."""
+        return (self.status or {}).get(field, default)
+
+    @property
+    def faults(self) -> list[Mapping[str, Any]]:
+        """The node's active faults."""
+        faults = self.get("faults")
+        if not isinstance(faults, list):
+            return []
+        return [fault for fault in faults if isinstance(fault, Mapping)]
+
+
+@dataclass(frozen=True, slots=True)
+class LogLine:
+    """A line of a service's log. `ts` is when it was written, in Unix seconds, or 0 if that is unknown."""
+
+    service: str
+    line: str
+    ts: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class ExecResult:
+    """The exit code and the output of a program that was run in a service."""
+
+    code: int
+    stdout: bytes = b""
+    stderr: bytes = b""
+
+
+LineFilter = Callable[[bytes], bytes]
+
+
+class Engine(Protocol):
+    """Runs services. Methods raise only the errors of `votesync_cli.errors`.
+
+    The parameter `name` is a service name. If the service does not exist or is in the wrong state, CommandFailed is raised. The
+    methods that deal with other hosts have defaults for engines that use only this machine.
+    """
+
+    name: str
+
+    def close(self) -> None:
+        """Release connections and locks. Services keep running."""
+
+    # --- the project as a whole ---
+
+    def prepare(self, project: ComposeProject) -> None:
+        """Create what all services need, unless it exists: an image and a network, or ports."""
+
+    def observe(self, project: ComposeProject) -> Sequence[ServiceState]:
+        """Return all services of the project that exist, including those that the compose file no longer names."""
+
+    def describe_placement(self, project: ComposeProject) -> Mapping[str, str]:
+        """Return the host of each service with the reason, such as "vm1 has its volume".
+
+        Empty if there is only this machine.
+        """
+        return {}
+
+    def discard_remote_data(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
+        """Erase the data that these services (default: all) have on other hosts, so that `create` starts them empty.
+
+        Nodes that are named must no longer be members. Returns a warning about what could not be erased.
+        """
+        return ()
+
+    def teardown(self, project: ComposeProject) -> Sequence[str]:
+        """Undo `prepare`, and remove any service that is left. Return the names of what was removed."""
+
+    def fetch_files(self, project: ComposeProject) -> Sequence[str]:
+        """Copy the services' files from other hosts to the local directories that the compose file mounts.
+
+        Histories are copied first, then journals, then the shared file, so that the file contains everything that they refer
+        to. Returns a warning for each service whose files could not be fetched.
+        """
+        return ()
+
+    def find_history_dir(self, project: ComposeProject) -> Path:
+        """Return where a client on this machine keeps its history, so that `verify` gets it."""
+        return project.shared_dir / HISTORY_DIR
+
+    def fetch_states(self, project: ComposeProject, target: Path) -> Path | None:
+        """Copy the nodes' `state` and `promised` files from other machines to `target/<service>`, and return `target`.
+
+        Returns None if they are in the data directories on this machine.
+        """
+        return None
+
+    def read_remote_output(self, project: ComposeProject, offset: int, wait: float) -> bytes:
+        """Return the shared file from byte `offset` on, if it is on other hosts. Wait up to `wait` seconds for new bytes."""
+        return b""
+
+    # --- one service ---
+
+    def create(self, project: ComposeProject, service: Service) -> None:
+        """Create a service and start it."""
+
+    def start(self, project: ComposeProject, name: str) -> None:
+        """Start an exited service with its original configuration and data. Do nothing if it is running."""
+
+    def stop(self, project: ComposeProject, name: str, timeout: float = 10.0) -> None:
+        """Send SIGTERM to a service if it is running, and SIGKILL if it has not ended after `timeout` seconds."""
+
+    def kill(self, project: ComposeProject, name: str) -> None:
+        """Send SIGKILL, to a paused service too."""
+
+    def pause(self, project: ComposeProject, name: str) -> None:
+        """Suspend a running service."""
+
+    def unpause(self, project: ComposeProject, name: str) -> None:
+        """Resume a paused service."""
+
+    def remove(self, project: ComposeProject, name: str) -> None:
+        """Remove a service and its log, whether it is running or not. Do nothing if it does not exist."""
+
+    # --- logs and requests ---
+
+    def logs(
+        self,
+        project: ComposeProject,
+        names: Sequence[str],
+        *,
+        follow: bool,
+        since: float | None,
+        line_filter: LineFilter | None = None,
+    ) -> Iterator[LogLine]:
+        """Yield the lines that these services logged after `since` (Unix seconds), in order of time.
+
+        With `follow`, keep yielding new lines until all of them have exited, also across restarts and recreation. To save work,
+        an engine may apply `line_filter`, which takes complete lines and returns those that the caller needs.
+        """
+
+    def last_lines(self, project: ComposeProject, name: str, count: int) -> Sequence[str]:
+        """Return the last lines of a service's log, without reading all of it."""
+
+    def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
+        """Yield a service's log, byte for byte and across restarts, in chunks of any size. Much faster than `logs`."""
+
+    def run_command(
+        self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
+    ) -> ExecResult:
+        """Run a command with the environment of a running service. `<service>:<port>` in it reaches that service."""
+
+    def connect_to_node(self, project: ComposeProject, node: Service) -> Any:
+        """Return a `socket.socket` that leads to the client port of a running node, even if there is no route to it.
+
+        The type is not named, because pure modules import this one.
+        """
+
+    def admin_request(
+        self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0
+    ) -> dict[str, object]:
+        """Send a request to a node's admin socket (docs/reference/protocols.md), and return its answer."""
+
+
+def no_such_service_error(project: ComposeProject, name: str) -> CommandFailed:
+    """Return the error for a service that has not been created."""
+    return CommandFailed(f"{name} does not exist in project {project.name}.", f"Start the cluster with {format_command('up')}.")
+
+
+def already_exists_error(name: str) -> CommandFailed:
+    """Return the error for a service that another process has just created."""
+    return CommandFailed(f"{name} already exists.", f"See {format_command('ps')}, then run the command again.")
+
+
+def no_response_error(name: str, timeout: float, hint: str = "") -> TimedOut:
+    """Return the error for a service that does not answer a request in time."""
+    hint = hint or f"See {format_command('ps')}, or allow more time with --timeout."
+    return TimedOut(f"{name} did not respond within {timeout:g} seconds.", hint)

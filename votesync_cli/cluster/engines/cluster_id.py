@@ -1,0 +1,68 @@
+"""The identity by which clients tell a project's cluster from others with the same name and addresses.
+
+An identity belongs to a directory. A project that is moved takes it along, and a copy gets a new one. The copy remembers the
+original's, and has it again when it is restored in the original's place (docs/internals/project-states.md).
+"""
+
+from __future__ import annotations
+
+import json
+import secrets
+from collections import Counter
+from collections.abc import Sequence
+from pathlib import Path
+
+from votesync_cli.cluster.engines.base import ServiceState
+from votesync_cli.cluster.project.path_text import decode_path, encode_path
+from votesync_cli.cluster.project.project_files import write_file
+from votesync_cli.cluster.project.services import ComposeProject
+
+_FILE = Path(".votesync", "cluster-id")
+
+
+def read_cluster_id(project: ComposeProject, observed: Sequence[ServiceState] = ()) -> str | None:
+    """Return the project's identity. None if it has none yet, or only that of the project that it was copied from.
+
+    What its `observed` nodes were started with counts more than the file, because they refuse clients with any other.
+    """
+    in_use = Counter(service.cluster_id for service in observed if service.cluster_id and not service.is_misplaced)
+    if in_use:
+        return in_use.most_common(1)[0][0]
+    identities = _read_identities(project.directory)
+    here = encode_path(project.directory.resolve())
+    if here in identities or not identities:
+        return identities.get(here)
+    last_directory, cluster_id = identities.popitem()
+    original = Path(decode_path(last_directory))
+    is_copy = cluster_id == _read_identities(original).get(last_directory) and not original.samefile(project.directory)
+    return None if is_copy else cluster_id
+
+
+def record_cluster_id(project: ComposeProject, observed: Sequence[ServiceState] = ()) -> None:
+    """Give the project an identity if it has none, and record it for its present directory.
+
+    Raises: EnvironmentFault.
+    """
+    cluster_id = read_cluster_id(project, observed) or secrets.token_hex(8)
+    here = encode_path(project.directory.resolve())
+    identities = _read_identities(project.directory)
+    if list(identities.items())[-1:] == [(here, cluster_id)]:
+        return  # a full disk does not stop an `up` that has nothing to do
+    identities.pop(here, None)
+    write_file(project.directory / _FILE, json.dumps({"id": cluster_id, "directory": here, "earlier": identities}) + "\n")
+
+
+def _read_identities(directory: Path) -> dict[str, str]:
+    """Return the identity that the project in a directory has had in each directory, the latest last."""
+    try:
+        stored = json.loads((directory / _FILE).read_bytes())
+        identities = {**stored.get("earlier", {}), stored["directory"]: stored["id"]}
+        return {str(path): str(cluster_id) for path, cluster_id in identities.items()}
+    except (OSError, ValueError, KeyError, TypeError, AttributeError):  # clients and nodes also work without one
+        return {}
+
+
+def cluster_id_variables(project: ComposeProject) -> dict[str, str]:
+    """Return what an engine adds to a node's environment. It is not in the compose file, which people copy."""
+    cluster_id = read_cluster_id(project)
+    return {} if cluster_id is None else {"CLUSTER_ID": cluster_id}

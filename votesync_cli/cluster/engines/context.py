@@ -1,0 +1,167 @@
+"""The starting point of every command: its project, and the engine that runs it."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from pathlib import Path
+
+from votesync_cli.advice import format_command
+from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.base import Engine, ServiceState, no_such_service_error
+from votesync_cli.cluster.project.compose import file as files
+from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, ComposeSources, find_sources
+from votesync_cli.cluster.project.ownership import require_own_state
+from votesync_cli.cluster.project.services import ComposeProject, Service
+from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.progress import print_progress
+
+
+def compose_sources(global_options: GlobalOptions) -> ComposeSources:
+    """Return the compose files, and the variables for them.
+
+    Raises: UsageError, EnvironmentFault.
+    """
+    return find_sources(global_options.file, os.environ)
+
+
+def compose_file_path(global_options: GlobalOptions) -> Path:
+    """Return the path of the compose file that votesync writes, whether it exists or not.
+
+    Raises: UsageError, EnvironmentFault.
+    """
+    return compose_sources(global_options).main
+
+
+def in_current_directory(global_options: GlobalOptions) -> GlobalOptions:
+    """Return options that do not select a project in a directory above, for commands that describe a cluster of their own.
+
+    Raises: UsageError, EnvironmentFault.
+    """
+    sources = compose_sources(global_options)
+    if not sources.is_in_parent:
+        return global_options
+    print_progress(f"note: This is about a project in the current directory, not the one in {sources.directory}.")
+    return replace(global_options, file=Path(DEFAULT_FILE))
+
+
+def warn_of_project_above(global_options: GlobalOptions) -> None:
+    """Say so on stderr if the project is in a directory above the current one. Every command that changes a project calls this.
+
+    Raises: UsageError, EnvironmentFault.
+    """
+    sources = compose_sources(global_options)
+    if sources.is_in_parent:
+        print_progress(f"note: Using the project in {sources.directory}, above this directory.")
+
+
+def resolve_project_name(global_options: GlobalOptions) -> str:
+    """Return the project's name.
+
+    Raises: UsageError.
+    """
+    return files.read_project_name(compose_sources(global_options), global_options.project)
+
+
+def read_project(global_options: GlobalOptions) -> ComposeProject:
+    """Read the compose files.
+
+    Raises: UsageError, ComposeFileError, EnvironmentFault.
+    """
+    return files.load(compose_sources(global_options), global_options.project)
+
+
+def read_project_or_empty(global_options: GlobalOptions) -> ComposeProject:
+    """Read the project. If the file is missing or invalid, return one without services, so that `down` still works."""
+    try:
+        return read_project(global_options)
+    except UsageError as error:
+        file = compose_file_path(global_options)
+        if file.exists():
+            print_progress(f"{error.message} Continuing without the file.")
+        return ComposeProject(name=resolve_project_name(global_options), directory=file.parent, file=file, services=())
+
+
+@contextlib.contextmanager
+def open_engine(global_options: GlobalOptions, project: ComposeProject) -> Iterator[Engine]:
+    """Connect to the engine that runs this project, and close it when the block ends.
+
+    Raises: CheckFailed if its `.votesync` is another project's; EnvironmentFault.
+    """
+    require_own_state(project)
+    if (
+        global_options.project is None
+        and selection.recorded_engine(project) is None
+        and (others := selection.other_projects(project))
+    ):
+        print_progress(f"Project {project.name} has no cluster, but {others[0]} has one in this directory: add -p {others[0]}.")
+    with contextlib.closing(selection.select(global_options.engine or "auto", project)) as engine:
+        yield engine
+
+
+@contextlib.contextmanager
+def open_project(global_options: GlobalOptions) -> Iterator[tuple[Engine, ComposeProject]]:
+    """Read the project and connect to its engine. Yield both.
+
+    Raises: UsageError, ComposeFileError, EnvironmentFault.
+    """
+    project = read_project(global_options)
+    with open_engine(global_options, project) as engine:
+        yield engine, project
+
+
+def is_remote(global_options: GlobalOptions, project: ComposeProject) -> bool:
+    """Return whether the services may keep their files on other machines."""
+    return (global_options.engine or selection.recorded_engine(project)) in selection.REMOTE_ENGINES
+
+
+def running_nodes(engine: Engine, project: ComposeProject) -> list[Service]:
+    """Return the nodes that are running.
+
+    Raises: CommandFailed if none is.
+    """
+    running = {service.service for service in engine.observe(project) if service.state == "running"}
+    nodes = [node for node in project.nodes if node.name in running]
+    if not nodes:
+        raise CommandFailed(
+            f"Project {project.name} has no running nodes on the {engine.name} engine.",
+            f"Start them with {format_command('up')}.",
+        )
+    return nodes
+
+
+def observe_service(engine: Engine, project: ComposeProject, name: str) -> ServiceState:
+    """Return the current state of a service.
+
+    Raises: CommandFailed if it does not exist.
+    """
+    for observed in engine.observe(project):
+        if observed.service == name:
+            return observed
+    raise no_such_service_error(project, name)
+
+
+def read_log_lines(engine: Engine, project: ComposeProject, name: str) -> Iterator[bytes]:
+    """Yield all lines of a service's log. On Docker this is many times faster than `Engine.logs`, which adds timestamps."""
+    return lines_from_chunks(engine.raw_log(project, name))
+
+
+def lines_from_chunks(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """Split a stream of chunks of any size into lines."""
+    rest = b""
+    for chunk in chunks:
+        *lines, rest = (rest + chunk).split(b"\n")
+        yield from lines
+    if rest:
+        yield rest
+
+
+def last_lines(engine: Engine, project: ComposeProject, name: str, count: int = 10) -> list[str]:
+    """Return the last lines that a service wrote, or none if the engine cannot tell."""
+    try:
+        return list(engine.last_lines(project, name, count))
+    except VotesyncError:
+        return []

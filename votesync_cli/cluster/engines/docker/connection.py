@@ -1,0 +1,93 @@
+"""Connects to the Docker Engine that the docker command would use."""
+
+from __future__ import annotations
+
+import math
+import os
+from collections.abc import Mapping
+from typing import Any
+from urllib.parse import urlsplit
+
+from docker.api.client import APIClient
+from docker.auth import load_config
+from docker.errors import DockerException
+from docker.utils import kwargs_from_env
+from docker.utils.config import find_config_file
+
+from node_runtime import platform
+from votesync_cli.cluster.engines.docker.contexts import Endpoint, find_endpoint
+from votesync_cli.cluster.engines.docker.registry_auth import tolerate_failing_helpers
+from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT, translate_sdk_errors
+from votesync_cli.cluster.engines.docker.ssh import connect_over_ssh
+from votesync_cli.errors import EnvironmentFault
+
+_INFO_TIMEOUT = 20.0  # seconds for `docker info` after a successful ping: Podman asks its helpers for their versions
+_PING_API_VERSION = "1.41"  # any version works for a ping
+_LOCAL_HOSTS = {None, "localhost", "127.0.0.1", "::1"}
+_SSH_LOGIN_TIMEOUT = 60  # seconds; ssh may ask for a passphrase
+_REQUEST_TIMEOUT = 120  # seconds for each later request: a busy machine starts containers slowly
+
+NAMED_PIPE = "http+docker://localnpipe"  # what the SDK calls the address of a Docker Desktop on Windows
+_DEFAULT_ADDRESS = "/var/run/docker.sock" if platform.IS_POSIX else r"\\.\pipe\docker_engine"
+
+
+def open_api(timeout: float) -> tuple[APIClient, Mapping[str, Any]]:
+    """Connect to DOCKER_HOST or to the docker command's context. Return the client and the engine's `docker info`.
+
+    `timeout` is in seconds.
+
+    Raises: EnvironmentFault that says why the connection failed.
+    """
+    _check_config_file()
+    endpoint = find_endpoint()
+    try:
+        with translate_sdk_errors("answer", address=endpoint.address or _DEFAULT_ADDRESS):
+            api = _connect(endpoint, timeout)
+            info = api.info()
+    except EnvironmentFault as error:
+        if os.environ.get("DOCKER_HOST") and "DOCKER_HOST" not in error.message:
+            raise EnvironmentFault(error.message, f"{error.hint} DOCKER_HOST points there.") from None
+        raise
+    tolerate_failing_helpers(api)
+    api.timeout = _REQUEST_TIMEOUT
+    return api, info
+
+
+def _connect(endpoint: Endpoint, timeout: float) -> APIClient:
+    if endpoint.address.startswith("ssh://"):
+        return connect_over_ssh(endpoint.address, version=_PING_API_VERSION, timeout=_SSH_LOGIN_TIMEOUT)
+    address = endpoint.address or None
+    tls = endpoint.tls or kwargs_from_env().get("tls", False)
+    with APIClient(address, version=_PING_API_VERSION, timeout=math.ceil(timeout), tls=tls) as probe:
+        probe.get(f"{probe.base_url}/_ping", timeout=probe.timeout).close()
+    return APIClient(address, timeout=math.ceil(max(timeout, _INFO_TIMEOUT)), tls=tls)
+
+
+def has_feature(info: Mapping[str, Any], feature: str) -> bool:
+    """Return whether an engine's `docker info` reports this feature: `rootless`, `selinux`, `userns`."""
+    if feature == "rootless" and info.get("Rootless"):  # Podman 4.3 reports it only here
+        return True
+    return any(feature in str(option) for option in info.get("SecurityOptions") or ())
+
+
+def remote_engine_address() -> str:
+    """Return the address of the engine if it is on another machine, or ""."""
+    address = find_endpoint().address
+    parts = urlsplit(address)
+    if parts.scheme in {"ssh", "tcp", "http", "https"} and parts.hostname not in _LOCAL_HOSTS:
+        return address
+    return ""
+
+
+def _check_config_file() -> None:
+    """Check that the SDK can read the docker command's config.json; its own error would not name the file.
+
+    Raises: EnvironmentFault.
+    """
+    try:
+        load_config()
+    except (DockerException, ValueError, AttributeError, TypeError) as error:
+        raise EnvironmentFault(
+            f"Docker's configuration {find_config_file()!s} is invalid: {str(error).rstrip('.')}.",
+            f"Fix or remove that file, {WITHOUT_DOCKER_HINT}.",
+        ) from None

@@ -1,0 +1,251 @@
+"""Translation between a service of the compose file and the Docker Engine API: what `create` sends and `inspect` returns.
+
+The dictionaries are those of the Docker Engine API (`POST /containers/create`, `GET /containers/{id}/json`).
+"""
+
+from __future__ import annotations
+
+import contextlib
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path, PurePath
+from typing import Any
+
+from votesync_cli.cluster.engines.base import EXITED_STATES, ServiceState
+from votesync_cli.cluster.engines.cluster_id import cluster_id_variables
+from votesync_cli.cluster.engines.docker import labels
+from votesync_cli.cluster.engines.docker.security import security_config
+from votesync_cli.cluster.project.path_text import decode_path, encode_path
+from votesync_cli.cluster.project.services import (
+    LOG_DRIVER,
+    LOG_OPTIONS,
+    ComposeProject,
+    Healthcheck,
+    Logging,
+    Port,
+    Service,
+    role_of_command,
+)
+from votesync_cli.cluster.project.spec import CLIENT_PORT, LOOPBACK
+
+HOST_USER_NAMESPACE = "host"  # the `userns_mode` in which a container has the user ids of this machine
+SECOND = 1_000_000_000  # nanoseconds
+_SIGKILL_EXIT_CODE = 137  # the exit code of SIGKILL
+
+
+@dataclass(frozen=True, slots=True)
+class Isolation:
+    """How an engine isolates containers from the user's files, which the services have to write to, and from its programs.
+
+    `rootless`: root in the container is the invoking user outside, and no other container user can write to that user's
+    directories, so the services run as root. `selinux`: containers may only access files that are labelled for them. The
+    project's files also belong to the user and must not be relabelled, so labelling is disabled. `remaps_users` (userns-remap):
+    no container user is the invoking user, so the services use the host's user namespace. `is_snap`: the AppArmor profile of
+    Ubuntu's snap lets no container with `no-new-privileges` start, so that option is left out. `hides_addresses`: programs on
+    this machine cannot reach a container's own address, so each node is published on a free port of the loopback interface.
+    """
+
+    rootless: bool = False
+    selinux: bool = False
+    remaps_users: bool = False
+    is_snap: bool = False
+    hides_addresses: bool = False
+
+
+def create_request(
+    project: ComposeProject, service: Service, isolation: Isolation, *, image_id: str, compose_hash: str
+) -> dict[str, Any]:
+    """Return the body of `POST /containers/create`.
+
+    Raises: UsageError.
+    """
+    environment = {**service.environment, **cluster_id_variables(project)}
+    request: dict[str, Any] = {
+        "Image": service.image,
+        "Env": [f"{name}={value}" for name, value in environment.items()],
+        "User": "0:0" if isolation.rootless else service.user,
+        "Labels": labels.container_labels(project, service, compose_hash=compose_hash, image_id=image_id),
+        "ExposedPorts": {f"{port.target}/tcp": {} for port in _published_ports(service, isolation)},
+        "StopTimeout": math.ceil(service.stop_grace_period),
+        "HostConfig": _host_config(project, service, isolation),
+        "NetworkingConfig": {"EndpointsConfig": {labels.network_name(project): {"Aliases": [service.name, *service.aliases]}}},
+    }
+    if service.command:
+        request["Cmd"] = list(service.command)
+    if service.working_dir:
+        request["WorkingDir"] = service.working_dir
+    if service.disables_healthcheck:
+        request["Healthcheck"] = {"Test": ["NONE"]}
+    elif service.healthcheck is not None:
+        request["Healthcheck"] = _healthcheck_config(service.healthcheck)
+    return request
+
+
+def engine_path(project: ComposeProject, path: PurePath) -> str:
+    """Return the path under which the engine sees a directory of this machine.
+
+    Docker Desktop knows the drives of Windows. For an engine in WSL or elsewhere, COMPOSE_CONVERT_WINDOWS_PATHS=1 turns
+    `C:\\lab` into `/c/lab`, as it does for docker compose.
+    """
+    if project.converts_windows_paths and path.drive.endswith(":"):
+        return "/".join(("", path.drive[0].lower(), *path.parts[1:]))
+    return encode_path(path)
+
+
+def _host_config(project: ComposeProject, service: Service, isolation: Isolation) -> dict[str, Any]:
+    restart_policy, _, retries = service.restart.partition(":")
+    bindings: dict[str, list[dict[str, str]]] = {}
+    for port in _published_ports(service, isolation):
+        binding = {"HostIp": port.host.strip("[]"), "HostPort": _host_ports(port)}
+        bindings.setdefault(f"{port.target}/tcp", []).append(binding)
+    config: dict[str, Any] = {
+        "NetworkMode": labels.network_name(project),
+        # "Mounts", not "Binds": a missing source is then an error, instead of a new directory that belongs to root.
+        "Mounts": [
+            {"Type": "bind", "Source": engine_path(project, mount.source), "Target": mount.target, "ReadOnly": mount.read_only}
+            for mount in service.volumes
+        ],
+        "Tmpfs": {path: options for path, _, options in (item.partition(":") for item in service.tmpfs)},
+        "PortBindings": bindings,
+        "RestartPolicy": {"Name": restart_policy or "no", "MaximumRetryCount": int(retries) if retries.isdecimal() else 0},
+        "ReadonlyRootfs": service.read_only,
+        "Init": service.init,
+        "CapDrop": list(service.cap_drop),
+        **security_config(service, project.directory, selinux=isolation.selinux, is_snap=isolation.is_snap),
+        "UsernsMode": service.userns_mode or (HOST_USER_NAMESPACE if isolation.remaps_users else ""),
+        "LogConfig": _log_config(service.logging),
+    }
+    if service.extra_hosts:
+        config["ExtraHosts"] = list(service.extra_hosts)
+    if service.pids_limit is not None:
+        config["PidsLimit"] = service.pids_limit
+    if service.mem_limit is not None:
+        config["Memory"] = service.mem_limit
+    return config
+
+
+def _published_ports(service: Service, isolation: Isolation) -> Sequence[Port]:
+    """Return the ports of the compose file, and a node's client port if programs could not reach it otherwise."""
+    if service.role != "node" or not isolation.hides_addresses:
+        return service.ports
+    client_port = service.client_address.rpartition(":")[2]
+    if not client_port.isdecimal() or any(port.target == int(client_port) for port in service.ports):
+        return service.ports
+    return (*service.ports, Port(int(client_port), published=0, host=LOOPBACK))
+
+
+def _host_ports(port: Port) -> str:
+    if port.published_up_to:
+        return f"{port.published}-{port.published_up_to}"
+    return str(port.published or "")
+
+
+def _log_config(logging: Logging | None) -> dict[str, Any]:
+    """Return the log driver and its options. The engine's defaults may drop lines or have no bound, so they never apply."""
+    logging = logging or Logging("", {})
+    if logging.driver in {"", LOG_DRIVER}:
+        return {"Type": LOG_DRIVER, "Config": {**LOG_OPTIONS, **logging.options}}
+    return {"Type": logging.driver, "Config": dict(logging.options)}
+
+
+def _healthcheck_config(check: Healthcheck) -> dict[str, Any]:
+    return {
+        "Test": ["CMD", *check.test] if check.test else [],
+        "Interval": round(check.interval * SECOND),
+        "Timeout": round(check.timeout * SECOND),
+        "StartPeriod": round(check.start_period * SECOND),
+        "Retries": check.retries,
+    }
+
+
+def parse_container_state(
+    project: ComposeProject, inspected: Mapping[str, Any], *, reachable: bool, compose_hashes: Sequence[str] = ()
+) -> ServiceState | None:
+    """Convert the result of `inspect` to a `ServiceState`. Return None for a container that is not one of votesync's.
+
+    `reachable` is True if the containers' own addresses can be reached from here. `compose_hashes` are the hashes that docker
+    compose would give the service now: a container that compose started with one of them is up to date.
+    """
+    config = inspected["Config"]
+    state = inspected["State"]
+    container_labels = config.get("Labels") or {}
+    service = next((service for service in project.services if service.name == container_labels.get(labels.SERVICE)), None)
+    environment = container_environment(inspected)
+    role = container_labels.get(labels.ROLE) or role_of_command(config.get("Cmd") or ())
+    if not role and service is not None:
+        role = service.role
+    service_id = container_labels.get(labels.ID) or environment.get("ID", "0" if role == "links" else "")
+    if not role or not service_id.isdigit():
+        return None
+    config_hash = container_labels.get(labels.HASH, "")
+    if not config_hash and service is not None and any(compose_hashes):
+        compose_hash = str(container_labels.get(labels.COMPOSE_HASH, ""))
+        config_hash = service.config_hash if compose_hash in compose_hashes else compose_hash
+    status = str(state.get("Status", ""))
+    client_address = None
+    if role == "node":
+        port = environment.get("PORT") or str(CLIENT_PORT + int(service_id))
+        client_address = _client_address(project, inspected, port, reachable)
+    has_other_files = service is not None and reachable and _has_other_data_dir(service, inspected)
+    return ServiceState(
+        service=str(container_labels.get(labels.SERVICE, "")),
+        role=role,
+        id=int(service_id),
+        state="dead" if status == "removing" else status,
+        health=_health_status(state),
+        config_hash=config_hash,
+        pid=state.get("Pid") or None,
+        container=str(inspected["Id"])[:12],  # as the docker command shows it
+        exit_code=state.get("ExitCode") if status in EXITED_STATES else None,
+        client_address=client_address,
+        oom_killed=bool(state.get("OOMKilled")) and state.get("ExitCode") == _SIGKILL_EXIT_CODE,
+        is_misplaced=has_other_files or (service is not None and _was_created_elsewhere(project, inspected)),
+        has_other_files=has_other_files,
+        cluster_id=environment.get("CLUSTER_ID"),
+    )
+
+
+def _was_created_elsewhere(project: ComposeProject, inspected: Mapping[str, Any]) -> bool:
+    """Return whether a container was created in another directory than the project's."""
+    created_in = decode_path((inspected["Config"].get("Labels") or {}).get(labels.WORKING_DIR, ""))
+    return bool(created_in) and Path(created_in).resolve() != project.directory.resolve()
+
+
+def _has_other_data_dir(service: Service, inspected: Mapping[str, Any]) -> bool:
+    """Return whether a running container on this machine has another directory than its service has now."""
+    pid = inspected["State"].get("Pid")
+    if not pid or service.data_dir is None:
+        return False
+    with contextlib.suppress(OSError):  # only the container's user and root can see its files
+        return not service.data_dir.samefile(f"/proc/{pid}/root{container_environment(inspected).get('DATA_DIR', '/data')}")
+    return False
+
+
+def container_environment(inspected: Mapping[str, Any]) -> dict[str, str]:
+    """Return the environment variables in the result of `inspect`."""
+    environment = {}
+    for entry in inspected["Config"].get("Env") or ():
+        name, _, value = entry.partition("=")
+        environment[name] = value
+    return environment
+
+
+def _health_status(state: Mapping[str, Any]) -> str:
+    health = str((state.get("Health") or {}).get("Status", ""))
+    if health == "none" or state.get("Status") not in {"running", "paused"}:
+        return ""
+    return health
+
+
+def _client_address(project: ComposeProject, inspected: Mapping[str, Any], port: str, reachable: bool) -> str | None:
+    network = inspected.get("NetworkSettings") or {}
+    for binding in (network.get("Ports") or {}).get(f"{port}/tcp") or ():
+        host = binding.get("HostIp") or "127.0.0.1"
+        if host in {"0.0.0.0", "::"}:
+            host = "127.0.0.1"
+        if ":" in host:  # IPv6
+            host = f"[{host}]"
+        return f"{host}:{binding['HostPort']}"
+    address = ((network.get("Networks") or {}).get(labels.network_name(project)) or {}).get("IPAddress")
+    return f"{address}:{port}" if reachable and address else None

@@ -1,0 +1,310 @@
+"""The docker engine: the services of a compose file as containers, with docker compose's labels."""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+import sys
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+from docker.api.client import APIClient
+
+from votesync_cli.advice import ProjectFlags, format_command
+from votesync_cli.cluster.engines.base import (
+    Engine,
+    ExecResult,
+    LineFilter,
+    LogLine,
+    ServiceState,
+    already_exists_error,
+    no_such_service_error,
+)
+from votesync_cli.cluster.engines.docker import labels
+from votesync_cli.cluster.engines.docker.config_hash import compose_hashes
+from votesync_cli.cluster.engines.docker.connection import has_feature, open_api, remote_engine_address
+from votesync_cli.cluster.engines.docker.create import Isolation, container_environment, create_request, parse_container_state
+from votesync_cli.cluster.engines.docker.execute import ask_directly, ask_through_exec, exec_in_container
+from votesync_cli.cluster.engines.docker.image import ensure_images, find_image
+from votesync_cli.cluster.engines.docker.labels import labelled_service
+from votesync_cli.cluster.engines.docker.logs import ContainerLogs, LogSource, raw_log, read_log
+from votesync_cli.cluster.engines.docker.preflight import check_mounts, plain_compose_warnings
+from votesync_cli.cluster.engines.docker.sdk_errors import GONE_STATUSES, FreezeFailed, error_from_text, translate_sdk_errors
+from votesync_cli.cluster.engines.docker.tunnel import connect_through_exec
+from votesync_cli.cluster.engines.kept_logs import find_kept_log, may_keep_logs, read_log_file
+from votesync_cli.cluster.project.services import ComposeProject, Service
+from votesync_cli.errors import CommandFailed, EnvironmentFault
+from votesync_cli.progress import print_progress
+
+_PAUSE_ATTEMPTS = 10  # freezing a container fails while processes are being started in it
+
+
+def _run_uninterrupted(call: Callable[[], object]) -> None:
+    """Run a call that creates something. Ctrl-C is delayed until it returns, so that the result can be rolled back."""
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(call).result()
+
+
+class DockerEngine(Engine):
+    """`Engine` for a Docker Engine; use `DockerEngine.connect()` to get one."""
+
+    name = "docker"
+
+    def __init__(self, api: APIClient, isolation: Isolation, *, shares_kernel: bool) -> None:
+        """`shares_kernel`: containers run directly on this machine, not in a virtual machine or elsewhere."""
+        self._isolation = isolation
+        self._api: Any = api  # the stubs have no types for much of it
+        self.rootless = isolation.rootless
+        self._shares_kernel = shares_kernel
+        self._has_direct_access = False  # whether a node's admin socket was reached without `docker exec`
+        self._compose_hashes: dict[object, Sequence[Mapping[str, str]]] = {}
+
+    @classmethod
+    def connect(cls, timeout: float = 5.0) -> DockerEngine:
+        """Connect to the engine that the docker command would use (DOCKER_HOST, or its context); `timeout` in seconds.
+
+        Raises: EnvironmentFault that says why that is not possible.
+        """
+        api, info = open_api(timeout)
+        desktop = "Docker Desktop" in str(info.get("OperatingSystem"))
+        shares_kernel = sys.platform == "linux" and str(api.base_url).startswith("http+docker://localhost") and not desktop
+        rootless = has_feature(info, "rootless")
+        isolation = Isolation(
+            rootless=rootless,
+            selinux=has_feature(info, "selinux"),
+            remaps_users=has_feature(info, "name=userns"),
+            is_snap=str(info.get("DockerRootDir")).startswith("/var/snap/"),
+            hides_addresses=(rootless or not shares_kernel) and not remote_engine_address(),
+        )
+        return cls(api, isolation, shares_kernel=shares_kernel)
+
+    def close(self) -> None:
+        self._api.close()
+
+    def has_image(self, name: str) -> bool:
+        """Return whether this image exists locally."""
+        return find_image(self._api, name) is not None
+
+    def prepare(self, project: ComposeProject) -> None:
+        """Build the image and create the network unless they exist.
+
+        Raises: EnvironmentFault.
+        """
+        self._check_name_conflict(project)
+        check_mounts(self._api, project, is_snap=self._isolation.is_snap)
+        if not self._list_containers(project):
+            for line in plain_compose_warnings(project, self._isolation):
+                print_progress(line)
+        ensure_images(self._api, project)
+        if not self._list_networks(project):
+            network = {"name": labels.network_name(project), "driver": "bridge", "labels": labels.network_labels(project)}
+            with translate_sdk_errors("create the network"):
+                _run_uninterrupted(lambda: self._api.create_network(**network, check_duplicate=True))
+
+    def create(self, project: ComposeProject, service: Service) -> None:
+        """Create and start a service; if it cannot be started, its container is removed again.
+
+        Raises: CommandFailed if it exists already, EnvironmentFault.
+        """
+        image = find_image(self._api, service.image)
+        if image is None:
+            raise EnvironmentFault(
+                f"The image {service.image} does not exist.", f"Start the cluster with {format_command('up')}, which builds it."
+            )
+        hashes = self._get_compose_hashes(project, service.name)
+        compose_hash = hashes[0] if hashes else service.config_hash
+        request = create_request(project, service, self._isolation, image_id=image["Id"], compose_hash=compose_hash)
+        name = labels.container_name(project, service)
+        if self._list_containers(project, [service.name]):
+            raise already_exists_error(service.name)
+        _run_uninterrupted(lambda: self._create_and_start(request, name, service.name))
+
+    def start(self, project: ComposeProject, name: str) -> None:
+        self._call_sdk("start", project, name)
+
+    def stop(self, project: ComposeProject, name: str, timeout: float = 10.0) -> None:
+        self._call_sdk("stop", project, name, timeout=max(round(timeout), 1))
+
+    def kill(self, project: ComposeProject, name: str) -> None:
+        self._call_sdk("kill", project, name, signal="SIGKILL")
+
+    def pause(self, project: ComposeProject, name: str) -> None:
+        """Freeze the service's processes. Retry if the kernel fails to, as happens with cgroup v1 under load."""
+        for _ in range(_PAUSE_ATTEMPTS - 1):
+            with contextlib.suppress(FreezeFailed):
+                return self._call_sdk("pause", project, name)
+            time.sleep(0.2)
+        return self._call_sdk("pause", project, name)
+
+    def unpause(self, project: ComposeProject, name: str) -> None:
+        self._call_sdk("unpause", project, name)
+
+    def remove(self, project: ComposeProject, name: str) -> None:
+        for summary in self._list_containers(project, [name]):
+            self._remove(str(summary["Id"]), name)
+
+    def teardown(self, project: ComposeProject) -> Sequence[str]:
+        """Remove what is left: one-off containers, and the network unless somebody else uses it."""
+        containers = self._list_all_containers(project)
+        ours = [summary for summary in containers if labels.is_ours(project, summary)]
+        removed = [str(summary["Names"][0]).lstrip("/") for summary in ours]
+        for summary in ours:
+            self._remove(str(summary["Id"]), labelled_service(summary))
+        if ours != containers:
+            return removed
+        for network in self._list_networks(project):
+            with translate_sdk_errors(f"remove the network {network['Name']}", ignore=[404]):
+                self._api.remove_network(network["Id"])
+                removed.append(str(network["Name"]))
+        return removed
+
+    def observe(self, project: ComposeProject) -> Sequence[ServiceState]:
+        """Return all services of the project that exist, nodes first."""
+        services = []
+        reachable = self._shares_kernel and not self.rootless
+        for summary in self._list_containers(project):
+            name = labelled_service(summary)
+            hashes: Sequence[str] = ()
+            if labels.HASH not in (summary.get("Labels") or {}):  # docker compose started it
+                hashes = self._get_compose_hashes(project, name)
+            with translate_sdk_errors(f"inspect {name}", ignore=[404]):  # removed meanwhile
+                inspected = self._api.inspect_container(summary["Id"])
+                services.append(parse_container_state(project, inspected, reachable=reachable, compose_hashes=hashes))
+        return sorted(filter(None, services), key=lambda service: (service.role == "client", service.id, service.service))
+
+    def logs(
+        self,
+        project: ComposeProject,
+        names: Sequence[str],
+        *,
+        follow: bool,
+        since: float | None,
+        line_filter: LineFilter | None = None,
+    ) -> Iterator[LogLine]:
+        def list_containers() -> Mapping[LogSource, bool]:
+            return {
+                LogSource(labelled_service(summary), str(summary["Id"])): summary.get("State")
+                in {"running", "paused", "restarting"}
+                for summary in self._list_containers(project, names)
+            }
+
+        logs = ContainerLogs(self._api, list_containers, self._find_kept_logs(project, names), line_filter)
+        yield from logs.follow(since) if follow else logs.history(since)
+
+    def last_lines(self, project: ComposeProject, name: str, count: int) -> Sequence[str]:
+        return [line.line for line in read_log(self._api, LogSource(name, self._container_id(project, name)), tail=count)]
+
+    def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
+        if kept := self._find_kept_logs(project, [name]):
+            return read_log_file(kept[name])
+        return raw_log(self._api, LogSource(name, self._container_id(project, name)))
+
+    def _find_kept_logs(self, project: ComposeProject, names: Sequence[str]) -> dict[str, Path]:
+        """Return the files in which those of these services that print sentences keep their vote logs."""
+        if not may_keep_logs(project):
+            return {}
+        environments = {}
+        for summary in self._list_containers(project, names):
+            with translate_sdk_errors(f"inspect {labelled_service(summary)}", ignore=[404]):  # removed meanwhile
+                environments[labelled_service(summary)] = container_environment(self._api.inspect_container(summary["Id"]))
+        return {name: path for name in names if (path := find_kept_log(project, name, environments.get(name)))}
+
+    def run_command(
+        self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
+    ) -> ExecResult:
+        return exec_in_container(self._api, self._container_id(project, name), name, command, stdin, timeout)
+
+    def connect_to_node(self, project: ComposeProject, node: Service) -> socket.socket:
+        return connect_through_exec(self._api, self._container_id(project, node.name), node)
+
+    def admin_request(
+        self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0
+    ) -> dict[str, object]:
+        """Ask a node's admin socket, directly or from inside its container.
+
+        Raises: CommandFailed if the node does not run or does not answer, TimedOut, EnvironmentFault.
+        """
+        summary = self._find_container(project, name)
+        if summary.get("State") == "paused":
+            raise error_from_text("is paused", f"query {name}")
+        container = str(summary["Id"])
+        if self._shares_kernel and summary.get("State") == "running":
+            with translate_sdk_errors(f"inspect {name}"):
+                inspected = self._api.inspect_container(container)
+            environment = container_environment(inspected)
+            answer = ask_directly(inspected["State"]["Pid"], environment.get("DATA_DIR", "/data"), name, request, timeout)
+            if answer is not None:
+                self._has_direct_access = True
+                return answer
+            if self._has_direct_access:  # direct access works, so `docker exec` would fail too, only more slowly
+                raise CommandFailed(f"{name} does not respond: it is starting or stopping.", f"See {format_command('ps')}.")
+        return ask_through_exec(
+            lambda command: exec_in_container(self._api, container, name, command, b"", timeout), name, request
+        )
+
+    def _call_sdk(self, method: str, project: ComposeProject, name: str, **options: object) -> None:
+        """Call the SDK's method of this name for a service's container."""
+        with translate_sdk_errors(f"{method} {name}"):
+            getattr(self._api, method)(self._container_id(project, name), **options)
+
+    def _get_compose_hashes(self, project: ComposeProject, name: str) -> Sequence[str]:
+        """Return compose's hashes of a service. They are cached for each state of the file, since compose v1 takes a second."""
+        image = find_image(self._api, project.image) if project.services else None
+        key = project.name, project.file, (image or {}).get("Id"), *(service.config_hash for service in project.services)
+        if key not in self._compose_hashes:
+            self._compose_hashes[key] = compose_hashes(project)
+        return [hashes[name] for hashes in self._compose_hashes[key] if name in hashes]
+
+    def _list_all_containers(self, project: ComposeProject) -> Sequence[Mapping[str, Any]]:
+        """Return every container with the project's label, including those that are not ours."""
+        with translate_sdk_errors("list the containers"):
+            return list(self._api.containers(all=True, filters=labels.compose_filter(project)))
+
+    def _list_containers(self, project: ComposeProject, names: Sequence[str] | None = None) -> Sequence[Mapping[str, Any]]:
+        """Return our containers for these services (default: all), as the engine lists them."""
+        matching = [
+            summary for summary in self._list_all_containers(project) if names is None or labelled_service(summary) in names
+        ]
+        return [summary for summary in matching if labels.is_ours(project, summary) and not labels.is_oneoff(summary)]
+
+    def _find_container(self, project: ComposeProject, name: str) -> Mapping[str, Any]:
+        """Return a service's container, as listed by the engine; a running one if there are several."""
+        containers = self._list_containers(project, [name])
+        if not containers:
+            raise no_such_service_error(project, name)
+        return max(containers, key=lambda summary: (summary.get("State") in {"running", "paused"}, summary.get("Created", 0)))
+
+    def _container_id(self, project: ComposeProject, name: str) -> str:
+        return str(self._find_container(project, name)["Id"])
+
+    def _check_name_conflict(self, project: ComposeProject) -> None:
+        """Raise EnvironmentFault if a project with the same name runs from another directory."""
+        for summary in self._list_all_containers(project):
+            other = labels.other_directory(project, summary.get("Labels") or {})
+            if other is not None:
+                down = format_command("down", ProjectFlags(project.name))
+                raise EnvironmentFault(
+                    f"Another project named {project.name} is running from {other}.",
+                    f"Give this one another name (-p NAME), or run {down} in that directory.",
+                )
+
+    def _create_and_start(self, request: dict[str, Any], name: str, service: str) -> None:
+        with translate_sdk_errors(f"create {service}"):
+            container = self._api.create_container_from_config(request, name)["Id"]
+        try:
+            with translate_sdk_errors(f"start {service}"):
+                self._api.start(container)
+        except EnvironmentFault:
+            self._remove(container, service)
+            raise
+
+    def _remove(self, container: str, service: str) -> None:
+        with translate_sdk_errors(f"remove {service}", ignore=GONE_STATUSES):
+            self._api.remove_container(container, force=True, v=True)
+
+    def _list_networks(self, project: ComposeProject) -> Sequence[Mapping[str, Any]]:
+        with translate_sdk_errors("list the networks"):
+            return list(self._api.networks(filters=labels.compose_filter(project, f"{labels.NETWORK}=default")))

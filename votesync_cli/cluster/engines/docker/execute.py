@@ -1,0 +1,122 @@
+"""Runs commands inside a container, with input, a deadline and separate outputs, and queries a node's admin socket.
+
+If containers share this machine's kernel, a request goes straight to the node's socket through /proc/<pid>/root, which takes
+milliseconds. Otherwise a command in the container sends it. That starts three processes and Python, and can take seconds.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import socket
+import threading
+import time
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from docker.api.client import APIClient
+from docker.utils.socket import frames_iter
+
+from node_runtime.net import admin_client
+from votesync_cli.advice import format_command
+from votesync_cli.cluster.engines.base import ExecResult, no_response_error
+from votesync_cli.cluster.engines.docker.connection import NAMED_PIPE
+from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
+from votesync_cli.cluster.engines.polling import poll_for
+from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
+from votesync_cli.jsonlines import parse_json_object
+
+
+def ask_directly(pid: int, data_dir: str, name: str, request: dict[str, object], timeout: float) -> dict[str, object] | None:
+    """Send a request straight to a node's socket. Return None if that is not reachable (another kernel, another user).
+
+    `pid` is the container's first process; `data_dir` is the node's data directory inside the container.
+
+    Raises: TimedOut if the node does not answer in time.
+    """
+    try:
+        return admin_client.send_request(data_dir, request, timeout, f"/proc/{pid}/root")
+    except TimeoutError:
+        raise no_response_error(name, timeout) from None
+    except (OSError, ValueError):
+        return None
+
+
+def ask_through_exec(run: Callable[[Sequence[str]], ExecResult], name: str, request: dict[str, object]) -> dict[str, object]:
+    """Send a request to a node through a command in its container, and return the answer.
+
+    Raises: CommandFailed if the node does not answer, and whatever `run` raises.
+    """
+    result = run(["python", "-m", "node_runtime", "ctl", json.dumps(request)])
+    if answer := parse_json_object(b"".join(result.stdout.splitlines()[-1:])):
+        return answer
+    output = (result.stderr or result.stdout).decode("utf-8", "replace")
+    reason = " ".join(output.split()[-40:]) or f"exit code {result.code}"
+    raise CommandFailed(f"{name} does not respond: {reason}.", f"See {format_command('ps')}.")
+
+
+def exec_in_container(
+    api: APIClient, container: str, service: str, command: Sequence[str], stdin: bytes, timeout: float
+) -> ExecResult:
+    """Run a command as `docker exec -i` does. The engine cannot kill it, so after the timeout only its input is closed.
+
+    The named pipe of Docker Desktop on Windows cannot be closed in one direction, so `head` ends the input there.
+
+    Raises: TimedOut, CommandFailed if the container does not run, EnvironmentFault.
+    """
+    outputs = {1: bytearray(), 2: bytearray()}
+    with translate_sdk_errors(f"run a command in {service}"):
+        is_pipe = api.base_url == NAMED_PIPE
+        argv = list(command)
+        if is_pipe and stdin:
+            argv = ["/bin/sh", "-c", 'head -c "$0" | "$@"', str(len(stdin)), *command]
+        created = api.exec_create(container, argv, stdin=bool(stdin), stdout=True, stderr=True)
+        connection: Any = api.exec_start(created["Id"], socket=True)
+        sock: socket.socket = getattr(connection, "_sock", connection)
+        deadline = time.monotonic() + timeout
+        timer = threading.Timer(timeout, shut_down, [sock])
+        try:
+            timer.start()
+            if stdin:
+                threading.Thread(
+                    target=_write_stdin, args=(sock, stdin, is_pipe), name="docker-exec-stdin", daemon=True
+                ).start()
+            for stream, data in frames_iter(sock, tty=False):  # type: ignore[no-untyped-call]  # the stubs have no types for it
+                outputs[stream] += data
+        except OSError:  # on Windows, reading fails once `shut_down` was called
+            if time.monotonic() < deadline:
+                raise
+        finally:
+            timer.cancel()
+            shut_down(sock)
+            connection.close()
+        if time.monotonic() >= deadline:
+            description = f"`{' '.join(command[:5])}` in {service}"
+            raise TimedOut(
+                f"{description} did not finish within {timeout:g} seconds.",
+                f"See {format_command('status')}, or allow more time with --timeout.",
+            )
+        return ExecResult(_wait_for_exit_code(api, str(created["Id"]), deadline), bytes(outputs[1]), bytes(outputs[2]))
+
+
+def _write_stdin(sock: socket.socket, data: bytes, is_pipe: bool) -> None:
+    """Write the input and close it. If the command exits first, the rest of the input is dropped."""
+    with contextlib.suppress(OSError):
+        sock.sendall(data)
+        if not is_pipe:
+            sock.shutdown(socket.SHUT_WR)
+
+
+def shut_down(sock: socket.socket) -> None:
+    """End a connection in both directions, unless it has ended."""
+    with contextlib.suppress(OSError, RuntimeError):  # RuntimeError: a named pipe that is closed already
+        sock.shutdown(socket.SHUT_RDWR)
+
+
+def _wait_for_exit_code(api: APIClient, exec_id: str, deadline: float) -> int:
+    """Return the exit code of a command. The engine may know it only a moment after the end of the output."""
+    for _ in poll_for(deadline - time.monotonic(), 0.01):
+        state: dict[str, Any] = api.exec_inspect(exec_id)
+        if not state.get("Running") and state.get("ExitCode") is not None:
+            return int(state["ExitCode"])
+    raise EnvironmentFault("A command closed its output but did not exit.", f"See {format_command('status')}.")

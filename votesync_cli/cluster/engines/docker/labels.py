@@ -1,0 +1,110 @@
+"""Which containers and networks belong to a project, according to the labels of docker compose and votesync, never by name.
+
+Two directories can have the same name, and another compose file can use the same project name. A container is *ours* only
+if it was started from this directory and is a node or client of this file or was started by votesync. Everything else is
+left alone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from votesync_cli.cluster.project.path_text import decode_path, encode_path
+from votesync_cli.cluster.project.services import ComposeProject, Service
+
+PROJECT = "com.docker.compose.project"
+SERVICE = "com.docker.compose.service"
+NUMBER = "com.docker.compose.container-number"
+ONEOFF = "com.docker.compose.oneoff"
+COMPOSE_HASH = "com.docker.compose.config-hash"
+WORKING_DIR = "com.docker.compose.project.working_dir"
+CONFIG_FILES = "com.docker.compose.project.config_files"
+DEPENDS_ON = "com.docker.compose.depends_on"
+IMAGE = "com.docker.compose.image"
+NETWORK = "com.docker.compose.network"
+VERSION = "com.docker.compose.version"
+
+ROLE = "io.votesync.role"
+ID = "io.votesync.id"
+HASH = "io.votesync.config-hash"
+
+# The compose version whose labels these are; neither v1 nor v2 compares it with anything.
+_COMPOSE = "2.0.0"
+
+
+def container_name(project: ComposeProject, service: Service) -> str:
+    """Return the name that compose v2 would give."""
+    return f"{project.name}-{service.name}-1"
+
+
+def network_name(project: ComposeProject) -> str:
+    """Return the name of the project's network, which is the same in compose v1 and v2."""
+    return f"{project.name}_default"
+
+
+def container_labels(project: ComposeProject, service: Service, *, compose_hash: str, image_id: str) -> dict[str, str]:
+    """Return all labels of a service's container. Labels from the file cannot override the project's."""
+    return {
+        **service.labels,
+        PROJECT: project.name,
+        SERVICE: service.name,
+        NUMBER: "1",
+        ONEOFF: "False",
+        COMPOSE_HASH: compose_hash,
+        WORKING_DIR: encode_path(project.directory.resolve()),
+        CONFIG_FILES: encode_path(project.file.resolve()),
+        DEPENDS_ON: ",".join(f"{name}:{condition}:false" for name, condition in service.depends_on.items()),
+        IMAGE: image_id,
+        VERSION: _COMPOSE,
+        **votesync_labels(service),
+    }
+
+
+def votesync_labels(service: Service) -> dict[str, str]:
+    """Return votesync's own labels for a service, which are the same on one host and in a swarm."""
+    return {ROLE: service.role, ID: str(service.id), HASH: service.config_hash}
+
+
+def network_labels(project: ComposeProject) -> dict[str, str]:
+    """Return the network's labels: only compose's, since compose v1 complains about any others."""
+    return {PROJECT: project.name, NETWORK: "default", VERSION: _COMPOSE}
+
+
+def compose_filter(project: ComposeProject, *more: str) -> dict[str, list[str]]:
+    """Return the filter for `GET /containers/json` and similar requests."""
+    return {"label": [f"{PROJECT}={project.name}", *more]}
+
+
+def other_directory(project: ComposeProject, labels: Mapping[str, str]) -> Path | None:
+    """Return the directory that a container was started from, or None if that is the project's own.
+
+    A directory that no longer exists was moved, so its containers belong to the project that now has the name.
+    """
+    text = decode_path(labels.get(WORKING_DIR, ""))
+    if not text or not Path(text).is_dir():
+        return None
+    directory = Path(text).resolve()
+    return None if directory == project.directory.resolve() else directory
+
+
+def is_ours(project: ComposeProject, summary: Mapping[str, Any]) -> bool:
+    """Return whether a container, as the engine's list shows it, belongs to this project and to votesync."""
+    labels = summary.get("Labels") or {}
+    if other_directory(project, labels) is not None:
+        return False
+    if labels.get(SERVICE) in project.other_services:
+        return ROLE in labels  # votesync started it while the service was still a node or a client
+    is_in_file = labels.get(SERVICE) in {service.name for service in project.services}
+    return ROLE in labels or is_in_file or "node_runtime" in str(summary.get("Command", "")).split()
+
+
+def is_oneoff(summary: Mapping[str, Any]) -> bool:
+    """Return whether a container was started by `docker-compose run`. It is not a service, but `down` removes it."""
+    return bool((summary.get("Labels") or {}).get(ONEOFF) == "True")
+
+
+def labelled_service(summary: Mapping[str, Any]) -> str:
+    """Return the service of a container, from the engine's list."""
+    return str((summary.get("Labels") or {}).get(SERVICE, ""))

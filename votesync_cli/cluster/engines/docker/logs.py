@@ -1,0 +1,318 @@
+"""Reads container logs: the existing lines in order of time, then new lines until all containers have exited.
+
+Following a log through the Docker Engine has four pitfalls. A stream can end while its container still runs, or stay open after
+the container has exited. It does not resume when the container is started again. A line over 16 KiB arrives in chunks, each
+with a timestamp. And when the log is rotated, the first lines of the new file can arrive twice. So this module regularly checks
+which containers run, reopens or closes streams, joins chunks, and drops duplicates. Podman's timestamps have whole seconds, so
+the time alone does not identify a line.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import heapq
+import queue
+import threading
+import time
+from collections import Counter, deque
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from datetime import datetime
+from operator import attrgetter
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from docker.api.client import APIClient
+from docker.errors import create_api_error_from_http_exception
+from requests import HTTPError, Response
+
+from votesync_cli.cluster.engines.base import LineFilter, LogLine
+from votesync_cli.cluster.engines.docker.sdk_errors import GONE_STATUSES, translate_sdk_errors
+from votesync_cli.cluster.engines.local.logs import read_logs
+from votesync_cli.cluster.project.project_files import file_error
+from votesync_cli.errors import VotesyncError
+
+QUEUE_LINES = 10_000  # lines read but not consumed yet; with more, the readers wait
+_CHECK_INTERVAL = 0.5  # seconds between two checks which containers run
+RESTART_GRACE = 3.0  # seconds to wait for a container that ended to be started again, as `restart` does
+_REOPEN_DELAY = 0.2  # seconds before a stream that ended too early is reopened
+_CHUNK_BYTES = 256 * 1024
+_BY_TIME = attrgetter("ts")
+_RECENT_LINES = 20_000  # how many lines of a stream are remembered to detect duplicates
+
+
+class LogSource(NamedTuple):
+    """A container to read from."""
+
+    service: str
+    container: str
+
+
+class LogPosition:
+    """How far a log was read: the time of the last line, and the hashes of all lines with that time."""
+
+    def __init__(self, since: float | None = None) -> None:
+        self._since = since or 0.0
+        self._last_time = 0.0
+        self._seen: Counter[int] = Counter()  # hashes of lines
+
+    @property
+    def since(self) -> float | None:
+        """The time to resume reading from, in Unix seconds. It is slightly early, because timestamps are rounded."""
+        return max(self._since, self._last_time - 2e-6) or None
+
+    def unread(self, lines: Iterable[LogLine]) -> Iterator[LogLine]:
+        """Yield the lines that were not read before. Only the start is filtered, so none is lost if the clock is set back."""
+        last_time = self._last_time
+        seen = self._seen.copy()
+        is_new = False
+        for line in lines:
+            if not is_new:
+                if line.ts < last_time:
+                    continue
+                if line.ts == last_time and seen[hash(line.line)]:
+                    seen[hash(line.line)] -= 1
+                    continue
+                is_new = True
+            if line.ts != self._last_time:
+                self._last_time = line.ts
+                self._seen = Counter()
+            self._seen[hash(line.line)] += 1
+            yield line
+
+
+def skip_duplicates(lines: Iterable[LogLine]) -> Iterator[LogLine]:
+    """Skip the lines that Docker 20.10 sends again after a rotation. They have their old time and their old text."""
+    recent: deque[int] = deque(maxlen=_RECENT_LINES)
+    previous_time = 0.0
+    for line in lines:
+        identity = hash((line.ts, line.line))
+        # With Podman's whole seconds, equal lines may be different ones.
+        may_repeat = line.ts <= previous_time and not line.ts.is_integer()
+        if may_repeat and identity in recent:
+            continue
+        recent.appendleft(identity)
+        previous_time = line.ts
+        yield line
+
+
+def lines_from_frames(service: str, frames: Iterable[bytes]) -> Iterator[LogLine]:
+    """Join the engine's frames to lines.
+
+    A frame is `<timestamp> <text>`, and ends with a newline if it is a line's last chunk. All chunks of a line have the same
+    timestamp.
+    """
+    line = b""
+    ts = 0.0
+    for frame in frames:
+        stamp, _, text = frame.partition(b" ")
+        try:
+            ts = datetime.fromisoformat(stamp.decode()).timestamp()
+        except ValueError:
+            text = frame
+        line += text
+        if line.endswith(b"\n"):
+            yield LogLine(service, line[:-1].decode(errors="replace"), ts)
+            line = b""
+    if line:
+        yield LogLine(service, line.decode(errors="replace"), ts)
+
+
+def read_log(
+    api: APIClient, source: LogSource, streams: dict[LogSource, Any] | None = None, **options: Any
+) -> Iterator[LogLine]:
+    """Yield the lines of a container, or none if it is gone. `options` are the SDK's `since` or `tail`.
+
+    With `streams`, the log is followed, and its stream is stored there so that another thread can close it.
+
+    Raises: EnvironmentFault.
+    """
+    with translate_sdk_errors(f"read the log of {source.service}", ignore=GONE_STATUSES):
+        stream = api.logs(source.container, stream=True, follow=streams is not None, timestamps=True, **options)
+        if streams is not None:
+            streams[source] = stream
+        try:
+            lines = lines_from_frames(source.service, stream)
+            yield from lines if streams is None else skip_duplicates(lines)
+        finally:
+            _close(stream)
+
+
+def raw_log(api: APIClient, source: LogSource) -> Iterator[bytes]:
+    """Yield a container's whole log without timestamps. The SDK's own reader returns single lines and is ten times slower.
+
+    Raises: EnvironmentFault.
+    """
+    url = f"{api.base_url}/v{api.api_version}/containers/{source.container}/logs"
+    params = {"stdout": 1, "stderr": 1}
+    action = f"read the log of {source.service}"
+    with translate_sdk_errors(action), api.get(url, params=params, stream=True, timeout=api.timeout) as response:
+        _check_status(response)
+        yield from strip_frame_headers(response.iter_content(_CHUNK_BYTES))
+
+
+def _check_status(response: Response) -> None:
+    """If the response is an error, raise the SDK's exception, which contains the engine's explanation."""
+    try:
+        response.raise_for_status()
+    except HTTPError as error:
+        create_api_error_from_http_exception(error)
+
+
+def strip_frame_headers(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """Remove the frame headers from a stream: a byte for stdout or stderr, three zeros, four bytes for the size.
+
+    A container with a terminal (`tty: true`) has no frames; its output is passed on as it is.
+    """
+    rest = b""
+    is_framed = True
+    for chunk in chunks:
+        data = rest + chunk
+        offset = 0
+        bodies = []
+        while is_framed and len(data) - offset >= 8:
+            if data[offset + 1 : offset + 4] != b"\0\0\0":
+                is_framed = False
+                break
+            end = offset + 8 + int.from_bytes(data[offset + 4 : offset + 8], "big")
+            if end > len(data):
+                break
+            bodies.append(data[offset + 8 : end])
+            offset = end
+        if not is_framed:
+            bodies.append(data[offset:])
+            offset = len(data)
+        rest = data[offset:]
+        yield b"".join(bodies)
+
+
+class ContainerLogs:
+    """Reads the logs of a project's containers, and follows each in a separate thread.
+
+    `list_containers` returns the existing containers, and whether each of them runs. The services in `files` keep their log
+    in that file, which is read instead.
+    """
+
+    def __init__(
+        self,
+        api: APIClient,
+        list_containers: Callable[[], Mapping[LogSource, bool]],
+        files: Mapping[str, Path] | None = None,
+        line_filter: LineFilter | None = None,
+    ) -> None:
+        self._api = api
+        self._files = files or {}
+        self._line_filter = line_filter
+        self._list_containers = list_containers
+        self._queue: queue.Queue[LogLine | VotesyncError] = queue.Queue(QUEUE_LINES)
+        self._stop = threading.Event()
+        self._sources: Mapping[LogSource, bool] = {}
+        self._give_up = 0.0  # on the monotonic clock
+        self._bookmarks: dict[LogSource, LogPosition] = {}
+        self._readers: dict[LogSource, threading.Thread] = {}
+        self._streams: dict[LogSource, Any] = {}  # the streams that are being followed
+
+    def history(self, since: float | None) -> Iterator[LogLine]:
+        """Return the lines written so far, merged by time, in constant memory."""
+        return heapq.merge(self._read_printed(since), read_logs(self._files, since, None, self._line_filter), key=_BY_TIME)
+
+    def _read_printed(self, since: float | None) -> Iterator[LogLine]:
+        sources = [source for source in sorted(self._list_containers()) if source.service not in self._files]
+        self._bookmarks = {source: LogPosition(since) for source in sources}
+        return heapq.merge(*map(self._unread, self._bookmarks), key=_BY_TIME)
+
+    def follow(self, since: float | None) -> Iterator[LogLine]:
+        """Yield the lines after `since`, then new ones, until all containers have exited and none is restarted.
+
+        Raises: EnvironmentFault.
+        """
+        file_reader = threading.Thread(target=self._follow_files, args=[since], name="docker-log-files", daemon=True)
+        try:
+            yield from self._read_printed(since)
+            if self._files:
+                self._sources = self._list_containers()
+                file_reader.start()
+            while self._update_readers() or file_reader.is_alive() or not self._queue.empty() or self._may_write():
+                if any(self._sources.values()):
+                    self._give_up = time.monotonic() + RESTART_GRACE
+                yield from self._receive_lines()
+        finally:
+            self._stop.set()
+            for stream in list(self._streams.values()):
+                _close(stream)
+
+    def _may_write(self) -> bool:
+        """Return whether a container runs, or has ended so recently that it may be started again."""
+        return not self._stop.is_set() and (any(self._sources.values()) or time.monotonic() < self._give_up)
+
+    def _update_readers(self) -> bool:
+        """Start a reader for each container that needs one, and close the streams of exited ones.
+
+        Return whether a reader is still active.
+        """
+        self._sources = self._list_containers()
+        for source, is_running in self._sources.items():
+            if source.service in self._files:
+                continue
+            reader = self._readers.get(source)
+            if reader is None or (is_running and not reader.is_alive()):
+                self._bookmarks.setdefault(source, LogPosition())
+                self._readers[source] = threading.Thread(
+                    target=self._read, args=[source], name=f"docker-logs-{source.service}", daemon=True
+                )
+                self._readers[source].start()
+        for source in self._readers:
+            if not self._sources.get(source):
+                _close(self._streams.pop(source, None))
+        return any(reader.is_alive() for reader in self._readers.values())
+
+    def _receive_lines(self) -> Iterator[LogLine]:
+        """Yield the lines that arrive until the next check."""
+        deadline = time.monotonic() + _CHECK_INTERVAL
+        while (remaining := deadline - time.monotonic()) > 0:
+            with contextlib.suppress(queue.Empty):
+                item = self._queue.get(timeout=remaining)
+                if isinstance(item, VotesyncError):
+                    raise item
+                yield item
+
+    def _read(self, source: LogSource) -> None:
+        """Follow a container's log from the last known line until it exits, then read the rest without following."""
+        try:
+            while not self._stop.is_set():
+                is_running = self._sources.get(source, False)
+                for line in self._unread(source, follow=is_running):
+                    self._put(line)
+                    if self._stop.is_set():
+                        return
+                if not is_running:
+                    return
+                self._stop.wait(_REOPEN_DELAY)
+        except VotesyncError as error:
+            self._put(error)
+
+    def _follow_files(self, since: float | None) -> None:
+        try:
+            for line in read_logs(self._files, since, self._may_write, self._line_filter):
+                self._put(line)
+                if self._stop.is_set():
+                    return
+        except OSError as error:
+            self._put(file_error(Path(error.filename or "the vote log"), error))
+
+    def _unread(self, source: LogSource, *, follow: bool = False) -> Iterator[LogLine]:
+        bookmark = self._bookmarks[source]
+        return bookmark.unread(read_log(self._api, source, self._streams if follow else None, since=bookmark.since))
+
+    def _put(self, item: LogLine | VotesyncError) -> None:
+        """Queue a line. Block while the queue is full, unless reading has stopped."""
+        while not self._stop.is_set():
+            with contextlib.suppress(queue.Full):
+                self._queue.put(item, timeout=0.25)
+                return
+
+
+def _close(stream: Any) -> None:
+    """Close a stream of the SDK from any thread; one that has ended has no socket left."""
+    if stream is not None:
+        with contextlib.suppress(OSError, AttributeError, ValueError):
+            stream.close()

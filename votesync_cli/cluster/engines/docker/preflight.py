@@ -1,0 +1,66 @@
+"""Checks before `up` that the engine sees the mounted directories, and that the services can write to them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from docker.api.client import APIClient
+from docker.errors import APIError, ImageNotFound
+
+from votesync_cli.cluster.engines.docker.connection import remote_engine_address
+from votesync_cli.cluster.engines.docker.create import HOST_USER_NAMESPACE, Isolation, engine_path
+from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT, known_error, translate_sdk_errors
+from votesync_cli.cluster.engines.docker.security import NO_NEW_PRIVILEGES, SELINUX_DISABLED, has_security_option
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.errors import EnvironmentFault
+
+_NO_IMAGE = "votesync-asks:whether-you-see-these-directories"
+_ROOT_USERS = {"", "0", "0:0", "root", "root:root"}
+
+
+def check_mounts(api: APIClient, project: ComposeProject, *, is_snap: bool = False) -> None:
+    """Check that the engine sees the directories of the services, before an image is built.
+
+    Docker checks the mounts of a new container before its image, so this requests a container whose image does not exist.
+    Podman checks the image first, so its error about a mount comes only later.
+
+    Raises: EnvironmentFault.
+    """
+    sources = sorted({engine_path(project, mount.source) for service in project.services for mount in service.volumes})
+    mounts = [{"Type": "bind", "Source": source, "Target": f"/{index}"} for index, source in enumerate(sources)]
+    with translate_sdk_errors("look at the project's directories"):
+        try:
+            api.create_container_from_config({"Image": _NO_IMAGE, "HostConfig": {"Mounts": mounts}})  # type: ignore[no-untyped-call]  # the stubs have no types for it
+        except ImageNotFound:
+            return
+        except APIError as error:
+            reason = known_error(str(error.explanation), "look at the project's directories")
+            if reason is None:
+                return  # the error is not about the directories
+            if address := remote_engine_address():
+                raise EnvironmentFault(
+                    f"The Docker Engine at {address} is on another machine, which does not see {project.directory}.",
+                    f"Use the one here (unset DOCKER_HOST, or `docker context use default`), {WITHOUT_DOCKER_HINT}.",
+                ) from None
+            if is_snap:
+                raise EnvironmentFault(
+                    f"This Docker Engine is a snap, which does not see {project.directory}.",
+                    f"Move the project below your home directory, {WITHOUT_DOCKER_HINT}.",
+                ) from None
+            raise reason from None
+
+
+def plain_compose_warnings(project: ComposeProject, isolation: Isolation) -> Iterator[str]:
+    """Yield a warning for each thing in the file that would break plain `docker compose up`. votesync works around them."""
+    prefix = f"Plain `docker compose up` could not write here: in {project.file.name}, "
+    user = next((service.user for service in project.services if service.user not in _ROOT_USERS), None)
+    if isolation.rootless and user is not None:
+        yield f'{prefix}change `user` from {user} to "0:0", which is you in a rootless engine.'
+    if isolation.selinux and not all(has_security_option(service, "label") for service in project.services):
+        yield f"{prefix}add {SELINUX_DISABLED} to `security_opt`, because of SELinux."
+    if isolation.remaps_users and not all(service.userns_mode for service in project.services):
+        yield "This Docker Engine remaps user ids (userns-remap). The services opt out, so that they can write to your files."
+        yield f"{prefix}add `userns_mode: {HOST_USER_NAMESPACE}` next to each `user`."
+    if isolation.is_snap and any(has_security_option(service, NO_NEW_PRIVILEGES) for service in project.services):
+        yield f"This Docker Engine is a snap, whose AppArmor profile refuses {NO_NEW_PRIVILEGES}. The services run without it."
+        yield f"For plain `docker compose up`, remove it from `security_opt` in {project.file.name}."

@@ -1,0 +1,53 @@
+"""Explains why no client is sending, and how to get more messages."""
+
+from __future__ import annotations
+
+from votesync_cli.advice import format_command_line, format_command_list
+from votesync_cli.cluster.engines.base import EXITED_STATES, Engine
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.errors import VotesyncError
+from votesync_cli.result import plural
+
+
+def idle_clients_reason(engine: Engine, project: ComposeProject) -> str:
+    """Return why no client is sending. Empty if one runs, if some were not created yet, or if the engine cannot tell."""
+    if not project.clients:
+        return "This cluster has no clients."
+    names = {client.name for client in project.clients}
+    try:
+        clients = [service for service in engine.observe(project) if service.service in names]
+    except VotesyncError:
+        return ""
+    if len(clients) < len(names) or any(client.state not in EXITED_STATES for client in clients):
+        return ""
+    finished = [client for client in clients if client.exit_code == 0]
+    if len(finished) < len(clients):
+        return f"No client is running ({len(finished)} of {len(clients)} have finished)."
+    if len(clients) == 1:
+        return "The client has finished."
+    return f"All {plural(len(clients), 'client')} have finished."
+
+
+def idle_clients_hint(engine: Engine, project: ComposeProject) -> str:
+    """Return why nothing is being sent, and the commands that send more. Empty while a client runs."""
+    reason = idle_clients_reason(engine, project)
+    if not reason:
+        return ""
+    return "\n".join([f"{reason} To see more (Ctrl-C ends this view):", *format_command_list(_list_suggestions(project))])
+
+
+def idle_clients_line(engine: Engine, project: ComposeProject) -> str:
+    """Return the same in one line, with only the first command."""
+    reason = idle_clients_reason(engine, project)
+    if not reason:
+        return ""
+    command, _ = _list_suggestions(project)[0]
+    return f"{reason} To see more: {format_command_line(command)}"
+
+
+def _list_suggestions(project: ComposeProject) -> list[tuple[str, str]]:
+    """Return the commands that send more messages, each with its effect."""
+    suggestions = [('send "some text"', "send a line yourself")]
+    if project.clients:
+        suggestions.insert(0, ("start clients", "each sends its messages once more"))
+    return suggestions

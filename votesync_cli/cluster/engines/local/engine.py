@@ -1,0 +1,381 @@
+"""The local engine: runs the services of the compose file as processes on loopback.
+
+The processes outlive the program that started them (`lifecycle`), are identified by a marker (`processes`), and are recorded
+before and after each step (`state`). So `down` stops exactly what `up` started, whatever happened in between. All files are
+under `.votesync/local/<project>/`: `state.json`, a log for each service, and the exit codes.
+
+`restart:` in the compose file has no effect: a killed node stays down until `start`.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import json
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import time
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+
+from node_runtime.net import admin_client
+from node_runtime.net.faults.store import FAULTS_FILE
+from votesync_cli.advice import format_command
+from votesync_cli.cluster.engines.base import (
+    Engine,
+    ExecResult,
+    LineFilter,
+    LogLine,
+    ServiceState,
+    already_exists_error,
+    no_response_error,
+)
+from votesync_cli.cluster.engines.kept_logs import find_kept_log, read_log_file
+from votesync_cli.cluster.engines.local import logs, services
+from votesync_cli.cluster.engines.local.lifecycle import Lifecycle, as_user
+from votesync_cli.cluster.engines.local.links import separate_links
+from votesync_cli.cluster.engines.local.ports import PortReservations, address_rewriter, check_open_file_limit
+from votesync_cli.cluster.engines.local.state import (
+    DamagedStateFile,
+    LocalState,
+    PortMap,
+    ServiceRecord,
+    load_state,
+    save_state,
+)
+from votesync_cli.cluster.project.project_files import hold_lock, make_directory, service_user
+from votesync_cli.cluster.project.services import ComposeProject, Service
+from votesync_cli.cluster.project.spec import LOOPBACK
+from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
+from votesync_cli.progress import print_progress
+
+_LOCK_WAIT = 10.0  # seconds that a command waits for another one to finish its step
+_HEALTH_TIMEOUT = 1.0  # seconds; a healthy node answers in a few milliseconds
+
+
+class LocalEngine(Engine):
+    """`Engine` for processes on loopback. It keeps the ports that it chose reserved until `close`."""
+
+    name = "local"
+
+    def __init__(self) -> None:
+        self._reservations = PortReservations()
+
+    def close(self) -> None:
+        """Release the reserved ports; running services keep theirs."""
+        self._reservations.release()
+
+    def prepare(self, project: ComposeProject) -> None:
+        """Choose the ports.
+
+        Raises: EnvironmentFault if a published port is taken.
+        """
+        if any(not service.command for service in project.services):
+            raise EnvironmentFault(
+                "An image runs only on Docker.", 'Use --engine docker, or --node "COMMAND" to run a program.'
+            )
+        if project.exposed_service is not None:
+            print_progress(
+                f"The local engine listens on {LOOPBACK} only, so other machines cannot connect. Use --engine docker for that."
+            )
+        with self._locked_lifecycle(project) as lifecycle:
+            previous = lifecycle.state.ports if lifecycle.state.records else {}
+            lifecycle.state.ports = self._assign_ports(project, previous)
+            save_state(_engine_dir(project), lifecycle.state)
+            if moved := services.describe_moved_ports(project, previous, lifecycle.state.ports):
+                print_progress(moved)
+            check_open_file_limit(lifecycle.state.ports)
+
+    def create(self, project: ComposeProject, service: Service) -> None:
+        with self._locked_lifecycle(project) as lifecycle:
+            if service.name in lifecycle.state.records:
+                raise already_exists_error(service.name)
+            if any(node.name not in lifecycle.state.ports for node in project.nodes):
+                lifecycle.state.ports = self._assign_ports(project, lifecycle.state.ports)
+            directory = service.host_path(service.working_dir) if service.working_dir else None
+            record = ServiceRecord(
+                service=service.name,
+                role=service.role,
+                id=service.id,
+                config_hash=service.config_hash,
+                environment=services.local_environment(project, separate_links(project, service), lifecycle.state.ports),
+                command=services.local_command(
+                    service.command, address_rewriter(lifecycle.state.ports), is_custom_node=service.is_custom_node
+                ),
+                directory=str(directory or ""),
+                spawn=os.urandom(8).hex(),
+                started_at=time.time(),
+                start_period=service.healthcheck.start_period if service.healthcheck else None,
+                user=service_user(service),
+            )
+            if service.data_dir is not None:
+                for fault_file in service.data_dir.glob(f"{FAULTS_FILE}*"):  # left by a service that was removed
+                    fault_file.unlink(missing_ok=True)
+            lifecycle.start(record, self._reserve_ports(project, lifecycle.state, service.name))
+
+    def start(self, project: ComposeProject, name: str) -> None:
+        """Start a service again with the environment and ports it had; nothing happens if it is running.
+
+        Raises: CommandFailed if it is paused or unknown, EnvironmentFault if one of its ports was taken meanwhile.
+        """
+        with self._locked_lifecycle(project) as lifecycle:
+            record = lifecycle.get_record(name)
+            if lifecycle.inspect(name).main is not None:
+                lifecycle.require_state(name, "running")
+            else:
+                record = dataclasses.replace(services.replace_missing_votesync(record), user=_user_for(project, record))
+                lifecycle.restart(record, self._reserve_ports(project, lifecycle.state, name))
+
+    def stop(self, project: ComposeProject, name: str, timeout: float = 10.0) -> None:
+        """Send SIGTERM, then SIGKILL after `timeout` seconds. A paused service is resumed for that."""
+        lifecycle = self._load_lifecycle(project)
+        if lifecycle.state.records:  # without a usable record, a service that has already exited is unknown
+            lifecycle.get_record(name)
+        lifecycle.stop(name, timeout)
+
+    def kill(self, project: ComposeProject, name: str) -> None:
+        lifecycle = self._load_lifecycle(project)
+        if lifecycle.inspect(name).main is None:
+            lifecycle.require_state(name, "running")
+        lifecycle.stop(name, 0.0)
+
+    def pause(self, project: ComposeProject, name: str) -> None:
+        self._load_lifecycle(project).change_state(name, "running", signal.SIGSTOP)
+
+    def unpause(self, project: ComposeProject, name: str) -> None:
+        self._load_lifecycle(project).change_state(name, "paused", signal.SIGCONT)
+
+    def remove(self, project: ComposeProject, name: str) -> None:
+        """Stop a service and delete its record, log and exit code. Its data is kept."""
+        directory = _engine_dir(project)
+        with self._hold_state_lock(project):
+            lifecycle = self._load_lifecycle(project)
+            lifecycle.stop(name)
+            if (record := lifecycle.state.records.pop(name, None)) is not None:
+                save_state(directory, lifecycle.state)
+                if data_dir := record.environment.get("DATA_DIR"):  # a node that was killed has left its socket
+                    shutil.rmtree(admin_client.socket_directory(data_dir), ignore_errors=True)
+            for path in (directory / f"{name}.log", *directory.glob(f"{name}.*.exit")):
+                path.unlink(missing_ok=True)
+
+    def teardown(self, project: ComposeProject) -> Sequence[str]:
+        """Stop all remaining services and remove the engine's files."""
+        directory = _engine_dir(project)
+        removed = self._load_lifecycle(project).service_names()
+        if removed or directory.is_dir():
+            with self._hold_state_lock(project):
+                for name in removed:
+                    self._load_lifecycle(project).stop(name)
+                shutil.rmtree(directory)
+            removed.append(str(directory))
+            with contextlib.suppress(OSError):  # it may still contain other projects
+                directory.parent.rmdir()
+        self.close()
+        return removed
+
+    def observe(self, project: ComposeProject) -> Sequence[ServiceState]:
+        """Return all services that were started and not removed; without a usable state file, those that still run."""
+        lifecycle = self._load_lifecycle(project)
+        names = lifecycle.service_names()
+        with ThreadPoolExecutor(len(names) or 1) as pool:  # each node may take a while to say whether it is healthy
+            return list(pool.map(lambda name: _observe_service(project, lifecycle, name), names))
+
+    def logs(
+        self,
+        project: ComposeProject,
+        names: Sequence[str],
+        *,
+        follow: bool,
+        since: float | None,
+        line_filter: LineFilter | None = None,
+    ) -> Iterator[LogLine]:
+        def any_running() -> bool:
+            lifecycle = self._load_lifecycle(project)
+            return any(lifecycle.inspect(name).main is not None for name in names)
+
+        paths = {name: self._find_log(project, name) for name in names}
+        return logs.read_logs(paths, since, any_running if follow else None, line_filter)
+
+    def last_lines(self, project: ComposeProject, name: str, count: int) -> Sequence[str]:
+        return logs.read_last_lines(_engine_dir(project) / f"{name}.log", count)
+
+    def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
+        return read_log_file(self._find_log(project, name))
+
+    def _find_log(self, project: ComposeProject, name: str) -> Path:
+        record = self._load_lifecycle(project).state.records.get(name)
+        return find_kept_log(project, name, record.environment if record else None) or _engine_dir(project) / f"{name}.log"
+
+    def run_command(
+        self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
+    ) -> ExecResult:
+        """Run a command with the service's environment. `<service>:<port>` in it is replaced by that service's address."""
+        lifecycle = self._load_lifecycle(project, strict=True)
+        record = lifecycle.get_record(name)
+        lifecycle.require_state(name, "running")
+        argv = services.local_command(command, address_rewriter(lifecycle.state.ports))
+        user_options = as_user(_user_for(project, record))
+        try:
+            result = subprocess.run(
+                argv,
+                input=stdin,
+                capture_output=True,
+                timeout=timeout,
+                env=services.replace_missing_votesync(record).environment,
+                cwd=_engine_dir(project),
+                start_new_session=True,  # as in a container, Ctrl-C reaches only the caller
+                **user_options,
+            )
+        except subprocess.TimeoutExpired:
+            message = f"{argv[0]} for {name} did not finish within {timeout:g} seconds."
+            raise TimedOut(message, "Allow more time with --timeout.") from None
+        except PermissionError:
+            message = f"Cannot run a command for {name}: it belongs to another user."
+            raise EnvironmentFault(message, f"Run the command as the user who ran {format_command('up')}.") from None
+        except OSError as error:
+            raise CommandFailed(f"Cannot run {argv[0]}: {error.strerror}.", "Check the spelling of the command.") from None
+        return ExecResult(result.returncode, result.stdout, result.stderr)
+
+    def connect_to_node(self, project: ComposeProject, node: Service) -> socket.socket:
+        lifecycle = self._load_lifecycle(project, strict=True)
+        port = int(lifecycle.get_record(node.name).environment["PORT"])
+        lifecycle.require_state(node.name, "running")  # otherwise the port may be another program's
+        try:
+            connection = socket.create_connection((LOOPBACK, port), _HEALTH_TIMEOUT)
+        except OSError as error:
+            raise CommandFailed(f"Cannot connect to {node.display_name}: {error.strerror or error}.", "") from None
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        return connection
+
+    def admin_request(
+        self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0
+    ) -> dict[str, object]:
+        lifecycle = self._load_lifecycle(project, strict=True)
+        record = lifecycle.get_record(name)
+        lifecycle.require_state(name, "running")
+        if "add" in request:  # it names a node's address
+            request = json.loads(address_rewriter(lifecycle.state.ports)(json.dumps(request)))
+        try:
+            return admin_client.send_request(record.environment["DATA_DIR"], request, timeout)
+        except TimeoutError:
+            raise no_response_error(name, timeout, f"See {format_command('ps')} and the log of the node.") from None
+        except (KeyError, OSError, ValueError) as error:
+            message = f"{name} does not respond: {getattr(error, 'strerror', None) or error}."
+            raise CommandFailed(
+                message, f"It may still be starting. See {format_command('ps')} and the log of the node."
+            ) from None
+
+    def _assign_ports(self, project: ComposeProject, previous: PortMap) -> PortMap:
+        take = partial(self._reservations.choose, str(_engine_dir(project)), avoid_time_wait=project.has_custom_nodes)
+        return services.assign_ports([separate_links(project, service) for service in project.services], previous, take)
+
+    def _reserve_ports(self, project: ComposeProject, recorded: LocalState, name: str) -> list[int]:
+        """Return the descriptors that reserve the project's ports. A service inherits them and keeps them while it runs.
+
+        Raises: EnvironmentFault if another program has taken one of the service's ports.
+        """
+        for port in recorded.ports.get(name, {}).values():
+            if not self._reservations.reserve(str(_engine_dir(project)), port):
+                raise EnvironmentFault(
+                    f"Port {port} of {name} is now in use by another program.",
+                    f"Stop that program, or run {format_command('down')} and {format_command('up')} to get new ports.",
+                )
+        held = self._reservations.held
+        descriptors = []
+        for ports in recorded.ports.values():
+            descriptors += [held[port] for port in ports.values() if port in held]
+        return descriptors
+
+    def _load_lifecycle(self, project: ComposeProject, *, strict: bool = False) -> Lifecycle:
+        """Load the project's services. A damaged state file counts as empty, or with `strict` raises DamagedStateFile."""
+        directory = _engine_dir(project)
+        try:
+            return Lifecycle(directory, load_state(directory))
+        except DamagedStateFile:
+            if strict:
+                raise
+            return Lifecycle(directory, LocalState(str(directory)))
+
+    @contextlib.contextmanager
+    def _locked_lifecycle(self, project: ComposeProject) -> Iterator[Lifecycle]:
+        """Load the project's services, and hold the lock that keeps other programs from changing them.
+
+        Raises: DamagedStateFile, EnvironmentFault if another program holds the lock too long.
+        """
+        with self._hold_state_lock(project):
+            lifecycle = self._load_lifecycle(project, strict=True)
+            was_moved = lifecycle.state.directory != str(_engine_dir(project))
+            if was_moved and not any(lifecycle.inspect(name).main for name in lifecycle.service_names()):
+                lifecycle.state.directory = str(_engine_dir(project))  # running processes have the old path in their markers
+            yield lifecycle
+
+    def _hold_state_lock(self, project: ComposeProject) -> contextlib.AbstractContextManager[None]:
+        directory = _engine_dir(project)
+        # Supervisors write there, so it belongs to the services' user. With a broken compose file, there are no services.
+        make_directory(directory, service_user(project.services[0]) if project.services else None)
+        return hold_lock(directory / "state.lock", _LOCK_WAIT, f"Another votesync is changing project {project.name}")
+
+
+def _user_for(project: ComposeProject, record: ServiceRecord) -> tuple[int, int] | None:
+    """Return the user that a service runs as. Under `sudo`, a service that was started without it keeps its user."""
+    return record.user or next((service_user(service) for service in project.services if service.name == record.service), None)
+
+
+def _engine_dir(project: ComposeProject) -> Path:
+    return (project.state_dir / "local" / project.name).resolve()
+
+
+def _observe_service(project: ComposeProject, lifecycle: Lifecycle, name: str) -> ServiceState:
+    record = lifecycle.state.records.get(name)
+    if record is None:
+        return _observe_unrecorded(project, lifecycle, name)
+    current = lifecycle.inspect_settled(name)
+    health = ""
+    if current.state == "running" and record.start_period is not None:
+        health = _query_health(record)
+    client_address = None
+    if record.role == "node":
+        client_address = f"{LOOPBACK}:{record.environment['PORT']}"
+    return ServiceState(
+        service=name,
+        role=record.role,
+        id=record.id,
+        state=current.state,
+        health=health,
+        config_hash=record.config_hash,
+        pid=current.main.pid if current.main else None,
+        exit_code=current.exit_code,
+        client_address=client_address,
+        is_misplaced=_is_misplaced(project, record),
+        cluster_id=record.environment.get("CLUSTER_ID"),
+    )
+
+
+def _is_misplaced(project: ComposeProject, record: ServiceRecord) -> bool:
+    """Return whether a service has none of the directories that the compose file mounts for it now."""
+    mounts = [mount for service in project.services if service.name == record.service for mount in service.volumes]
+    paths = [Path(record.environment[name]).resolve() for name in ("DATA_DIR", "SHARED_DIR") if name in record.environment]
+    return bool(mounts and paths) and not any(path.is_relative_to(mount.source.resolve()) for path in paths for mount in mounts)
+
+
+def _observe_unrecorded(project: ComposeProject, lifecycle: Lifecycle, name: str) -> ServiceState:
+    """Return the state of a service whose record is damaged or missing. Its role and id come from the compose file."""
+    current = lifecycle.inspect(name)
+    pid = current.main.pid if current.main else None
+    for service in project.services:
+        if service.name == name:
+            return ServiceState(name, service.role, service.id, current.state, pid=pid, is_recorded=False)
+    return ServiceState(name, "node", -1, current.state, pid=pid, is_recorded=False)
+
+
+def _query_health(record: ServiceRecord) -> str:
+    with contextlib.suppress(OSError, ValueError):
+        if admin_client.send_request(record.environment["DATA_DIR"], {"op": "health"}, _HEALTH_TIMEOUT).get("healthy") is True:
+            return "healthy"
+    is_starting = time.time() - record.started_at < (record.start_period or 0.0)
+    return "starting" if is_starting else "unhealthy"

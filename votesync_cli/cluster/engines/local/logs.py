@@ -1,0 +1,211 @@
+"""Reads the log files of local services: the existing lines in order of time, then new lines, across restarts.
+
+A vote event or a record of the links contains its time. Any other line has none, and is sorted after the one before it.
+"""
+
+from __future__ import annotations
+
+import heapq
+import math
+import os
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from operator import attrgetter
+from pathlib import Path
+from typing import BinaryIO, NamedTuple
+
+from node_runtime.protocol import votelog
+from node_runtime.protocol.link_records import RECORD_START
+from votesync_cli.cluster.engines.base import LineFilter, LogLine
+from votesync_cli.cluster.engines.polling import poll_for
+
+_POLL = 0.1  # seconds between two checks for new lines
+_LIVENESS_INTERVAL = 0.5  # seconds between two checks whether any service still runs
+_MAX_LINE_BYTES = 1 << 20  # bytes of a line; longer ones are split
+_CHUNK_BYTES = 1 << 16  # bytes read at a time; a search by bisection stops at this size
+_MAX_UNTIMED_LINES = 100  # lines without a time that may follow each other, such as a traceback
+_BY_TIME = attrgetter("sort_time")
+_EVENT_LINE = re.compile(rb'\{"ts":(\d{1,12}\.\d{1,9}),"mono":\d+,"node":\d+,"event":"[^"]+".*\}\n?\Z')
+
+
+class _TimedLine(NamedTuple):
+    """A line and the time it sorts by: its own, or that of the last line before it that has one."""
+
+    sort_time: float
+    line: LogLine
+
+
+class LogTail:
+    """Reads a growing file from shortly before `since` (Unix seconds). If it is replaced or truncated, starts over."""
+
+    def __init__(self, service: str, path: Path, since: float = 0.0, line_filter: LineFilter | None = None) -> None:
+        self._service = service
+        self._path = path
+        self._file: BinaryIO | None = None
+        self._partial_line = b""
+        self._last_time = 0.0
+        self._since = since
+        self._line_filter = line_filter
+
+    def read(self) -> Iterator[_TimedLine]:
+        """Yield the complete lines that were not returned before."""
+        while True:
+            if self._file is None and not self._open():
+                return
+            yield from self._read_to_end()
+            if not self._was_replaced():
+                return
+            yield from self._read_to_end()  # written between the last read and the replacement
+            yield from self.read_partial_line()
+            self.close()
+
+    def read_partial_line(self) -> Iterator[_TimedLine]:
+        """Yield the incomplete last line, if there is one. Call this when the writer has exited."""
+        line = self._partial_line
+        self._partial_line = b""
+        if line:
+            yield self._parse_line(line)
+
+    def close(self) -> None:
+        """Close the file."""
+        if self._file is not None:
+            self._file.close()
+            self._file = None
+
+    def _open(self) -> bool:
+        try:
+            self._file = self._path.open("rb")
+        except FileNotFoundError:
+            return False
+        if self._since:
+            _seek_to_time(self._file, self._since)
+            self._since = 0.0
+        return True
+
+    def _read_to_end(self) -> Iterator[_TimedLine]:
+        assert self._file is not None
+        for chunk in read_chunks(self._file, _CHUNK_BYTES):
+            complete, newline, self._partial_line = (self._partial_line + chunk).rpartition(b"\n")
+            text = complete + newline
+            if text and self._line_filter is not None:
+                text = self._line_filter(text)
+            yield from map(self._parse_line, text.split(b"\n")[:-1])
+            if len(self._partial_line) >= _MAX_LINE_BYTES:
+                yield from self.read_partial_line()
+
+    def _was_replaced(self) -> bool:
+        assert self._file is not None
+        try:
+            on_disk = self._path.stat()
+        except FileNotFoundError:
+            return False
+        opened = os.fstat(self._file.fileno())
+        return not os.path.samestat(opened, on_disk) or on_disk.st_size < self._file.tell()
+
+    def _parse_line(self, raw: bytes) -> _TimedLine:
+        ts = _time_of(raw)
+        self._last_time = ts or self._last_time
+        return _TimedLine(self._last_time, LogLine(self._service, raw.decode(errors="replace").rstrip("\r\n"), ts))
+
+
+def read_chunks(file: BinaryIO, size: int) -> Iterator[bytes]:
+    """Yield the rest of a log in chunks of `size` bytes, without the holes where a supervisor deleted old lines."""
+    while chunk := file.read(size):
+        if text := chunk.replace(b"\0", b""):
+            yield text
+        else:
+            _seek_data(file, file.tell())
+
+
+def _seek_data(file: BinaryIO, offset: int) -> None:
+    """Seek to `offset`, or to the end of the hole that contains it."""
+    try:
+        file.seek(offset, os.SEEK_DATA)
+    except OSError:  # there is no more data, or this file system has no holes
+        file.seek(offset)
+
+
+def _time_of(line: bytes) -> float:
+    """Return when an event was logged, or 0 for any other line. Nodes write the time first, so most need no decoding."""
+    match = _EVENT_LINE.match(line)
+    if match is not None:
+        return float(match[1])
+    if record := RECORD_START.match(line[:80].decode(errors="replace")):
+        return float(record[1])
+    event = votelog.decode(line)
+    return float(event["ts"]) if event is not None else 0.0
+
+
+def _seek_to_time(file: BinaryIO, since: float) -> None:
+    """Seek to shortly before that time by bisection: the log may be hours long and only the last minute wanted."""
+    low = 0
+    high = os.fstat(file.fileno()).st_size
+    while high - low > _CHUNK_BYTES:
+        middle = (low + high) // 2
+        _seek_data(file, middle)
+        file.readline(_MAX_LINE_BYTES)  # the rest of a line
+        if _next_time(file) < since:
+            low = middle
+        else:
+            high = middle
+    file.seek(low)
+    if low:
+        file.readline(_MAX_LINE_BYTES)
+
+
+def _next_time(file: BinaryIO) -> float:
+    """Read on to the next line that has a time, and return that time. Return infinity if there is none nearby."""
+    for _ in range(_MAX_UNTIMED_LINES):
+        if ts := _time_of(file.readline(_MAX_LINE_BYTES)):
+            return ts
+    return math.inf
+
+
+def read_last_lines(path: Path, count: int) -> list[str]:
+    """Return the last lines of a file, read from its end, or none if there is no file."""
+    chunks: list[bytes] = []
+    try:
+        with path.open("rb") as file:
+            offset = file.seek(0, os.SEEK_END)
+            newlines = 0
+            while offset > 0 and newlines <= count:
+                size = min(offset, _CHUNK_BYTES)
+                offset = file.seek(offset - size)
+                chunks.append(file.read(size))
+                newlines += chunks[-1].count(b"\n")
+    except FileNotFoundError:
+        return []
+    lines = b"".join(reversed(chunks)).decode(errors="replace").removesuffix("\n").split("\n")
+    return lines[-count:] if chunks and count > 0 else []
+
+
+def read_logs(
+    paths: Mapping[str, Path], since: float | None, running: Callable[[], bool] | None, line_filter: LineFilter | None = None
+) -> Iterator[LogLine]:
+    """Yield the lines of these files (service -> path) from `since` (Unix seconds) on.
+
+    With `running`, new lines follow until that returns False and everything has been read.
+    """
+    start = since or 0.0
+    tails = [LogTail(service, path, start, line_filter) for service, path in paths.items()]
+    try:
+        yield from _lines_since(start, heapq.merge(*(tail.read() for tail in tails), key=_BY_TIME))
+        if running is not None:
+            yield from _follow(tails, start, running)
+        yield from _lines_since(start, heapq.merge(*(tail.read_partial_line() for tail in tails), key=_BY_TIME))
+    finally:
+        for tail in tails:
+            tail.close()
+
+
+def _follow(tails: list[LogTail], start: float, running: Callable[[], bool]) -> Iterator[LogLine]:
+    is_running = True
+    while is_running:
+        is_running = running()  # before the files are read, which then contain all that an ended service wrote
+        for _ in poll_for(_LIVENESS_INTERVAL if is_running else 0, _POLL):
+            new_lines = sorted((timed for tail in tails for timed in tail.read()), key=_BY_TIME)
+            yield from (timed.line for timed in new_lines if timed.line.ts >= start or not timed.line.ts)
+
+
+def _lines_since(start: float, lines: Iterable[_TimedLine]) -> Iterator[LogLine]:
+    return (timed.line for timed in lines if timed.sort_time >= start)

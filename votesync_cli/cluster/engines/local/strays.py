@@ -1,0 +1,41 @@
+"""Finds the processes that a custom node has left in the background, with neither its marker nor a parent that has it."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+from pathlib import Path
+
+import psutil
+
+from votesync_cli.cluster.engines.local.processes import drop_exited, signal_children, suppress_exited
+from votesync_cli.cluster.engines.polling import poll_for
+
+_KILL_TIMEOUT = 10.0  # seconds
+
+
+def list_session(pid: int) -> list[psutil.Process]:
+    """Return the processes in the session of a process, itself included; none if it has exited."""
+    members = []
+    with contextlib.suppress(ProcessLookupError):
+        session = os.getsid(pid)
+        for other in psutil.pids():
+            with suppress_exited():
+                if other and os.getsid(other) == session:
+                    members.append(psutil.Process(other))
+    return drop_exited(members)
+
+
+def kill_processes_in(directory: Path) -> None:
+    """Kill the processes that work in a temporary directory, such as daemons. A user's shell has a terminal, and is spared."""
+    for _ in poll_for(_KILL_TIMEOUT, 0.01):
+        found = []
+        for pid in psutil.pids():
+            with suppress_exited(), contextlib.suppress(psutil.AccessDenied):
+                process = psutil.Process(pid)
+                if Path(process.cwd()).is_relative_to(directory) and process.terminal() is None:
+                    found.append(process)
+        if not drop_exited(found):
+            return
+        signal_children(found, signal.SIGKILL)

@@ -1,0 +1,83 @@
+"""The status of every node, queried in parallel."""
+
+from __future__ import annotations
+
+from votesync_cli.advice import format_command
+from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState
+from votesync_cli.cluster.engines.polling import query_in_parallel
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.errors import CommandFailed
+
+
+def ask_node(
+    engine: Engine, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0
+) -> dict[str, object]:
+    """Send a request to a node's admin socket. For custom nodes, send it to the `links` service, which answers for them.
+
+    Raises: CommandFailed, TimedOut, EnvironmentFault.
+    """
+    if links := project.links:
+        return engine.admin_request(project, links.name, request | {"node": project.service(name).id}, timeout)
+    return engine.admin_request(project, name, request, timeout)
+
+
+def query_node_statuses(engine: Engine, project: ComposeProject, timeout: float) -> tuple[NodeStatus, ...]:
+    """Return the status of every node of the project, or why there is none; `timeout` in seconds.
+
+    Raises: CommandFailed if the project has no nodes on this engine.
+    """
+
+    def ask(name: str) -> dict[str, object]:
+        return ask_node(engine, project, name, {"op": "status"}, timeout)
+
+    if project.has_custom_nodes:  # the links would also answer for nodes that are down
+        observed = observe_nodes(engine, project)
+        running = [node.service for node in observed if node.state == "running" and not node.problem]
+        statuses, errors = query_in_parallel(running, ask)
+    else:
+        statuses, errors = query_in_parallel((node.name for node in project.nodes), ask)
+        if statuses and not errors:  # all nodes answered, so all are running
+            return tuple(NodeStatus(node.name, node.id, "running", statuses[node.name]) for node in project.nodes)
+        observed = observe_nodes(engine, project)
+    nodes = []
+    for node in observed:
+        status = None
+        problem = node.problem or no_response_reason(node.state)
+        if node.state == "running":
+            status = statuses.get(node.service)
+            if node.service in errors:
+                problem = errors[node.service].message
+        nodes.append(NodeStatus(node.service, node.id, node.state, status, "" if status else problem))
+    return tuple(nodes)
+
+
+def observe_nodes(engine: Engine, project: ComposeProject) -> list[ServiceState]:
+    """Return the state of each node of the compose file. A node that the engine does not have is `absent`.
+
+    Raises: CommandFailed if it finds none.
+    """
+    nodes = {service.service: service for service in engine.observe(project) if service.role == "node"}
+    if not nodes:
+        raise CommandFailed(
+            f"Project {project.name} has no nodes on the {engine.name} engine.", f"Start them with {format_command('up')}."
+        )
+    return [nodes.get(node.name) or ServiceState(node.name, "node", node.id, "absent") for node in project.nodes]
+
+
+def not_working_reason(service: ServiceState) -> str:
+    """Return why a service that has not exited is not working, and on which host. Empty if it is working."""
+    reasons = {
+        "paused": f"it is paused: {format_command(f'unpause {service.service}')}",
+        "created": f"it was never started: {format_command('up')}",
+        "restarting": "it is restarting",
+    }
+    reason = service.problem or reasons.get(service.state, "")
+    if not reason or reason.startswith(service.service):
+        return reason
+    where = f" on {service.host}" if service.host else ""
+    return f"{service.service}{where} does not run: {reason.removesuffix('.')}."
+
+
+def no_response_reason(state: str) -> str:
+    """Return why a service in this state cannot respond."""
+    return "not running" if state == "exited" else state

@@ -1,0 +1,203 @@
+"""Selects the engine for a project: the requested one, the one it exists on, the last one used, or the first available.
+
+The choice is recorded in a marker file under `.votesync/`, so that later commands use the same engine. To add an engine, add it
+to `ENGINES`.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from node_runtime import platform
+from votesync_cli.cluster.project.project_files import hold_lock, make_directory, translate_os_errors, write_file
+from votesync_cli.errors import EnvironmentFault, UsageError, VotesyncError, importing
+from votesync_cli.progress import print_progress, report_activity
+
+if TYPE_CHECKING:
+    from votesync_cli.cluster.engines.base import Engine
+    from votesync_cli.cluster.engines.docker.engine import DockerEngine
+    from votesync_cli.cluster.project.services import ComposeProject
+
+_MAX_NAME_LENGTH = 255 - len("last-engine-")  # characters of a project's name that fit into the name of a file
+DOCKER_CONNECT_TIMEOUT = 2.0  # seconds
+
+
+def connect_docker() -> DockerEngine:
+    """Connect to the Docker engine. The import is late, so that commands that do not need the SDK start faster."""
+    with importing():
+        from votesync_cli.cluster.engines.docker.engine import DockerEngine
+
+    return DockerEngine.connect(DOCKER_CONNECT_TIMEOUT)
+
+
+def _connect_local() -> Engine:
+    if not platform.IS_POSIX:
+        raise EnvironmentFault("The local engine needs Linux, macOS or WSL.", "Start Docker Desktop, and use --engine docker.")
+    from votesync_cli.cluster.engines.local.engine import LocalEngine
+
+    return LocalEngine()
+
+
+def _connect_swarm() -> Engine:
+    with importing():
+        from votesync_cli.cluster.engines.swarm.engine import SwarmEngine
+        from votesync_cli.cluster.engines.swarm.manager import SwarmManager
+
+    return SwarmEngine(SwarmManager.connect())
+
+
+ENGINES: Mapping[str, Callable[[], Engine]] = {"docker": connect_docker, "local": _connect_local, "swarm": _connect_swarm}
+
+AUTOMATIC = ("docker", "local") if platform.IS_POSIX else ("docker",)  # what `auto` tries, in this order
+REMOTE_ENGINES = frozenset({"swarm"})  # engines whose services may keep their files on other machines
+LOOPBACK_ENGINES = frozenset({"local"})  # engines whose services no other machine can reach, whatever the compose file says
+
+
+def connect_engine(name: str) -> Engine:
+    """Connect to the engine of this name.
+
+    Raises: UsageError if the name is unknown, EnvironmentFault if it does not answer.
+    """
+    if name not in ENGINES:
+        raise UsageError(f"Unknown engine {name!r}.", f"Choose auto, {' or '.join(ENGINES)}.")
+    platform.raise_open_file_limit()  # a large cluster has many ports and logs; local services inherit the limit
+    return ENGINES[name]()
+
+
+def select(name: str, project: ComposeProject) -> Engine:
+    """Connect to the engine for a project. If `auto` has to choose an engine other than the last one, print why.
+
+    Raises: UsageError, EnvironmentFault.
+    """
+    if name != "auto":
+        return connect_engine(name)
+    if (in_use := recorded_engine(project)) is not None:
+        return connect_engine(in_use)
+    return _select_automatically(project)
+
+
+def _select_automatically(project: ComposeProject) -> Engine:
+    """Connect to the engine that has services of the project, or else to the first one that is available."""
+    last = _read_engine_name(_last_engine_file(project))
+    candidates = dict.fromkeys(filter(None, (last, *AUTOMATIC)))
+    available: list[Engine] = []
+    reason = ""
+    for candidate in candidates:
+        try:
+            engine = connect_engine(candidate)
+        except VotesyncError as error:
+            failure = error
+            if not available:
+                reason = f", since {candidate} is not available: {error.message}"
+            continue
+        if _has_services(engine, project):  # the marker file is gone (`git clean`), but the services still exist
+            if available:
+                reason = f", where {project.name} exists."
+            available.insert(0, engine)
+            break
+        available.append(engine)
+    if not available:
+        raise failure
+    selected, *unused = available
+    for engine in unused:
+        engine.close()
+    if selected.name != last and reason:
+        print_progress(f"Using the {selected.name} engine{reason}")
+    elif selected.name != last:
+        report_activity("", f"Using the {selected.name} engine.")  # on a terminal, the summary names the engine
+    return selected
+
+
+def _has_services(engine: Engine, project: ComposeProject) -> bool:
+    with contextlib.suppress(VotesyncError):  # the error comes up again if this engine is used
+        return bool(engine.observe(project))
+    return False
+
+
+@contextlib.contextmanager
+def project_lock(project: ComposeProject, wait: float = 0.0) -> Iterator[None]:
+    """Hold the project's lock. It keeps out every other `up` and `down`, since they would undo each other's changes.
+
+    Raises: EnvironmentFault if the lock is still held after `wait` seconds, or the project's name is too long for a file name.
+    """
+    if len(project.name) > _MAX_NAME_LENGTH:
+        raise EnvironmentFault(
+            f"The project's name has {len(project.name)} characters, but at most {_MAX_NAME_LENGTH} are possible.",
+            "Choose a shorter one with -p NAME or COMPOSE_PROJECT_NAME, or rename the directory.",
+        )
+    lock = project.state_dir / f"up-{project.name}"
+    with contextlib.ExitStack() as stack:
+        if not project.state_dir.exists():
+            make_directory(project.state_dir)
+            stack.callback(_remove_if_empty, project.state_dir)
+        stack.callback(platform.remove_lock_file, lock, is_held=False)
+        stack.enter_context(hold_lock(lock, wait, f"Another votesync is starting or removing project {project.name}"))
+        stack.callback(platform.remove_lock_file, lock, is_held=True)
+        yield
+
+
+def _remove_if_empty(directory: Path) -> None:
+    with contextlib.suppress(OSError):  # it is no longer empty
+        directory.rmdir()
+
+
+def recorded_engine(project: ComposeProject) -> str | None:
+    """Return the engine that `up` recorded for the project, or None."""
+    return _read_engine_name(_engine_file(project))
+
+
+def other_projects(project: ComposeProject) -> list[str]:
+    """Return the other projects that run from this directory. After a rename of the directory, the old name is among them.
+
+    A copied directory has the marker files too, but no services, so the engine is asked.
+    """
+    names = (path.name.removeprefix("engine-") for path in project.state_dir.glob("engine-*"))
+    return sorted(name for name in names if name != project.name and _may_have_services(replace(project, name=name)))
+
+
+def _may_have_services(project: ComposeProject) -> bool:
+    """Return whether a recorded project has services. Assume that it does if its engine cannot tell."""
+    engine_name = recorded_engine(project)
+    if engine_name is None:
+        return False
+    return engine_name in REMOTE_ENGINES or exists_on_engine(engine_name, project) is not False
+
+
+def exists_on_engine(name: str, project: ComposeProject) -> bool | None:
+    """Return whether the project has services on the engine of this name, or None if that does not answer."""
+    with contextlib.suppress(VotesyncError), contextlib.closing(connect_engine(name)) as engine:
+        return bool(engine.observe(project))
+    return None
+
+
+def record_engine(project: ComposeProject, name: str | None) -> None:
+    """Record the engine that the project runs on. None clears the record, but the next `up` still prefers that engine.
+
+    Raises: EnvironmentFault.
+    """
+    if recorded_engine(project) == name:
+        return  # a full disk does not stop an `up` that has nothing to do
+    if name is not None:
+        write_file(_engine_file(project), name + "\n")
+        return
+    with translate_os_errors(_engine_file(project)):
+        _engine_file(project).replace(_last_engine_file(project))
+
+
+def _read_engine_name(path: Path) -> str | None:
+    with contextlib.suppress(OSError):
+        text = path.read_text(encoding="utf-8").strip()
+        return text if text in ENGINES else None
+    return None
+
+
+def _engine_file(project: ComposeProject) -> Path:
+    return project.state_dir / f"engine-{project.name}"
+
+
+def _last_engine_file(project: ComposeProject) -> Path:
+    return project.state_dir / f"last-engine-{project.name}"

@@ -1,0 +1,334 @@
+"""The swarm engine: Docker Swarm places, names, starts and removes the services; their supervisors do everything else.
+
+Swarm has no exec, kill or pause on another host, and its logs are unordered. So each container has a small parent process that
+answers the operator (`node_runtime/supervisor/service.py`), also while its node is dead or paused.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import secrets
+import shutil
+import socket
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from votesync_cli.advice import format_command
+from votesync_cli.cluster.engines.base import (
+    EXITED_STATES,
+    Engine,
+    ExecResult,
+    LineFilter,
+    LogLine,
+    ServiceState,
+    already_exists_error,
+)
+from votesync_cli.cluster.engines.local import logs
+from votesync_cli.cluster.engines.polling import query_in_parallel
+from votesync_cli.cluster.engines.swarm import labels, mirror, placement, recovery
+from votesync_cli.cluster.engines.swarm.create import (
+    CODE_PATH,
+    SECRETS_DIR,
+    MountedFile,
+    Placement,
+    service_request,
+    zipped_code,
+)
+from votesync_cli.cluster.engines.swarm.deployed import SwarmService
+from votesync_cli.cluster.engines.swarm.first_start import JOURNAL_LOST, FirstStarts
+from votesync_cli.cluster.engines.swarm.logs import keep_logs_in_sync, log_copy_path, sync_logs
+from votesync_cli.cluster.engines.swarm.manager import HEARTBEAT_VARIABLE, SwarmManager
+from votesync_cli.cluster.engines.swarm.preflight import check_swarm_project
+from votesync_cli.cluster.engines.swarm.supervisors import Supervisors, local_directory
+from votesync_cli.cluster.engines.tunnels import start_tunnel
+from votesync_cli.cluster.project.certificates import authority_of
+from votesync_cli.cluster.project.services import ComposeProject, Service
+from votesync_cli.errors import CommandFailed, EnvironmentFault, VotesyncError
+
+_LOG_TAIL_BYTES = 64 * 1024  # how much of the end of a log `last_lines` reads
+_CLIENT_PORT_OFFSET = 100  # between the supervisor ports of node 0 and client 0
+
+
+class SwarmEngine(Engine):
+    """`Engine` for the hosts of a Docker Swarm."""
+
+    name = "swarm"
+
+    def __init__(self, manager: SwarmManager) -> None:
+        self.manager = manager
+        self.supervisors = Supervisors(manager)
+        self.first_starts = FirstStarts(manager, self.supervisors)
+
+    def close(self) -> None:
+        """Wait until new nodes have been started, and close the connections."""
+        self.first_starts.close()
+        self.manager.close()
+
+    # --- the project as a whole ---
+
+    def prepare(self, project: ComposeProject) -> None:
+        """Give each service a host, and create the network.
+
+        Raises: EnvironmentFault.
+        """
+        check_swarm_project(self.manager, self.supervisors, project)
+        self.manager.set_heartbeat(project, os.environ.get(HEARTBEAT_VARIABLE, ""))
+        placement.place_services(self.manager, self.supervisors, project)
+        self.manager.ensure_network(project)
+
+    def describe_placement(self, project: ComposeProject) -> Mapping[str, str]:
+        return placement.describe_placement(self.manager, self.supervisors, project)
+
+    def observe(self, project: ComposeProject) -> Sequence[ServiceState]:
+        """Return all services of the project in the swarm, as their supervisors see them."""
+        services, _ = query_in_parallel(
+            self.supervisors.list_services(project).values(), lambda service: self._observe_service(project, service)
+        )
+        return sorted(services.values(), key=lambda service: (service.role == "client", service.id))
+
+    def discard_remote_data(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
+        """Erase the files of existing services, and forget the volumes of all. They get new volumes, perhaps on other hosts.
+
+        Nodes that are named are former members. The next node with the same id joins the existing cluster. A node is erased
+        only after its output file has been copied to this machine.
+        """
+        for name in names or ():
+            self.manager.add_marker(
+                project, name, labels.MEMBER_REMOVED
+            )  # recorded first, because a node with an empty journal must not vote
+        existing = [name for name in self.supervisors.list_services(project) if names is None or name in names]
+        not_copied = mirror.fetch_outputs(self.supervisors, project, existing)
+        erasable = [name for name in existing if name not in not_copied]
+        cleared, failed = query_in_parallel(erasable, lambda name: self._erase_data(project, name))
+        kept = {*not_copied, *failed} | (placement.remove_placement(self.manager, project, names) - cleared.keys())
+        self.manager.remove_markers(project, names)
+        if names is None:
+            shutil.rmtree(self.find_history_dir(project), ignore_errors=True)
+        if not kept:
+            return []
+        return [f"The old data of {', '.join(sorted(kept))} stays on its host, in a volume {project.name}_*."]
+
+    def _erase_data(self, project: ComposeProject, name: str) -> None:
+        self._stop_and_fetch_histories(project, name)
+        self.supervisors.ask(project, name, "clear")
+
+    def teardown(self, project: ComposeProject) -> Sequence[str]:
+        """Remove what is left in the swarm. The volumes stay on their hosts, and so do the host labels that name them."""
+        removed = self.manager.teardown(project)
+        shutil.rmtree(local_directory(project), ignore_errors=True)
+        self.supervisors.clear_cache(project)
+        return removed
+
+    def fetch_files(self, project: ComposeProject) -> Sequence[str]:
+        mirror.copy_histories(self.find_history_dir(project), project)
+        errors = mirror.fetch_all(self.supervisors, project)
+        return [f"The files of {name} are not up to date here: {error.message}" for name, error in errors.items()]
+
+    def find_history_dir(self, project: ComposeProject) -> Path:
+        """Return a directory that `fetch_files` copies like those of the hosts. A history must not be newer than the file."""
+        return local_directory(project).with_name(f"{project.name}.history")
+
+    def fetch_states(self, project: ComposeProject, target: Path) -> Path | None:
+        recovery.fetch_states(self.supervisors, project, target)
+        return target
+
+    def read_remote_output(self, project: ComposeProject, offset: int, wait: float) -> bytes:
+        """Read from the first copy that has bytes at `offset`. Any copy will do, since each is a prefix of the longest."""
+        for node in project.nodes:
+            with contextlib.suppress(VotesyncError), self.supervisors.connect(project, node.name) as link:
+                if chunk := link.ask("read", file=mirror.REMOTE_OUTPUT, start=offset, wait=wait / len(project.nodes)).body:
+                    return chunk
+        self.supervisors.clear_cache(project)  # a node may have moved to another host
+        return b""
+
+    # --- one service ---
+
+    def create(self, project: ComposeProject, service: Service) -> None:
+        """Create a service on the host that has its volume, or else on a host that answers.
+
+        Raises: CommandFailed if it exists already, EnvironmentFault.
+        """
+        if service.name in self.supervisors.list_services(project):
+            raise already_exists_error(service.name)
+        placement.place_services(self.manager, self.supervisors, project, f", which has the fewest {service.role}s")
+        host = labels.host_of(project, service.name, self.manager.hosts())
+        if host is None:
+            raise EnvironmentFault(f"No host is assigned to {service.name}.", "See `docker node ls`.")
+        port = self.manager.first_port(project) + service.id
+        if service.role == "client":
+            port += _CLIENT_PORT_OFFSET
+        label = host.labels[labels.placement_label(project, service.name)]
+        location = Placement(label, port, self.manager.ensure_network(project), authority_of(project).fingerprint)
+        run = secrets.token_hex(4)
+        image = project.base_image or project.image
+        request = service_request(project, service, location, self._mounted_files(project, service), image=image, run=run)
+        is_new = service.role == "node" and bool(service.command) and service.name not in self.manager.list_markers(project)
+        self.manager.create(service.name, request)
+        self.supervisors.clear_cache(project)
+        if is_new:
+            self.first_starts.start_in_background(project, service.name, run)
+
+    def start(self, project: ComposeProject, name: str) -> None:
+        """Start a service that has ended; nothing happens if it is running.
+
+        Raises: CommandFailed for a node whose journal is gone, among others.
+        """
+        service = self.supervisors.list_services(project).get(name)
+        with self.supervisors.connect(project, name) as link:
+            if link.ask("look").header["state"] != "created" or service is None or service.role != "node":
+                link.ask("start", timeout=10.0)
+            elif name in self.manager.list_markers(project):
+                hint = f"Put a new one in its place: {format_command(f'replace {service.id}')}."
+                raise CommandFailed(f"{name} cannot start: {JOURNAL_LOST}.", hint)
+            else:
+                self.first_starts.start(project, name, link)
+
+    def stop(self, project: ComposeProject, name: str, timeout: float = 10.0) -> None:
+        """Send SIGTERM, then SIGKILL after `timeout` seconds. The container stays, so its log and files remain readable."""
+        self.supervisors.ask(project, name, "stop", timeout=timeout)
+
+    def kill(self, project: ComposeProject, name: str) -> None:
+        self.supervisors.ask(project, name, "kill")
+
+    def pause(self, project: ComposeProject, name: str) -> None:
+        self.supervisors.ask(project, name, "pause")
+
+    def unpause(self, project: ComposeProject, name: str) -> None:
+        self.supervisors.ask(project, name, "unpause")
+
+    def remove(self, project: ComposeProject, name: str) -> None:
+        """Remove a service. Its process ends first, so that the next one finds the journal unlocked."""
+        if name in self.supervisors.list_services(project):
+            with contextlib.suppress(VotesyncError):  # its host may be permanently gone
+                self._stop_and_fetch_histories(project, name)
+                self.first_starts.undo_start(project, name)
+            self.manager.remove(project, name)
+            self.supervisors.clear_cache(project)
+
+    def _stop_and_fetch_histories(self, project: ComposeProject, name: str) -> None:
+        """Stop a service before its removal, and copy the histories that exist only in its volume."""
+        self.stop(project, name, 5.0)
+        with self.supervisors.connect(project, name) as link:
+            if not project.services:  # without a valid compose file, the target directory is unknown
+                return
+            for file in mirror.remote_files(link):
+                if mirror.is_history(file.name):
+                    mirror.fetch_file(link, file, project.shared_dir / file.name.removeprefix("shared/"))
+
+    # --- logs and requests ---
+
+    def logs(
+        self,
+        project: ComposeProject,
+        names: Sequence[str],
+        *,
+        follow: bool,
+        since: float | None,
+        line_filter: LineFilter | None = None,
+    ) -> Iterator[LogLine]:
+        def any_running() -> bool:
+            return any(service.service in names and service.state not in EXITED_STATES for service in self.observe(project))
+
+        sync_logs(self.supervisors, project, names)
+        paths = {name: log_copy_path(local_directory(project), name) for name in names}
+        with keep_logs_in_sync(self.supervisors, project, names if follow else ()):
+            yield from logs.read_logs(paths, since, any_running if follow else None, line_filter)
+
+    def last_lines(self, project: ComposeProject, name: str, count: int) -> Sequence[str]:
+        with self.supervisors.connect(project, name) as link:
+            info = link.ask("look").header
+            start = max(0, int(info["log_size"]) - _LOG_TAIL_BYTES)
+            text = link.ask("read", file=info["log"], start=start).body.decode(errors="replace")
+        lines = text.removesuffix("\n").split("\n") if text else []
+        return lines[-count:] if count > 0 else []
+
+    def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
+        """Yield a service's log. If its host cannot be reached, yield the local copy, then raise the error."""
+        errors = sync_logs(self.supervisors, project, [name])
+        with contextlib.suppress(FileNotFoundError), log_copy_path(local_directory(project), name).open("rb") as stream:
+            yield from logs.read_chunks(stream, 1 << 20)
+        if errors:
+            raise errors[name]
+
+    def run_command(
+        self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
+    ) -> ExecResult:
+        """Run one of votesync's own programs in the container of the service."""
+        if list(command[1:3]) != ["-m", "node_runtime"]:
+            raise CommandFailed("On other hosts, only votesync's own programs can be run.", "Use `docker exec` on the host.")
+        with self.supervisors.connect(project, name) as link:
+            header, output = link.ask("run", stdin, timeout, command=command[3:])
+        return ExecResult(int(header["code"]), output[: header["stdout"]], output[header["stdout"] :])
+
+    def connect_to_node(self, project: ComposeProject, node: Service) -> socket.socket:
+        """Ask the node's supervisor to pass the connection on. Raises: NoTunnel if it is too old for that, among others."""
+        with contextlib.ExitStack() as cleanup:
+            link = cleanup.enter_context(self.supervisors.connect(project, node.name))
+            return start_tunnel(link.connect_to_node(), cleanup)
+
+    def admin_request(
+        self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0
+    ) -> dict[str, object]:
+        """Ask the node's admin socket, through its supervisor."""
+        answer = self.supervisors.ask(project, name, "admin", timeout=timeout, request=request)["answer"]
+        assert isinstance(answer, dict)
+        return answer
+
+    def _mounted_files(self, project: ComposeProject, service: Service) -> Sequence[MountedFile]:
+        """Return the node's code, and the keys of this service."""
+        authority = authority_of(project)
+        is_client = service.role == "client"
+        keys = authority.client_certificate(service.id) if is_client else authority.node_certificate(service.id)
+        files = [self.manager.ensure_file(project, "code", zipped_code(), CODE_PATH, is_secret=False)]
+        secret_files = {"ca.pem": keys.ca, "cert.pem": keys.cert, "key.pem": keys.key, "token": str(authority.token_file)}
+        if service.role == "node":
+            secret_files["read_token"] = str(authority.read_token_file)
+        for name, path in secret_files.items():
+            files.append(
+                self.manager.ensure_file(project, name, Path(path).read_bytes(), f"{SECRETS_DIR}/{name}", is_secret=True)
+            )
+        return files
+
+    def _observe_service(self, project: ComposeProject, service: SwarmService) -> ServiceState:
+        info: Mapping[str, Any] = {}
+        state = service.state
+        health = ""
+        problem = service.problem
+        if state == "running":
+            try:
+                with self.supervisors.connect(project, service.service) as link:
+                    info = link.ask("look").header
+                    state = str(info["state"])
+                    if (
+                        state == "created"
+                        and service.role == "node"
+                        and self.first_starts.has_had_journal(project, service.service)
+                    ):
+                        info = link.ask("look").header  # ask again: its first start may have just completed
+                        state = str(info["state"])
+                        problem = ""
+                        if state == "created":
+                            state = "dead"
+                            problem = f"{JOURNAL_LOST}."
+                    if service.role == "node" and state == "running":
+                        answer = link.ask("admin", timeout=2.0, request={"op": "health"}).header["answer"]
+                        health = "healthy" if answer.get("healthy") is True else "unhealthy"
+            except VotesyncError as error:
+                health = "unhealthy"
+                problem = "" if info else error.message  # only a supervisor that does not answer counts as a problem
+        return ServiceState(
+            service=service.service,
+            role=service.role,
+            id=service.id,
+            state=state,
+            health=health,
+            config_hash=service.config_hash,
+            pid=info.get("pid"),
+            container=service.container,
+            exit_code=info.get("exit_code"),
+            client_address=f"{service.address}:{service.client_port}" if service.client_port else None,
+            host=service.host or None,
+            problem=problem,
+        )

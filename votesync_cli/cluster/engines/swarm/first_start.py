@@ -1,0 +1,77 @@
+"""Decides when a node may start with an empty journal: only once, since a node that lost its votes must not vote again.
+
+A supervisor starts its node by itself only if there is a journal. The managers keep a marker for each node that has had one.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from concurrent.futures import Future, ThreadPoolExecutor
+
+from votesync_cli.cluster.engines.polling import poll_for
+from votesync_cli.cluster.engines.swarm import labels, recovery
+from votesync_cli.cluster.engines.swarm.connection import SupervisorConnection
+from votesync_cli.cluster.engines.swarm.manager import SwarmManager
+from votesync_cli.cluster.engines.swarm.mirror import remote_files
+from votesync_cli.cluster.engines.swarm.supervisors import Supervisors
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
+
+JOURNAL_LOST = "its journal is gone, and a node that has forgotten its votes must not vote again"
+_START_TIMEOUT = 180.0  # seconds for a host to start a container
+
+
+class FirstStarts:
+    """Performs and tracks the first start of each node."""
+
+    def __init__(self, manager: SwarmManager, supervisors: Supervisors) -> None:
+        self._manager = manager
+        self._supervisors = supervisors
+        self._pool = ThreadPoolExecutor(thread_name_prefix="first-start")
+        self._futures: dict[str, Future[None]] = {}
+
+    def close(self) -> None:
+        """Wait until new nodes have been started."""
+        for start in self._futures.values():
+            start.result()
+        self._pool.shutdown()
+
+    def has_had_journal(self, project: ComposeProject, name: str) -> bool:
+        """Return whether a node has had a journal, in which case an empty volume means that the journal was lost."""
+        is_starting = name in self._futures and not self._futures[name].done()
+        return not is_starting and name in self._manager.list_markers(project)
+
+    def start(self, project: ComposeProject, name: str, link: SupervisorConnection) -> None:
+        """Start a node for the first time: as an initial member, or as a joining node if it takes a removed member's id."""
+        joins = name in self._manager.list_markers(project, labels.MEMBER_REMOVED)
+        if not joins:
+            recovery.upload_recovered(project, name, link)
+        self._manager.add_marker(project, name)  # recorded first: from now on, an empty volume means a lost journal
+        recovery.delete_upload(project, name)
+        link.ask("start", timeout=10.0, joins=joins)
+
+    def start_in_background(self, project: ComposeProject, name: str, run: str) -> None:
+        """Start a node for the first time in the background, as soon as the supervisor of this `run` answers.
+
+        Until then, the previous node's supervisor may answer, because the swarm creates the new container while the old one
+        exits.
+        """
+        self._futures[name] = self._pool.submit(self._start_when_reachable, project, name, run)
+
+    def undo_start(self, project: ComposeProject, name: str) -> None:
+        """Remove the marker of a node that this program started and that exited before it could vote. No journal is lost."""
+        if name in self._futures:
+            with self._supervisors.connect(project, name) as link:
+                if all(file.name != "data/state" for file in remote_files(link)):
+                    self._manager.remove_markers(project, [name])
+
+    def _start_when_reachable(self, project: ComposeProject, name: str, run: str) -> None:
+        with contextlib.suppress(CommandFailed):  # it was removed
+            for _ in poll_for(_START_TIMEOUT):
+                service = self._supervisors.list_services(project).get(name)
+                if service is None or service.state == "dead":
+                    return
+                with contextlib.suppress(EnvironmentFault, TimedOut), self._supervisors.connect(project, name) as link:
+                    if str(link.ask("look").header["log"]).endswith(run):
+                        self.start(project, name, link)
+                        return

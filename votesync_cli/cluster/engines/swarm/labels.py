@@ -1,0 +1,84 @@
+"""The labels that say what belongs to a project in a swarm, and which host each of its services runs on.
+
+A service stays where its journal is. So its host has the label `votesync.<project>.<service>=<volume>`, which outlives `down`
+and lets the next `up` find the same volume. To move a service by hand, move the label.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from votesync_cli.cluster.project.services import ComposeProject
+
+# Labels that only votesync sets start with `io.votesync.`; those that an operator may set on a host, with `votesync.`.
+# Running swarms have these labels, so their names cannot change.
+PROJECT = "io.votesync.project"
+SERVICE = "io.votesync.service"
+PORT = "io.votesync.port"  # the port of the service's supervisor (`node_runtime.supervisor`), its parent process
+CLIENT_PORT = "io.votesync.client-port"  # the client port that the service's host publishes
+AUTHORITY = "io.votesync.authority"  # the CA whose certificates the service's supervisor accepts
+HAS_JOURNAL = "io.votesync.mark"  # on a Docker config object: a node has a journal, wherever that is now
+MEMBER_REMOVED = "io.votesync.left"  # on a Docker config object: a member was removed, so the next node with its id is new
+# On the swarm, if votesync changed how often hosts report to the managers: "<original> <requested>", in nanoseconds.
+# Each project that needs the change adds the label `<HEARTBEAT>.<project>`.
+HEARTBEAT = "io.votesync.heartbeat"
+ADDRESS = "votesync.address"  # on a host: its address for the operator, if that differs from the one for other hosts
+
+
+@dataclass(frozen=True, slots=True)
+class Host:
+    """A machine of the swarm. The operator reaches it at `address`, and the other hosts at `swarm_address`."""
+
+    id: str
+    name: str
+    address: str
+    swarm_address: str
+    is_ready: bool
+    is_manager: bool
+    labels: Mapping[str, str]
+    is_unknown: bool = False  # its state in the swarm is "unknown": a newly elected manager has not heard from it yet
+
+    @classmethod
+    def from_api(cls, node: Mapping[str, Any]) -> Host:
+        """Build it from an item of `GET /nodes`."""
+        spec = node["Spec"]
+        status = node["Status"]
+        manager = node.get("ManagerStatus") or {}
+        labels = spec.get("Labels") or {}
+        reported = str(status.get("Addr") or "")
+        if reported in {"", "0.0.0.0", "127.0.0.1"}:  # the leading manager does not report its own address here
+            reported = str(manager.get("Addr") or "").rpartition(":")[0].strip("[]")
+        is_active = status.get("State") == "ready" and spec.get("Availability") == "active"
+        is_reachable = manager.get("Reachability") != "unreachable"  # the managers notice this long before the state changes
+        return cls(
+            id=str(node["ID"]),
+            name=str((node.get("Description") or {}).get("Hostname") or node["ID"]),  # it has no name while it joins
+            address=str(labels.get(ADDRESS) or reported),
+            swarm_address=reported,
+            is_ready=is_active and is_reachable,
+            is_manager=spec.get("Role") == "manager",
+            labels=labels,
+            is_unknown=status.get("State") == "unknown",
+        )
+
+
+def swarm_filter(project: ComposeProject) -> dict[str, list[str]]:
+    """Return the filter for all that the project has in the swarm."""
+    return {"label": [f"{PROJECT}={project.name}"]}
+
+
+def placement_label(project: ComposeProject, service: str) -> str:
+    """Return the key of the label on the host that has the service's volume."""
+    return f"votesync.{project.name}.{service}"
+
+
+def volume_name(project: ComposeProject, service: str, volume_id: str) -> str:
+    """Return the name of a service's volume. `volume_id` is the value of its placement label."""
+    return f"{project.name}_{service}_{volume_id}"
+
+
+def host_of(project: ComposeProject, service: str, hosts: Iterable[Host]) -> Host | None:
+    """Return the host that has the service's volume."""
+    return next((host for host in hosts if placement_label(project, service) in host.labels), None)

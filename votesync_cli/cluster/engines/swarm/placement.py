@@ -1,0 +1,82 @@
+"""Assigns each service to a host, with the host labels that `labels` describes."""
+
+from __future__ import annotations
+
+import secrets
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
+
+from votesync_cli.cluster.engines.polling import poll_for
+from votesync_cli.cluster.engines.swarm.labels import Host, host_of, placement_label
+from votesync_cli.cluster.engines.swarm.manager import ELECTION_TIMEOUT, SwarmManager
+from votesync_cli.cluster.engines.swarm.supervisors import Supervisors
+from votesync_cli.cluster.project.services import ComposeProject, Service
+from votesync_cli.errors import EnvironmentFault
+from votesync_cli.progress import print_progress
+
+
+def choose_hosts(project: ComposeProject, hosts: Sequence[Host], silent: Collection[str] = ()) -> dict[str, Host]:
+    """Choose a host for each service that has none: the one with the fewest services of its role.
+
+    The hosts named in `silent` do not answer, and are used only if there are no others.
+
+    Raises: EnvironmentFault.
+    """
+    ready = [host for host in sorted(hosts, key=lambda host: host.name) if host.is_ready]
+    if not ready:
+        raise EnvironmentFault("No host of the swarm is ready.", "See `docker node ls`.")
+    usable = [host for host in ready if host.name not in silent] or ready
+    load: Counter[tuple[str, str]] = Counter()
+    for service in project.services:
+        if host := host_of(project, service.name, usable):
+            load[host.id, service.role] += 1
+    assigned = {}
+    for service in _unplaced_services(project, hosts):
+        least_loaded = min(usable, key=lambda host: load[host.id, service.role])
+        assigned[service.name] = least_loaded
+        load[least_loaded.id, service.role] += 1
+    return assigned
+
+
+def place_services(manager: SwarmManager, supervisors: Supervisors, project: ComposeProject, reason: str = "") -> None:
+    """Label the hosts so that each service has one. Placed services stay. `reason` is appended to each progress line."""
+    for _ in poll_for(ELECTION_TIMEOUT):  # a manager that has just been elected needs a few seconds to learn which hosts are up
+        hosts = manager.hosts()
+        if not _unplaced_services(project, hosts):
+            return
+        if not any(host.is_unknown for host in hosts):
+            break
+    assigned = choose_hosts(project, hosts, supervisors.unreachable_hosts(project))
+    for host in sorted(hosts, key=lambda host: host.name):
+        if names := [name for name in assigned if assigned[name] is host]:
+            print_progress(f"Placing {', '.join(names)} on {host.name}{reason}")
+            manager.label_host(host.id, {placement_label(project, name): secrets.token_hex(4) for name in names})
+
+
+def remove_placement(manager: SwarmManager, project: ComposeProject, names: Collection[str] | None) -> set[str]:
+    """Remove the placement labels of these services (default: all). Return the services that had one."""
+    prefix = placement_label(project, "")
+    removed = set[str]()
+    for host in manager.hosts():
+        placed = [label.removeprefix(prefix) for label in host.labels if label.startswith(prefix)]
+        if leaving := [name for name in placed if names is None or name in names]:
+            manager.label_host(host.id, {prefix + name: None for name in leaving})
+            removed.update(leaving)
+    return removed
+
+
+def describe_placement(manager: SwarmManager, supervisors: Supervisors, project: ComposeProject) -> Mapping[str, str]:
+    """Return where services are or would be placed, with the reason."""
+    hosts = manager.hosts()
+    reasons = {}
+    for service in project.services:
+        if host := host_of(project, service.name, hosts):
+            reasons[service.name] = f"{host.name} has its volume"
+    if len(reasons) < len(project.services):
+        for name, host in choose_hosts(project, hosts, supervisors.unreachable_hosts(project)).items():
+            reasons[name] = f"{host.name} has the fewest {project.service(name).role}s"
+    return reasons
+
+
+def _unplaced_services(project: ComposeProject, hosts: Sequence[Host]) -> list[Service]:
+    return [service for service in project.services if host_of(project, service.name, hosts) is None]

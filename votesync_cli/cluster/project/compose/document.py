@@ -1,0 +1,232 @@
+"""Parses compose files into data that keeps its line numbers, so that every error can name `file:line`.
+
+Scalars, variables and further files are read as docker compose reads them. Unlike in plain YAML, a key given twice is an error.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import Any, NoReturn
+
+import yaml
+
+from votesync_cli.advice import format_command
+from votesync_cli.cluster.project.compose.limits import MAX_CHARACTERS, SIMPLIFY_HINT, TOO_MUCH_TEXT
+from votesync_cli.cluster.project.compose.merging import KeyPath, MergeConflict, Tagged, merge_values, strip_tags
+from votesync_cli.cluster.project.compose.scalars import parse_scalar
+from votesync_cli.cluster.project.compose.variables import ExpansionTooLarge, UnsetVariable, substitute_variables
+from votesync_cli.cluster.project.compose.yaml_nodes import (
+    NO_BREAK_SPACE,
+    UNQUOTED,
+    USE_PLAIN_SPACES,
+    YamlError,
+    parse_documents,
+)
+from votesync_cli.cluster.project.old_versions import remove_version_guard
+from votesync_cli.errors import ComposeFileError
+
+FLATTEN_HINT = "Write everything into one file: `docker compose config > all.yml`, then add `--file all.yml`."
+
+_NO_COMPOSE_FILE = "this is not a compose file: it has no `services:`."
+_IS_RESET_BY_TAG = {"!reset": True, "!override": False}
+_STANDARD_TAGS = frozenset({"tag:yaml.org,2002:" + kind for kind in ("int", "float", "bool", "null")})
+_BINARY_TAG = "tag:yaml.org,2002:binary"
+
+
+def fix_line_hint() -> str:
+    """Return the hint for an error that has no better one."""
+    return f"Fix that line, or recreate the file with {format_command('generate --force')}."
+
+
+class ComposeDocument:
+    """The merged `data` of compose files, given as (name, text). Later files override earlier ones.
+
+    Without an `environment`, variables are not substituted.
+
+    Raises: ComposeFileError.
+    """
+
+    def __init__(self, *files: tuple[str, str], environment: Mapping[str, str] | None = None) -> None:
+        self._parts: list[_YamlDocument] = []
+        raw = None
+        for name, text in files:
+            for part in _read_documents(name, text, environment):
+                self._parts.append(part)
+                try:
+                    raw = merge_values(raw, part.data)
+                except MergeConflict as conflict:
+                    self.fail(conflict.path, f"`{conflict}` has a different type than in {self._parts[0].name}.")
+            if not self._parts:  # only override files may be empty
+                raise ComposeFileError(name, 1, _NO_COMPOSE_FILE, fix_line_hint())
+        self.data: dict[str, Any] = strip_tags(raw)
+
+    def find_unset_variables(self, ignored_services: Collection[str]) -> dict[str, tuple[str, int]]:
+        """Return the variables that are used without a default and are not set, each with a file and a line that use it."""
+        locations: dict[str, tuple[str, int]] = {}
+        for part in self._parts:
+            for name, path in part.unset:
+                if name not in locations and _service_at(path) not in ignored_services:
+                    _, line = part.find(path)
+                    locations[name] = part.name, line
+        return locations
+
+    def require_variables(self, service: str) -> None:
+        """Raise ComposeFileError if a service requires a variable that is not set, as in `${NAME:?}`."""
+        for part in self._parts:
+            if service in part.variable_errors:
+                raise part.variable_errors[service]
+
+    @property
+    def settings(self) -> Mapping[str, Any]:
+        """The content of `x-votesync`; nothing if it is not a mapping."""
+        settings = self.data.get("x-votesync")
+        return remove_version_guard(settings) if isinstance(settings, dict) else {}
+
+    def locate(self, path: KeyPath) -> tuple[str, int]:
+        """Return the file and line of the value at `path`, or of its nearest ancestor that exists."""
+        candidates = [(*part.find(path), part.name) for part in self._parts]
+        max_depth = max(depth for depth, _, _ in candidates)
+        locations = [(name, line) for depth, line, name in candidates if depth == max_depth]
+        if max_depth == len(path):
+            return locations[-1]  # the value exists, and the last file's overrides the others
+        return locations[0]
+
+    def line(self, path: KeyPath) -> int:
+        """Return the line of the value at `path`."""
+        return self.locate(path)[1]
+
+    def fail(self, path: KeyPath, problem: str, hint: str = "") -> NoReturn:
+        """Raise ComposeFileError for the value at `path`."""
+        raise ComposeFileError(*self.locate(path), problem, hint or fix_line_hint())
+
+
+def _service_at(path: KeyPath) -> str | None:
+    """Return the service that a path leads into, if any."""
+    return str(path[1]) if len(path) > 1 and path[0] == "services" else None
+
+
+def _read_documents(name: str, text: str, environment: Mapping[str, str] | None) -> list[_YamlDocument]:
+    """Return the documents of a file, without those that are empty or have only comments."""
+    try:
+        roots = parse_documents(text)
+    except YamlError as error:
+        raise ComposeFileError(name, error.line, error.problem, error.hint or fix_line_hint()) from None
+    parts = []
+    characters = 0
+    for root in roots:
+        if isinstance(root, yaml.MappingNode):
+            parts.append(_YamlDocument(root, name, environment, characters))
+            characters = parts[-1].characters
+        elif root.value != "":
+            raise ComposeFileError(name, root.start_mark.line + 1, _NO_COMPOSE_FILE, fix_line_hint())
+    return parts
+
+
+class _YamlDocument:
+    """One YAML document of a file: its `data`, and the line of each value.
+
+    `characters` counts the text in its values and in those of the file's earlier documents.
+    """
+
+    def __init__(self, root: yaml.Node, name: str, environment: Mapping[str, str] | None, characters: int) -> None:
+        self.name = name
+        self.characters = characters
+        self.unset: list[tuple[str, KeyPath]] = []
+        self.variable_errors: dict[str, ComposeFileError] = {}  # by service; they count only for those of the cluster
+        self._root = root
+        self._environment = environment
+        self._keys: dict[int, dict[str, tuple[int, yaml.Node]]] = {}  # by the id of a mapping's node
+        self.data: Any = self._convert(root, ())
+
+    def find(self, path: KeyPath) -> tuple[int, int]:
+        """Return how many steps of `path` exist, and the line of the last one."""
+        node = self._root
+        line = 1
+        depth = 0
+        for step in path:
+            entry = self._child(node, step)
+            if entry is None:
+                break
+            line, node = entry
+            depth += 1
+        return depth, line
+
+    def _fail(self, line: int, problem: str, hint: str = "") -> NoReturn:
+        raise ComposeFileError(self.name, line, problem, hint or fix_line_hint())
+
+    def _convert(self, node: yaml.Node, path: KeyPath) -> Any:
+        """Convert a YAML node to Python data, and substitute its variables."""
+        value: Any
+        if isinstance(node, yaml.MappingNode):
+            value = {key: self._convert(item, (*path, key)) for key, (_, item) in self._entries(node).items()}
+            self.characters += sum(map(len, value))
+        elif isinstance(node, yaml.SequenceNode):
+            value = [self._convert(item, (*path, index)) for index, item in enumerate(node.value)]
+        else:
+            value = self._convert_scalar(node, path)
+            self.characters += max(len(node.value), len(str(value)))
+        if self.characters > MAX_CHARACTERS:
+            self._fail(self.find(path)[1], f"{TOO_MUCH_TEXT}.", SIMPLIFY_HINT)
+        if node.tag in _IS_RESET_BY_TAG:
+            return Tagged(value, _IS_RESET_BY_TAG[node.tag])
+        return value
+
+    def _convert_scalar(self, node: yaml.Node, path: KeyPath) -> Any:
+        if node.tag == _BINARY_TAG:
+            self._fail(node.start_mark.line + 1, "votesync does not support the tag !!binary.", "Write the value as text.")
+        if "\0" in node.value:
+            self._fail(node.start_mark.line + 1, "the character '\\x00' is not allowed.")
+        is_typed = node.tag == UNQUOTED or node.tag in _STANDARD_TAGS
+        value = parse_scalar(node.value) if is_typed else node.value
+        if not isinstance(value, str) or self._environment is None or "$" not in value:
+            return value
+        try:
+            return substitute_variables(value, self._environment.get, lambda name: self.unset.append((name, path)))
+        except UnsetVariable as error:
+            failure = ComposeFileError(self.name, self.find(path)[1], f"{error}.", f"Set {error.name} and try again.")
+            service = _service_at(path)
+            if service is None:
+                raise failure from None
+            self.variable_errors.setdefault(service, failure)
+            return value
+        except ValueError as error:
+            hint = SIMPLIFY_HINT if isinstance(error, ExpansionTooLarge) else "Use `$$` for a literal `$`."
+            self._fail(self.find(path)[1], f"{error}.", hint)
+
+    def _entries(self, node: yaml.MappingNode) -> dict[str, tuple[int, yaml.Node]]:
+        """Return the line and the value of each key.
+
+        Keys merged in with `<<` come first; the mapping's own keys override them.
+        """
+        if id(node) in self._keys:
+            return self._keys[id(node)]
+        inherited: dict[str, tuple[int, yaml.Node]] = {}
+        own: dict[str, tuple[int, yaml.Node]] = {}
+        for key, value in node.value:
+            line = key.start_mark.line + 1
+            if key.tag == UNQUOTED and key.value == "<<":
+                sources = value.value if isinstance(value, yaml.SequenceNode) else [value]
+                for source in reversed(sources):
+                    if not isinstance(source, yaml.MappingNode):
+                        self._fail(line, "`<<` takes a mapping.")
+                    inherited |= self._entries(source)
+                continue
+            if not isinstance(key, yaml.ScalarNode):
+                self._fail(line, "a key must be a word.")
+            name = key.value
+            if name.startswith(NO_BREAK_SPACE):
+                self._fail(line, "the line is indented with a no-break space (U+00A0).", USE_PLAIN_SPACES)
+            if name in own:
+                self._fail(line, f"duplicate key {name!r}, first used in line {own[name][0]}.")
+            own[name] = line, value
+        self._keys[id(node)] = inherited | own
+        return self._keys[id(node)]
+
+    def _child(self, node: yaml.Node | None, step: str | int) -> tuple[int, yaml.Node] | None:
+        if isinstance(node, yaml.MappingNode):
+            return self._entries(node).get(str(step))
+        if isinstance(node, yaml.SequenceNode):
+            for index, item in enumerate(node.value):
+                if index == step or (isinstance(item, yaml.ScalarNode) and item.value.partition("=")[0] == step):
+                    return item.start_mark.line + 1, item
+        return None

@@ -1,0 +1,291 @@
+"""The compose file, the single source of truth. `render` writes it from a `ClusterSpec`; `load` reads it with its overrides.
+
+The file works with docker-compose 1.29 and with compose v2, so it has no `version`, `name` or `start_interval`. Its first line
+says that votesync wrote it and contains a digest of the rest, which reveals later edits.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from dataclasses import replace
+from functools import cache
+from pathlib import Path
+from typing import Literal, get_args
+
+from votesync_cli.advice import format_command
+from votesync_cli.cluster.project.compose.document import FLATTEN_HINT, ComposeDocument, fix_line_hint
+from votesync_cli.cluster.project.compose.ignored_keys import notes_on_service
+from votesync_cli.cluster.project.compose.parser import is_active, read_service
+from votesync_cli.cluster.project.compose.sources import UTF16_BOMS, ComposeSources, normalize_newlines, read_bytes
+from votesync_cli.cluster.project.compose.validation import check_services, unknown_variables
+from votesync_cli.cluster.project.compose.variables import UnsetVariable, substitute_variables
+from votesync_cli.cluster.project.old_versions import add_version_guard
+from votesync_cli.cluster.project.services import (
+    LOG_DRIVER,
+    LOG_OPTIONS,
+    ComposeProject,
+    Role,
+    Service,
+    describe_other_services,
+)
+from votesync_cli.cluster.project.spec import ClusterSpec, client_service_name, node_service_name, project_name
+from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
+
+_HEADER = (
+    "# Written by votesync, digest {digest}. Edit it as you like: `votesync up` and `docker compose up` run what it says.\n"
+)
+_HEADER_PATTERN = re.compile(r"# Written by votesync, digest ([0-9a-f]{16})\b")
+
+_NAME_KEY = re.compile(r"""\bname["']?[ \t]*:""")
+_NAME_LINE = re.compile(r"^name[ \t]*:.*$", re.MULTILINE)
+_SURROGATE_PAIR = re.compile(r"\\u(d[89ab][0-9a-f]{2})\\u(d[c-f][0-9a-f]{2})")
+_TRUE = frozenset({"1", "t", "true", "y", "yes", "on"})
+
+# Top-level keys that have an effect only on the services that name their entries.
+_RESOURCE_KEYS = frozenset({"configs", "models", "networks", "secrets", "volumes"})
+
+_ROLES = get_args(Role)  # in the order in which services start
+
+Authorship = Literal["ours", "edited", "foreign"]
+
+
+def _digest(body: str) -> str:
+    return hashlib.sha256(body.encode()).hexdigest()[:16]
+
+
+def authorship(text: str) -> Authorship:
+    """Return whether votesync wrote a compose file (ours), somebody edited it since (edited), or neither (foreign)."""
+    first, _, body = text.partition("\n")
+    match = _HEADER_PATTERN.match(first)
+    if match is None:
+        return "foreign"
+    return "ours" if match[1] == _digest(body) else "edited"
+
+
+def template_file(name: str = "compose.yml.j2") -> Path:
+    """Return the path of a template, in the installed package or at the root of a checkout.
+
+    Raises: EnvironmentFault if neither has it.
+    """
+    here = Path(__file__).resolve().parents[3]
+    for directory in (here / "templates", here.parent / "templates"):
+        if (directory / name).is_file():
+            return directory / name
+    raise EnvironmentFault(f"The template {name} is missing from this installation.", "Install votesync again.")
+
+
+@cache
+def _renderer() -> Callable[..., str]:
+    """Compile the template, once: compiling is slower than rendering, and programs start many clusters in a row."""
+    import jinja2  # here, since only `generate` and `up` need it, and `--help` must be quick
+    from jinja2.utils import htmlsafe_json_dumps
+
+    environment = jinja2.Environment(
+        undefined=jinja2.StrictUndefined, trim_blocks=True, lstrip_blocks=True, keep_trailing_newline=True
+    )
+    environment.filters["literal"] = lambda value: htmlsafe_json_dumps(_escape_dollars(value))
+    return environment.from_string(template_file().read_text(encoding="utf-8")).render
+
+
+def render(spec: ClusterSpec, *, is_exposed: bool = False, is_compacted: bool = False) -> str:
+    """Return the text of the compose file for this cluster.
+
+    If other machines can reach the cluster (`is_exposed`), reads without a token are turned off. `is_compacted` says that the
+    journals have already deleted their first rounds, whatever `spec.keep` is now.
+    """
+    settings = spec.settings()
+    if is_compacted or spec.keep == "recent" or spec.generation > 0:
+        settings = add_version_guard(settings)
+    per_node = ["ID", "PORT", "CLUSTER_PORT"]  # the variables that differ from node to node
+    if spec.has_custom_nodes:
+        environments = [spec.custom_node_environment(node) for node in range(spec.nodes)]
+    else:
+        environments = [spec.node_environment(node) for node in range(spec.nodes)]
+    if spec.copies:
+        per_node.append("SHARED_DIR")
+    if is_exposed:
+        environments[0].pop("OPEN_READS", None)
+    clients = range(spec.client_count)
+    body = _renderer()(
+        spec=spec,
+        log_driver=LOG_DRIVER,
+        log_options=LOG_OPTIONS,
+        settings=settings,
+        node_command=spec.node_command,
+        node_environment={name: value for name, value in environments[0].items() if name not in per_node},
+        client_environment={name: value for name, value in spec.client_environment(0).items() if name != "ID"},
+        links=spec.links_environment() if spec.has_custom_nodes else None,
+        nodes=[(node_service_name(node), {name: env[name] for name in per_node}) for node, env in enumerate(environments)],
+        clients=[(client_service_name(client), node_service_name(client % spec.nodes), str(client)) for client in clients],
+    )
+    body = _SURROGATE_PAIR.sub(_escape_as_one_character, body)
+    return _HEADER.format(digest=_digest(body)) + body
+
+
+def _escape_as_one_character(pair: re.Match[str]) -> str:
+    """Turn JSON's escape of an emoji into that of YAML; docker compose refuses the former."""
+    character = bytes.fromhex(pair[1] + pair[2]).decode("utf-16-be")
+    return f"\\U{ord(character):08x}"
+
+
+def _escape_dollars(value: object) -> object:
+    """Escape `$` in strings, which compose would read as the start of a variable."""
+    if isinstance(value, list):
+        return list(map(_escape_dollars, value))
+    return value.replace("$", "$$") if isinstance(value, str) else value
+
+
+def load(sources: ComposeSources, project: str | None = None, text: str | None = None) -> ComposeProject:
+    """Read a project's compose files. `project` overrides its name; `text` is used in place of the main file's content.
+
+    Raises: UsageError if there is no such file, ComposeFileError if one is invalid, EnvironmentFault if it cannot be read.
+    """
+    texts = [read_text(sources.main) if text is None else text, *map(read_text, sources.files[1:])]
+    name = _resolve_name(sources, project, texts)
+    environment = {**sources.environment, "COMPOSE_PROJECT_NAME": name}
+    try:
+        files = zip((path.name for path in sources.files), texts, strict=True)
+        source = ComposeDocument(*files, environment=environment)
+        return _disable_faults_if_exposed(_build_project(source, sources, name, environment))
+    except ComposeFileError as error:
+        if error.hint == fix_line_hint() and error.file != sources.main.name:
+            error.hint = "Fix that line."  # `generate` rewrites only the first file
+        raise
+
+
+def read_project_name(sources: ComposeSources, project: str | None = None) -> str:
+    """Return the project's name by compose's rules. Missing and invalid files are ignored.
+
+    Raises: UsageError.
+    """
+    try:
+        return _resolve_name(sources, project, [read_text(path) for path in sources.files if path.exists()])
+    except (ComposeFileError, EnvironmentFault):
+        return _resolve_name(sources, project, ())
+
+
+def _resolve_name(sources: ComposeSources, project: str | None, texts: Iterable[str]) -> str:
+    written = ""
+    for text in texts:
+        written = _name_in_text(text, sources) or written
+    return project_name(project, sources.environment, written or sources.directory.name)
+
+
+def _name_in_text(text: str, sources: ComposeSources) -> str:
+    """Return the `name` in a compose file, or "". In a damaged file its line is searched, so that `down` finds the project."""
+    if not _NAME_KEY.search(text):
+        return ""
+    try:
+        name = ComposeDocument((sources.main.name, text)).data.get("name")
+    except ComposeFileError:
+        line = _NAME_LINE.search(text)
+        name = ComposeDocument((sources.main.name, line[0])).data.get("name") if line else None
+    try:
+        return substitute_variables(str(name or ""), sources.environment.get)
+    except (UnsetVariable, ValueError):
+        return ""  # reading the whole file reports this with its line
+
+
+def read_text(path: Path) -> str:
+    """Read a compose file, which may be UTF-8 or UTF-16.
+
+    Raises: UsageError, EnvironmentFault, ComposeFileError.
+    """
+    try:
+        data = read_bytes(path)
+        # Windows PowerShell writes UTF-16 for `docker compose config > all.yml`.
+        return normalize_newlines(data.decode("utf-16" if data.startswith(UTF16_BOMS) else "utf-8-sig"))
+    except FileNotFoundError:
+        raise UsageError(
+            f"There is no {path}.", f"Change to the directory of your cluster, or start one here with {format_command('up')}."
+        ) from None
+    except UnicodeDecodeError as error:
+        line = error.object.count(b"\n", 0, error.start) + 1
+        hint = f"Save it as UTF-8, or recreate it with {format_command('generate --force')}."
+        raise ComposeFileError(path.name, line, "the file is not UTF-8 text.", hint) from None
+    except OSError as error:
+        raise EnvironmentFault(
+            f"{path} cannot be read: {error.strerror}.", "Fix its permissions, or choose another file with -f."
+        ) from None
+
+
+def _build_project(
+    source: ComposeDocument, sources: ComposeSources, name: str, environment: Mapping[str, str]
+) -> ComposeProject:
+    if "include" in source.data:
+        source.fail(("include",), "votesync does not read `include`.", FLATTEN_HINT)
+    if not isinstance(source.data.get("services"), dict) or not source.data["services"]:
+        source.fail(("services",), "the file has no services.")
+    active = [service for service in source.data["services"] if is_active(source, service, environment)]
+    by_name = {service: read_service(source, service, sources.directory, environment) for service in active}
+    services = [service for service in by_name.values() if service is not None]
+    others = tuple(service for service in active if by_name[service] is None)
+    check_services(source, services, others)
+    notes = [sources.note, *_notes_on_services(source, services, others), *_notes_on_file(source, name, others)]
+    notes.append(describe_other_services(others))
+    services.sort(key=lambda service: (_ROLES.index(service.role), service.id))
+    return ComposeProject(
+        name=name,
+        directory=sources.directory,
+        file=sources.main,
+        services=tuple(services),
+        settings=source.settings,
+        notes=tuple(filter(None, notes)),
+        other_services=others,
+        overrides=sources.files[1:],
+        converts_windows_paths=environment.get("COMPOSE_CONVERT_WINDOWS_PATHS", "").lower() in _TRUE,
+    )
+
+
+def _disable_faults_if_exposed(project: ComposeProject) -> ComposeProject:
+    """Turn fault injection off if other machines can connect without TLS, unless it was explicitly enabled."""
+    if project.exposed_service is None or project.is_secured or project.settings.get("faults") is True:
+        return project
+    services = tuple(map(_without_faults, project.services))
+    if services == project.services:
+        return project
+    note = f"Fault injection is off because other machines can reach {project.exposed_service.name}."
+    return replace(project, services=services, notes=(*project.notes, note))
+
+
+def _without_faults(service: Service) -> Service:
+    return replace(service, environment={name: value for name, value in service.environment.items() if name != "FAULTS"})
+
+
+def _notes_on_services(source: ComposeDocument, services: Iterable[Service], others: Collection[str]) -> Iterator[str]:
+    """Yield a note for each part of a service that votesync ignores; one for a line that several services share."""
+    services_by_note: dict[tuple[str, int, str], list[str]] = {}
+    for service in services:
+        notes = list(notes_on_service(source.data["services"][service.name], service))
+        notes += [(("environment", key), f"the variable {key} has no effect.") for key in unknown_variables(service)]
+        awaited = [name for name in service.depends_on if name in others]
+        notes += [(("depends_on", name), f"votesync does not wait for {name}.") for name in awaited]
+        for path, note in notes:
+            file, line = source.locate(("services", service.name, *path))
+            services_by_note.setdefault((file, line, note), []).append(service.name)
+    for (file, line, note), names in services_by_note.items():
+        other_count = len(set(names)) - 1
+        more = f" and {other_count} more" if other_count else ""
+        yield f"{file}:{line}: {names[0]}{more}: {note}"
+
+
+def _notes_on_file(source: ComposeDocument, name: str, others: Collection[str]) -> Iterator[str]:
+    """Yield a note for each top-level key that votesync ignores, and for each variable that is not set.
+
+    What only the `others` can use gets no note.
+    """
+    default_network = {"default": {"name": f"{name}_default"}}  # as `docker compose config` writes it
+    for key, value in source.data.items():
+        if key in {"services", "version", "name"} or key.startswith("x-"):
+            continue
+        if key == "networks" and value == default_network:
+            continue
+        changes_default_network = key == "networks" and isinstance(value, dict) and "default" in value
+        if others and key in _RESOURCE_KEYS and not changes_default_network:
+            continue
+        file, line = source.locate((key,))
+        yield f"{file}:{line}: votesync ignores `{key}`."
+    for variable, (file, line) in source.find_unset_variables(others).items():
+        yield f"{file}:{line}: the variable {variable} is not set, so it is empty."

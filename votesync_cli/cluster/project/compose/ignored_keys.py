@@ -1,0 +1,72 @@
+"""Finds the settings of a service that votesync ignores, so that each of them gets a warning."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from votesync_cli.cluster.project.compose.merging import KeyPath
+from votesync_cli.cluster.project.compose.parser import SERVICE_KEYS, shell_operator
+from votesync_cli.cluster.project.services import LOG_DRIVER, Service
+
+# The nested keys that votesync reads. For `ports`, keys that only describe a port are accepted too.
+_INNER_KEYS: Mapping[str, frozenset[str]] = {
+    "build": frozenset({"context", "args", "dockerfile", "target", "network"}),
+    "healthcheck": frozenset({"test", "disable", "interval", "timeout", "start_period", "retries"}),
+    "logging": frozenset({"driver", "options"}),
+    "networks": frozenset({"default"}),
+    "networks.default": frozenset({"aliases"}),
+    "ports": frozenset({"target", "published", "host_ip", "protocol", "mode", "name", "app_protocol"}),
+    "volumes": frozenset({"type", "source", "target", "read_only", "bind"}),
+    "volumes.bind": frozenset({"create_host_path"}),
+}
+
+
+def notes_on_service(raw: Mapping[str, Any], service: Service) -> Iterator[tuple[KeyPath, str]]:
+    """Yield a path within the service and a sentence for each thing that does not work as the file suggests."""
+    for key, value in raw.items():
+        if key in SERVICE_KEYS or (key == "networks" and isinstance(value, dict)):
+            yield from _ignored_inside(value, (key,))
+        elif not key.startswith("x-") and not (key == "networks" and value == ["default"]):
+            yield (key,), f"votesync ignores `{key}`."
+    yield from _ignored_mount_options(raw.get("volumes") or ())
+    yield from _ignored_restarts(raw.get("depends_on"))
+    if operator := shell_operator(raw.get("command")):
+        yield ("command",), f"no shell runs `command`: votesync passes `{operator}` on, docker compose drops the rest."
+    if service.logging is not None and service.logging.driver not in {"", LOG_DRIVER}:
+        problem = f"the log driver {service.logging.driver} may lose votes that `tail` and `verify` need"
+        yield ("logging", "driver"), f"{problem}; {LOG_DRIVER} keeps them."
+
+
+def _ignored_inside(value: Any, path: KeyPath) -> Iterator[tuple[KeyPath, str]]:
+    name = ".".join(step for step in path if isinstance(step, str))
+    if name not in _INNER_KEYS:
+        return
+    if isinstance(value, list):
+        for index, item in enumerate(value):
+            yield from _ignored_inside(item, (*path, index))
+    elif isinstance(value, dict):
+        for key, item in value.items():
+            if key in _INNER_KEYS[name]:
+                yield from _ignored_inside(item, (*path, key))
+            elif not key.startswith("x-"):
+                yield (*path, key), f"votesync ignores `{name}.{key}`."
+
+
+def _ignored_mount_options(volumes: Any) -> Iterator[tuple[KeyPath, str]]:
+    for index, volume in enumerate(volumes):
+        if not isinstance(volume, str):
+            continue
+        # The options follow the target, which is the only part that begins with a slash after a colon.
+        target_and_options = volume.rpartition(":/")[2]
+        options = target_and_options.partition(":")[2]
+        for option in options.split(","):
+            if option not in {"", "ro", "rw"}:
+                yield ("volumes", index), f"votesync ignores the option `{option}` of a volume."
+
+
+def _ignored_restarts(depends_on: Any) -> Iterator[tuple[KeyPath, str]]:
+    if isinstance(depends_on, dict):
+        for name, dependency in depends_on.items():
+            if dependency.get("restart"):
+                yield ("depends_on", name, "restart"), "votesync ignores `depends_on.restart`."

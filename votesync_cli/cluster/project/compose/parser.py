@@ -1,0 +1,459 @@
+"""Converts the services of a compose file from YAML to `Service`; each error names its line.
+
+Only what votesync acts on is read. `ignored_keys` finds the rest, so that no edit is silently dropped. Of a service that is
+neither a node nor a client, only enough is read to know that.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import posixpath
+import re
+import shlex
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
+from typing import Any, NoReturn, TypeVar
+
+from votesync_cli.cluster.project.compose import merging
+from votesync_cli.cluster.project.compose.document import FLATTEN_HINT, ComposeDocument
+from votesync_cli.cluster.project.compose.limits import MAX_PORTS
+from votesync_cli.cluster.project.compose.ports import parse_ports
+from votesync_cli.cluster.project.compose.scalars import format_scalar
+from votesync_cli.cluster.project.compose.sources import read_env_file
+from votesync_cli.cluster.project.services import Build, Healthcheck, Logging, Mount, Port, Role, Service, role_of_command
+from votesync_cli.durations import parse_duration
+from votesync_cli.errors import VotesyncError
+
+_SIZE = re.compile(r"(\d{1,19}(?:\.\d+)?)\s*([kmgt]?)i?b?\Z", re.IGNORECASE)
+_FACTOR = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30, "t": 1 << 40}
+_BOOLEANS = {"true": True, "yes": True, "on": True, "y": True, "false": False, "no": False, "off": False, "n": False}
+_REMOTE_CONTEXT = re.compile(r"[a-z][a-z-]+://|git@|github\.com/")
+_QUOTED = re.compile(r"""\\.|'[^']*'|"(?:[^"\\]|\\.)*\"""", re.DOTALL)
+_MOUNT = re.compile(r"((?:[./~]|[A-Za-z]:[\\/])[^:]*):(/[^:]*)(?::([^:]*))?\Z")
+_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*\Z")
+_NO_IMAGE = "has no `image` and no `build`"
+_UNLIMITED = -1
+_LONGEST_DURATION = 2**63 / 1e9  # seconds; the Docker Engine counts nanoseconds in 64 bits
+
+T = TypeVar("T")
+
+
+# --- values: each function converts a YAML value, or raises a ValueError that says what was expected ---
+
+
+def _parse_string(value: Any) -> str:
+    if isinstance(value, bool) or not isinstance(value, str | int | float):
+        raise ValueError("a string")
+    return format_scalar(value)
+
+
+def _parse_bool(value: Any) -> bool:
+    if not isinstance(value, bool | str) or str(value).lower() not in _BOOLEANS:
+        raise ValueError("true or false")
+    return _BOOLEANS[str(value).lower()]
+
+
+def _parse_strings(value: Any) -> tuple[str, ...]:
+    items = [value] if isinstance(value, str) else value
+    if not isinstance(items, list) or not all(isinstance(item, str | int | float) for item in items):
+        raise ValueError("a list of strings")
+    return tuple(map(format_scalar, items))
+
+
+def _parse_unique_names(value: Any) -> tuple[str, ...]:
+    """Parse a list in which a later item replaces an earlier one of the same name."""
+    return tuple({item.partition("=")[0]: item for item in _parse_strings(value)}.values())
+
+
+def _parse_distinct(value: Any) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(_parse_strings(value)))
+
+
+def shell_operator(command: Any) -> str:
+    """Return the first unquoted `;`, `&`, `|`, `<` or `>` of a command that is written as one string, or ""."""
+    if not isinstance(command, str):
+        return ""
+    match = re.search(r"[;&|<>]", _QUOTED.sub("", command))
+    return match[0] if match else ""
+
+
+def _parse_command(value: Any) -> tuple[str, ...]:
+    if not isinstance(value, str):
+        return _parse_strings(value)
+    try:
+        return tuple(shlex.split(value))
+    except ValueError as error:
+        raise ValueError(f"words separated by blanks ({error})") from None
+
+
+def _parse_seconds(value: Any) -> float:
+    needs_unit = isinstance(value, str) and value != "0"
+    seconds = parse_duration(str(value).strip(), bare="" if needs_unit else "s")
+    if seconds is None or seconds > _LONGEST_DURATION:
+        raise ValueError("a duration such as 500ms or 1m30s")
+    return seconds
+
+
+def _parse_number(value: Any) -> int:
+    if isinstance(value, bool) or not str(value).isdecimal():
+        raise ValueError("a whole number")
+    return int(value)
+
+
+def _parse_pids_limit(value: Any) -> int:
+    return _UNLIMITED if str(value) == str(_UNLIMITED) else _parse_number(value)
+
+
+def _parse_size(value: Any) -> int:
+    if str(value) == str(_UNLIMITED):
+        return 0  # the Docker Engine's value for no limit
+    match = _SIZE.match(str(value).strip())
+    if isinstance(value, bool) or match is None:
+        raise ValueError("a size such as 512m")
+    return int(float(match[1]) * _FACTOR[match[2].lower()])
+
+
+def _parse_mapping(value: Any) -> dict[str, Any]:
+    if not isinstance(value, dict):
+        raise ValueError("a mapping")
+    return value
+
+
+def _parse_pairs(value: Any) -> dict[str, Any]:
+    """Parse a mapping or a list of NAME=value. A bare name gets None."""
+    mapping = merging.pairs_to_mapping(value)
+    if not isinstance(mapping, dict):
+        raise ValueError("a mapping or a list of NAME=value")
+    return mapping
+
+
+def _parse_hosts(value: Any) -> tuple[str, ...]:
+    """Parse a mapping of names to addresses, or a list of name:address or name=address, into the Docker Engine's syntax."""
+    if not isinstance(value, dict):
+        return tuple(item.replace("=", ":", 1) for item in _parse_distinct(value))
+    return tuple(f"{name}:{address}" for name, addresses in value.items() for address in _parse_strings(addresses))
+
+
+# Keys that map directly to the field of `Service` with the same name, and their parsers.
+_SIMPLE_KEYS: dict[str, Callable[[Any], Any]] = {
+    "command": _parse_command,
+    "image": _parse_string,
+    "user": _parse_string,
+    "cap_drop": _parse_unique_names,
+    "security_opt": _parse_distinct,
+    "tmpfs": _parse_unique_names,
+    "read_only": _parse_bool,
+    "init": _parse_bool,
+    "pids_limit": _parse_pids_limit,
+    "mem_limit": _parse_size,
+    "stop_grace_period": _parse_seconds,
+    "restart": _parse_string,
+    "working_dir": _parse_string,
+    "userns_mode": _parse_string,
+    "extra_hosts": _parse_hosts,
+}
+SERVICE_KEYS = frozenset(
+    {
+        *_SIMPLE_KEYS,
+        "build",
+        "depends_on",
+        "env_file",
+        "environment",
+        "healthcheck",
+        "labels",
+        "logging",
+        "ports",
+        "profiles",
+        "volumes",
+    }
+)
+
+
+# --- one service ---
+
+
+class _Fields:
+    """One mapping in a service, read key by key. Every method raises ComposeFileError for an invalid value."""
+
+    def __init__(self, source: ComposeDocument, service: str, path: merging.KeyPath, raw: Mapping[str, Any]) -> None:
+        self.source = source
+        self.service = service
+        self.path = path
+        self.raw = raw
+
+    def fail(self, problem: str, *path: str | int, hint: str = "") -> NoReturn:
+        """Report an error at `path` in this mapping."""
+        self.source.fail((*self.path, *path), f"{self.service}: {problem}.", hint)
+
+    def get(self, key: str, convert: Callable[[Any], T]) -> T | None:
+        """Return the converted value of a key, or None if it is absent or null."""
+        value = self.raw.get(key)
+        if value is None:
+            return None
+        return self._convert(convert, value, key)
+
+    def items(self, key: str, convert: Callable[[Any], T]) -> tuple[T, ...]:
+        """Return the items of a list, each converted separately."""
+        value = self.raw.get(key)
+        if value is not None and not isinstance(value, list):
+            self.fail(f"`{key}` is {_describe_value(value)}, but it must be a list", key)
+        return tuple(self._convert(convert, item, key, index) for index, item in enumerate(value or ()))
+
+    def pairs(self, key: str) -> dict[str, str | None]:
+        """Return a mapping or a list of NAME=value as a mapping of strings."""
+        mapping = self.get(key, _parse_pairs) or {}
+        for name, value in mapping.items():
+            if isinstance(value, dict | list):
+                self.fail(f"{name} under `{key}` is {_describe_value(value)}, but it must be a string or a number", key, name)
+        return {name: None if value is None else format_scalar(value) for name, value in mapping.items()}
+
+    def inner(self, key: str) -> _Fields:
+        """Return the nested mapping under `key`, or an empty one."""
+        return _Fields(self.source, self.service, (*self.path, key), self.get(key, _parse_mapping) or {})
+
+    def _convert(self, convert: Callable[[Any], T], value: Any, *path: str | int) -> T:
+        try:
+            return convert(value)
+        except ValueError as error:
+            self.fail(f"`{path[0]}` is {_describe_value(value)}, but it must be {error}", *path)
+
+
+def read_service(source: ComposeDocument, name: str, directory: Path, environment: Mapping[str, str]) -> Service | None:
+    """Read one service. Return None if it is not part of the cluster.
+
+    Relative paths start from `directory`; `environment` supplies variables that have no value.
+
+    Raises: ComposeFileError.
+    """
+    raw = source.data["services"][name]
+    path = ("services", name)
+    if not _NAME.match(name):
+        source.fail(path, f"{name!r} is not a valid service name.", "Use letters, digits, _ . and -.")
+    if not isinstance(raw, dict):
+        source.fail(path, f"{name} is {_describe_value(raw)}, but a service has to be a mapping.")
+    fields = _Fields(source, name, path, raw)
+    role = _read_role(fields, directory, environment)
+    if role is None:
+        if raw.keys().isdisjoint({"image", "build", "extends", "provider"}):  # such as an override for a node that is gone
+            fields.fail(_NO_IMAGE)
+        return None
+    source.require_variables(name)
+    if "extends" in raw:
+        fields.fail("votesync does not read `extends`", "extends", hint=FLATTEN_HINT)
+    simple = {key: fields.get(key, convert) for key, convert in _SIMPLE_KEYS.items()}
+    build = _read_build(fields, directory, environment)
+    if not simple["image"] and build is None:
+        fields.fail(_NO_IMAGE)
+    simple["image"] = simple["image"] or f"{environment['COMPOSE_PROJECT_NAME']}-{name}"
+    mounts = fields.items("volumes", lambda item: _parse_mount(item, directory, environment))
+    variables = _read_environment(fields, directory, environment)
+    command = simple.pop("command") or ()
+    return Service(
+        name=name,
+        role=role,
+        id=0 if role == "links" else _read_id(fields, variables),
+        command=command,
+        environment=variables,
+        build=build,
+        volumes=tuple({mount.target: mount for mount in mounts}.values()),
+        ports=_read_ports(fields),
+        labels={key: value or "" for key, value in fields.pairs("labels").items()},
+        healthcheck=_read_healthcheck(fields.inner("healthcheck")),
+        disables_healthcheck=_is_disabled(fields.inner("healthcheck")),
+        logging=_read_logging(fields.inner("logging")),
+        depends_on=_read_depends_on(fields, environment),
+        aliases=_read_aliases(fields),
+        **{key: value for key, value in simple.items() if value is not None},
+    )
+
+
+def is_active(source: ComposeDocument, name: str, environment: Mapping[str, str]) -> bool:
+    """Return whether a service is part of the project: it has no profiles, or COMPOSE_PROFILES names one of them."""
+    raw = source.data["services"][name]
+    if not isinstance(raw, dict) or not raw.get("profiles"):
+        return True
+    enabled = {profile.strip() for profile in environment.get("COMPOSE_PROFILES", "").split(",")}
+    profiles = _Fields(source, name, ("services", name), raw).get("profiles", _parse_strings) or ()
+    return not enabled.isdisjoint({*profiles, "*"})
+
+
+def _read_aliases(fields: _Fields) -> tuple[str, ...]:
+    if not isinstance(fields.raw.get("networks"), dict):
+        return ()
+    return fields.inner("networks").inner("default").get("aliases", _parse_distinct) or ()
+
+
+def _read_environment(fields: _Fields, directory: Path, environment: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables of a service: those of its files, then its own. A null value unsets one of a file."""
+    given = fields.pairs("environment")
+    own = _fill_from(environment, given)
+    variables = dict(own)
+    for path in dict.fromkeys(_env_files(fields, directory, environment)):
+        variables = read_env_file(path, {**own, **environment}, variables)
+    return {name: value for name, value in (variables | own).items() if name in own or name not in given}
+
+
+def _fill_from(environment: Mapping[str, str], given: Mapping[str, str | None]) -> dict[str, str]:
+    """Return the pairs. A name without a value gets its value from the environment, or is left out."""
+    filled = {name: environment.get(name) if value is None else value for name, value in given.items()}
+    return {name: value for name, value in filled.items() if value is not None}
+
+
+def _env_files(fields: _Fields, directory: Path, environment: Mapping[str, str]) -> Iterator[Path]:
+    value = fields.raw.get("env_file") or []
+    for index, item in enumerate(value if isinstance(value, list) else [value]):
+        raw = item if isinstance(item, dict) else {"path": item}
+        entry = _Fields(fields.source, fields.service, (*fields.path, "env_file", index), raw)
+        if not isinstance(raw.get("path"), str):
+            entry.fail("`env_file` must be a path or a list of paths")
+        if "format" in raw:
+            entry.fail("votesync does not support `format` in `env_file`", "format", hint=FLATTEN_HINT)
+        path = _absolute_path(raw["path"], directory, environment)
+        if os.path.isfile(path):
+            yield path
+        elif os.path.exists(path) or entry.get("required", _parse_bool) is not False:
+            entry.fail(f"there is no file {raw['path']}")
+
+
+def _read_role(fields: _Fields, directory: Path, environment: Mapping[str, str]) -> Role | None:
+    """Return the role of votesync's program that a service runs, "node" for any program with ID and PEERS, or else None."""
+    if role := role_of_command(fields.get("command", _parse_command) or ()):
+        return role
+    variables = set(fields.pairs("environment"))
+    with contextlib.suppress(VotesyncError):  # reported later, if the service is a node
+        variables.update(_read_environment(fields, directory, environment))
+    may_have_peers = "PEERS" in variables or "extends" in fields.raw
+    return "node" if "ID" in variables and may_have_peers else None
+
+
+def _read_id(fields: _Fields, variables: Mapping[str, str]) -> int:
+    text = variables.get("ID", "")
+    if not (text.isascii() and text.isdigit() and len(text) < 10):
+        problem = f"its ID is {text!r}" if "ID" in variables else "it has no ID"
+        fields.fail(problem, "environment", "ID", hint="Give each service a unique whole number, starting from 0.")
+    return int(text)
+
+
+def _read_ports(fields: _Fields) -> tuple[Port, ...]:
+    ports: dict[Port, None] = {}
+
+    def add(item: Any) -> None:
+        ports.update(dict.fromkeys(parse_ports(item)))
+        if len(ports) > MAX_PORTS:
+            fields.fail(f"it publishes more than {MAX_PORTS} ports", "ports")
+
+    fields.items("ports", add)
+    return tuple(ports)
+
+
+def _read_build(fields: _Fields, directory: Path, environment: Mapping[str, str]) -> Build | None:
+    value = fields.raw.get("build")
+    if value is None or value == "":
+        return None
+    if isinstance(value, str):
+        build = _Fields(fields.source, fields.service, (*fields.path, "build"), {"context": value})
+    else:
+        build = fields.inner("build")
+    context = build.get("context", _parse_string) or "."
+    if _REMOTE_CONTEXT.match(context):
+        hint = "Clone the repository, or build the image with `docker build` and name it under `image`."
+        build.fail("votesync builds only from a directory on this machine", "context", hint=hint)
+    if "dockerfile_inline" in build.raw:
+        build.fail("votesync does not support `dockerfile_inline`", "dockerfile_inline", hint="Move it to a Dockerfile.")
+    dockerfile = build.get("dockerfile", _parse_string) or ""
+    return Build(
+        context=_absolute_path(context, directory, environment),
+        args=_fill_from(environment, build.pairs("args")),
+        dockerfile="" if dockerfile == "Dockerfile" else dockerfile,
+        stage=build.get("target", _parse_string) or "",
+        network=build.get("network", _parse_string) or "",
+    )
+
+
+def _read_logging(fields: _Fields) -> Logging | None:
+    if not fields.raw:
+        return None
+    options = {name: value or "" for name, value in fields.pairs("options").items()}
+    return Logging(fields.get("driver", _parse_string) or "", options)
+
+
+def _read_health_test(fields: _Fields) -> tuple[str, ...]:
+    test = fields.raw.get("test")
+    if isinstance(test, str):
+        return "CMD-SHELL", test
+    return fields.get("test", _parse_strings) or ()
+
+
+def _is_disabled(healthcheck: _Fields) -> bool:
+    return bool(healthcheck.get("disable", _parse_bool)) or _read_health_test(healthcheck)[:1] == ("NONE",)
+
+
+def _read_healthcheck(fields: _Fields) -> Healthcheck | None:
+    if not fields.raw or _is_disabled(fields):
+        return None
+    readers = {"interval": _parse_seconds, "timeout": _parse_seconds, "start_period": _parse_seconds, "retries": _parse_number}
+    given: dict[str, Any] = {key: value for key, convert in readers.items() if (value := fields.get(key, convert))}
+    match _read_health_test(fields):
+        case ():
+            from_image = dict.fromkeys(readers, 0)  # 0 keeps the image's setting
+            return Healthcheck((), **(from_image | given))
+        case ("CMD", program, *arguments):
+            return Healthcheck((program, *arguments), **given)
+        case ("CMD-SHELL", line, *_):
+            return Healthcheck(("/bin/sh", "-c", line), **given)
+    actual = _describe_value(fields.raw["test"])
+    return fields.fail(f'`test` is {actual}, but it must be a list such as ["CMD", "python", …]', "test")
+
+
+def _read_depends_on(fields: _Fields, environment: Mapping[str, str]) -> dict[str, str]:
+    """Return the condition of each dependency, without optional ones that are not part of the project."""
+    if not isinstance(fields.raw.get("depends_on"), dict):
+        return dict.fromkeys(fields.get("depends_on", _parse_strings) or (), "service_started")
+    dependencies = fields.inner("depends_on")
+    conditions = {}
+    for name, raw in dependencies.raw.items():
+        if not isinstance(raw, dict):
+            dependencies.fail(f"{name} needs a `condition`", name)
+        exists = name in fields.source.data["services"] and is_active(fields.source, name, environment)
+        if exists or dependencies.inner(name).get("required", _parse_bool) is not False:
+            conditions[name] = str(raw.get("condition", "service_started"))
+    return conditions
+
+
+def _parse_mount(value: Any, directory: Path, environment: Mapping[str, str]) -> Mount:
+    if isinstance(value, dict) and value.get("type") == "bind" and value.get("source") and value.get("target"):
+        source = str(value["source"])
+        target = str(value["target"])
+        try:
+            read_only = _parse_bool(value.get("read_only") or False)
+        except ValueError:
+            raise ValueError(f"one whose `read_only` is true or false, not {_describe_value(value['read_only'])}") from None
+    elif isinstance(value, str) and (match := _MOUNT.match(value)):
+        source = match[1]
+        target = match[2]
+        modes = [option for option in (match[3] or "").split(",") if option in {"ro", "rw"}]
+        read_only = modes[-1:] == ["ro"]  # the last mode counts
+    else:
+        raise ValueError("directories on this machine, such as ./shared_data:/shared")
+    return Mount(_absolute_path(source, directory, environment), posixpath.normpath(target), read_only)
+
+
+def _absolute_path(text: str, directory: Path, environment: Mapping[str, str]) -> Path:
+    """Return an absolute path as compose makes it: symlinks are not resolved, because compose compares the path."""
+    if text.partition("/")[0] == "~" and os.name == "posix" and environment.get("HOME"):
+        text = environment["HOME"] + text[1:]
+    return Path(os.path.normpath(directory / os.path.expanduser(text)))
+
+
+def _describe_value(value: object) -> str:
+    match value:
+        case None:
+            return "empty"
+        case bool():
+            return str(value).lower()
+        case dict():
+            return "a mapping"
+        case list():
+            return "a list"
+    return repr(value)

@@ -1,0 +1,178 @@
+"""Checks that the services of a compose file form one cluster: ids, peers, ports, and valid settings for each service.
+
+Settings are checked with the node's own parser (`NodeConfig.from_env`), so the node accepts whatever passes here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import NoReturn, TypeVar
+
+from node_runtime.errors import ConfigError
+from node_runtime.protocol.config import TUNABLES, Address, LinksConfig, LoadConfig, NodeConfig, format_peers
+from votesync_cli.cluster.project.compose.document import ComposeDocument
+from votesync_cli.cluster.project.services import Service
+
+_NODE_VARIABLES = (
+    "ID CLUSTER BIND PORT CLUSTER_PORT PEERS SHARED_DIR DATA_DIR WRITER FAULTS SEED FILE KEEP MARKS_DIR GENERATION"
+    " TLS_CA TLS_CERT TLS_KEY CLIENT_TOKEN_FILE LOG_BYTES OPEN_READS LOGS"
+)
+_CLIENT_VARIABLES = (
+    "ID CLUSTER NODES MESSAGES RATE WATCH_RATE IN_FLIGHT SHARED_DIR SESSION TEXT TIMEOUT TLS_CA CLIENT_TOKEN_FILE LOG_BYTES"
+    " NODE_PROTOCOL CLIENTS LOGS"
+)
+_LINKS_VARIABLES = "NODES PEERS LINKS DATA_DIR FAULTS PROBE"
+_VARIABLES = {
+    "node": {*_NODE_VARIABLES.split(), *TUNABLES},
+    "client": {*_CLIENT_VARIABLES.split()},
+    "links": {*_LINKS_VARIABLES.split()},
+}
+
+LinkAddresses = Mapping[tuple[int, int], Address]  # (from, to) -> the address that the link listens on
+T = TypeVar("T", NodeConfig, LoadConfig, LinksConfig)
+
+
+def check_services(source: ComposeDocument, services: Sequence[Service], others: Sequence[str]) -> None:
+    """Check the services of the cluster against each other. `others` names the rest.
+
+    Raises: ComposeFileError for the first problem.
+    """
+    nodes = [service for service in services if service.role == "node"]
+    clients = [service for service in services if service.role == "client"]
+    if not nodes:
+        hint = "Name the cluster's file with --file. A node has ID and PEERS in its environment."
+        source.fail(("services",), "the file has no node service.", hint)
+    _check_unique(source, nodes, "ID")
+    configs = {node.name: _parse_config(source, node, NodeConfig.from_env) for node in nodes}
+    links = _check_links(source, services, configs)
+    has_changed = "first" in source.settings  # then PEERS lists the initial members
+    for node in nodes:
+        _check_peers(source, node, configs, links, has_changed=has_changed)
+        _check_mounts(source, node, configs[node.name])
+    _check_directories(source, nodes, configs)
+    _check_unique(source, clients, "ID")
+    _check_unique(source, clients, "SESSION")
+    for client in clients:
+        _check_client(source, client, configs, has_changed=has_changed)
+    names = {service.name for service in services}
+    for service in services:
+        for name in service.depends_on:
+            if name not in names and name not in others:
+                problem = f"{service.name}: `depends_on` names {name!r}, which does not exist."
+                source.fail(("services", service.name, "depends_on", name), problem)
+
+
+def unknown_variables(service: Service) -> list[str]:
+    """Return the variables of a service that have no effect."""
+    if service.is_custom_node:
+        return []
+    return [name for name in service.environment if name not in _VARIABLES[service.role]]
+
+
+def _fail(source: ComposeDocument, service: Service, variable: str, problem: str, hint: str = "") -> NoReturn:
+    source.fail(("services", service.name, "environment", variable), f"{service.name}: {problem}.", hint)
+
+
+def _check_unique(source: ComposeDocument, services: Sequence[Service], variable: str) -> None:
+    seen: dict[str, Service] = {}
+    for service in services:
+        value = str(service.id)
+        if variable != "ID":
+            value = service.environment.get(variable) or value
+        other = seen.setdefault(value, service)
+        if other is not service:
+            line = source.line(("services", other.name, "environment", variable))
+            problem = f"{variable} {value} is already used by {other.name} (line {line})"
+            _fail(source, service, variable, problem, f"Give each of them its own {variable}.")
+
+
+def _parse_config(source: ComposeDocument, service: Service, read: Callable[[Mapping[str, str]], T]) -> T:
+    try:
+        return read(service.environment)
+    except ConfigError as error:
+        problem = f"{error.variable} cannot be {error.got!r}"
+        _fail(source, service, error.variable, problem, f"It must be {error.takes}.")
+
+
+def _check_links(source: ComposeDocument, services: Sequence[Service], nodes: Mapping[str, NodeConfig]) -> LinkAddresses:
+    """Check the `links` service, and return the address of each link. Empty if the nodes connect directly.
+
+    Raises: ComposeFileError if the links do not lead to the nodes.
+    """
+    links = [service for service in services if service.role == "links"]
+    if not links:
+        return {}
+    for other in links[1:]:
+        source.fail(("services", other.name), f"{other.name}: {links[0].name} already links the nodes.", "Remove one of them.")
+    config = _parse_config(source, links[0], LinksConfig.from_env)
+    clients = {node.node: Address(name, node.client_address.port) for name, node in nodes.items()}
+    peers = {node.node: Address(name, node.peer_address.port) for name, node in nodes.items()}
+    for variable, declared, actual in (("NODES", config.nodes, clients), ("PEERS", config.peers, peers)):
+        if declared != actual:
+            _fail(source, links[0], variable, f"{variable} must be {format_peers(actual)}")
+    return config.links
+
+
+def _check_peers(
+    source: ComposeDocument, node: Service, configs: Mapping[str, NodeConfig], links: LinkAddresses, *, has_changed: bool
+) -> None:
+    """Check that PEERS lists exactly the node services, unless the members have changed since the start (invariant 75)."""
+    config = configs[node.name]
+    services = {other.node: name for name, other in configs.items()}
+    without_service = sorted(config.peers.keys() - services.keys())
+    not_in_peers = sorted(services.keys() - config.peers.keys())
+    if without_service and not has_changed:
+        _fail(source, node, "PEERS", f"PEERS names node {without_service[0]}, but no service has ID {without_service[0]}")
+    if not_in_peers and not has_changed:
+        _fail(source, node, "PEERS", f"PEERS lacks node {not_in_peers[0]} ({services[not_in_peers[0]]})")
+    for peer, address in sorted((peer, address) for peer, address in config.peers.items() if peer in services):
+        actual = Address(services[peer], configs[services[peer]].peer_address.port)
+        has_own_name = peer == node.id and address.port == actual.port and f"{address.host}:0.0.0.0" in node.extra_hosts
+        if address not in (actual, links.get((node.id, peer))) and not has_own_name:
+            _fail(source, node, "PEERS", f"PEERS says that node {peer} is at {address}, but it is at {actual}")
+    first = next(iter(configs))
+    if config.cluster != configs[first].cluster:
+        hint = f"Give every node the same CLUSTER: {first} has {configs[first].cluster}."
+        _fail(source, node, "CLUSTER", f"CLUSTER is {config.cluster}, so the other nodes would reject this one", hint)
+    if config.text_logs != configs[first].text_logs:
+        _fail(source, node, "LOGS", f"its LOGS differs from that of {first}", "Give every node the same LOGS.")
+
+
+def _check_mounts(source: ComposeDocument, node: Service, config: NodeConfig) -> None:
+    for variable, path in (("SHARED_DIR", config.shared_dir), ("DATA_DIR", config.data_dir)):
+        if node.host_path(path) is None:
+            hint = f"Mount a directory there under `volumes`, such as ./somewhere:{path}."
+            _fail(source, node, variable, f"{variable} is {path}, but no volume is mounted there", hint)
+
+
+def _check_directories(source: ComposeDocument, nodes: Sequence[Service], configs: Mapping[str, NodeConfig]) -> None:
+    """Check that the nodes have one shared directory (with copies: one each), and a separate data directory each."""
+    seen: dict[object, Service] = {}
+    for node in nodes:
+        has_copy = configs[node.name].has_copy
+        if has_copy != configs[nodes[0].name].has_copy:
+            hint = "Either all nodes have copies of the file or none has."
+            _fail(source, node, "FILE", f"its FILE differs from that of {nodes[0].name}", hint)
+        if has_copy and (other := seen.setdefault(node.shared_dir, node)) is not node:
+            hint = "With copies of the file, give each node its own SHARED_DIR."
+            _fail(source, node, "SHARED_DIR", f"it has the same SHARED_DIR as {other.name}", hint)
+        if not has_copy and node.shared_dir != nodes[0].shared_dir:
+            problem = f"its shared directory differs from that of {nodes[0].name}"
+            _fail(source, node, "SHARED_DIR", problem, "Mount the same directory for every node.")
+        other = seen.setdefault(node.data_dir, node)
+        if other is not node:
+            problem = f"it has the same data directory as {other.name}"
+            _fail(source, node, "DATA_DIR", problem, "Mount a separate directory for each node's DATA_DIR.")
+
+
+def _check_client(source: ComposeDocument, client: Service, configs: Mapping[str, NodeConfig], *, has_changed: bool) -> None:
+    for node, address in _parse_config(source, client, LoadConfig.from_env).nodes:
+        config = configs.get(address.host)
+        if config is None and has_changed:
+            continue  # a former member: the client tries the next node
+        if config is None or config.client_address.port != address.port or config.node != node:
+            problem = f"NODES says that node {node} accepts clients at {address}, but no node does"
+            _fail(source, client, "NODES", problem)
+    if client.shared_dir is None:
+        hint = "Mount the shared directory there under `volumes`: the client writes its history to it."
+        _fail(source, client, "SHARED_DIR", "no volume is mounted at its SHARED_DIR", hint)

@@ -1,0 +1,318 @@
+"""A project's journals, marker files and outputs: which of them exist, and how they are moved aside or removed.
+
+A fresh start deletes nothing: it moves files aside and says where they went.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import time
+from collections.abc import Collection, Iterator, Mapping
+from pathlib import Path
+
+from node_runtime import platform
+from node_runtime.output_lock import find_lock_holders, is_locked
+from votesync_cli.cluster.project.project_files import (
+    HISTORY_DIR,
+    MARKERS_DIR,
+    MEMBERS_FILE,
+    OWNER_FILE,
+    file_size,
+    make_directory,
+    translate_os_errors,
+    write_file,
+)
+from votesync_cli.cluster.project.recovery import RecoveryDir
+from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject, Service
+from votesync_cli.errors import EnvironmentFault
+from votesync_cli.progress import print_progress
+
+REPLACED = (
+    b"replaced\n"  # the content of a node's marker file if a new journal may replace the old (docs/internals/decisions/0005)
+)
+LOCK = "lock"  # in the data directory; a running node holds a lock on it
+
+
+def find_outputs(project: ComposeProject) -> list[Path]:
+    """Return the shared file and the copies that exist, also those of former members, whichever the compose file names."""
+    shared = project.shared_dir
+    paths = {shared / OUTPUT_FILE, *shared.glob(f"node_*/{OUTPUT_FILE}"), *project.outputs.values()}
+    return sorted(filter(os.path.isfile, paths))
+
+
+def find_lost_journals(project: ComposeProject) -> tuple[int, ...]:
+    """Return the nodes that have no journal, although their marker files say that they had one."""
+    marked = _marked_nodes(project)
+    return tuple(node.id for node in project.nodes if is_fresh(node) and f"node_{node.id}" in marked)
+
+
+def has_votesync_data(project: ComposeProject) -> bool:
+    """Return whether there are marker files or journals as votesync's node writes them."""
+    return bool(_marked_nodes(project)) or any(project.state_dir.glob("data/*/promised"))
+
+
+def find_marked_cluster(shared_dir: Path) -> tuple[str, int] | None:
+    """Return the name and the number of nodes of the cluster that has marker files here, unless there are several."""
+    clusters = {path.name: len(_read_marked_nodes(path)) for path in (shared_dir / MARKERS_DIR).glob("*")}
+    marked = [(name, count) for name, count in clusters.items() if count]
+    return marked[0] if len(marked) == 1 else None
+
+
+def find_other_user(project: ComposeProject, running: Collection[str]) -> str | None:
+    """Return the project that uses the journals of nodes which are not `running`: "" if it is unknown, None if none does."""
+    if not any(node.name not in running and _is_locked(node.data_dir) for node in project.nodes):
+        return None
+    names = {path.name.removeprefix("engine-") for path in project.state_dir.glob("engine-*")}
+    return min(names - {project.name}, default="")
+
+
+def find_other_writer(project: ComposeProject, running: Collection[int]) -> Path | None:
+    """Return a file of the project that a node writes which is not one of its `running` ones, or None."""
+    own = {(node, project.cluster) for node in running}
+    outputs = project.outputs.values()
+    return next((output for output in outputs if find_lock_holders(str(output.parent)) - own), None)
+
+
+def count_members(project: ComposeProject) -> int:
+    """Return how many nodes the journals are for, or 0 if that is unknown. Nodes that have yet to leave are included."""
+    counts = _read_member_counts(project.state_dir)
+    recorded = counts[0] if counts else 0
+    if not project.members_changed:
+        return recorded or _read_journals_member_count(project.state_dir)
+    return max(recorded, len(_list_journals(project.state_dir) | {node.name for node in project.nodes}))
+
+
+def count_present_members(project: ComposeProject) -> int:
+    """Return how many nodes the cluster had when it last ran, whatever the compose file says now. 0 if it never ran."""
+    counts = _read_member_counts(project.state_dir)
+    if not _list_journals(project.state_dir):
+        return 0
+    return counts[0] if counts else _read_journals_member_count(project.state_dir)
+
+
+def record_member_count(project: ComposeProject) -> None:
+    """Record how many nodes the journals are for, and with how many the cluster started.
+
+    Raises: EnvironmentFault.
+    """
+    current = len(project.nodes)
+    initial = project.settings.get("first")
+    if not isinstance(initial, int):
+        initial = current
+    if _read_member_counts(project.state_dir) != [current, initial]:
+        write_file(project.state_dir / "data" / MEMBERS_FILE, f"{current} {initial}\n")
+
+
+def has_lost_member_count(project: ComposeProject) -> bool:
+    """Return whether there are journals, but no record of how many nodes they are for."""
+    return not _read_member_counts(project.state_dir) and not all(map(is_fresh, project.nodes))
+
+
+def clear_member_count(project: ComposeProject) -> None:
+    """Delete the recorded number of nodes if no node has a journal, so that the next cluster may have any size."""
+    if project.nodes and all(map(is_fresh, project.nodes)):
+        with contextlib.suppress(OSError):
+            (project.state_dir / "data" / MEMBERS_FILE).unlink()
+
+
+def initial_member_count(state_dir: Path) -> int | None:
+    """Return how many nodes the cluster of these journals started with, or None if there was no cluster."""
+    counts = _read_member_counts(state_dir)
+    return counts[-1] if counts else _read_journals_member_count(state_dir) or None
+
+
+def is_compacted(state_dir: Path) -> bool:
+    """Return whether a journal of the project has deleted its first rounds."""
+    return any(state_dir.glob(f"data/*/{JOURNAL_DIR}/*.base"))
+
+
+def stale_outputs(project: ComposeProject) -> list[Path]:
+    """Return the files that no node writes since the cluster has switched between one shared file and copies."""
+    shared = project.shared_dir
+    copies = sorted(shared.glob(f"node_*/{OUTPUT_FILE}"))
+    candidates = [shared / OUTPUT_FILE] if project.has_copies else copies
+    return [path for path in candidates if path.is_file() and path not in project.outputs.values()]
+
+
+def timestamp() -> str:
+    """Return the current UTC time, for the names of files that are moved aside."""
+    return time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+
+
+def move_aside(project: ComposeProject, stamp: str) -> tuple[str, ...]:
+    """Move the shared file, the histories, the marker files and the journals aside. Return a message for each move.
+
+    Raises: EnvironmentFault.
+    """
+    notes = []
+    for old, new in _planned_moves(project, stamp):
+        try:
+            if old.is_file() or (old.is_dir() and set(os.listdir(old)) - {OWNER_FILE}):
+                make_directory(new.parent)
+                old.rename(new)
+                notes.append(f"Moved {_display_path(old, project)} to {_display_path(new, project)}.")
+        except OSError as error:
+            raise EnvironmentFault(f"Cannot move {old} to {new}: {error.strerror}.", "Move it yourself.") from None
+    return tuple(notes)
+
+
+def remove_journals(project: ComposeProject) -> list[str]:
+    """Remove those data directories of nodes that are inside the project's `.votesync`. Return their paths.
+
+    Raises: EnvironmentFault.
+    """
+    state_dir = project.state_dir.resolve()
+    directories = [*_data_dirs(project).values(), RecoveryDir(project).path]
+    removed = [path for path in directories if path.exists() and state_dir in path.resolve().parents]
+    if removed:
+        # A killed node has not synced the file, and without the journals nothing could restore it.
+        for output in filter(Path.is_file, {project.output, *project.outputs.values()}):
+            with translate_os_errors(output):
+                platform.sync_path(output)
+    for path in removed:
+        with translate_os_errors(path):
+            shutil.rmtree(path)
+    return list(map(str, removed))
+
+
+def _planned_moves(project: ComposeProject, stamp: str) -> Iterator[tuple[Path, Path]]:
+    """Yield (source, target) for everything that a fresh start moves aside."""
+    shared = project.shared_dir
+    state = project.state_dir
+    for output in find_outputs(project):
+        yield output, output.with_name(f"output-{stamp}.txt")
+    yield shared / HISTORY_DIR, shared / f"{HISTORY_DIR}-{stamp}"
+    yield _markers_dir(project), state / f"old-{stamp}" / "marks"
+    yield state / "data" / MEMBERS_FILE, state / f"old-{stamp}" / MEMBERS_FILE
+    yield RecoveryDir(project).path, state / f"old-{stamp}" / "recovery"
+    for name, directory in _data_dirs(project).items():
+        yield directory, state / f"old-{stamp}" / name
+
+
+def _data_dirs(project: ComposeProject) -> dict[str, Path]:
+    """Return the nodes' data directories by service, including unused ones of nodes that are no longer in the file."""
+    if not project.nodes:
+        return {}
+    directories = (project.state_dir / "data").glob("cluster_sync_*")
+    unused = {path.name: path for path in sorted(directories) if not _is_locked(path)}
+    return unused | {node.name: node.data_dir for node in project.nodes if node.data_dir is not None}
+
+
+def _markers_dir(project: ComposeProject) -> Path:
+    return project.shared_dir / MARKERS_DIR / project.cluster
+
+
+def _marked_nodes(project: ComposeProject) -> set[str]:
+    return _read_marked_nodes(_markers_dir(project))
+
+
+def _read_marked_nodes(directory: Path) -> set[str]:
+    """Return the names of a cluster's marker files, such as `node_0`, except those of replaced journals."""
+    names = set[str]()
+    if not os.access(directory, os.R_OK):
+        return names
+    for marker in directory.glob("node_*[0-9]"):
+        with contextlib.suppress(OSError):
+            if marker.read_bytes() == REPLACED:
+                continue
+        names.add(marker.name)
+    return names
+
+
+def is_superseded(project: ComposeProject, node: int, identity: bytes) -> bool:
+    """Return whether a node's marker file names another journal than the one with this identity (invariant 28)."""
+    try:
+        return (_markers_dir(project) / f"node_{node}").read_bytes().strip() != identity.hex().encode()
+    except FileNotFoundError:
+        return False
+
+
+def retire_journal(project: ComposeProject, name: str, node: int) -> None:
+    """Move a former member's journal aside, so that the next node with its id starts with an empty one, and say where to.
+
+    Raises: EnvironmentFault.
+    """
+    journal = project.state_dir / "data" / name
+    old = project.state_dir / f"old-{timestamp()}" / name
+    marker = _markers_dir(project) / f"node_{node}"
+    with translate_os_errors(journal):
+        if journal.exists():
+            make_directory(old.parent)
+            journal.rename(old)
+            print_progress(f"Moved {_display_path(journal, project)} to {_display_path(old, project)}.")
+    write_file(marker, REPLACED.decode())
+
+
+def mark_recovered(project: ComposeProject, identities: Mapping[str, str]) -> None:
+    """Write the ids of the recovered journals to the marker files, so that no old member starts on this file again.
+
+    That is invariant 111. `identities` are hexadecimal, by service.
+
+    Raises: EnvironmentFault.
+    """
+    markers = {name: REPLACED.decode() for name in _marked_nodes(project)}
+    for node in project.nodes:
+        if node.name in identities:
+            markers[f"node_{node.id}"] = f"{identities[node.name]}\n"
+    for name, text in markers.items():
+        write_file(_markers_dir(project) / name, text)
+
+
+def is_fresh(node: Service) -> bool:
+    """Return whether a node has never used its data directory. An unreadable directory counts as used."""
+    if node.data_dir is None:
+        return True
+    try:
+        names = os.listdir(node.data_dir)
+    except FileNotFoundError:
+        return True
+    except OSError:
+        return False
+    if node.is_custom_node:
+        return not set(names) - {OWNER_FILE}
+    return "state" not in names and "journal" not in names
+
+
+def _is_locked(directory: Path | None) -> bool:
+    """Return whether a running node uses this data directory."""
+    return directory is not None and is_locked(directory / LOCK)
+
+
+def _read_member_counts(state_dir: Path) -> list[int]:
+    """Return the current and the initial number of nodes, as `record_member_count` wrote them."""
+    try:
+        return [int(word) for word in (state_dir / "data" / MEMBERS_FILE).read_text(encoding="ascii").split()]
+    except (OSError, ValueError):
+        return []
+
+
+def _read_journals_member_count(state_dir: Path) -> int:
+    """Return with how many nodes the journals say that the cluster started, or 0. Plain Compose leaves no other record."""
+    names = _list_journals(state_dir)
+    if not names:
+        return 0
+    from node_runtime.recovery.survivors import count_initial_members  # imported late: most projects have the record
+
+    return count_initial_members(str(state_dir / "data" / name) for name in names)
+
+
+def _list_journals(state_dir: Path) -> set[str]:
+    """Return the services that have a state file."""
+    return {path.parent.name for path in state_dir.glob("data/*/state")}
+
+
+def _display_path(path: Path, project: ComposeProject) -> str:
+    if path.is_relative_to(project.directory):
+        return str(path.relative_to(project.directory))
+    return str(path)
+
+
+def remove_markers(project: ComposeProject) -> None:
+    """After the journals were removed, delete the marker files unless there is a shared file for them to protect.
+
+    They would only prevent a new start.
+    """
+    if project.services and not any(map(file_size, find_outputs(project))):
+        shutil.rmtree(_markers_dir(project), ignore_errors=True)

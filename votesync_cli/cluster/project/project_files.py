@@ -1,0 +1,237 @@
+"""A project's files: who owns them, and how they are written and locked."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import os
+import shutil
+import time
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from node_runtime import platform
+from votesync_cli.cluster.project.services import Service
+from votesync_cli.errors import EnvironmentFault
+from votesync_cli.programs import command_output
+
+HISTORY_DIR = "history"
+MARKERS_DIR = ".votesync"
+MEMBERS_FILE = "members"
+OWNER_FILE = ".votesync-owner"
+GITIGNORE = ".gitignore"
+
+
+def invoking_user() -> tuple[int, int]:
+    """Return the (uid, gid) of the invoking user: under sudo, of the user who called sudo."""
+    if platform.is_root():
+        uid = os.environ.get("SUDO_UID", "")
+        gid = os.environ.get("SUDO_GID", "")
+        if uid.isdigit():
+            return int(uid), int(gid) if gid.isdigit() else int(uid)
+    return platform.current_user_ids()
+
+
+def service_user(service: Service) -> tuple[int, int] | None:
+    """Return the (uid, gid) that a service runs as. None unless we are root, since only root can switch users."""
+    uid, _, gid = service.user.partition(":")
+    if not platform.is_root() or not uid.isdigit():
+        return None
+    return int(uid), int(gid) if gid.isdigit() else int(uid)
+
+
+def chown_to_invoking_user(path: Path, owner: tuple[int, int] | None = None) -> None:
+    """Change the owner of `path`, by default to the user who called sudo. Only root can, so nothing happens otherwise."""
+    owner = owner if owner is not None else invoking_user()
+    if platform.is_root() and owner != (0, 0):
+        platform.change_owner(path, *owner)
+
+
+def make_directory(path: Path, owner: tuple[int, int] | None = None) -> None:
+    """Create `path` and missing parents, owned by `owner` (default: the invoking user). Existing ones are not changed.
+
+    Raises: EnvironmentFault.
+    """
+    if broken := find_broken_link(path):
+        raise EnvironmentFault(*describe_broken_link(broken))
+    missing = list(itertools.takewhile(lambda directory: not directory.exists(), (path, *path.parents)))
+    with translate_os_errors(path):
+        path.mkdir(parents=True, exist_ok=True)
+        for created in missing:
+            chown_to_invoking_user(created, owner)
+
+
+def find_broken_link(path: Path) -> Path | None:
+    """Return the symbolic link at or above a path that leads nowhere, or None."""
+    missing = itertools.takewhile(lambda each: not os.path.exists(each), (path, *path.parents))
+    return next(filter(os.path.islink, missing), None)
+
+
+def describe_broken_link(link: Path) -> tuple[str, str]:
+    """Return the problem with such a link, and its solution."""
+    problem = f"{relative_to_cwd(link)} is a link to {os.readlink(link)}, which does not exist or cannot be reached."
+    return problem, "Mount that disk, or point the link to where the data is now."
+
+
+def ensure_state_dir(directory: Path) -> str:
+    """Create a project's `.votesync` if needed, with a .gitignore, because it holds keys and live journals.
+
+    Returns a warning if git already tracks files in it, else "".
+
+    Raises: EnvironmentFault.
+    """
+    is_new = not directory.exists()
+    ignore = directory / GITIGNORE
+    make_directory(directory)
+    if ignore.exists():
+        return ""
+    with contextlib.suppress(EnvironmentFault):  # a full disk: the next `up` tries again
+        write_file(ignore, "*\n")
+    if is_new or not command_output(["git", "ls-files", "--", "."], cwd=directory):
+        return ""
+    return (
+        f"Git tracks files in {directory.name}, which has journals and may have keys. To untrack them without deleting them:"
+        f" git rm -r -q --cached {directory.name}"
+    )
+
+
+def relative_to_cwd(path: Path) -> Path:
+    """Return a path relative to the current directory if it is below it, else unchanged."""
+    return path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path
+
+
+def file_size(path: Path) -> int:
+    """Return the size of a file, or 0 if there is none."""
+    return path.stat().st_size if os.path.isfile(path) else 0
+
+
+def file_error(path: Path, error: OSError) -> EnvironmentFault:
+    """Return the error for a file or directory that cannot be read or written."""
+    hint = "Make it writable (it may belong to root), free some disk space, or use another directory."
+    return EnvironmentFault(f"Cannot use {path}: {error.strerror or error}.", hint)
+
+
+@contextlib.contextmanager
+def translate_os_errors(path: Path) -> Iterator[None]:
+    """Turn an OSError in the block into an EnvironmentFault that names `path`."""
+    try:
+        yield
+    except OSError as error:
+        raise file_error(path, error) from None
+
+
+@contextlib.contextmanager
+def replace_atomically(path: Path) -> Iterator[Path]:
+    """Yield a temporary path to write to. If the block succeeds, that file replaces `path`, atomically and durably.
+
+    Raises: EnvironmentFault.
+    """
+    make_directory(path.parent)
+    temporary = path.with_name(f".{os.urandom(6).hex()}.new")
+    try:
+        with translate_os_errors(path):
+            yield temporary
+            chown_to_invoking_user(temporary)
+            platform.sync_path(temporary)
+            temporary.replace(path)
+            with contextlib.suppress(PermissionError):  # a directory that may be written, but not read
+                platform.sync_path(path.parent)
+    finally:
+        with contextlib.suppress(OSError):
+            temporary.unlink()
+
+
+def file_starts_with(path: Path, beginning: Path) -> bool:
+    """Return whether the file `path` starts with the whole content of the file `beginning`.
+
+    Raises: OSError.
+    """
+    with path.open("rb") as whole, beginning.open("rb") as part:
+        while chunk := part.read(1024 * 1024):
+            if chunk != whole.read(len(chunk)):
+                return False
+    return True
+
+
+def complete_file(whole: Path, beginning: Path, owner: tuple[int, int] | None = None) -> None:
+    """Append to the file `beginning` what it lacks of the file `whole`, durably and so that its readers continue.
+
+    Raises: OSError, EnvironmentFault.
+    """
+    make_directory(beginning.parent, owner)
+    is_new = not beginning.exists()
+    with whole.open("rb") as source, beginning.open("ab") as target:
+        source.seek(target.tell())
+        shutil.copyfileobj(source, target)
+    if is_new:
+        chown_to_invoking_user(beginning, owner)
+    platform.sync_path(beginning)
+    platform.sync_path(beginning.parent)
+
+
+def write_file(path: Path, text: str) -> None:
+    """Write a file atomically: under another name first, then renamed.
+
+    Raises: EnvironmentFault.
+    """
+    write_chunks(path, [text])
+
+
+def write_chunks(path: Path, parts: Iterable[str]) -> None:
+    """Write a file atomically from chunks of text.
+
+    Raises: EnvironmentFault.
+    """
+    with replace_atomically(path) as temporary, temporary.open("w", encoding="utf-8", newline="\n") as file:
+        file.writelines(parts)
+
+
+@contextlib.contextmanager
+def hold_lock(path: Path, wait: float, busy_message: str) -> Iterator[None]:
+    """Hold the lock file `path` during the block. `busy_message` begins the error if another process holds it.
+
+    No child inherits the lock, so it is released when this process ends, however it ends. If the lock file is removed while we
+    wait for it, the new one counts.
+
+    Raises: EnvironmentFault if it is still taken after `wait` seconds; it names the holder's pid.
+    """
+    deadline = time.monotonic() + wait
+    while True:
+        with translate_os_errors(path.parent):
+            fd = _open_lock(path)
+        try:
+            if _take_lock(fd, path):
+                yield
+                return
+            holder = platform.read_at(fd, 32, 0).decode("ascii", "replace").strip() or "unknown"
+        finally:
+            os.close(fd)
+        if time.monotonic() >= deadline:
+            raise EnvironmentFault(f"{busy_message} (process {holder}).", "Wait until it has finished, or stop it with Ctrl-C.")
+        time.sleep(0.02)
+
+
+def _open_lock(path: Path) -> int:
+    """Open a lock file. If `sudo` left it owned by root, open it read-only, which is enough to lock it.
+
+    Raises: OSError.
+    """
+    try:
+        fd = os.open(path, os.O_RDWR | os.O_CREAT, 0o644)
+    except PermissionError:
+        return os.open(path, os.O_RDONLY)
+    chown_to_invoking_user(path)
+    return fd
+
+
+def _take_lock(fd: int, path: Path) -> bool:
+    try:
+        if not platform.try_lock(fd) or not os.path.samestat(os.fstat(fd), path.stat()):
+            return False
+    except FileNotFoundError:
+        return False
+    with contextlib.suppress(OSError):  # a full disk: then the holder's pid is unknown
+        if os.fstat(fd).st_nlink == 1:  # otherwise the file is in a copy of the project too
+            os.truncate(fd, 0)
+            platform.write_at(fd, b"%d\n" % os.getpid(), 0)
+    return True

@@ -1,0 +1,119 @@
+"""The files that `votesync recover` keeps in a project: the generation, a recovery in progress, and the record of past ones."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import shutil
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from votesync_cli.cluster.project.project_files import translate_os_errors, write_file
+from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject, Service
+from votesync_cli.result import plural
+
+RECOVERIES_FILE = "recoveries.json"  # beside the histories, so that it is recorded with a run and moved aside with the file
+_GENERATION = "generation"
+
+
+class RecoveryDir:
+    """`.votesync/recovery`, where the new cluster is prepared before any file of the old one is changed."""
+
+    def __init__(self, project: ComposeProject) -> None:
+        self.path = project.state_dir / "recovery"
+        self.plan = self.path / "plan.json"  # exists from the end of the preparation until all files are installed
+        self.output = self.path / OUTPUT_FILE
+        self.histories = self.path / "history"
+        self.uploads = self.path / "upload"  # the data directories that `up` still has to send to other hosts
+
+
+def generation_of(node: Service) -> int:
+    """Return the generation that a node is configured with."""
+    text = node.environment.get("GENERATION", "")
+    return int(text) if text.isdecimal() else 0
+
+
+def recorded_generation(state_dir: Path) -> int:
+    """Return the generation that the last recovery in this project created, or 0."""
+    with contextlib.suppress(OSError, ValueError):
+        return int((state_dir / _GENERATION).read_text(encoding="ascii"))
+    return 0
+
+
+def current_generation(project: ComposeProject) -> int:
+    """Return the generation of the project's journals. The compose file may be outdated, or the record lost."""
+    return max([recorded_generation(project.state_dir), *map(generation_of, project.nodes)])
+
+
+def record_generation(project: ComposeProject, generation: int) -> None:
+    """Record the generation of the journals.
+
+    Raises: EnvironmentFault.
+    """
+    write_file(project.state_dir / _GENERATION, f"{generation}\n")
+
+
+def generation_hint(project: ComposeProject) -> str:
+    """Return what to add to a compose file that votesync does not rewrite. Empty if its generation is correct."""
+    generation = current_generation(project)
+    if all(generation_of(node) == generation for node in project.nodes if not node.is_custom_node):
+        return ""
+    return f'Set GENERATION: "{generation}" in the environment of every node in {project.file.name}.'
+
+
+def is_installation_begun(project: ComposeProject) -> bool:
+    """Return whether a recovery has begun to replace the old cluster's files, so that it has to be finished.
+
+    Until then its plan binds nobody, because journals may have come back, or nodes may have written more. On other hosts it
+    always does: their journals cannot be examined again once the services are removed.
+    """
+    staging = RecoveryDir(project)
+    if not os.path.exists(staging.plan):
+        return False
+    with contextlib.suppress(OSError, ValueError, TypeError, KeyError):  # `recover` reports a damaged plan
+        generation = int(json.loads(staging.plan.read_bytes())["generation"])
+        return staging.uploads.exists() or generation <= recorded_generation(project.state_dir)
+    return True
+
+
+def discard_plan(project: ComposeProject) -> None:
+    """Remove what a recovery has prepared, if its installation has not begun.
+
+    Raises: EnvironmentFault.
+    """
+    staging = RecoveryDir(project)
+    if staging.plan.exists() and not is_installation_begun(project):
+        with translate_os_errors(staging.path):
+            staging.plan.unlink()  # first, so that no plan is left without its files
+            shutil.rmtree(staging.path)
+
+
+def read_recoveries(history: Path) -> list[dict[str, Any]]:
+    """Return the recoveries that are recorded in a directory of histories, oldest first."""
+    with contextlib.suppress(OSError, ValueError, TypeError):
+        return [dict(record) for record in json.loads((history / RECOVERIES_FILE).read_bytes())]
+    return []
+
+
+def record_recovery(history: Path, record: Mapping[str, Any]) -> None:
+    """Record a recovery, in place of any earlier record of the same generation.
+
+    Raises: EnvironmentFault.
+    """
+    earlier = [other for other in read_recoveries(history) if other.get("generation") != record["generation"]]
+    write_file(history / RECOVERIES_FILE, json.dumps([*earlier, record], indent=1) + "\n")
+
+
+def recovery_notes(history: Path) -> list[str]:
+    """Return a note for the verdict about each recovery, since the guarantees do not hold across one."""
+    notes = []
+    for record in read_recoveries(history):
+        match record:
+            case {"size": int(size), "lost_acks": int(lost)}:
+                loss = "No history had an acknowledged message that was lost."
+                if lost:
+                    loss = f"That lost {plural(lost, 'acknowledged message')}, which no-loss does not count."
+                notes.append(f"The cluster lost its majority and was recovered at byte {size:,}. {loss}")
+    return notes

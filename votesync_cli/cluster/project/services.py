@@ -1,0 +1,389 @@
+"""A compose file as the engines see it: `ComposeProject`, its services and their parts.
+
+Times are in seconds, sizes in bytes.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass, field
+from itertools import pairwise
+from pathlib import Path
+from typing import Any, Literal, get_args
+
+from votesync_cli.cluster.project.path_text import encode_path
+from votesync_cli.errors import UsageError
+
+Role = Literal["links", "node", "client"]
+OUTPUT_FILE = "output.txt"
+JOURNAL_DIR = "journal"  # in a node's data directory
+
+# How Docker keeps the vote log of a service. Other drivers drop lines under load, or cannot be read back.
+LOG_DRIVER = "json-file"
+LOG_OPTIONS = {"max-size": "100m", "max-file": "5"}
+
+# Fields that released versions did not have. While they are empty they stay out of the hash, so that no service is recreated.
+_NEWER_FIELDS = frozenset(
+    {"working_dir", "logging", "userns_mode", "disables_healthcheck", "published_up_to", "dockerfile", "stage", "network"}
+    | {"aliases", "extra_hosts"}
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Mount:
+    """A directory of the host that a service sees at `target`."""
+
+    source: Path
+    target: str
+    read_only: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Port:
+    """A port of the service that the host publishes.
+
+    `published` 0 lets the engine choose any port; with `published_up_to`, it chooses one from `published` up to that.
+    """
+
+    target: int
+    published: int
+    host: str = ""
+    published_up_to: int = 0
+
+    @property
+    def is_local(self) -> bool:
+        """Whether only this machine can reach it."""
+        return self.host.startswith("127.") or self.host == "[::1]"
+
+
+@dataclass(frozen=True, slots=True)
+class Healthcheck:
+    """How to check whether a service is healthy; `test` is the command without compose's leading `CMD`.
+
+    A field that is empty or 0 is taken from the image.
+    """
+
+    test: tuple[str, ...]
+    interval: float = 30.0
+    timeout: float = 30.0
+    start_period: float = 0.0
+    retries: int = 3
+
+
+@dataclass(frozen=True, slots=True)
+class Build:
+    """How to build an image. `stage` is compose's `target`; empty strings stand for the defaults."""
+
+    context: Path
+    args: Mapping[str, str] = field(default_factory=dict)
+    dockerfile: str = ""
+    stage: str = ""
+    network: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Logging:
+    """The `logging` section of a service."""
+
+    driver: str
+    options: Mapping[str, str]
+
+
+@dataclass(frozen=True, slots=True)
+class Service:
+    """One service of the file."""
+
+    name: str
+    role: Role
+    id: int
+    image: str
+    command: tuple[str, ...]
+    environment: Mapping[str, str]
+    build: Build | None = None
+    user: str = ""
+    volumes: tuple[Mount, ...] = ()
+    ports: tuple[Port, ...] = ()
+    labels: Mapping[str, str] = field(default_factory=dict)
+    healthcheck: Healthcheck | None = None
+    depends_on: Mapping[str, str] = field(default_factory=dict)
+    cap_drop: tuple[str, ...] = ()
+    security_opt: tuple[str, ...] = ()
+    tmpfs: tuple[str, ...] = ()
+    read_only: bool = False
+    init: bool = False
+    pids_limit: int | None = None
+    mem_limit: int | None = None
+    stop_grace_period: float = 10.0
+    restart: str = "no"
+    working_dir: str = ""
+    logging: Logging | None = None
+    userns_mode: str = ""
+    disables_healthcheck: bool = False
+    aliases: tuple[str, ...] = ()  # its other names in the default network
+    extra_hosts: tuple[str, ...] = ()  # name:address
+
+    @property
+    def display_name(self) -> str:
+        """The name in messages, such as `node 4`. Only the engine and `ps` use the service name, `cluster_sync_5`."""
+        return self.name if self.role == "links" else f"{self.role} {self.id}"
+
+    @property
+    def is_custom_node(self) -> bool:
+        """Whether it is a custom node, which runs a program other than votesync's."""
+        return self.role == "node" and "node_runtime" not in self.command
+
+    @property
+    def client_address(self) -> str:
+        """Where clients in the cluster's network reach a node."""
+        return f"{self.name}:{self.environment.get('PORT') or 5000 + self.id}"
+
+    @property
+    def config_hash(self) -> str:
+        """A hash of the configuration, without `depends_on`. A service whose hash changes has to be recreated.
+
+        A client's `NODES` and `CLIENTS` are left out too, so that it is not recreated when others are added or removed.
+        """
+        configuration = asdict(self, dict_factory=_without_empty_newer_fields)
+        del configuration["depends_on"]
+        if self.role == "client":
+            configuration["environment"] = {
+                name: value for name, value in self.environment.items() if name not in ("NODES", "CLIENTS")
+            }
+        # Paths are resolved, so that a directory has the same hash through any symlink.
+        return hashlib.sha256(json.dumps(configuration, sort_keys=True, default=_resolve_path).encode()).hexdigest()
+
+    def host_path(self, target: str) -> Path | None:
+        """Return the directory of the host that this service sees at `target`, or None if nothing is mounted there."""
+        mounts = [mount for mount in self.volumes if _is_within(target, mount.target)]
+        if not mounts:
+            return None
+        innermost = max(mounts, key=lambda mount: len(mount.target))
+        return innermost.source / target[len(innermost.target) :].lstrip("/")
+
+    @property
+    def shared_dir(self) -> Path | None:
+        """Where SHARED_DIR is on the host; with copies, each node has one of its own."""
+        return self.host_path(self.environment.get("SHARED_DIR", "/shared"))
+
+    @property
+    def data_dir(self) -> Path | None:
+        """Where a node's DATA_DIR is on the host; None for a client."""
+        if self.role == "client":
+            return None
+        return self.host_path(self.environment.get("DATA_DIR", "/data"))
+
+
+@dataclass(frozen=True, slots=True)
+class ComposeProject:
+    """A valid compose file. Nodes come first, then clients, both in the order of their ids.
+
+    `settings` is the content of `x-votesync`; `notes` are warnings about parts of the file that votesync ignores. The files in
+    `overrides` take precedence over `file`. Paths are as in docker compose: absolute, with symlinks not resolved.
+    `other_services` names the services that are not part of the cluster. They are not in `services`, so no command sees them.
+    """
+
+    name: str
+    directory: Path
+    file: Path
+    services: tuple[Service, ...]
+    settings: Mapping[str, Any] = field(default_factory=dict)
+    notes: tuple[str, ...] = ()
+    overrides: tuple[Path, ...] = ()
+    converts_windows_paths: bool = False  # COMPOSE_CONVERT_WINDOWS_PATHS, from the shell or from `.env`
+    other_services: tuple[str, ...] = ()
+
+    @property
+    def files(self) -> tuple[Path, ...]:
+        """The compose file and its override files."""
+        return self.file, *self.overrides
+
+    @property
+    def nodes(self) -> tuple[Service, ...]:
+        """The node services, by id."""
+        return tuple(service for service in self.services if service.role == "node")
+
+    @property
+    def clients(self) -> tuple[Service, ...]:
+        """The client services, by id."""
+        return tuple(service for service in self.services if service.role == "client")
+
+    @property
+    def links(self) -> Service | None:
+        """The proxy through which custom nodes reach each other. None for votesync's nodes, which connect directly."""
+        return next((service for service in self.services if service.role == "links"), None)
+
+    @property
+    def has_custom_nodes(self) -> bool:
+        """Whether the nodes run a program other than votesync's. They have no admin socket, journal or vote log to rely on."""
+        return self.links is not None
+
+    @property
+    def vote_loggers(self) -> tuple[str, ...]:
+        """The services that write vote logs: the nodes, and the `links` proxy, which logs the faults of custom nodes."""
+        return tuple(service.name for service in (*self.nodes, self.links) if service is not None)
+
+    @property
+    def cluster(self) -> str:
+        """The cluster's name, as stored in frames and journals. Without a compose file, the project's name."""
+        if not self.nodes:
+            return self.name
+        return self.nodes[0].environment.get("CLUSTER", "votesync")
+
+    @property
+    def is_secured(self) -> bool:
+        """Whether the nodes speak TLS."""
+        return all(node.environment.get("TLS_CERT") for node in self.nodes)
+
+    @property
+    def exposed_service(self) -> Service | None:
+        """A service that other machines can reach, if there is one."""
+        for service in self.services:
+            if any(not port.is_local for port in service.ports):
+                return service
+        return None
+
+    @property
+    def insecure_warning(self) -> str:
+        """The warning for a cluster that other machines can use without TLS. Empty for any other cluster."""
+        if self.exposed_service is None or self.is_secured:
+            return ""
+        return (
+            f"INSECURE: anybody who reaches {self.exposed_service.name} can read and write, "
+            "and nothing is encrypted (--insecure)."
+        )
+
+    @property
+    def image(self) -> str:
+        """The image of votesync's own services."""
+        return (self.links or self.nodes[0]).image
+
+    @property
+    def build(self) -> Build | None:
+        """How to build that image; None if the file only names it."""
+        return (self.links or self.nodes[0]).build
+
+    @property
+    def base_image(self) -> str:
+        """The image that it is built from; empty if that is left to the Dockerfile."""
+        return self.build.args.get("BASE_IMAGE", "") if self.build is not None else ""
+
+    @property
+    def members_changed(self) -> bool:
+        """Whether the cluster's members differ, or are about to differ, from its initial members."""
+        return "first" in self.settings
+
+    @property
+    def has_copies(self) -> bool:
+        """Whether each node has a copy of the file, instead of one that all share."""
+        return self.nodes[0].environment.get("FILE") == "copies"
+
+    @property
+    def shared_dir(self) -> Path:
+        """The host directory with the histories, the marker files, and the shared file or its copies."""
+        directory = self.nodes[0].shared_dir or self.directory / "shared_data"
+        return directory.parent if self.has_copies else directory
+
+    @property
+    def outputs(self) -> Mapping[int, Path]:
+        """Each node's copy of the file, by node id. Without copies, the shared file under the id of the first node."""
+        nodes = self.nodes if self.has_copies else self.nodes[:1]
+        return {node.id: (node.shared_dir or self.shared_dir) / OUTPUT_FILE for node in nodes}
+
+    @property
+    def output(self) -> Path:
+        """The shared file, or the copy that is currently the longest."""
+        copies = list(self.outputs.values())
+        return max(copies, key=_file_size) if len(copies) > 1 else copies[0]
+
+    @property
+    def state_dir(self) -> Path:
+        """The directory of votesync's own files: `.votesync` next to the compose file."""
+        return self.directory / ".votesync"
+
+    def service(self, name: str) -> Service:
+        """Return the service called `name`.
+
+        Raises: UsageError.
+        """
+        for service in self.services:
+            if service.name == name:
+                return service
+        if name in self.other_services:
+            raise UsageError(f"{name} is neither a node nor a client.", "Use `docker compose` for it.")
+        raise UsageError(f"There is no service {name!r} in {self.file.name}.", f"Services: {_abbreviate_names(self.services)}.")
+
+    def to_service_name(self, text: str) -> str:
+        """Return the service's name if `text` names one of the project's containers, or else `text` itself."""
+        names = {*self.other_services, *(service.name for service in self.services)}
+        name = parse_container_name(self.name, text)
+        return name if name in names and text not in names else text
+
+    def find_service(self, text: str) -> Service:
+        """Return the service that `text` names: a node id, a service name or a container name.
+
+        Raises: UsageError.
+        """
+        if text.isascii() and text.isdigit():
+            for node in self.nodes:
+                if node.id == int(text):
+                    return node
+            raise UsageError(f"There is no node {text} in {self.file.name}.", f"Node ids go from 0 to {len(self.nodes) - 1}.")
+        return self.service(self.to_service_name(text))
+
+    def find_node(self, text: str) -> Service:
+        """Return the node that `text` names: a node id, a service name or a container name.
+
+        Raises: UsageError.
+        """
+        service = self.find_service(text)
+        if service.role != "node":
+            raise UsageError(f"{service.name} is a client.", f"Name a node: 0 to {len(self.nodes) - 1}, or its service.")
+        return service
+
+
+def role_of_command(command: Sequence[str]) -> Role | None:
+    """Which of votesync's own programs a command runs, if any."""
+    return next((role for role in get_args(Role) if ("node_runtime", role) in pairwise(command)), None)
+
+
+def parse_container_name(project: str, text: str) -> str | None:
+    """Return the service in the name that `docker ps` shows for a container of this project, or None for any other text.
+
+    That is `lab-client_1-1` with votesync and Compose v2, `lab_client_1_1` with v1, and `lab_client_1.1.<task>` on a swarm.
+    """
+    match = re.fullmatch(re.escape(project) + r"(?:-(.+)-1|_(.+)_1|_(.+)\.1\.[0-9a-z]{25})", text)
+    return None if match is None else next(filter(None, match.groups()))
+
+
+def describe_other_services(names: Sequence[str]) -> str:
+    """Return the sentence with which `up` and `down` say that they leave these services alone. Empty if there are none."""
+    if not names:
+        return ""
+    return f"Left to `docker compose`, as neither node nor client: {', '.join(names)}."
+
+
+def _without_empty_newer_fields(fields: list[tuple[str, Any]]) -> dict[str, Any]:
+    return {name: value for name, value in fields if value or name not in _NEWER_FIELDS}
+
+
+def _resolve_path(path: Path) -> str:
+    return encode_path(path.resolve())
+
+
+def _file_size(path: Path) -> int:
+    try:
+        return path.stat().st_size
+    except OSError:
+        return -1
+
+
+def _is_within(path: str, parent: str) -> bool:
+    return path == parent or path.startswith(parent.rstrip("/") + "/")
+
+
+def _abbreviate_names(services: tuple[Service, ...]) -> str:
+    names = [service.name for service in services]
+    return ", ".join(names if len(names) <= 12 else [*names[:5], "…", *names[-3:]])

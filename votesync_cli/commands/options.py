@@ -1,0 +1,154 @@
+"""Options and arguments that several commands share."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Collection, Iterable, Iterator
+from datetime import UTC, datetime, timedelta
+from inspect import Parameter
+from pathlib import Path
+from typing import Annotated, Any, get_type_hints
+
+import typer
+
+from node_runtime.protocol.config import TUNABLES
+from votesync_cli.cluster.project.spec import OPTIONS, ClusterSpec, flag_of
+from votesync_cli.commands import completions
+from votesync_cli.durations import parse_duration
+from votesync_cli.errors import UsageError, nearest
+
+SECONDS_PER_YEAR = 31_536_000
+_NODE_HELP = "A node's id or service name, a role (leader, follower, writer, minority, majority, all), or clients."
+
+# The section of `--help` for each setting of a cluster. All others are under "Tuning".
+_HELP_SECTIONS = {
+    **dict.fromkeys(("nodes", "clients", "messages", "rate", "logs", "base_image"), "Options"),
+    **dict.fromkeys(("writer", "copies", "keep"), "The file and the journals"),
+    **dict.fromkeys(("publish", "listen", "tls", "insecure", "faults"), "Access and security"),
+    **dict.fromkeys(("node", "node_image", "node_protocol"), "Nodes of your own"),
+}
+
+
+def parse_duration_option(text: object) -> float:
+    """Parse `500ms`, `30s`, `5m` or a bare number into seconds."""
+    length = parse_duration(str(text), bare="s", signed=True)
+    if length is None or not 0.001 <= length <= 86_400:
+        raise typer.BadParameter(f"{text!r} is not a duration between 1ms and 24h, such as 500ms, 30s, 5m or 1h.")
+    return length
+
+
+def parse_timeout(text: object) -> float:
+    """Parse a timeout: a number of seconds, or a duration such as `2m`."""
+    with contextlib.suppress(ValueError):
+        value = parse_duration(str(text))
+        if value is None:
+            value = float(str(text))
+        if 0 <= value <= SECONDS_PER_YEAR:
+            return value
+    raise typer.BadParameter(f"{text} is not a number of seconds between 0 and {SECONDS_PER_YEAR:,}, or a duration such as 2m.")
+
+
+def parse_point_in_time(text: str, now: float) -> float:
+    """Parse an age such as `10m`, a Unix time, or a date and time (local if it has no zone). Return Unix seconds.
+
+    A time of day alone, such as `16:59`, is the last such time up to `now`.
+
+    Raises: UsageError.
+    """
+    age = parse_duration(text)
+    if age is not None:
+        return now - age
+    if re.fullmatch(r"\d{9,11}(\.\d+)?", text):
+        return float(text)
+    try:
+        if re.fullmatch(r"\d?\d:\d\d(:\d\d(\.\d+)?)?", text):
+            today = datetime.fromtimestamp(now)
+            hour, _, rest = text.partition(":")
+            moment = datetime.fromisoformat(f"{today:%Y-%m-%d}T{hour:0>2}:{rest}")
+            return (moment if moment <= today else moment - timedelta(days=1)).timestamp()
+        return datetime.fromisoformat(text).timestamp()
+    except ValueError:
+        hint = f"Use an age (90s, 10m, 2h), a time of day (16:59), or a date and time ({datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ})."
+        raise UsageError(f"--since cannot be {text!r}.", hint) from None
+
+
+def _check_node_command(command: str | None) -> str | None:
+    """Reject a number as the value of `--node`: the user meant `--nodes`."""
+    if command is not None and command.strip().isdigit():
+        raise typer.BadParameter(f"{command!r} is not a command. Did you mean '--nodes {command}'?")
+    return command
+
+
+def check_known(what: str, names: Iterable[str], choices: Collection[str]) -> None:
+    """Check that each of `names` is one of `choices`.
+
+    Raises: UsageError for the first unknown name; it suggests the most similar choice.
+    """
+    for name in names:
+        if name not in choices:
+            raise UsageError(f"There is no {what} {name!r}.", f"Choose {nearest(name, choices) or ', '.join(choices)}.")
+
+
+NodesArgument = Annotated[
+    list[str], typer.Argument(metavar="NODE...", help=_NODE_HELP, autocompletion=completions.nodes, show_default=False)
+]
+TimeoutOption = Annotated[float, typer.Option("--timeout", metavar="SECONDS", help="How long to wait.", parser=parse_timeout)]
+RunOption = Annotated[
+    Path | None,
+    typer.Option(
+        "--run",
+        metavar="RUN",
+        help="Recorded run: latest, its name or a prefix of it, a directory, or an archive.",
+        autocompletion=completions.runs,
+    ),
+]
+VotesOption = Annotated[
+    Path | None,
+    typer.Option("--votes", metavar="FILE", help="Vote logs, or a directory of *.log; default: the cluster's.", readable=False),
+]
+HistoryOption = Annotated[
+    Path | None,
+    typer.Option(
+        "--history", metavar="DIR", help="The clients' histories; default: history/ next to output.txt.", readable=False
+    ),
+]
+
+
+def starting_option(*names: str, **settings: Any) -> Any:
+    """Return an option for the section of `--help` about how a cluster is started. Its help has to name its default."""
+    return typer.Option(*names, rich_help_panel="Starting", show_default=False, **settings)
+
+
+ForceOption = Annotated[
+    bool, starting_option("--force", help="Overwrite a compose file that was edited, or not written by votesync.")
+]
+
+
+class ClusterOptions(dict[str, Any]):
+    """The settings of `ClusterSpec` that were given. As a parameter of a command, it expands to one option per setting."""
+
+    def __init__(self, **settings: Any) -> None:
+        known = OPTIONS.keys() | {tunable.name for tunable in TUNABLES.values()}
+        unknown = sorted(settings.keys() - known)
+        if unknown:
+            raise TypeError(f"unexpected keyword argument {unknown[0]!r}")
+        super().__init__({name: value for name, value in settings.items() if value is not None})
+
+    @staticmethod
+    def parameters() -> Iterator[Parameter]:
+        """Yield the options as signature parameters, which is how Typer reads them."""
+        types = get_type_hints(ClusterSpec)
+        for name, setting in OPTIONS.items():
+            flags = setting.metadata.get("usage", f"{flag_of(name)} MS").split()
+            metavar = flags.pop() if len(flags) > 1 else None
+            default = f"; default: {setting.default}".removesuffix(".0") if setting.default else ""
+            option = typer.Option(
+                *flags,
+                metavar=metavar,
+                help=f"{setting.metadata['help']}{default}.",
+                case_sensitive=False,
+                rich_help_panel=_HELP_SECTIONS.get(name, "Tuning"),
+                callback=_check_node_command if metavar == "COMMAND" else None,
+            )
+            yield Parameter(name, Parameter.KEYWORD_ONLY, default=None, annotation=Annotated[types[name] | None, option])

@@ -1,0 +1,155 @@
+"""Reads the evidence of a run in the form that the checker needs, and checks the run's file against it."""
+
+from __future__ import annotations
+
+import tempfile
+import time
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+from itertools import chain
+from pathlib import Path
+
+from votesync_cli.cluster.engines.polling import POLL_INTERVAL
+from votesync_cli.cluster.project.recovery import recovery_notes
+from votesync_cli.errors import VotesyncError
+from votesync_cli.evidence.runs import store
+from votesync_cli.evidence.runs.evidence import ROUND_END_WAIT_SECONDS, RunEvidence
+from votesync_cli.evidence.runs.extent import files_in
+from votesync_cli.evidence.runs.logs import ClusterLogs
+from votesync_cli.result import plural
+from votesync_cli.verify.check import Evidence, check, check_missing
+from votesync_cli.verify.history import read_histories
+from votesync_cli.verify.own_votes import select_own_votes
+from votesync_cli.verify.reader import BlockBatch
+from votesync_cli.verify.rules_journal import FileFacts, JournalChecker, find_journal_dirs
+from votesync_cli.verify.verdict import Report
+from votesync_cli.verify.vote_evidence import VoteIndex, load_votes
+
+_VOTE_RULES = ("one-writer", "majority")
+
+
+def check_file(
+    run_evidence: RunEvidence,
+    evidence: Evidence,
+    progress: Callable[[int], None] | None = None,
+    observers: Sequence[Callable[[BlockBatch], None]] = (),
+) -> Report:
+    """Check the file. One that is missing fails if the evidence proves that it had content. Raises: as `require_file`."""
+    report, _ = check_with_own_votes(run_evidence, evidence, progress, observers)
+    return report
+
+
+def check_with_own_votes(
+    run_evidence: RunEvidence,
+    evidence: Evidence,
+    progress: Callable[[int], None] | None = None,
+    observers: Sequence[Callable[[BlockBatch], None]] = (),
+) -> tuple[Report, Evidence]:
+    """Check the file as `check_file` does, and also return the evidence that the report rests on.
+
+    If the vote logs show a violation, they are read again, to check the file without the lines of another history.
+    """
+    report = _check_once(run_evidence, evidence, progress, observers)
+    own_evidence = _drop_other_histories(run_evidence, evidence, report)
+    if own_evidence is None:
+        return report, evidence
+    own_report = _check_once(run_evidence, own_evidence, None, ())
+    if _count_vote_violations(own_report) == _count_vote_violations(report):
+        return report, evidence
+    return own_report, own_evidence
+
+
+def _check_once(
+    run_evidence: RunEvidence,
+    evidence: Evidence,
+    progress: Callable[[int], None] | None,
+    observers: Sequence[Callable[[BlockBatch], None]],
+) -> Report:
+    file = run_evidence.file
+    is_expected = run_evidence.is_live or evidence.recorded_size is not None  # a run may have been recorded without its file
+    if is_expected and not file.exists():
+        report = check_missing(file, evidence)
+        if report.failed:
+            return report
+    run_evidence.require_file()
+    return check(file, evidence, run_evidence.size if file.is_file() else None, progress, observers)
+
+
+def _count_vote_violations(report: Report) -> int:
+    return sum(verdict.violations for verdict in report.verdicts if verdict.rule in _VOTE_RULES)
+
+
+def _drop_other_histories(run_evidence: RunEvidence, evidence: Evidence, report: Report) -> Evidence | None:
+    """Return the evidence with only the project's own votes; None if there is no reason for that, or no way to tell them."""
+    if not _count_vote_violations(report) or not evidence.journals:
+        return None
+    with tempfile.TemporaryFile() as empty:
+        checker = JournalChecker(empty, evidence.journals, FileFacts(0))
+    if checker.log_end < report.size and not any(verdict.rule == "agreement" for verdict in report.failed):
+        return None  # the logs may be the only evidence against the end of the file
+    own = select_own_votes(_chain_vote_logs(run_evidence), checker.journals)
+    if not own.other_rounds:
+        return None
+    votes = load_votes(own.lines)
+    note = f"Left out: {plural(own.other_rounds, 'round')} in the vote logs that no journal has, as after a restore."
+    return replace(evidence, votes=votes if votes.event_count else None, notes=(*evidence.notes, note))
+
+
+def _chain_vote_logs(run_evidence: RunEvidence) -> Iterable[bytes]:
+    return chain(run_evidence.earlier_lines(), run_evidence.logs.lines_by_node())
+
+
+def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> Evidence:
+    """Read what the file is checked against.
+
+    With `keep_logs`, the logs of a cluster are kept in memory, so that a later reader gets the same lines.
+    """
+    notes = [*run_evidence.problems, *run_evidence.notes, *recovery_notes(run_evidence.history)]
+    try:
+        votes = _read_votes(run_evidence, notes, keep_logs)
+    except VotesyncError as error:
+        if run_evidence.directory is not None:
+            raise
+        votes = VoteIndex()
+        notes.append(f"No vote logs: {error.message}")
+    paths = files_in(run_evidence.history, "*.jsonl")
+    histories = read_histories(paths, run_evidence.history_sizes) if paths else None
+    recorded = run_evidence.run if run_evidence.directory is not None else None
+    return Evidence(
+        histories,
+        votes if votes.event_count else None,
+        _find_journals(run_evidence),
+        tuple(notes),
+        run_evidence.copies,
+        run_evidence.copy_sizes,
+        recorded_size=recorded.size if recorded and recorded.messages is not None else None,
+        is_running=recorded is not None or (isinstance(run_evidence.logs, ClusterLogs) and run_evidence.logs.is_growing),
+        is_original=run_evidence.is_original,
+        is_project=run_evidence.is_live and not run_evidence.overrides.journals,
+        has_custom_nodes=run_evidence.logs.has_links,
+    )
+
+
+def _read_votes(run_evidence: RunEvidence, notes: list[str], keep_logs: bool) -> VoteIndex:
+    """Read the vote logs. A leader logs a round after it is written, so wait briefly for a running cluster."""
+    cluster = run_evidence.logs if isinstance(run_evidence.logs, ClusterLogs) else None
+    deadline = time.monotonic() + ROUND_END_WAIT_SECONDS
+    while True:
+        if cluster and keep_logs:
+            cluster.take_snapshot()
+        votes = load_votes(_chain_vote_logs(run_evidence))
+        if cluster and cluster.has_links and not votes.event_count:
+            notes.append("These nodes print no vote-log events (docs/reference/vote-log.md), so their votes cannot be checked.")
+            return votes
+        if not (cluster and cluster.is_growing) or votes.written_size >= run_evidence.size or time.monotonic() > deadline:
+            return votes
+        time.sleep(POLL_INTERVAL)
+
+
+def _find_journals(run_evidence: RunEvidence) -> Sequence[Path]:
+    """Return the nodes' data directories: those named on the command line, those of a recorded run, or the project's."""
+    if run_evidence.overrides.journals:
+        return find_journal_dirs(run_evidence.overrides.journals)
+    if run_evidence.directory and (recorded := run_evidence.directory / store.JOURNALS).is_dir():
+        return find_journal_dirs(recorded)
+    return run_evidence.data_dirs

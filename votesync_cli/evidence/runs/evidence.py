@@ -1,0 +1,276 @@
+"""`RunEvidence` says where all the evidence of one run is. Every command that inspects a run gets its evidence from it.
+
+`open_run_evidence` finds the evidence. `RunEvidence.index_votes` reads it for display, and `checking` for the checker,
+which this module does not import.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import chain
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from votesync_cli.advice import format_command_line, quote_word
+from votesync_cli.cluster.engines.base import Engine
+from votesync_cli.cluster.engines.context import is_remote, open_engine
+from votesync_cli.cluster.engines.kept_logs import list_kept_logs
+from votesync_cli.cluster.project.project_files import HISTORY_DIR, relative_to_cwd
+from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject
+from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
+from votesync_cli.evidence.runs import store
+from votesync_cli.evidence.runs.extent import file_size, files_in, measure_extent
+from votesync_cli.evidence.runs.logs import LINKS_LOG, ClusterLogs, LogFiles, read_file_lines
+from votesync_cli.evidence.runs.lost_votes import explain_lost_votes
+from votesync_cli.evidence.runs.sharing import unshare_files
+from votesync_cli.evidence.votelog.log_index import VoteLogIndex
+from votesync_cli.evidence.votelog.recording import ManualAction, find_downtimes, parse_manual_actions
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.progress import print_progress
+from votesync_cli.result import shorten_path
+
+ROUND_END_WAIT_SECONDS = 2.0  # for a round to be fully written and logged; longer than an election
+
+
+class EvidenceOverrides(NamedTuple):
+    """Evidence that was named on the command line. It replaces the run's own."""
+
+    history: Path | None = None
+    votes: Path | None = None
+    journals: Path | None = None
+
+    def validated(self) -> EvidenceOverrides:
+        """Return `self`. Raises: UsageError if one of the paths does not exist."""
+        if missing := [path for path in self if path and not path.exists()]:
+            raise UsageError(f"{missing[0]} does not exist.", "Name an existing file or directory.")
+        return self
+
+
+class StandaloneFile(NamedTuple):
+    """A shared file that belongs to no project and no recorded run."""
+
+    title: str
+    path: Path
+
+
+EvidenceSource = Path | ComposeProject | StandaloneFile  # a path is the directory of a recorded run
+NO_OVERRIDES = EvidenceOverrides()
+
+
+@contextlib.contextmanager
+def open_run_evidence(
+    global_options: GlobalOptions,
+    subject: EvidenceSource,
+    overrides: EvidenceOverrides = NO_OVERRIDES,
+    file: Path | None = None,
+    wait_seconds: float = 0.0,
+) -> Iterator[RunEvidence]:
+    """Find the evidence of a run, project or file. If a project's engine does not answer, the local files are still used."""
+    if isinstance(subject, StandaloneFile):
+        yield RunEvidence.from_file(subject.title, subject.path, overrides)
+    elif isinstance(subject, Path):
+        yield RunEvidence.from_recorded_run(subject, overrides)
+    else:
+        lost_without_engine = []
+        if is_remote(global_options, subject):
+            lost_without_engine.append("The files on other hosts were not fetched")
+        if not overrides.votes:
+            lost_without_engine.append("No vote logs")
+        with contextlib.ExitStack() as stack:
+            engine = None
+            problems = []
+            if lost_without_engine:
+                try:
+                    engine = stack.enter_context(open_engine(global_options, subject))
+                except VotesyncError as error:
+                    problems = [f"{loss}: {error.message}" for loss in lost_without_engine]
+            found = RunEvidence.from_project(subject, engine, overrides, file, wait_seconds)
+            found.problems += problems
+            found.is_original = not subject.has_copies and not is_remote(global_options, subject)
+            yield found
+
+
+def _subdirectory_or_self(directory: Path, name: str) -> Path:
+    subdirectory = directory / name
+    return subdirectory if subdirectory.is_dir() else directory
+
+
+@dataclass(slots=True)
+class RunEvidence:
+    """Where the evidence of a run is. Any of it may be missing, even the file. Reading it may raise OSError."""
+
+    title: str
+    file: Path
+    size: int  # how much of the file the other evidence covers
+    history: Path  # a directory of histories, or one of them
+    history_sizes: Mapping[Path, int] | None  # what was acknowledged beyond these need not be in the file
+    overrides: EvidenceOverrides
+    logs: LogFiles | ClusterLogs = field(default_factory=LogFiles)
+    data_dirs: Sequence[Path] = ()  # of a project's nodes, if any of them has a journal
+    earlier_runs: Sequence[store.Run] = ()  # the runs whose vote logs cover the beginning of the file
+    copies: Mapping[int, Path] = field(default_factory=dict)
+    copy_sizes: Mapping[int, int] = field(default_factory=dict)
+    run: store.Run | None = None
+    directory: Path | None = None  # of a recorded run
+    is_live: bool = False
+    is_original: bool = False  # the file is the one that all nodes write, and not a copy of it
+    notes: list[str] = field(default_factory=list)  # where evidence comes from, and what was not recorded
+    problems: list[str] = field(default_factory=list)  # what the engine could not deliver
+
+    # --- finding the evidence ---
+
+    def __post_init__(self) -> None:
+        if self.overrides.votes:
+            self.logs = LogFiles.from_paths(self.overrides.votes)
+            self.earlier_runs = ()
+
+    @classmethod
+    def from_file(cls, title: str, file: Path, overrides: EvidenceOverrides = NO_OVERRIDES) -> RunEvidence:
+        """Find the evidence of any file: the file itself, and the histories next to it."""
+        history = overrides.history or file.parent / HISTORY_DIR
+        sizes = {path: file_size(path) for path in files_in(history, "*.jsonl")}
+        return cls(title, file, file_size(file), history, sizes, overrides)
+
+    @classmethod
+    def from_recorded_run(cls, directory: Path, overrides: EvidenceOverrides = NO_OVERRIDES) -> RunEvidence:
+        """Find the evidence in a recorded run, or in another directory with the same layout."""
+        run = store.read_run(directory)
+        run = unshare_files(run) if run else None
+        earlier = store.continued_runs(run) if run else ()
+        shared = _subdirectory_or_self(directory, "shared_data")
+        votes = _subdirectory_or_self(directory, store.VOTES)
+        file = shared / OUTPUT_FILE
+        history = overrides.history or shared / HISTORY_DIR
+        logs = LogFiles(LogFiles.from_paths(votes).paths, files_in(directory / store.CLIENTS / LINKS_LOG))
+        found = cls(directory.resolve().name, file, file_size(file), history, None, overrides, logs, earlier_runs=earlier)
+        found.run = run
+        found.directory = directory
+        if run:
+            if run.size is not None:
+                found.size = min(found.size, run.size)
+            if run.histories and not overrides.history:
+                found.history_sizes = {history / name: size for name, size in run.histories.items()}
+            copy_paths = {node: store.node_copy_path(directory, node) for node in run.copies}
+            found.copies = {node: path if path.exists() else file for node, path in copy_paths.items()}
+            found.copy_sizes = run.copies
+            found.notes = [f"Not recorded: {what}." for what in run.missing]
+        return found
+
+    @classmethod
+    def from_project(
+        cls,
+        project: ComposeProject,
+        engine: Engine | None,
+        overrides: EvidenceOverrides = NO_OVERRIDES,
+        file: Path | None = None,
+        wait_seconds: float = 0.0,
+    ) -> RunEvidence:
+        """Find the current evidence of a project; without an engine, only its files.
+
+        For `file` and `wait_seconds`, see `measure_extent`.
+        """
+        history = overrides.history or project.shared_dir / HISTORY_DIR
+        extent = measure_extent(project, engine, history, file, wait_seconds)
+        data_dirs = [node.data_dir for node in project.nodes if node.data_dir is not None]
+        if not any(os.path.exists(path / JOURNAL_DIR) for path in data_dirs):
+            data_dirs = []
+        file = file or relative_to_cwd(extent.file)
+        found = cls(project.name, file, extent.size, history, extent.histories, overrides, data_dirs=data_dirs, is_live=True)
+        found.run = store.current_run(project)
+        found.problems = list(extent.problems)
+        found.copies = project.outputs if project.has_copies else {}
+        if engine is not None and not overrides.votes:
+            found._find_cluster_logs(project, engine)
+        elif not overrides.votes:
+            found.logs = LogFiles(list_kept_logs(project))
+        return found
+
+    def _find_cluster_logs(self, project: ComposeProject, engine: Engine) -> None:
+        try:
+            self.logs = ClusterLogs(engine, project)
+        except VotesyncError as error:
+            self.problems.append(f"No vote logs: {error.message}")
+            return
+        cluster_exists = bool(self.logs.nodes)
+        kept_logs = [] if cluster_exists else list_kept_logs(project)
+        if self.run:
+            self.earlier_runs = store.continued_runs(self.run)
+        elif cluster_exists:
+            self.earlier_runs = ()
+        else:
+            self.earlier_runs = store.runs_of_removed_cluster(project)
+        if names := ", ".join(run.name for run in self.earlier_runs):
+            label = "Vote logs of earlier rounds:" if cluster_exists else "Vote logs: recorded"
+            self.notes.append(f"{label} run {names}.")
+        elif not kept_logs:
+            self.notes += explain_lost_votes(project, engine.name, self.logs, self.size)
+        if kept_logs:
+            self.logs = LogFiles(kept_logs)
+
+    # --- for the checker ---
+
+    def require_file(self) -> None:
+        """Make sure that the file exists. Raises: Inconclusive for a run that has none, OSError for any other file."""
+        if self.directory is not None and not self.file.exists():
+            command = format_command_line(f"runs show {quote_word(shorten_path(self.directory))}")
+            hint = f"See what it has: {command}" if self.run else "Name the directory of a recorded run."
+            raise Inconclusive(f"Run {self.title} has no {self.file.name}.", hint)
+        if self.is_live and not self.file.exists():
+            hint = f"It appears with the first message: {format_command_line('send hello')}"
+            raise Inconclusive(f"There is no {self.file} yet.", hint)
+        self.file.stat()
+
+    def earlier_lines(self) -> Iterable[bytes]:
+        """Return the vote logs of the earlier runs, one node after the other."""
+        return LogFiles.from_paths(*(run.path / store.VOTES for run in self.earlier_runs)).lines_by_node()
+
+    def save_verdict(self, command: str, rows: Iterable[dict[str, Any]]) -> None:
+        """Store the verdict of `verify` or `chaos` with the run, unless it rests on other evidence or this is an archive."""
+        run = self.run
+        if run is not None and self.overrides == NO_OVERRIDES and run.path.parent.name == store.RUNS:
+            with store.warn_on_failure("the verdict is not recorded"):
+                store.write_verdict(run, command, list(rows), store.now())
+
+    # --- for display ---
+
+    def index_votes(self, *, with_earlier_runs: bool = False, since: float | None = None) -> VoteLogIndex:
+        """Index the vote logs. `earlier` adds those of earlier runs; `since` (Unix seconds) skips older lines."""
+        for problem in self.problems:
+            print_progress(problem)
+        index = VoteLogIndex(chain(self.earlier_lines() if with_earlier_runs else (), self._vote_lines(since)))
+        outline = index.read_outline()
+        if outline.events and not self.overrides.votes:  # other logs may be those of another run
+            index.paused = find_downtimes(self.manual_actions(), outline.base, outline.events[-1].t)
+        return index
+
+    def history_lines(self) -> Iterator[Iterator[bytes]]:
+        """Return the lines of each client's history."""
+        return map(read_file_lines, files_in(self.history, "*.jsonl"))
+
+    def _vote_lines(self, since: float | None) -> Iterator[str | bytes]:
+        try:
+            if since is None and not self.logs.has_links:
+                yield from self.logs.lines_by_node()
+            else:
+                yield from (line.line for line in self.logs.lines_by_time(since))
+        except VotesyncError as error:
+            print_progress(f"No vote logs: {error.message}")
+
+    def file_lines(self) -> Iterator[bytes]:
+        """Yield the lines of the file, if there is one."""
+        return read_file_lines(self.file) if self.file.is_file() else iter(())
+
+    def manual_actions(self) -> list[ManualAction]:
+        """Return the commands that were run on the nodes, such as `kill` and `pause`."""
+        run_dir = self.run.path if self.run else self.directory
+        if run_dir:
+            return parse_manual_actions(read_file_lines(*files_in(run_dir / store.MANUAL_ACTIONS)))
+        return []
+
+    def saved_verdict(self) -> list[dict[str, Any]]:
+        """Return the rows of the last `verify` of a recorded run; none if it was never verified."""
+        rows = store.read_verdict(self.directory).get("verify") if self.directory else None
+        return rows if isinstance(rows, list) else []

@@ -1,0 +1,169 @@
+"""Follows the vote logs of a running cluster without slowing it down, for `tail`, `top` and `live`."""
+
+from __future__ import annotations
+
+import contextlib
+import queue
+import threading
+import time
+from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
+from typing import Self
+
+from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, LineFilter, LogLine
+from votesync_cli.cluster.engines.context import last_lines, read_project
+from votesync_cli.cluster.engines.kept_logs import list_kept_logs
+from votesync_cli.cluster.engines.local.logs import read_last_lines
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.errors import VotesyncError
+from votesync_cli.evidence.votelog.cluster_state import ProcessState
+from votesync_cli.evidence.votelog.sampling import find_start_of_last_rounds
+from votesync_cli.global_options import GlobalOptions
+
+MAX_QUEUED_LINES = 20_000  # lines read and not yet decoded
+VIEWER_NICENESS = 5  # by how much a viewer lowers its priority
+REOPEN_SECONDS = 0.3  # between two checks whether a service whose log has ended runs again
+OBSERVE_SECONDS = 2.0  # between two checks of the processes, unless a node reports that it has lost another
+
+_PROCESSES: dict[str, ProcessState] = {"running": "running", "paused": "paused"}  # by the engine's state; all others are down
+
+
+def start_of_last_rounds(engine: Engine, project: ComposeProject, rounds: int) -> float:
+    """Return when the last rounds began, in Unix seconds, or 0 if there are no earlier ones.
+
+    Readers start there because the whole logs take long to read once a cluster has run for hours.
+    """
+    kept = list_kept_logs(project)
+
+    def read_ends(count: int) -> list[list[str]]:
+        if kept:
+            return [read_last_lines(path, count) for path in kept]
+        return [last_lines(engine, project, node.name, count) for node in project.nodes]
+
+    return find_start_of_last_rounds(rounds, read_ends) or 0.0
+
+
+def observe_processes(engine: Engine, project: ComposeProject, known_nodes: Iterable[int]) -> dict[int, ProcessState]:
+    """Ask the engine which nodes run, because no log shows a `kill -9` or a pause. A known node that it lacks is down.
+
+    Raises: VotesyncError.
+    """
+    processes: dict[int, ProcessState] = dict.fromkeys(known_nodes, "down")
+    for service in engine.observe(project):
+        if service.role == "node":
+            processes[service.id] = _PROCESSES.get(service.state, "down")
+    return processes
+
+
+def read_file_stamp(path: Path) -> tuple[int, int]:
+    """Return the size of a file and the time of its last change; zeros if there is no file."""
+    try:
+        status = path.stat()
+    except OSError:
+        return (0, 0)
+    return (status.st_size, status.st_mtime_ns)
+
+
+class ClusterFollower:
+    """Follows the vote logs of all nodes, including those that are added or restarted later, inside a `with` block.
+
+    `project` is kept up to date with the compose file. An engine follows a fixed list of services until all of them have
+    exited. So the first nodes are one group, the nodes that are added together are another, and each group has a thread.
+
+    `since` is in Unix seconds. An engine may apply `line_filter`; `wants_line` is applied to every line.
+    """
+
+    def __init__(
+        self,
+        global_options: GlobalOptions,
+        engine: Engine,
+        project: ComposeProject,
+        since: float | None = None,
+        line_filter: LineFilter | None = None,
+        wants_line: Callable[[str], bool] = lambda _: True,
+    ) -> None:
+        self.project = project
+        self._since = since or 0.0
+        self._global_options = global_options
+        self._engine = engine
+        self._line_filter = line_filter
+        self._wants_line = wants_line
+        self._queue: queue.Queue[LogLine | VotesyncError] = queue.Queue(MAX_QUEUED_LINES)
+        self._compose_stamp: tuple[int, int] | None = None  # so that a change since `project` was read is not missed
+        self._followed: set[str] = set()
+        self._open_groups: set[tuple[str, ...]] = set()  # those whose logs have not ended
+        self._stopped = threading.Event()
+
+    def __enter__(self) -> Self:
+        names = tuple(self.project.vote_loggers)
+        self._open_groups.add(names)
+        self._start_group(names)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stopped.set()
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether all nodes have exited and all their lines were taken. More lines follow if a node is started."""
+        return not self._open_groups and self._queue.empty()
+
+    def take_lines(self) -> Iterator[LogLine]:
+        """Yield the lines that have arrived, without waiting.
+
+        Raises: VotesyncError if a log could not be read. It is opened again, so this may be called again.
+        """
+        self._follow_added_nodes()
+        for _ in range(self._queue.qsize()):
+            item = self._queue.get()
+            if isinstance(item, VotesyncError):
+                raise item
+            yield item
+
+    def _follow_added_nodes(self) -> None:
+        stamp = read_file_stamp(self.project.file)
+        if stamp == self._compose_stamp:
+            return
+        self._compose_stamp = stamp
+        with contextlib.suppress(VotesyncError):  # somebody is editing the file; the nodes that run are the same
+            project = read_project(self._global_options)
+            if (project.name, project.file) == (self.project.name, self.project.file):
+                self.project = project
+        if added := tuple(name for name in self.project.vote_loggers if name not in self._followed):
+            self._start_group(added)
+
+    def _start_group(self, names: tuple[str, ...]) -> None:
+        self._followed.update(names)
+        threading.Thread(target=self._follow_group, args=[names], name="logs", daemon=True).start()
+
+    def _follow_group(self, names: tuple[str, ...]) -> None:
+        """Read the logs of these services whenever one of them runs."""
+        since = self._since
+        while not self._stopped.is_set():
+            if names in self._open_groups or self._is_any_running(names):
+                self._open_groups.add(names)
+                since = self._read_to_end(names, since)
+                self._open_groups.discard(names)
+            self._stopped.wait(REOPEN_SECONDS)
+
+    def _is_any_running(self, names: tuple[str, ...]) -> bool:
+        if set(names).isdisjoint(self.project.vote_loggers):
+            return False
+        try:
+            services = self._engine.observe(self.project)
+        except VotesyncError:  # the error that ended the logs has been reported
+            return False
+        return any(service.service in names and service.state not in {*EXITED_STATES, "created"} for service in services)
+
+    def _read_to_end(self, names: tuple[str, ...], since: float) -> float:
+        """Queue lines until these services have exited, waiting while the queue is full. Return the time to resume from."""
+        try:
+            for line in self._engine.logs(self.project, names, follow=True, since=since or None, line_filter=self._line_filter):
+                if self._stopped.is_set():
+                    break
+                since = max(since, min(line.ts, time.time()) + 1e-6)  # the clock of a node may be ahead
+                if self._wants_line(line.line):
+                    self._queue.put(line)
+        except VotesyncError as error:
+            self._queue.put(error)
+        return since

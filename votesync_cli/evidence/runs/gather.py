@@ -1,0 +1,319 @@
+"""Copies the evidence of a run into its directory, within limits of size and time, and without following links.
+
+Whatever exceeds a limit is left out, and listed in the run as missing.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+from typing import BinaryIO
+
+from node_runtime import platform
+from node_runtime.protocol.block_parser import BLOCK_START, ROUND_END
+from votesync_cli.cluster.engines.base import Engine, ServiceState
+from votesync_cli.cluster.project import project_files, recovery
+from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject
+from votesync_cli.errors import VotesyncError
+from votesync_cli.evidence.runs import store
+from votesync_cli.evidence.runs.extent import measure_extent
+from votesync_cli.evidence.runs.printed import PRINTED_FILE, read_printed_records
+from votesync_cli.evidence.runs.store import Run
+from votesync_cli.evidence.votelog.blocks import LineCounter
+
+MAX_RUN_BYTES = 1024 * 1024 * 1024
+MAX_GATHER_SECONDS = 15.0  # so that `down` is not delayed
+_OUTPUT_SECONDS = 5.0  # always available for output.txt, even after the deadline
+_STOP_SECONDS = 1.0  # for a log reader to notice that it has to stop
+_PARALLEL_LOGS = 8  # services whose logs are read at the same time
+_CHUNK_BYTES = 1024 * 1024
+_PAGE_BYTES = 4096
+_BESIDE_JOURNAL = ("promised", "state")  # files that tell `verify` whether a journal is complete
+
+
+@dataclass(slots=True)
+class CopyBudget:
+    """What may still be copied: bytes, and time until `deadline` on the monotonic clock.
+
+    `missing` lists what was omitted and why; `truncated_logs` names the services whose logs are not complete.
+    """
+
+    bytes: int
+    deadline: float
+    missing: list[str] = field(default_factory=list)
+    truncated_logs: list[str] = field(default_factory=list)
+
+    @classmethod
+    def default(cls, location: Path) -> CopyBudget:
+        """Return the default limits, which allow at most a quarter of the free space on the disk of `location`.
+
+        Raises: OSError.
+        """
+        return cls(min(MAX_RUN_BYTES, shutil.disk_usage(location).free // 4), time.monotonic() + MAX_GATHER_SECONDS)
+
+    @classmethod
+    def unlimited(cls) -> CopyBudget:
+        """Return a budget without limits."""
+        return cls(2**63, float("inf"))
+
+    def skip_if_exceeded(self, what: str, size: int) -> bool:
+        """If time is up or `size` bytes do not fit, add `what` to `missing` and return True."""
+        if time.monotonic() > self.deadline:
+            reason = "out of time"
+        elif size > self.bytes:
+            reason = "over the size limit of a run"
+        else:
+            return False
+        self.missing.append(f"{what} ({size:,} bytes): {reason}")
+        return True
+
+
+def gather_evidence(engine: Engine, project: ComposeProject, run: Run, stage: Path, budget: CopyBudget) -> Run:
+    """Copy all evidence to the directory `stage`. Return the run, updated with sizes, counts and what is missing.
+
+    output.txt is measured first and copied last, so that it contains everything that the journals do.
+
+    Raises: VotesyncError if the engine cannot list the services, OSError.
+    """
+    history = project.shared_dir / project_files.HISTORY_DIR if project.services else None  # unknown without a compose file
+    output = None
+    size = 0
+    histories: Mapping[Path, int] = {}
+    if history:
+        output, size, histories, problems = measure_extent(project, engine, history)
+        budget.missing += problems
+    reserved = size if size <= budget.bytes else 0
+    budget.bytes -= reserved
+    if history:
+        _copy_files(history, "*.jsonl", stage, store.HISTORY, budget)
+        _copy_files(history, recovery.RECOVERIES_FILE, stage, store.HISTORY, budget)
+    services = engine.observe(project)
+    copy_logs(engine, project, services, stage, budget)
+    for name in run.chaos:
+        _copy_files(project.state_dir / store.CHAOS / name, "*", stage, f"{store.CHAOS}/{name}", budget)
+    _copy_journals(project, stage, budget)
+    budget.bytes += reserved
+    budget.deadline = max(budget.deadline, time.monotonic() + _OUTPUT_SECONDS)
+    count = LineCounter([BLOCK_START, ROUND_END])
+    is_copied = (
+        output is not None
+        and output.is_file()
+        and copy_file(output, stage / OUTPUT_FILE, budget, what=OUTPUT_FILE, count=count)
+    )
+    node_count = sum(1 for service in services if service.role == "node")
+    copies = {}
+    if is_copied and project.has_copies:
+        copies = _record_copies(project, stage, budget)
+    return replace(
+        run,
+        nodes=max(run.nodes, node_count),  # the cluster may have grown since it was opened
+        histories={path.name: length for path, length in histories.items()},
+        size=size,
+        messages=count.counts[BLOCK_START] if is_copied else None,
+        rounds=count.counts[ROUND_END] if is_copied else None,
+        copies=copies,
+        missing=tuple(budget.missing),
+        cut_logs=tuple(budget.truncated_logs),
+    )
+
+
+def _record_copies(project: ComposeProject, stage: Path, budget: CopyBudget) -> dict[int, int]:
+    """Return how many bytes of the recorded file each node's copy has. A copy is recorded too only if it differs.
+
+    Bytes that were appended to a copy after the file was recorded do not count.
+    """
+    sizes: dict[int, int] = {}
+    for node, path in project.outputs.items():
+        what = f"the copy of node {node}"
+        target = store.node_copy_path(stage, node)
+        try:
+            if budget.skip_if_exceeded(what, 0):
+                continue
+            size = _common_length(path, stage / OUTPUT_FILE) if path.exists() else 0
+            if size is None:
+                target.parent.mkdir(exist_ok=True)
+                if not copy_file(path, target, budget, what=what):
+                    continue
+            sizes[node] = target.stat().st_size if size is None else size
+        except OSError as error:
+            budget.missing.append(f"{what}: {error.strerror}")
+    return sizes
+
+
+def _common_length(path: Path, file: Path) -> int | None:
+    """Return the length of the shorter file if it is a prefix of the other one, or None if they differ."""
+    size = 0
+    with store.open_no_follow(path) as copied, store.open_no_follow(file) as original:
+        while chunk := original.read(_CHUNK_BYTES):
+            copied_chunk = copied.read(len(chunk))
+            if not chunk.startswith(copied_chunk):
+                return None
+            size += len(copied_chunk)
+            if len(copied_chunk) < len(chunk):
+                break
+    return size
+
+
+def copy_file(source: Path, target: Path, budget: CopyBudget, *, what: str, count: LineCounter | None = None) -> bool:
+    """Copy a regular file up to its current size, though it may grow meanwhile. Return whether it was copied.
+
+    Raises: OSError.
+    """
+    with store.open_no_follow(source) as stream:
+        size = os.fstat(stream.fileno()).st_size
+        if budget.skip_if_exceeded(what, size):
+            return False
+        with target.open("xb") as out:
+            for chunk in _read_chunks(stream, size):
+                out.write(chunk)
+                if count is not None:
+                    count.feed(chunk)
+    budget.bytes -= size
+    return True
+
+
+def _copy_journals(project: ComposeProject, stage: Path, budget: CopyBudget) -> None:
+    for node in project.nodes:
+        if node.data_dir is not None and (node.data_dir / JOURNAL_DIR).is_dir():
+            target = stage / store.JOURNALS / node.name / JOURNAL_DIR
+            copy_journal(node.data_dir / JOURNAL_DIR, target, budget, what=f"the journal of {node.name}")
+
+
+def copy_journal(source: Path, target: Path, budget: CopyBudget, *, what: str) -> None:
+    """Copy all segments of a journal, or none, without the preallocated space at their ends."""
+    try:
+        files = _regular_files(source)
+        if budget.skip_if_exceeded(what, sum(platform.disk_usage(file.stat()) for file in files)):
+            return
+        target.mkdir(parents=True)
+        # These are copied first, so that the segments that are copied afterwards contain every round that they mention.
+        for file in (source.parent / name for name in _BESIDE_JOURNAL):
+            if file.is_file() and not file.is_symlink():
+                copy_file(file, target.parent / file.name, budget, what=f"{what} ({file.name})")
+        files = _regular_files(source)  # again, since the node may have begun a segment
+        for file in files:
+            budget.bytes -= _copy_trimmed(file, target / file.name)
+    except OSError as error:  # a container may run as another user
+        budget.missing.append(f"{what}: {error.strerror}")
+        shutil.rmtree(target, ignore_errors=True)
+
+
+def _regular_files(directory: Path) -> list[Path]:
+    return [file for file in sorted(directory.iterdir()) if file.is_file() and not file.is_symlink()]
+
+
+def copy_logs(
+    engine: Engine, project: ComposeProject, services: Sequence[ServiceState], stage: Path, budget: CopyBudget
+) -> None:
+    """Copy each service's log below `stage`. Each has its own thread, since an engine may hang."""
+    logs: list[tuple[str, Callable[[], Iterator[bytes]], Path]] = [
+        (state.service, partial(engine.raw_log, project, state.service), recorded_log_path(stage, state)) for state in services
+    ]
+    if project.has_custom_nodes and any(state.container for state in services):
+        logs.append(("printed lines", partial(read_printed_records, engine, project), stage / store.CLIENTS / PRINTED_FILE))
+    for start in range(0, len(logs), _PARALLEL_LOGS):
+        batch = logs[start : start + _PARALLEL_LOGS]
+        limit = budget.bytes // len(batch)
+        readers = [_LogCopier(service, read, target, limit) for service, read, target in batch]
+        for reader in readers:
+            reader.target.parent.mkdir(exist_ok=True)
+            reader.start()
+        for reader in readers:
+            seconds_left = max(0.0, budget.deadline - time.monotonic())
+            reader.join(min(seconds_left, threading.TIMEOUT_MAX))
+        for reader in readers:
+            reader.stop.set()
+        for reader in readers:
+            reader.join(_STOP_SECONDS)
+            if reader.is_alive():
+                reader.target.unlink(missing_ok=True)
+                reader.written = 0
+                reader.problem = "the engine did not deliver it in time"
+            budget.bytes -= reader.written
+            if reader.problem:
+                budget.truncated_logs.append(reader.service)
+                budget.missing.append(f"the log of {reader.service} after byte {reader.written:,}: {reader.problem}")
+
+
+def recorded_log_path(run: Path, service: ServiceState) -> Path:
+    """Return the path of a service's log in a run."""
+    return run / (store.VOTES if service.role == "node" else store.CLIENTS) / f"{service.service}.log"
+
+
+class _LogCopier(threading.Thread):
+    """Copies one service's log. After `stop` or `limit` bytes it ends with a complete line, and `problem` says why."""
+
+    def __init__(self, service: str, read: Callable[[], Iterator[bytes]], target: Path, limit: int) -> None:
+        super().__init__(name=f"log-{service}", daemon=True)
+        self.service = service
+        self.target = target
+        self.stop = threading.Event()
+        self.written = 0
+        self.problem = ""
+        self._read = read
+        self._limit = limit
+
+    def run(self) -> None:
+        """Read until the end."""
+        try:
+            with self.target.open("xb") as out:
+                for chunk in self._read():
+                    out.write(chunk)
+                    self.written += len(chunk)
+                    if self.stop.is_set() or self.written > self._limit:
+                        self.problem = "out of time" if self.stop.is_set() else "over the size limit of a run"
+                        break
+            if self.problem:
+                self.written = _truncate_to_lines(self.target, self._limit)
+        except VotesyncError as error:
+            self.problem = error.message
+        except OSError as error:
+            self.problem = str(error.strerror or error)
+
+
+def _copy_files(source: Path, pattern: str, stage: Path, name: str, budget: CopyBudget) -> None:
+    for file in sorted(source.glob(pattern)):
+        if file.is_file() and not file.is_symlink():
+            (stage / name).mkdir(parents=True, exist_ok=True)
+            copy_file(file, stage / name / file.name, budget, what=f"{name}/{file.name}")
+
+
+def _copy_trimmed(source: Path, target: Path) -> int:
+    """Copy a file as a sparse file, without its trailing pages of zeros. Return the length up to its last nonzero byte."""
+    offset = 0
+    end = 0
+    with store.open_no_follow(source) as stream, target.open("xb") as out:
+        for chunk in _read_chunks(stream, os.fstat(stream.fileno()).st_size):
+            if chunk != bytes(len(chunk)):  # most of a journal is zeros, and this is faster than stripping them
+                filled = len(chunk.rstrip(b"\0"))
+                out.seek(offset)
+                out.write(chunk[:filled])
+                end = offset + filled
+            offset += len(chunk)
+        pages = (end + _PAGE_BYTES - 1) // _PAGE_BYTES
+        out.truncate(min(offset, pages * _PAGE_BYTES))
+    return end
+
+
+def _read_chunks(stream: BinaryIO, size: int) -> Iterator[bytes]:
+    """Yield the next `size` bytes of a stream in chunks."""
+    while size > 0 and (chunk := stream.read(min(_CHUNK_BYTES, size))):
+        yield chunk
+        size -= len(chunk)
+
+
+def _truncate_to_lines(path: Path, limit: int) -> int:
+    """Truncate a file to at most this many bytes of complete lines. Return its new size."""
+    with path.open("rb+") as stream:
+        size = min(limit, stream.seek(0, os.SEEK_END))
+        stream.seek(max(0, size - _CHUNK_BYTES))
+        tail = stream.read(size - stream.tell())
+        kept = size - len(tail) + tail.rfind(b"\n") + 1
+        stream.truncate(kept)
+    return kept

@@ -1,0 +1,113 @@
+"""Finds what a command is to inspect: a recorded run, the project in this directory, or a standalone file."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from pathlib import Path
+
+from node_runtime import platform
+from votesync_cli.advice import format_command
+from votesync_cli.cluster.engines.context import compose_sources
+from votesync_cli.cluster.project.compose.file import load, read_project_name
+from votesync_cli.cluster.project.compose.sources import FILE_NAMES, ComposeSources, find_sources
+from votesync_cli.cluster.project.project_files import relative_to_cwd
+from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
+from votesync_cli.errors import Inconclusive, VotesyncError
+from votesync_cli.evidence.runs import store
+from votesync_cli.evidence.runs.evidence import EvidenceSource, StandaloneFile
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.progress import print_progress
+
+
+def find_evidence_source(
+    global_options: GlobalOptions, run: Path | None, file: Path | None = None, *, needs_votes: bool = True
+) -> EvidenceSource:
+    """Return the run or the file that was named, or else the project.
+
+    With `needs_votes`, the project's last run is returned if its cluster is gone. Without it, no compose file is required.
+    Raises: VotesyncError.
+    """
+    if run is not None and (directory := resolve_run_directory(run)):
+        return directory
+    sources = compose_sources(global_options)
+    if run is not None:
+        record = store.find_run(str(run), find_runs_directory(sources))
+        if _is_recorded(record, sources, global_options.project):
+            return relative_to_cwd(record.path)
+    if file == Path("-"):
+        return StandaloneFile("-", Path(platform.stdin_path()))
+    if file is not None:
+        return _project_with(file, sources, global_options.project) or StandaloneFile(file.name, file)
+    if not needs_votes and not sources.main.exists():
+        return StandaloneFile(
+            read_project_name(sources, global_options.project), relative_to_cwd(sources.directory / "shared_data" / OUTPUT_FILE)
+        )
+    project = load(sources, global_options.project)
+    if needs_votes and (runs := store.runs_of_removed_cluster(project)):
+        print_progress(f"The cluster no longer exists. Reading its recorded run {runs[-1].name}.")
+        return relative_to_cwd(runs[-1].path)
+    return project
+
+
+def find_other_project(global_options: GlobalOptions, file: Path) -> Path | None:
+    """Return the compose file of a project above `file` whose nodes write it, unless the options already select that project.
+
+    Raises: VotesyncError.
+    """
+    if _project_with(file, compose_sources(global_options), global_options.project):
+        return None
+    for directory in dict.fromkeys((*file.absolute().parents, *file.resolve().parents)):
+        compose_file = next((directory / name for name in FILE_NAMES if os.path.isfile(directory / name)), None)
+        if compose_file is None:
+            continue
+        with contextlib.suppress(VotesyncError):  # a compose file that cannot be read names no file
+            if _project_with(file, find_sources(compose_file, os.environ), global_options.project):
+                return relative_to_cwd(compose_file)
+    return None
+
+
+def _project_with(file: Path, sources: ComposeSources, name: str | None) -> ComposeProject | None:
+    """Return the project of these files, if there is one and `file` is its shared file or a node's copy of it."""
+    try:
+        project = load(sources, name)
+    except VotesyncError:
+        return None
+    project_files = {path.resolve() for path in project.outputs.values()}
+    return project if file.resolve() in project_files else None
+
+
+def _is_recorded(run: store.Run, sources: ComposeSources, name: str | None) -> bool:
+    """Return True if a run is to be read from its directory, and False if from the project's cluster.
+
+    Raises: Inconclusive if neither has its evidence.
+    """
+    match run.state:
+        case "half":
+            print_progress(f"Recording of run {run.name} was interrupted: its files may be inconsistent.")
+        case "open" if run.kept is not None:
+            print_progress(f"Run {run.name} is still in progress. Reading what was recorded at {store.iso_time(run.kept)}.")
+        case "open" if run.project == read_project_name(sources, name):
+            print_progress(f"Run {run.name} is still in progress. Reading from the cluster.")
+            return False
+        case "open" | "dropped" | "lost":
+            hint = f"While its cluster exists, {format_command('runs keep')} and {format_command('down')} record it."
+            raise Inconclusive(f"Nothing was recorded of run {run.name} of project {run.project}.", hint)
+    return True
+
+
+def resolve_run_directory(path: Path) -> Path | None:
+    """Return a directory as it is, or unpack an archive; None for anything else. Raises: UsageError, EnvironmentFault."""
+    if path.is_file():
+        from votesync_cli.evidence.runs.pack import unpack_archive
+
+        path = unpack_archive(path)
+    if not path.is_dir():
+        return None
+    store.check_readable(path)
+    return path.resolve() if path.is_symlink() else path
+
+
+def find_runs_directory(sources: ComposeSources) -> Path:
+    """Return the directory in which the runs of this project are recorded."""
+    return sources.directory.resolve() / ".votesync" / store.RUNS

@@ -1,0 +1,106 @@
+"""The vote logs of a run as lines: from files, or from the engine that runs the cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from votesync_cli.cluster.engines.base import Engine, LogLine
+from votesync_cli.cluster.engines.context import lines_from_chunks, read_log_lines
+from votesync_cli.cluster.engines.kept_logs import read_log_file
+from votesync_cli.cluster.engines.local.logs import read_logs
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.spec import LINKS_SERVICE
+from votesync_cli.errors import VotesyncError
+from votesync_cli.evidence.runs.extent import files_in
+from votesync_cli.evidence.votelog.events import LogReader, Start
+
+LINKS_LOG = f"{LINKS_SERVICE}.log"  # has the faults of all nodes if they are not votesync's own
+
+
+def read_file_lines(*paths: Path) -> Iterator[bytes]:
+    """Yield the lines of files, one file after the other. Raises: OSError."""
+    for path in paths:
+        with path.open("rb") as stream:
+            yield from stream
+
+
+@dataclass(frozen=True, slots=True)
+class LogFiles:
+    """Vote logs in files. `links` is the log of the links, if it is stored elsewhere."""
+
+    paths: Sequence[Path] = ()
+    links: Sequence[Path] = ()
+
+    @classmethod
+    def from_paths(cls, *locations: Path) -> LogFiles:
+        """Return the logs in these files and directories."""
+        return cls([path for location in locations for path in files_in(location, "*.log", "*.jsonl")])
+
+    @property
+    def has_links(self) -> bool:
+        """Whether one of the logs is that of the links."""
+        return any(path.name == LINKS_LOG for path in (*self.paths, *self.links))
+
+    def lines_by_node(self) -> Iterable[bytes]:
+        """Return the lines of all nodes, one node after the other."""
+        return (line for path in self.paths for line in lines_from_chunks(read_log_file(path)))
+
+    def lines_by_time(self, since: float | None = None) -> Iterator[LogLine]:
+        """Return the lines of all logs in the order of time, from `since` (Unix seconds) on."""
+        return read_logs({str(path): path for path in (*self.paths, *self.links)}, since, None)
+
+    def node_ids(self) -> list[int]:
+        """Return the nodes of the cluster, according to the first event of each log."""
+        reader = LogReader()
+        nodes: set[int] = set()
+        for path in (*self.paths, *self.links):
+            first = next(filter(None, map(reader.read, read_file_lines(path))), None)
+            if first is not None:
+                nodes.add(first.node)
+            if isinstance(first, Start):
+                nodes.update(first.members)
+        return sorted(nodes)
+
+
+class ClusterLogs:
+    """The vote logs of an existing cluster, read through its engine. Every method may raise VotesyncError."""
+
+    def __init__(self, engine: Engine, project: ComposeProject) -> None:
+        self._engine = engine
+        self._project = project
+        self.nodes = [service for service in engine.observe(project) if service.role == "node"]
+        self.has_links = project.has_custom_nodes
+        self.is_growing = any(node.state == "running" for node in self.nodes)
+        self._snapshot: list[bytes] | None = None
+
+    def take_snapshot(self) -> None:
+        """Read the logs into memory, so that all readers of `lines_by_node` get the same lines and the engine is asked once."""
+        self._snapshot = list(self._fetch())
+
+    def lines_by_node(self) -> Iterable[bytes]:
+        """Return the lines of all nodes, one node after the other."""
+        return self._fetch() if self._snapshot is None else self._snapshot
+
+    def lines_by_time(self, since: float | None = None) -> Iterator[LogLine]:
+        """Return the lines of all logs in the order of time, from `since` (Unix seconds) on."""
+        return self._engine.logs(self._project, self._project.vote_loggers, follow=False, since=since)
+
+    def find_last_earlier_round(self) -> int:
+        """Return the last round that all nodes had in their journals when their logs began; 0 if the logs do not say."""
+        reader = LogReader()
+        rounds = []
+        for node in self.nodes:
+            try:
+                first = next(filter(None, map(reader.read, read_log_lines(self._engine, self._project, node.service))), None)
+            except VotesyncError:  # reported when the logs themselves are read
+                return 0
+            if not isinstance(first, Start) or not first.last:
+                return 0
+            rounds.append(first.last)
+        return min(rounds, default=0)
+
+    def _fetch(self) -> Iterator[bytes]:
+        for node in self.nodes:
+            yield from read_log_lines(self._engine, self._project, node.service)

@@ -1,0 +1,280 @@
+"""Records a run: `up` opens it, `down` and `runs keep` gather its evidence, `verify` and `chaos` add their verdicts.
+
+None of this makes those commands fail: a problem is reported as a note on stderr. Evidence is gathered in a staging directory
+until it is complete; `run.json` says `gathering` while it is being moved into place.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import platform
+import shutil
+import tempfile
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from datetime import datetime
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from node_runtime.client.history import now_mono
+from node_runtime.platform import sync_path
+from votesync_cli.cluster.deploy.plan import Operation
+from votesync_cli.cluster.engines.base import Engine, ServiceState
+from votesync_cli.cluster.project import project_files
+from votesync_cli.cluster.project.recovery import current_generation
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.errors import CommandFailed
+from votesync_cli.evidence.runs import store
+from votesync_cli.evidence.runs.gather import CopyBudget, copy_logs, gather_evidence, recorded_log_path
+from votesync_cli.evidence.runs.results import size_notice
+from votesync_cli.evidence.runs.sharing import share_files
+from votesync_cli.progress import print_progress
+from votesync_cli.version import full_version
+
+LOCK_WAIT = 5.0  # seconds to wait for another program that gathers the same run
+
+
+# --- opening ---
+
+
+class RunStart(NamedTuple):
+    """When a run began, how large output.txt was then (None: unknown), and whether the cluster is new.
+
+    `ended_run` is the previous run, if it ends now; its nodes keep working until they are replaced.
+    """
+
+    time: datetime
+    size: int | None = None
+    is_new_cluster: bool = True
+    ended_run: store.Run | None = None
+
+
+def open_run(project: ComposeProject, engine: str, up_options: Mapping[str, Any], start: RunStart) -> store.Run:
+    """Open a run: its directory with the compose file and the options of `up`.
+
+    Raises: VotesyncError, OSError.
+    """
+    directory = project.state_dir / store.RUNS
+    earlier_runs = store.project_runs(project)
+    for old in earlier_runs:
+        if old.ended is None:
+            store.write_run(replace(old, ended=start.time))  # its cluster disappeared without `down`
+    # Even if the file is still empty, the nodes of a run that ends now write their first rounds into that run's logs.
+    has_earlier_rounds = bool(start.size) or start.ended_run is not None
+    run = store.write_run(
+        store.Run(
+            path=store.create_run_directory(directory, start.time),
+            project=project.name,
+            engine=engine,
+            nodes=len(project.nodes),
+            clients=len(project.clients),
+            started=start.time,
+            continues=earlier_runs[-1].name if earlier_runs and has_earlier_rounds else "",
+            begins_at=start.size or 0,
+            generation=current_generation(project),
+        )
+    )
+    if project.file.exists():
+        project_files.write_file(run.path / store.COMPOSE, project.file.read_text(encoding="utf-8"))
+    settings = {"asked": dict(up_options), "cluster": dict(project.settings), "engine": engine, "project": project.name}
+    project_files.write_file(run.path / store.SETTINGS, json.dumps(settings | _versions(), indent=1, default=str) + "\n")
+    store.update_latest_link(directory)
+    return run
+
+
+def _versions() -> dict[str, str]:
+    return {
+        "votesync": full_version(),
+        "python": platform.python_version(),
+        "system": f"{platform.system()} {platform.machine()}",
+    }
+
+
+def prepare_run_start(engine: Engine, project: ComposeProject, steps: Sequence[Operation], *, is_new_cluster: bool) -> RunStart:
+    """Note where the next run starts. Call this before `up` changes anything; `is_new_cluster`: no service exists yet.
+
+    Nodes that are replaced lose their logs, so these are gathered first, and a new run begins.
+    """
+    started = store.now()
+    ended = None
+    removes_nodes = any(step.role == "node" and step.kind in ("recreate", "remove") for step in steps)
+    if removes_nodes and store.current_run(project) is not None:
+        ended = finish_run(engine, project)
+    # What the nodes write from now on belongs to the new run.
+    size = _measure_written_size(project) if ended is None else ended.size or 0
+    return RunStart(started, size, is_new_cluster or ended is not None, ended)
+
+
+def _measure_written_size(project: ComposeProject) -> int:
+    """Return the size of the file. If it was deleted or cut since the last run, return the size that the nodes will restore."""
+    size = 0
+    with contextlib.suppress(OSError):
+        size = project.output.stat().st_size
+    runs = store.project_runs(project)
+    recorded_size = (runs[-1].size or 0) if runs else 0
+    if size >= recorded_size:
+        return size
+    from votesync_cli.verify.rules_journal import FileFacts, JournalChecker  # slow to import, and rarely needed
+
+    with tempfile.TemporaryFile() as empty:
+        journals = JournalChecker(empty, [node.data_dir for node in project.nodes if node.data_dir], FileFacts(0))
+    # Journals that end elsewhere are new, or come from a backup, so the logs of the last run do not describe them.
+    return recorded_size if journals.log_end == recorded_size else size
+
+
+def save_final_log(engine: Engine, project: ComposeProject, start: RunStart, name: str) -> None:
+    """Stop a node, and save its complete log in the run that ends. Call this right before `up` removes the node."""
+    run = start.ended_run
+    if run is None or name in run.cut_logs:
+        return
+    with store.warn_on_failure(f"the last log lines of {name} are not recorded"):
+        grace_period = next((service.stop_grace_period for service in project.services if service.name == name), 5.0)
+        engine.stop(project, name, grace_period)
+        service = next(observed for observed in engine.observe(project) if observed.service == name)
+        with tempfile.TemporaryDirectory(dir=run.path, prefix=store.STAGING_PREFIX) as draft:
+            budget = CopyBudget.default(run.path)
+            copy_logs(engine, project, [service], Path(draft), budget)
+            if budget.missing:
+                raise CommandFailed(f"{budget.missing[0]}.", "Check the engine and the free disk space.")
+            project_files.chown_to_invoking_user(recorded_log_path(Path(draft), service))
+            recorded_log_path(Path(draft), service).replace(recorded_log_path(run.path, service))
+
+
+@contextlib.contextmanager
+def open_run_afterwards(
+    engine: Engine, project: ComposeProject, up_options: Mapping[str, Any], start: RunStart
+) -> Iterator[None]:
+    """Open a run after this block, which changes the cluster: for a new cluster, or for one without a run.
+
+    A block that fails may leave nodes whose run has ended. What they write from then on belongs to a new run, too.
+    """
+    is_done = False
+    try:
+        yield
+        is_done = True
+    finally:
+        if start.ended_run is not None or (is_done and (start.is_new_cluster or store.current_run(project) is None)):
+            with store.warn_on_failure("this run is not recorded"):
+                if is_done or any(service.role == "node" for service in engine.observe(project)):
+                    open_run(project, engine.name, up_options, start)
+
+
+# --- adding to a run ---
+
+
+def record_chaos(project: ComposeProject, record: Path) -> None:
+    """Add a record of chaos to the open run."""
+    if run := store.current_run(project):
+        with store.warn_on_failure("the faults are not recorded"):
+            store.write_run(replace(run, chaos=(*run.chaos, record.name)))
+
+
+def record_manual_action(project: ComposeProject, command: str, target: str) -> None:
+    """Add a manual fault or repair to the open run."""
+    if run := store.current_run(project):
+        row = {"ts": round(time.time(), 3), "mono": now_mono(), "verb": command, "what": target}
+        with (
+            store.warn_on_failure("this is not recorded"),
+            (run.path / store.MANUAL_ACTIONS).open("a", encoding="utf-8") as stream,
+        ):
+            stream.write(json.dumps(row, ensure_ascii=False) + "\n")
+            project_files.chown_to_invoking_user(run.path / store.MANUAL_ACTIONS)
+
+
+# --- gathering ---
+
+
+def finish_run(engine: Engine, project: ComposeProject, observed: Sequence[ServiceState] = ()) -> store.Run | None:
+    """Gather all evidence right before the services are removed, and end the run; None if that fails.
+
+    If the services were stopped for that, `observed` is their state before.
+    """
+    with store.warn_on_failure("the run is not recorded"):
+        # After a backup took the directory's place, their logs have rounds that the project has not. `verify` can tell
+        # those from the journals, but `explain` would show them as the project's, so no later run may use the logs.
+        unrelated = [service.service for service in observed or engine.observe(project) if service.has_other_files]
+        run = record_run(engine, project, end=True)
+        return store.write_run(replace(run, cut_logs=(*run.cut_logs, *unrelated))) if unrelated else run
+    return None
+
+
+def drop_run(project: ComposeProject, engine: str) -> None:
+    """End a run that is still open, without evidence. Call this after `down`."""
+    run = store.current_run(project)
+    if run is not None and run.engine == engine:
+        with store.warn_on_failure("the run is still marked as open"):
+            store.write_run(replace(run, ended=store.now(), dropped=True))
+
+
+def record_run(engine: Engine, project: ComposeProject, *, end: bool = False, budget: CopyBudget | None = None) -> store.Run:
+    """Gather all evidence into the open run, or a new one if none is open; `end` ends the run.
+
+    Raises: VotesyncError, OSError.
+    """
+    run = store.current_run(project) or open_run(project, engine.name, {}, RunStart(store.now()))
+    with project_files.hold_lock(run.path / store.LOCK, LOCK_WAIT, f"Run {run.name} is being recorded"):
+        run = store.read_run(run.path) or run  # another program may have changed it
+        for leftover in run.path.glob(f"{store.STAGING_PREFIX}*"):
+            shutil.rmtree(leftover)  # from an interrupted gathering
+        stage = run.path / f"{store.STAGING_PREFIX}{os.getpid()}"
+        stage.mkdir()
+        try:
+            gathered = gather_evidence(engine, project, run, stage, budget if budget is not None else CopyBudget.default(stage))
+            _keep_longer_logs(run.path, stage)
+            if earlier := _find_previous_recorded_run(project, run):
+                share_files(stage, earlier)
+            for path in (stage, *stage.rglob("*")):
+                project_files.chown_to_invoking_user(path)
+                sync_path(path)
+            _move_into_run(run, stage)
+        finally:
+            shutil.rmtree(stage, ignore_errors=True)
+        now = store.now()
+        run = store.write_run(replace(gathered, gathering=False, kept=now, ended=now if end else None, final=end))
+    if notice := size_notice(run.path.parent):
+        print_progress(f"note: {notice}")
+    return run
+
+
+def _find_previous_recorded_run(project: ComposeProject, run: store.Run) -> store.Run | None:
+    """Return the newest other run of the project that has its evidence."""
+    recorded = [other for other in store.project_runs(project) if other.state == "kept" and other.name != run.name]
+    return recorded[-1] if recorded else None
+
+
+def _keep_longer_logs(path: Path, stage: Path) -> None:
+    """Keep the earlier copy of a log if the new one is shorter, which means that its service is gone.
+
+    The exception is a log that has shrunk because it reached its size limit.
+    """
+    for old in [log for kind in (store.VOTES, store.CLIENTS) for log in (path / kind).glob("*.log")]:
+        new = stage / old.relative_to(path)
+        if not new.exists() or (new.stat().st_size < old.stat().st_size and not _is_trimmed_version(new, old)):
+            new.parent.mkdir(exist_ok=True)
+            shutil.copyfile(old, new)
+
+
+def _is_trimmed_version(new: Path, old: Path) -> bool:
+    """Return whether a shorter log is a later state of the same log: it has lost its beginning, or lines from its middle."""
+    with new.open("rb") as stream:
+        first_event = next((line for line in stream if line.startswith(b'{"ts"')), None)
+        if first_event is None:
+            return False
+        is_limited = b'"event":"start"' not in first_event or any(b'"event":"thinned"' in line for line in stream)
+    return is_limited and not project_files.file_starts_with(old, new)
+
+
+def _move_into_run(run: store.Run, stage: Path) -> None:
+    store.write_run(replace(run, gathering=True))
+    for name in store.GATHERED:
+        old = run.path / name
+        new = stage / name
+        if old.is_dir():
+            shutil.rmtree(old)
+        elif old.exists():
+            old.unlink()
+        if new.exists():
+            new.rename(old)

@@ -1,0 +1,52 @@
+"""Reads the messages of a round from the shared file. Vote logs say where a round is, but do not contain its messages."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from pathlib import Path
+
+from node_runtime.protocol.blocks import SEPARATOR
+from votesync_cli.cluster.engines.base import Engine
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.evidence.votelog.blocks import Block, parse_file_rounds
+from votesync_cli.evidence.votelog.rounds import RoundView
+
+MAX_BYTES = 256 * 1024  # of one round; enough for its first messages, even if each has the maximum length
+
+ByteReader = Callable[[int, int], bytes]  # (offset, length) -> the bytes, or fewer if the file does not have them
+
+
+def read_from_files(paths: Iterable[Path], offset: int, length: int) -> bytes:
+    """Read a byte range from the first copy of the file that has all of it; return b"" if none does."""
+    for path in paths:
+        try:
+            with path.open("rb") as file:
+                file.seek(offset)
+                data = file.read(length)
+        except (OSError, ValueError, OverflowError):  # the table then says that the messages are not in the file
+            continue
+        if len(data) == length:
+            return data
+    return b""
+
+
+def read_from_project(engine: Engine, project: ComposeProject, offset: int, length: int) -> bytes:
+    """Read a byte range of a cluster's file, from this machine or else from the hosts of its nodes."""
+    return read_from_files(project.outputs.values(), offset, length) or engine.read_remote_output(project, offset, 0.0)[:length]
+
+
+def read_messages(read: ByteReader, view: RoundView) -> list[Block]:
+    """Return the first messages of a written round, with their offsets in the round.
+
+    The list is empty if the file does not have this round at its position, because it is missing or was replaced.
+    """
+    if view.state != "written" or view.start is None or view.size is None or view.size <= 0:
+        return []
+    data = read(view.start, min(view.size, MAX_BYTES))
+    whole_lines = data[: data.rfind(b"\n") + 1].split(b"\n")[:-1]
+    found = next(parse_file_rounds(line + b"\n" for line in whole_lines), None)
+    if found is None or not found.blocks or found.blocks[0].offset != 0:
+        return []
+    if len(data) == view.size and (len(found.blocks) != view.count or not data.endswith(SEPARATOR)):
+        return []
+    return list(found.blocks)

@@ -1,0 +1,387 @@
+"""Recorded runs on disk: `.votesync/runs/<UTC time>/`.
+
+A run is a directory with `run.json`, its summary; other directories are ignored. `up` opens a run, `down` fills and
+ends it. `latest` is a relative link to the newest one.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import itertools
+import json
+import os
+import re
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field, fields
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any, BinaryIO
+
+from node_runtime import platform
+from votesync_cli.advice import format_command
+from votesync_cli.cluster.project.project_files import chown_to_invoking_user, make_directory, write_file
+from votesync_cli.cluster.project.recovery import current_generation
+from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
+from votesync_cli.errors import UsageError, VotesyncError, check_format
+from votesync_cli.jsonlines import parse_json_object
+from votesync_cli.progress import print_progress
+
+RUNS = "runs"
+LATEST = "latest"
+RUN_FILE = "run.json"
+COMPOSE = "compose.yml"
+SETTINGS = "settings.json"
+VERDICT = "verdict.json"
+MANUAL_ACTIONS = "faults.jsonl"
+VOTES = "votes"
+CLIENTS = "clients"
+HISTORY = "history"
+JOURNALS = "journals"
+COPIES = "copies"
+CHAOS = "chaos"
+LOCK = ".lock"
+STAGING_PREFIX = ".new-"  # prefix of a directory in which evidence is being gathered
+GATHERED = (VOTES, CLIENTS, HISTORY, JOURNALS, CHAOS, OUTPUT_FILE, COPIES)  # copied from the cluster and the project
+REPORT = "report.html"
+KNOWN_ENTRIES = frozenset({RUN_FILE, COMPOSE, SETTINGS, VERDICT, MANUAL_ACTIONS, REPORT, LOCK, *GATHERED})
+
+_FORMAT = 1
+_SHARING_FORMAT = 2  # for a run with `lengths`, in which older versions would read the bytes of later runs too
+_NAME = re.compile(r"(\d{4}-\d\d-\d\dT\d\d-\d\d-\d\dZ)(?:-(\d{1,6}))?\Z")
+_PARSERS: dict[str, Callable[[Any], object]] = {  # for `run.json`; importing msgspec would slow down `up` and `kill`
+    **dict.fromkeys(("started", "kept", "ended"), lambda text: datetime.fromisoformat(text).astimezone(UTC)),
+    **dict.fromkeys(("missing", "chaos", "cut_logs"), lambda names: tuple(map(str, names))),
+    "histories": lambda sizes: {name: int(size) for name, size in sizes.items()},
+    "lengths": lambda sizes: {name: int(size) for name, size in sizes.items()},
+    "copies": lambda sizes: {int(node): int(size) for node, size in sizes.items()},
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """The contents of `run.json`. The names of the fields are its keys."""
+
+    path: Path
+    project: str
+    engine: str
+    nodes: int
+    clients: int
+    started: datetime
+    kept: datetime | None = None  # when evidence was last gathered
+    ended: datetime | None = None  # when the cluster was removed
+    gathering: bool = False  # the evidence was being replaced, so the files may be inconsistent
+    messages: int | None = None
+    rounds: int | None = None
+    histories: Mapping[str, int] | None = None  # the sizes of the clients' histories when `size` was measured
+    size: int | None = None  # how much of output.txt the other evidence covers
+    missing: tuple[str, ...] = ()  # what was not recorded, and why
+    chaos: tuple[str, ...] = ()  # names of records under `.votesync/chaos/`
+    continues: str = ""  # the run whose file this one continued
+    begins_at: int = 0  # the offset from which it continued that file
+    final: bool = False  # the evidence was gathered right before the cluster was removed
+    dropped: bool = False  # `down` removed the cluster without gathering anything
+    cut_logs: tuple[str, ...] = ()  # the services whose logs are incomplete, or are about other files
+    copies: Mapping[int, int] = field(default_factory=dict)  # how much of the file each node's copy had
+    generation: int = 0  # how often the cluster had been recovered
+    lengths: Mapping[str, int] = field(default_factory=dict)  # its part of the files that it shares with later runs
+
+    @property
+    def name(self) -> str:
+        """The directory's name."""
+        return self.path.name
+
+    @property
+    def state(self) -> str:
+        """One of open (its cluster still exists), kept, half (gathering was interrupted), dropped and lost.
+
+        The last two have no evidence.
+        """
+        if self.gathering:
+            return "half"
+        if self.ended is None:
+            return "open"
+        if self.kept is not None:
+            return "kept"
+        return "dropped" if self.dropped else "lost"
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the contents of `run.json`."""
+        facts = {run_field.name: getattr(self, run_field.name) for run_field in fields(self) if run_field.name != "path"}
+        head = {"votesync": "run", "format": _SHARING_FORMAT if self.lengths else _FORMAT, "run": self.name}
+        return head | {name: iso_time(value) if isinstance(value, datetime) else value for name, value in facts.items()}
+
+
+def now() -> datetime:
+    """Return the current time in whole seconds."""
+    return datetime.now(UTC).replace(microsecond=0)
+
+
+def iso_time(moment: datetime | None) -> str | None:
+    """Format a time as `2026-11-24T02:31:07Z`."""
+    if moment is None:
+        return None
+    return moment.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def is_run_name(text: str) -> bool:
+    """Return whether this is the name of a run."""
+    return _NAME.match(text) is not None
+
+
+def create_run_directory(runs: Path, started: datetime) -> Path:
+    """Make a directory for a run: `2026-11-24T02-31-07Z`, which needs no quoting anywhere, with a number if that is taken.
+
+    Raises: EnvironmentFault, OSError.
+    """
+    make_directory(runs)
+    name = f"{started.astimezone(UTC):%Y-%m-%dT%H-%M-%SZ}"
+    for number in itertools.count(1):
+        path = runs / (name if number == 1 else f"{name}-{number}")
+        with contextlib.suppress(FileExistsError):
+            path.mkdir()
+            break
+    chown_to_invoking_user(path)
+    return path
+
+
+def read_json(path: Path) -> dict[str, Any]:
+    """Return the object in a file; empty if the file is missing or damaged."""
+    try:
+        return parse_json_object(path.read_bytes())
+    except OSError:
+        return {}
+
+
+def read_run(path: Path) -> Run | None:
+    """Return the run in this directory; None if it has no valid `run.json`."""
+    data = read_json(path / RUN_FILE)
+    if data.get("votesync") != "run" or data.get("format") not in (_FORMAT, _SHARING_FORMAT) or (path / RUN_FILE).is_symlink():
+        return None
+    if "cut_logs" not in data and data.get("missing"):  # older versions did not record which logs are incomplete
+        data["cut_logs"] = [log.stem for log in (path / VOTES).glob("[!.]*.log")]
+    try:
+        values = {run_field.name: data[run_field.name] for run_field in fields(Run) if data.get(run_field.name) is not None}
+        parsed = {name: parse(values[name]) for name, parse in _PARSERS.items() if name in values}
+        return Run(path, **values | parsed)
+    except (ValueError, TypeError, AttributeError):
+        return None
+
+
+def check_readable(path: Path) -> None:
+    """Check that no later version recorded the run in this directory.
+
+    Raises: EnvironmentFault.
+    """
+    data = read_json(path / RUN_FILE)
+    if data.get("votesync") == "run":
+        check_format(f"Run {path.name}", data.get("format"), _SHARING_FORMAT)
+
+
+def write_run(run: Run) -> Run:
+    """Write `run.json`.
+
+    Raises: EnvironmentFault.
+    """
+    write_file(run.path / RUN_FILE, json.dumps(run.to_json(), indent=1, ensure_ascii=False) + "\n")
+    return run
+
+
+def all_runs(runs: Path) -> list[Run]:
+    """Return all runs in a directory that this version can read, oldest first; links are not followed."""
+    records = (read_run(runs / name) for name in _list_run_names(runs))
+    return [run for run in records if run is not None]
+
+
+def _list_run_names(runs: Path) -> list[str]:
+    try:
+        with os.scandir(runs) as entries:
+            names = [entry.name for entry in entries if is_run_name(entry.name) and entry.is_dir(follow_symlinks=False)]
+    except OSError:
+        return []
+    return sorted(names, key=_name_sort_key)
+
+
+def project_runs(project: ComposeProject) -> list[Run]:
+    """Return the runs of one project, oldest first."""
+    return [run for run in all_runs(project.state_dir / RUNS) if run.project == project.name]
+
+
+def current_run(project: ComposeProject) -> Run | None:
+    """Return the run of the current cluster, if one is open."""
+    return next((run for run in reversed(project_runs(project)) if run.ended is None), None)
+
+
+def runs_of_removed_cluster(project: ComposeProject) -> list[Run]:
+    """Return the runs whose vote logs cover the file of a cluster that is gone, oldest first; none while a run is open."""
+    runs = project_runs(project)
+    if not runs:
+        return []
+    last = runs[-1]
+    output = project.output
+    if not has_all_votes(last) or not output.is_file() or output.stat().st_size > (last.size or 0):
+        return []
+    if last.generation != current_generation(project):
+        return []
+    return [*continued_runs(last), last]
+
+
+def update_latest_link(runs: Path) -> None:
+    """Point `latest` to the newest run. If the file system has no links, `latest_run` still finds that run.
+
+    A file or directory of this name is left alone.
+    """
+    link = runs / LATEST
+    records = all_runs(runs)
+    if link.exists() and not link.is_symlink():
+        return
+    with contextlib.suppress(OSError):
+        if not records:
+            link.unlink(missing_ok=True)
+            return
+        draft = runs / f".{LATEST}-{os.getpid()}"
+        draft.unlink(missing_ok=True)
+        draft.symlink_to(records[-1].name)
+        chown_to_invoking_user(draft)
+        draft.replace(link)
+
+
+def latest_run(runs: Path) -> Run | None:
+    """Return the run that `latest` points to, or else the newest."""
+    with contextlib.suppress(OSError):
+        target = Path(os.readlink(runs / LATEST))
+        run = read_run(runs / target.name) if is_run_name(target.name) else None
+        if run is not None:
+            return run
+    records = all_runs(runs)
+    return records[-1] if records else None
+
+
+def find_run(text: str, runs: Path) -> Run:
+    """Find a run by its name, by a prefix of its name, or as `latest`.
+
+    Raises: UsageError, EnvironmentFault if a later version recorded it.
+    """
+    present = _list_run_names(runs)
+    candidates = [name for name in present if text and name.startswith(text)]
+    if text == LATEST:
+        candidates = present[-1:]
+    for name in candidates:
+        check_readable(runs / name)
+    records = all_runs(runs)
+    if not records:
+        raise UsageError(
+            f"No runs are recorded in {runs}.", f"{format_command('up')} starts one, and {format_command('down')} records it."
+        )
+    if text == LATEST and (newest := latest_run(runs)) is not None:
+        return newest
+    exact = [run for run in records if run.name == text]
+    matching = exact or [run for run in records if text and run.name.startswith(text)]
+    if len(matching) == 1:
+        return matching[0]
+    names = ", ".join(run.name for run in (matching or records)[-5:])
+    if matching:
+        raise UsageError(f"{len(matching)} runs start with {text!r}.", f"Be more specific: {names}.")
+    raise UsageError(f"There is no run {text!r}.", f"Use latest, or one of: {names}.")
+
+
+def continued_runs(run: Run) -> list[Run]:
+    """Return the earlier runs whose file this one continues, oldest first, as far back as their vote logs are complete.
+
+    If a log is missing, or the file has grown between two runs, the absence of an event would prove nothing. After a
+    recovery, terms and rounds are used again, so the older logs would seem to contradict the newer ones.
+    """
+    chain = [run]
+    while is_run_name(chain[0].continues):
+        earlier = read_run(run.path.parent / chain[0].continues)
+        if earlier is None or not has_all_votes(earlier) or earlier.size != chain[0].begins_at or earlier in chain:
+            break
+        if earlier.generation != run.generation:
+            break
+        chain.insert(0, earlier)
+    return chain[:-1]
+
+
+def has_all_votes(run: Run) -> bool:
+    """Return whether the vote logs of all nodes were kept completely."""
+    logs = {log.stem for log in (run.path / VOTES).glob("[!.]*.log")}
+    return run.state == "kept" and run.final and len(logs) == run.nodes and logs.isdisjoint(run.cut_logs)
+
+
+# --- what belongs to a run ---
+
+
+@contextlib.contextmanager
+def warn_on_failure(what: str) -> Iterator[None]:
+    """Print a note if the block fails, and continue: no command fails because its run cannot be recorded."""
+    try:
+        yield
+    except VotesyncError as error:
+        print_progress(f"note: {what}: {error.message}")
+    except OSError as error:
+        filename = f" ({error.filename})" if error.filename else ""
+        print_progress(f"note: {what}: {error.strerror or error}{filename}.")
+
+
+def node_copy_path(run: Path, node: int) -> Path:
+    """Return where a node's copy of the file is recorded. It exists only if the copy is not a prefix of output.txt."""
+    return run / COPIES / f"node_{node}.txt"
+
+
+def read_verdict(path: Path) -> Mapping[str, Any]:
+    """Return the last results of `verify` and `chaos` from `verdict.json`; empty if neither has run."""
+    return read_json(path / VERDICT)
+
+
+def write_verdict(run: Run, command: str, rows: list[dict[str, Any]], moment: datetime) -> None:
+    """Record the result of `verify` or `chaos`; `rows` is what it prints with --json. The other one's verdict stays.
+
+    Raises: EnvironmentFault.
+    """
+    previous = {key: value for key, value in read_verdict(run.path).items() if key in {"verify", "chaos"}}
+    verdict = next((row["verdict"] for row in reversed(rows) if "verdict" in row), "INCONCLUSIVE")
+    data = {
+        "verdict": verdict,
+        "by": command,
+        "at": iso_time(moment),
+        **previous,
+        command: [_strip_directories(row) for row in rows],
+    }
+    write_file(run.path / VERDICT, json.dumps(data, indent=1, ensure_ascii=False, default=str) + "\n")
+
+
+def _strip_directories(row: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a row without directories of this machine, since a packed run is for others."""
+    return {key: os.path.basename(value) if key in {"file", "record"} else value for key, value in row.items()}
+
+
+def open_no_follow(path: Path) -> BinaryIO:
+    """Open a file for reading, and fail if it is a symbolic link.
+
+    Raises: OSError.
+    """
+    if not platform.O_NOFOLLOW and path.is_symlink():
+        raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), str(path))
+    return open(path, "rb", opener=lambda name, flags: os.open(name, flags | platform.O_NOFOLLOW))
+
+
+def walk_files(path: Path) -> Iterator[tuple[str, os.stat_result]]:
+    """Yield the relative name and the status of every regular file below a directory; links are not followed."""
+    for root, directories, names in os.walk(path):
+        directories[:] = sorted(name for name in directories if not name.startswith(STAGING_PREFIX))
+        for name in sorted(names):
+            file = Path(root) / name
+            with contextlib.suppress(OSError):
+                status = file.lstat()
+                if not file.is_symlink() and file.is_file():
+                    yield file.relative_to(path).as_posix(), status
+
+
+def disk_size(path: Path) -> int:
+    """Return the bytes that a run takes on the disk. A file that several runs share is divided among them."""
+    return sum(platform.disk_usage(status) // max(1, status.st_nlink) for _, status in walk_files(path))
+
+
+def _name_sort_key(name: str) -> tuple[str, int]:
+    match = _NAME.match(name)
+    return (match[1], int(match[2] or 1)) if match else (name, 0)

@@ -1,0 +1,336 @@
+"""The state of a cluster at one moment, computed from the events of its vote logs. Does no I/O.
+
+It keeps a few values for each node, and no events. What the logs do not show is None or `unknown`: versions before 0.3.0
+log no `state`, so a node's log is unknown, and so is its term while another node is in a higher one.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Literal
+
+from node_runtime.net.faults.rules import LOCAL_KINDS
+from votesync_cli.evidence.votelog import events
+from votesync_cli.evidence.votelog.events import Event
+from votesync_cli.evidence.votelog.faults import FaultRule
+from votesync_cli.evidence.votelog.text import PRE_CANDIDATE
+
+ProcessState = Literal["running", "paused", "down", "unknown"]
+Terms = tuple[tuple[int, int], ...]  # (first round, term) for the newest terms of a log
+Link = tuple[int, int]  # from, to
+
+
+@dataclass(frozen=True, slots=True)
+class NodeState:
+    """One node. A node that is down keeps its term and its log, which are on its disk.
+
+    `process` is `unknown` if a peer has lost the node and it has logged nothing since. `role` is leader, follower, candidate or
+    recovering. `voters` and `learners` are the members according to its own log. `logs_state` is true if it logs
+    `state` events. `followers` is as in the event `State`.
+
+    `timeout_us` is its election timeout. That runs since `timer_start`, or, if that is None, since the last heartbeat.
+    `refused_by` are the nodes whose refusals have reached it since it last asked for votes or PreVotes.
+    """
+
+    process: ProcessState = "unknown"
+    role: str | None = None
+    term: int | None = None
+    leader: int | None = None
+    last: int | None = None
+    terms: Terms = ()
+    voters: tuple[int, ...] = ()
+    learners: tuple[int, ...] = ()
+    logs_state: bool = False
+    asks_pre_votes: bool = False  # if it is a candidate
+    voted_for: int | None = None
+    followers: Mapping[int, tuple[int | None, int]] | None = None
+    timeout_us: int | None = None
+    timer_start: int | None = None
+    refused_by: frozenset[int] = frozenset()
+
+    @property
+    def shown_role(self) -> str | None:
+        """The role as people see it: a candidate that only asks for pre-votes is a pre-candidate."""
+        return PRE_CANDIDATE if self.role == "candidate" and self.asks_pre_votes else self.role
+
+    @property
+    def is_leader(self) -> bool:
+        """Whether it considers itself the leader. A leader that was frozen or cut off may have a successor already."""
+        return self.role == "leader" and self.process != "down"
+
+
+def term_at(terms: Terms, index: int) -> int | None:
+    """Return the term of a round that a log has; None if that round is older than what the node reported."""
+    for first, term in reversed(terms):
+        if first <= index:
+            return term
+    return None
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterState:
+    """All nodes. The rounds up to `decided` are known to be decided, and have the `decided_terms`.
+
+    `faults` has each fault rule of a node that is not down, together with that node.
+    """
+
+    nodes: dict[int, NodeState] = field(default_factory=dict)
+    voters: tuple[int, ...] = ()
+    learners: tuple[int, ...] = ()
+    decided: int = 0
+    decided_terms: Terms = ()
+    faults: tuple[tuple[int, FaultRule], ...] = ()
+
+    @property
+    def majority(self) -> int:
+        """How many votes a decision needs."""
+        return len(self.voters) // 2 + 1
+
+    @property
+    def leaders(self) -> list[int]:
+        """The nodes that consider themselves the leader, the one with the highest term first."""
+        leaders = [number for number, node in self.nodes.items() if node.is_leader]
+        return sorted(leaders, key=lambda number: self.nodes[number].term or 0, reverse=True)
+
+    @property
+    def held_nodes(self) -> list[int]:
+        """The nodes whose election timers are held."""
+        return sorted({node for node, rule in self.faults if rule.kind == "hold"})
+
+    @property
+    def link_faults(self) -> dict[Link, FaultRule]:
+        """The fault on each link that has one; a cut hides the others.
+
+        A node applies a rule only to what it sends, and a cut also to what it receives.
+        """
+        links: dict[Link, FaultRule] = {}
+        for node, rule in sorted(self.faults, key=lambda fault: fault[1].kind == "cut"):
+            if node in rule.sources and rule.kind not in LOCAL_KINDS:
+                links.update({(node, target): rule for target in rule.targets if target != node})
+            if node in rule.targets and rule.kind == "cut":
+                links.update({(source, node): rule for source in rule.sources if source != node})
+        return links
+
+    @property
+    def cuts(self) -> set[Link]:
+        """The links that lose all messages in at least one direction, each in both directions."""
+        cuts = {link for link, rule in self.link_faults.items() if rule.kind == "cut"}
+        return cuts | {(target, source) for source, target in cuts}
+
+    @property
+    def has_majority(self) -> bool | None:
+        """Whether a running voter can reach a majority of running voters; None if that depends on what is unknown."""
+        if not self.voters:
+            return None
+        if self._has_majority_among(self.voters_in_state("running")):
+            return True
+        if self._has_majority_among(self.voters_in_state("running", "unknown")):
+            return None
+        return False
+
+    def voters_in_state(self, *processes: ProcessState) -> list[int]:
+        """Return the voters whose process is in one of these states."""
+        return [number for number in self.voters if self.nodes[number].process in processes]
+
+    def reachable_voters(self, node: int) -> list[int]:
+        """Return the voters that may still answer a node, including that node."""
+        cuts = self.cuts
+        return [other for other in self.voters_in_state("running", "unknown") if (node, other) not in cuts]
+
+    def _has_majority_among(self, nodes: list[int]) -> bool:
+        cuts = self.cuts
+        for node in nodes:
+            reachable = [other for other in nodes if (node, other) not in cuts]
+            if len(reachable) >= self.majority:
+                return True
+        return False
+
+
+@dataclass(frozen=True, slots=True)
+class _ActiveFault:
+    rule: FaultRule
+    expires: float
+
+
+class ClusterTracker:
+    """Applies events in the order of time; `state()` returns the cluster after the last one.
+
+    `nodes` are included even if they log nothing.
+    """
+
+    def __init__(self, nodes: Iterable[int] = ()) -> None:
+        self._nodes = {number: NodeState() for number in nodes}
+        self._last: dict[int, int] = {}  # the last round of each log; kept apart because it changes with every round
+        self._faults: dict[int, list[_ActiveFault]] = {}
+        self._logged_voters = tuple(self._nodes)  # for nodes that log no `state`
+        self._logged_learners: tuple[int, ...] = ()
+        self._members_round = 0
+        self._decided_terms: Terms = ()
+        self.decided = 0
+
+    def apply(self, event: Event) -> bool:
+        """Apply one event. Return False if it changed nothing, or only `decided` or the `last_round` of its node."""
+        match event:
+            case events.Fault():
+                left_ms = math.inf if event.detail.left_ms is None else event.detail.left_ms
+                self._faults.setdefault(event.node, []).append(_ActiveFault(event.detail, event.t + 1000 * left_ms))
+                self._nodes.setdefault(event.node, NodeState())
+                return True
+            case events.Heal():
+                self._heal(event)
+                self._forget_released_timer(event)
+                return True
+            case events.RoundEvent():
+                return self._apply_round_event(event)
+        self._nodes[event.node] = self._apply_to_node(self._mark_running(event), event)
+        self._apply_to_others(event)
+        return True
+
+    def set_process(self, number: int, process: ProcessState) -> bool:
+        """Set the state of a process as seen from outside. Return True if it changed.
+
+        No node can log that it was killed or frozen.
+        """
+        node = self._nodes.get(number, NodeState())
+        awaits_start = node.process == "down" and node.term is not None  # only its `start` event ends that
+        if node.process == process or awaits_start:
+            return False
+        self._nodes[number] = replace(node, process=process)
+        return True
+
+    def last_round(self, number: int) -> int | None:
+        """Return the last round in a node's log, or None if that is unknown."""
+        return self._last.get(number)
+
+    def state(self) -> ClusterState:
+        """Return the cluster as it is now."""
+        newest_term = max((node.term or 0 for node in self._nodes.values()), default=0)
+        nodes = {number: self._build_node_state(number, newest_term) for number in sorted(self._nodes)}
+        voters, learners = self._find_members(nodes)
+        for number in (*voters, *learners):
+            nodes.setdefault(number, NodeState())
+        faults: list[tuple[int, FaultRule]] = []
+        for number, active in self._faults.items():
+            faults.extend((number, fault.rule) for fault in active if nodes[number].process != "down")
+        return ClusterState(nodes, voters, learners, self.decided, self._decided_terms, tuple(faults))
+
+    def _build_node_state(self, number: int, newest_term: int) -> NodeState:
+        node = replace(self._nodes[number], last=self._last.get(number))
+        if node.process == "down":
+            node = replace(node, role=None, leader=None)
+        # Without `state`, only a leader logs that it has adopted a higher term.
+        if not node.logs_state and not node.is_leader and (node.term or 0) < newest_term:
+            node = replace(node, role=None, term=None, leader=None)
+        return node
+
+    def _find_members(self, nodes: dict[int, NodeState]) -> tuple[tuple[int, ...], tuple[int, ...]]:
+        """Return the voters and the learners in the most up-to-date log, which is the one that Raft would keep."""
+        reported = [node for node in nodes.values() if node.logs_state]
+        if not reported:
+            return self._logged_voters, self._logged_learners
+        newest = max(reported, key=lambda node: (node.terms[-1][1] if node.terms else 0, node.last or 0))
+        return newest.voters, newest.learners
+
+    def _mark_running(self, event: Event) -> NodeState:
+        node = self._nodes.get(event.node, NodeState())
+        return replace(node, process="running", term=event.term)
+
+    def _apply_round_event(self, event: events.RoundEvent) -> bool:
+        node = self._nodes.get(event.node, NodeState())
+        has_changed = node.process != "running" or node.term != event.term
+        if has_changed:
+            self._nodes[event.node] = self._mark_running(event)
+        if isinstance(event, events.Decided):
+            return self._decide(event.round, node.terms) or has_changed
+        is_appended = isinstance(event, events.Ballot) or (isinstance(event, events.Vote) and event.ok)
+        if is_appended and node.logs_state:
+            self._last[event.node] = event.round
+        if isinstance(event, events.Ballot) and node.role != "leader":  # the log begins after its election
+            self._nodes[event.node] = replace(self._nodes[event.node], role="leader", leader=event.node)
+            return True
+        return has_changed
+
+    def _decide(self, index: int, terms: Terms) -> bool:
+        """Note that a log with these terms is decided up to a round. Returns whether the decided terms have changed."""
+        if index < self.decided:
+            return False
+        before = self._decided_terms
+        self.decided = index
+        self._decided_terms = terms
+        return terms != before
+
+    def _apply_to_node(self, node: NodeState, event: Event) -> NodeState:
+        match event:
+            case events.State():
+                self._last[event.node] = event.last
+                self._decide(event.decided, event.terms)
+                if event.role != node.role:  # no other event has told of this role, and so none of its timer
+                    node = replace(node, timeout_us=None, timer_start=None)
+                members = replace(node, voters=event.voters, learners=event.learners, logs_state=True)
+                votes = replace(members, voted_for=event.voted_for, followers=event.followers)
+                return replace(votes, role=event.role, leader=event.leader, terms=event.terms)
+            case events.Start():
+                self._faults.pop(event.node, None)  # it logs the faults that survive a restart again
+                self._last.pop(event.node, None)
+                return NodeState("running", "recovering" if event.recovering else "follower", event.term)
+            case events.Dropped() | events.Thinned():
+                self._last.pop(event.node, None)
+                return NodeState("running", term=event.term)
+            case events.Stop():
+                return replace(node, process="down")
+        return _apply_election_event(node, event)
+
+    def _apply_to_others(self, event: Event) -> None:
+        match event:
+            case events.PeerDown() if self._process_of(event.peer) == "running":
+                self.set_process(event.peer, "unknown")
+            case events.PeerUp() if self._process_of(event.peer) == "unknown":
+                self.set_process(event.peer, "running")
+            case events.Start() if not self._members_round and not event.joins:
+                self._logged_voters = tuple(event.members)
+            case events.Members():
+                self._members_round = event.round
+                self._logged_voters = event.voters
+                self._logged_learners = event.learners
+
+    def _process_of(self, number: int) -> ProcessState | None:
+        node = self._nodes.get(number)
+        return node.process if node else None
+
+    def _forget_released_timer(self, event: events.Heal) -> None:
+        """A released timer starts over, with a timeout that is not logged. The next heartbeat restores that of a follower."""
+        node = self._nodes.get(event.node)
+        if event.fault == "hold" and node is not None and node.timer_start is not None:
+            self._nodes[event.node] = replace(node, timeout_us=None, timer_start=None)
+
+    def _heal(self, event: events.Heal) -> None:
+        """Remove one rule. The event names only its kind, so it is the one that expires first."""
+        active = self._faults.get(event.node, [])
+        of_kind = [fault for fault in active if fault.rule.kind == event.fault]
+        if of_kind:
+            active.remove(min(of_kind, key=lambda fault: fault.expires))
+
+
+def _apply_election_event(node: NodeState, event: Event) -> NodeState:
+    """Follow a node through an election. For a node that logs no `state`, this is the only source of its role."""
+    follower = "recovering" if node.role == "recovering" else "follower"
+    match event:
+        case events.Election():
+            node = replace(node, timeout_us=event.timeout_us, timer_start=event.t, refused_by=frozenset())
+            return replace(node, role="candidate", leader=None, asks_pre_votes=event.pre)
+        case events.VoteReceived(granted=False) if event.pre == node.asks_pre_votes:
+            return replace(node, refused_by=node.refused_by | {event.voter})
+        case events.Leader():
+            return replace(node, role="leader", leader=event.node, timeout_us=None, timer_start=None)
+        case events.Follow():
+            return replace(node, role=follower, leader=event.leader, timeout_us=event.timeout_us, timer_start=None)
+        case events.Voted():
+            node = replace(node, timeout_us=event.timeout_us, timer_start=event.t)
+            return replace(node, role=follower, leader=None, voted_for=event.candidate)
+        case events.StepDown():
+            return replace(node, role=follower, leader=None)
+        case events.Restored():
+            return replace(node, role="follower")
+    return node

@@ -1,0 +1,36 @@
+"""The evidence of a run of custom nodes that log no votes: their file, their messages and their output. Does no I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from votesync_cli.evidence.votelog.activity import PeerMessage, PrintedLine
+from votesync_cli.evidence.votelog.blocks import FileRound
+from votesync_cli.evidence.votelog.node_output import NodeOutput
+from votesync_cli.evidence.votelog.sections import CriticalSection
+
+
+@dataclass(frozen=True, slots=True)
+class CustomRun:
+    """A run of custom nodes. `rounds` are those of the file, numbered from 1.
+
+    All times are on the axis of the `Recording`. `down` lists (start, end, node) for nodes that were killed or stopped, and
+    `end` is the last moment that is known.
+    """
+
+    rounds: Sequence[FileRound]
+    sections: Sequence[CriticalSection]
+    outputs: Mapping[int, NodeOutput]
+    down: Sequence[tuple[int, int, int]]
+    start: int
+    end: int
+    messages: Sequence[PeerMessage] = ()
+    printed: Sequence[PrintedLine] = ()
+    notes: Sequence[str] = ()  # on what is missing from `messages` and `printed`
+
+    @property
+    def error_notes(self) -> list[str]:
+        """A sentence for each node that printed an unusual error."""
+        clauses = filter(None, (output.describe_failure(node) for node, output in sorted(self.outputs.items())))
+        return [f"{clause[0].upper()}{clause[1:]}" for clause in clauses]

@@ -1,0 +1,278 @@
+"""The vote logs and client histories of a finished run on one time axis. Does no I/O.
+
+The axis is CLOCK_MONOTONIC in microseconds, which all processes and containers on a machine share until it reboots. What was
+logged on another machine or after a reboot is placed by its wall clock, and counted in `wall_clock_events`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from copy import copy
+from dataclasses import dataclass, field
+from operator import attrgetter
+from typing import Any, NamedTuple
+
+from msgspec.structs import replace
+
+from node_runtime.protocol.config import HISTORY_VERSION
+from votesync_cli.cluster.project.spec import parse_node_service_name
+from votesync_cli.errors import check_format
+from votesync_cli.evidence.votelog.custom_run import CustomRun
+from votesync_cli.evidence.votelog.events import Ballot, Event, LogReader, Members, Start
+from votesync_cli.evidence.votelog.rounds import RoundTrace, RoundView, assemble_rounds
+from votesync_cli.jsonlines import parse_json_lines
+
+MAX_CLOCK_DRIFT_US = 2_000_000  # microseconds by which wall and monotonic clocks of one boot may drift apart
+
+
+@dataclass(slots=True)
+class SentMessage:
+    """One message in the history of its client; times are on the common axis, or None if they are unknown.
+
+    `send_attempts` lists (time, node) for each attempt to send it. `outcome` is ok, fail, unknown, or "" while there is none.
+    """
+
+    session: str
+    seq: int
+    time: int
+    text: str
+    send_attempts: list[tuple[int, int]] = field(default_factory=list)
+    outcome: str = ""
+    answered_at: int | None = None
+    round: int | None = None
+    code: str = ""
+
+    @property
+    def first_sent_at(self) -> int:
+        """When it was first sent."""
+        return self.send_attempts[0][0]
+
+    @property
+    def name(self) -> str:
+        """`session:seq`, the form that `explain` accepts."""
+        return f"{self.session}:{self.seq}"
+
+
+@dataclass(slots=True)
+class Recording:
+    """All evidence of a run. Events are sorted by time, and those of a node are also in the order of its log.
+
+    `base` is the start of the axis in Unix microseconds, or None without vote logs. `paused` lists (start, end, node) for nodes
+    that were paused, which no node can log. `rounds` are the rows that `tail` shows, `traces` the events behind them by round.
+    """
+
+    events: list[Event] = field(default_factory=list)
+    sent: dict[tuple[str, int], SentMessage] = field(default_factory=dict)
+    wall_clock_events: int = 0
+    base: int | None = None
+    paused: list[tuple[int, int, int]] = field(default_factory=list)
+    traces: dict[int, RoundTrace] = field(default_factory=dict)
+    rounds: list[RoundView] = field(default_factory=list)
+    members: Sequence[int] = ()  # nodes that count even if they logged nothing
+    custom: CustomRun | None = None  # what there is instead of votes, for nodes that log none
+
+    @property
+    def nodes(self) -> tuple[int, ...]:
+        """All nodes that logged something or are known from the size of the cluster."""
+        nodes = set(self.members)
+        for event in self.events:
+            nodes.add(event.node)
+            if isinstance(event, Start):
+                nodes.update(event.members)
+            elif isinstance(event, Members):
+                nodes.update(event.voters, event.learners)
+        return tuple(sorted(nodes))
+
+    @property
+    def sessions(self) -> tuple[str, ...]:
+        """All sessions, numeric names first."""
+        return tuple(sorted({session for session, _ in self.sent}, key=session_sort_key))
+
+    @property
+    def clock_notes(self) -> list[str]:
+        """A caveat if not all events were logged by the same clock."""
+        note = "Some events are placed by wall-clock time, since another machine logged them."
+        return [note] if self.wall_clock_events else []
+
+    @property
+    def rounds_by_offset(self) -> dict[int, int]:
+        """The numbers of the rounds, by where they begin in the file."""
+        if self.custom is not None:
+            return {round_.start: round_.ordinal for round_ in self.custom.rounds}
+        return {event.offset: event.round for event in self.events if isinstance(event, Ballot) and event.count}
+
+    def limited_to(self, rounds: range) -> Recording:
+        """Return a copy whose `traces` and `rounds` are only these. It has no messages yet, and shares the events."""
+        limited = copy(self)
+        limited.traces = {number: trace for number, trace in self.traces.items() if number in rounds}
+        limited.rounds = [view for view in self.rounds if view.round in rounds]
+        limited.sent = {}
+        return limited
+
+
+def session_sort_key(session: str) -> tuple[int, int, str]:
+    """Return a key that sorts numeric names by value, before all others."""
+    if session.isdecimal() and len(session) < 18:
+        return (0, int(session), "")
+    return (1, 0, session)
+
+
+def read_events(lines: Iterable[str | bytes]) -> list[Event]:
+    """Decode the lines of vote logs, and skip those that are not events."""
+    return [event for event in map(LogReader().read, lines) if event is not None]
+
+
+def add_histories(recording: Recording, histories: Iterable[Iterable[bytes]]) -> None:
+    """Add the messages of client histories to a recording."""
+    for history in histories:
+        _read_history(history, recording)
+
+
+def build_recording(events: Sequence[Event], base: int | None = None, members: Sequence[int] = ()) -> Recording:
+    """Build a recording without messages from events, which have to be in order for each node.
+
+    Whatever was logged before the cluster was last recreated (`up --fresh`) is ignored.
+    """
+    recording = Recording(members=members)
+    if events:
+        recording.base = find_clock_base(events) if base is None else base
+        newest = max(event.position_before.cluster for event in events)
+        recording.events = _align_events(
+            [event for event in events if event.position_before.cluster == newest], recording.base, recording
+        )
+        recording.rounds, recording.traces = assemble_rounds(recording.events)
+    return recording
+
+
+def clock_offset(clock_start: int, base: int | None) -> int:
+    """Return the microseconds between the axis and a monotonic clock that started at `clock_start`; 0 for the same clock."""
+    if base is None or abs(clock_start - base) < MAX_CLOCK_DRIFT_US:
+        return 0
+    return clock_start - base
+
+
+def find_clock_base(events: Sequence[Event]) -> int:
+    """Return the start of the clock that most nodes share, in Unix microseconds."""
+    starts = [event for event in events if isinstance(event, Start)]
+    bases = sorted(int(event.ts * 1e6) - event.t for event in starts or events)
+    return bases[len(bases) // 2]
+
+
+def _align_events(events: Sequence[Event], base: int, recording: Recording) -> list[Event]:
+    """Place the events on the axis, keeping each node's events in order."""
+    shares_clock: dict[int, bool] = {}  # whether the running process of a node shares the axis' clock
+    latest: dict[int, int] = {}
+    aligned = []
+    for event in events:
+        node = event.node
+        wall_time = int(event.ts * 1e6) - base
+        if isinstance(event, Start) or node not in shares_clock:
+            shares_clock[node] = abs(wall_time - event.t) < MAX_CLOCK_DRIFT_US
+        if shares_clock[node]:
+            t = event.t
+        else:
+            t = wall_time
+            recording.wall_clock_events += 1
+        t = latest[node] = max(t, latest.get(node, t))
+        aligned.append(event if t == event.t else replace(event, t=t))
+    return sorted(aligned, key=attrgetter("t"))
+
+
+def _read_history(lines: Iterable[bytes], recording: Recording) -> None:
+    """Read the history of a client. A batch that was sent on another clock is shifted according to the wall clocks."""
+    shift = 0
+    for event in parse_json_lines(lines):
+        if event.get("event") == "begin":
+            check_format(f"The history of session {event.get('session')}", event.get("version"), HISTORY_VERSION)
+        mono = _int_or_none(event.get("mono"))
+        if mono is None or not isinstance(event.get("session"), str):
+            continue
+        if event.get("event") == "begin":
+            ts = event.get("ts")
+            shift = clock_offset(int(ts * 1e6) - mono, recording.base) if isinstance(ts, int | float) else 0
+            continue
+        is_message_event = _add_history_event(event, mono + shift, recording.sent)
+        if is_message_event and shift:
+            recording.wall_clock_events += 1
+
+
+def _add_history_event(event: dict[str, Any], t: int, sent: dict[tuple[str, int], SentMessage]) -> bool:
+    """Update `sent` with one event of a history. Return False if the event is not about a message."""
+    session = event["session"]
+    match event:
+        case {"event": "invoke", "seq": int(seq), "time": int(time), "text": str(text), "node": int(node)}:
+            sent.setdefault((session, seq), SentMessage(session, seq, time, text)).send_attempts.append((t, node))
+        case {"event": "resend", "from": int(first), "to": int(last), "node": int(node)}:
+            for seq in range(first, min(last, first + 100_000) + 1):
+                message = sent.get((session, seq))
+                if message is not None and message.outcome != "ok":
+                    message.send_attempts.append((t, node))
+        case {"event": "ok" | "fail" | "unknown" as outcome, "seq": int(seq)}:
+            message = sent.get((session, seq))
+            if message is not None and message.outcome != "ok":
+                message.outcome = outcome
+                message.answered_at = t
+                message.code = str(event.get("code") or "")
+                message.round = _int_or_none(event.get("round"))
+        case _:
+            return False
+    return True
+
+
+def _int_or_none(value: object) -> int | None:
+    return value if type(value) is int else None
+
+
+# --- manual actions ---
+
+
+class ManualAction(NamedTuple):
+    """A command such as `kill` or `pause` that was run on a service.
+
+    `t` is in microseconds of the monotonic clock, `ts` in Unix seconds.
+    """
+
+    t: int
+    ts: float
+    command: str
+    target: str
+
+    @property
+    def node(self) -> int | None:
+        """The id of the node, or None if the service is a client."""
+        return parse_node_service_name(self.target)
+
+    def time_on_axis(self, base: int | None) -> int:
+        """Return its time on the axis that starts at `base`."""
+        return self.t + clock_offset(int(self.ts * 1e6) - self.t, base)
+
+
+def parse_manual_actions(lines: Iterable[bytes]) -> list[ManualAction]:
+    """Parse the manual actions of a run. Faults on links and clocks are skipped because the nodes log them."""
+    actions = []
+    for row in parse_json_lines(lines):
+        match row:
+            case {"ts": float(ts) | int(ts), "mono": int(t), "verb": str(command), "what": str(target)} if command != "fault":
+                actions.append(ManualAction(t, float(ts), command, target))
+    return actions
+
+
+def find_downtimes(
+    actions: Iterable[ManualAction], base: int | None, end: int, commands: Sequence[str] = ("pause",)
+) -> list[tuple[int, int, int]]:
+    """Return (start, end, node) for each interval in which a node was out of service.
+
+    One of `commands` begins an interval, and any other action on that node ends it. If there is none, it lasts until `end`.
+    """
+    intervals = []
+    down_since: dict[int, int] = {}
+    for action in actions:
+        t = action.time_on_axis(base)
+        node = action.node
+        if node is None:
+            continue
+        if action.command in commands:
+            down_since.setdefault(node, t)
+        elif node in down_since:
+            intervals.append((down_since.pop(node), t, node))
+    return intervals + [(t, max(t, end), node) for node, t in down_since.items()]

@@ -1,0 +1,193 @@
+"""`votesync live`: the cluster of this directory, or a recorded run, as a page in the browser."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import secrets
+import socket
+import sys
+import time
+import webbrowser
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+from typing import Annotated, Any
+from urllib.parse import urlsplit
+
+import typer
+from starlette.types import ASGIApp
+
+from node_runtime.errors import ConfigError
+from node_runtime.protocol.config import read_tunables
+from votesync_cli.cluster.engines.base import Engine
+from votesync_cli.cluster.engines.context import compose_file_path, open_project, running_nodes
+from votesync_cli.cluster.project.project_files import relative_to_cwd
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.commands.options import ClusterOptions, RunOption
+from votesync_cli.commands.up import up
+from votesync_cli.errors import CommandFailed
+from votesync_cli.evidence.runs.evidence import open_run_evidence
+from votesync_cli.evidence.runs.following import VIEWER_NICENESS
+from votesync_cli.evidence.runs.locate import find_evidence_source
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.lab.live import page_actions, runner
+from votesync_cli.lab.live.checker import FileChecker
+from votesync_cli.lab.live.guard import Guard
+from votesync_cli.lab.live.hub import EventHub
+from votesync_cli.lab.live.lesson import LESSONS, LessonRunner
+from votesync_cli.lab.live.messages import MessageSender
+from votesync_cli.lab.live.server import LiveHandlers, PageActions, build_page_app
+from votesync_cli.lab.live.watch import ClusterWatcher
+from votesync_cli.progress import print_progress
+from votesync_cli.views.timeline.building import render_page_data, render_whole_run
+
+DEFAULT_PORT = 8765
+PORTS_TO_TRY = 20  # if the first ports are in use
+
+ShareOption = Annotated[bool, typer.Option("--share", help="Let other devices in this network watch, and write messages.")]
+PortOption = Annotated[
+    int | None, typer.Option("--port", metavar="PORT", min=1, max=65535, help=f"Default: {DEFAULT_PORT}, or the next free one.")
+]
+AddressOption = Annotated[
+    str | None,
+    typer.Option("--address", metavar="HOST[:PORT]", help="Share the page under this address; default: the Wi-Fi address."),
+]
+OpenOption = Annotated[bool, typer.Option("--open/--no-open", help="Open the page in the browser.")]
+
+
+def live(
+    global_options: GlobalOptions,
+    share: ShareOption = False,
+    run: RunOption = None,
+    port: PortOption = None,
+    open_: OpenOption = True,
+    address: AddressOption = None,
+) -> int:
+    """Watch the cluster in the browser, in slow motion, and click on it to break things. Starts one if there is none.
+
+    Ctrl-C closes the page; the cluster keeps running.
+
+    Examples:
+      votesync live                 the cluster of this directory
+      votesync live --share         students follow on their phones
+      votesync live --run latest    a recorded run
+    """
+    from votesync_cli.lab.live import network
+
+    is_shared = share or address is not None
+    server_socket = network.listen("0.0.0.0" if is_shared else "127.0.0.1", port, DEFAULT_PORT, PORTS_TO_TRY)
+    bound_port = server_socket.getsockname()[1]
+    own_url = f"http://127.0.0.1:{bound_port}/"
+    with server_socket, contextlib.ExitStack() as stack:
+        guest_url = None
+        if is_shared:
+            guest_url = network.build_guest_url(address or network.choose_address(network.list_adapters()), bound_port)
+        guard = Guard(_list_host_names(guest_url), secrets.token_urlsafe(12), is_shared, time.monotonic)
+        if run is not None:
+            text = render_recorded_page(global_options, run)
+            app = build_page_app(guard, lambda: text)
+            on_exit = None
+        else:
+            app, on_exit = stack.enter_context(_serve_cluster(global_options, guard, network.build_invitation(guest_url)))
+            own_url += f"#key={guard.key}"
+        _announce(global_options, own_url, guest_url, open_browser=open_)
+        network.serve_page(app, server_socket, on_exit)
+    return 0
+
+
+def _list_host_names(guest_url: str | None) -> frozenset[str]:
+    """Return the names under which the page answers."""
+    if guest_url is None:
+        return frozenset({"localhost"})
+    machine = socket.gethostname().lower()
+    return frozenset({"localhost", machine, f"{machine}.local", urlsplit(guest_url).hostname or machine})
+
+
+def render_recorded_page(global_options: GlobalOptions, run: Path) -> str:
+    """Return the page of a recorded run. Raises: VotesyncError."""
+    with open_run_evidence(global_options, find_evidence_source(global_options, run)) as case:
+        return "".join(render_whole_run(case, case.index_votes(), case.saved_verdict()))
+
+
+def _announce(global_options: GlobalOptions, own_url: str, guest_url: str | None, *, open_browser: bool) -> None:
+    """Print the URLs, and open the page if there is a display."""
+    if global_options.json:
+        sys.stdout.write(json.dumps({"url": own_url, "guests": guest_url}) + "\n")
+    else:
+        sys.stdout.write(f"Watch and act:  {own_url}\n")
+        if guest_url:
+            sys.stdout.write(f"Guests watch:   {guest_url}\n")
+    sys.stdout.flush()
+    has_screen = sys.platform in ("win32", "darwin") or "DISPLAY" in os.environ or "WAYLAND_DISPLAY" in os.environ
+    if open_browser and has_screen and not global_options.json:
+        webbrowser.open(own_url)
+    print_progress("Press Ctrl-C to close the page. The cluster keeps running.")
+
+
+@contextlib.contextmanager
+def _serve_cluster(
+    global_options: GlobalOptions, guard: Guard, invitation: dict[str, Any]
+) -> Iterator[tuple[ASGIApp, Callable[[], None]]]:
+    """Start the cluster if needed, and follow it. Yield the application, and a function that disconnects its viewers.
+
+    Raises: VotesyncError.
+    """
+    _ensure_cluster(global_options)
+    with open_project(global_options) as (engine, project):
+        running_nodes(engine, project)
+        hub = EventHub()
+        watcher = ClusterWatcher(global_options, engine, project, hub)
+        send_message = MessageSender(global_options, watcher, hub).send
+        actions = PageActions(
+            partial(page_actions.run_action, global_options), send_message, LessonRunner(global_options, watcher, hub).control
+        )
+        handlers = LiveHandlers(guard, hub, actions, invitation)
+        watcher.start()
+        run_verify = partial(
+            runner.run_votesync, global_options, ["verify", "--json"], nice=2 * VIEWER_NICENESS, should_cancel=watcher.is_busy
+        )
+        FileChecker(run_verify, watcher, hub).start()
+        try:
+            yield build_page_app(guard, partial(_render_page, engine, watcher, hub), handlers), hub.close
+        finally:
+            watcher.stopped.set()
+
+
+def _ensure_cluster(global_options: GlobalOptions) -> None:
+    """Start the cluster, unless some of its nodes run."""
+    if compose_file_path(global_options).exists():
+        with open_project(global_options) as (engine, project), contextlib.suppress(CommandFailed):
+            running_nodes(engine, project)
+            return
+    print_progress("There is no cluster here. Starting one.")
+    up(global_options, ClusterOptions())
+
+
+def _render_page(engine: Engine, watcher: ClusterWatcher, hub: EventHub) -> str:
+    cursor = hub.cursor  # read first: the page ignores updates that it gets twice, but it must not miss any
+    project = watcher.project
+    feed = watcher.feed
+    lessons = [(name, lesson.summary) for name, lesson in LESSONS.items()]
+    data = feed.builder.describe(feed.diagram, project.name) | watcher.describe_axis()
+    live = {"lessons": lessons, "engine": engine.name, "isForeign": project.has_custom_nodes, "cursor": cursor}
+    live |= {"openedAt": time.time(), "timing": _read_timing(project)}
+    data |= {
+        "path": str(relative_to_cwd(project.output)),
+        "rounds": list(feed.rows.values()),
+        "proof": None,
+        "live": live | {"hasClients": bool(project.clients), "takesMessages": project.settings.get("node_protocol") != "text"},
+    }
+    return render_page_data(data)
+
+
+def _read_timing(project: ComposeProject) -> dict[str, float] | None:
+    """Return the configured heartbeat interval; None if the nodes may have another."""
+    if project.has_custom_nodes:
+        return None
+    try:
+        tunables = read_tunables(project.nodes[0].environment)
+    except ConfigError:  # the compose file was edited after the nodes had started
+        return None
+    return {"heartbeatMs": tunables.heartbeat_ms}

@@ -1,0 +1,113 @@
+"""Turns what running custom nodes send, print and write into the page's exchanges. Does no I/O.
+
+Times are Unix microseconds, except in rows and steps, which count from `origin`.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict, deque
+from collections.abc import Sequence
+from typing import Any
+
+from node_runtime.protocol.link_records import MAX_CONTENT
+from votesync_cli.cluster.engines.base import LogLine
+from votesync_cli.cluster.project.spec import parse_node_service_name
+from votesync_cli.evidence.votelog.activity import ActivityReader, PeerMessage, PrintedLine
+from votesync_cli.evidence.votelog.blocks import FileRound
+from votesync_cli.evidence.votelog.sections import CriticalSection, is_section_marker, read_sections
+from votesync_cli.views.timeline.diagram import Bar
+from votesync_cli.views.timeline.exchanges import (
+    QUIET_US,
+    Step,
+    Written,
+    build_exchange_row,
+    split_exchanges,
+    start_of,
+)
+
+WAIT_US = 1_200_000  # for logs that are late; less than the wait of faults, so that the page's present does not pass a row
+MAX_ROWS = 300  # that a viewer gets at once
+MAX_STEPS = 20_000  # that wait
+
+
+class ExchangeFeed:
+    """The exchanges since `origin`. The number of a node is that of its lane."""
+
+    def __init__(self, origin: int) -> None:
+        self.origin = origin
+        self._reader = ActivityReader()
+        self._steps = deque[Step](maxlen=MAX_STEPS)
+        self._entered: dict[int, str] = {}  # the line with the ENTER of a node that has not left
+        self._sections = defaultdict[int, deque[CriticalSection]](lambda: deque(maxlen=MAX_STEPS))  # without a round so far
+        self._file_reads: deque[tuple[int, Sequence[FileRound]]] = deque()
+        self._written_at = 0
+        self._shown_until = 0
+        self._count = 0
+        self._now = 0
+        self._newest_read = -math.inf  # the time of the newest record since the last rows were taken
+
+    def add_line(self, line: LogLine) -> None:
+        """Add a line of the log of the links, or of a node. Only those from Docker have a time; the links record the others."""
+        item = self._reader.read(line.line)
+        if (node := parse_node_service_name(line.service)) is not None:
+            item = PrintedLine(round(line.ts * 1e6), node, line.line[:MAX_CONTENT]) if line.ts else None
+        if item is None:
+            return
+        self._newest_read = max(self._newest_read, item.t - self.origin)
+        if isinstance(item, PeerMessage):
+            self._steps.append(item.shifted(-self.origin))
+        elif is_section_marker(item.text):
+            self._add_marker(item)
+        elif item.text.strip():
+            self._steps.append(item._replace(t=item.t - self.origin))
+
+    def _add_marker(self, line: PrintedLine) -> None:
+        for section in read_sections(line.node, [self._entered.pop(line.node, ""), line.text], -self.origin):
+            if section.has_left:
+                self._steps.append(Bar(line.node, section.start, section.end, 0, 0, 0, 0, sure=True))
+                self._sections[line.node].append(section)
+            else:
+                self._entered[line.node] = line.text
+
+    def add_file_rounds(self, rounds: Sequence[FileRound], now: int) -> None:
+        """Add the rounds that have appeared in the file by `now`. Call it regularly: it also tells the time."""
+        self._now = now - self.origin
+        self._file_reads.append((self._now, rounds))
+
+    def take_rows(self, breaks: Sequence[int]) -> list[list[Any]]:
+        """Return the rows of the exchanges that are complete. `breaks` are the times of the page's moments."""
+        until = self._now - WAIT_US
+        is_catching_up = -math.inf < self._newest_read < until - WAIT_US
+        self._newest_read = -math.inf
+        if is_catching_up:  # the other logs may be further behind
+            return []
+        while self._file_reads and self._file_reads[0][0] <= until:
+            self._date_rounds(*self._file_reads.popleft())
+        if self._file_reads:  # later rounds may belong to any step since the read before them
+            until = min(until, self._written_at)
+        exchanges = split_exchanges((step for step in self._steps if start_of(step) >= self._shown_until), breaks)
+        waiting: list[Step] = []
+        while exchanges and start_of(exchanges[-1][-1]) + QUIET_US > until:
+            waiting[:0] = exchanges.pop()
+        self._steps = deque(waiting, MAX_STEPS)
+        rows = []
+        for steps in exchanges[-MAX_ROWS:]:
+            self._count += 1
+            self._shown_until = start_of(steps[0])
+            rows.append(build_exchange_row(self._count, steps))
+        return rows
+
+    def _date_rounds(self, read_at: int, rounds: Sequence[FileRound]) -> None:
+        """Give each round the time of a critical section of its writer, counted from the last, or else of the last read."""
+        times: list[int] = []
+        for round_ in reversed(rounds):
+            sections = self._sections[round_.blocks[-1].node] if round_.blocks else deque()
+            section = next((section for section in reversed(sections) if section.start <= read_at), None)
+            if section is not None:
+                sections.remove(section)
+            times.append(self._written_at if section is None else section.end)
+        self._steps.extend(
+            Written(max(t, self._shown_until), round_) for t, round_ in zip(reversed(times), rounds, strict=True)
+        )
+        self._written_at = read_at

@@ -1,0 +1,68 @@
+"""Reads the messages of a round out of the shared file while it grows, and counts its lines."""
+
+from __future__ import annotations
+
+import io
+from dataclasses import replace
+from pathlib import Path
+
+from node_runtime.protocol.blocks import SEPARATOR
+from votesync_cli.evidence.votelog.blocks import FileRound, parse_file_rounds
+from votesync_cli.views.timeline.page import ShownMessage, list_shown_messages
+
+_CHUNK_SIZE = 1 << 20
+MAX_ROUND_BYTES = 1 << 16  # only this much of a round is read
+
+
+class SharedFileReader:
+    """Reads the shared file once from start to end. Rounds have to be requested in their order."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._position = 0
+        self._line_count = 0  # before `_position`
+        self._round_count = 0
+
+    def read_closed_rounds(self) -> list[FileRound]:
+        """Return the rounds that were closed since the last call. For nodes without vote logs, that is the only source."""
+        try:
+            with self._path.open("rb") as stream:
+                stream.seek(self._position)
+                body, separator, _ = stream.read(_CHUNK_SIZE).rpartition(SEPARATOR)
+        except OSError:  # the file is created with the first message
+            return []
+        text = body + separator
+        rounds = [self._renumber(round_) for round_ in parse_file_rounds(io.BytesIO(text))]
+        self._advance(text)
+        self._round_count += len(rounds)
+        return rounds
+
+    def read_messages(self, start: int, end: int, keep: str | None = None) -> list[ShownMessage]:
+        """Return the messages between two offsets, if the file has them yet. For `keep`, see `list_shown_messages`."""
+        try:
+            with self._path.open("rb") as stream:
+                if start < self._position:  # the file was replaced by a new one
+                    self._position = 0
+                    self._line_count = 0
+                stream.seek(self._position)
+                while self._position < start:
+                    chunk = stream.read(min(_CHUNK_SIZE, start - self._position))
+                    if not chunk:
+                        return []
+                    self._advance(chunk)
+                text = stream.read(end - start if keep else min(end - start, MAX_ROUND_BYTES))
+        except OSError:  # a copy that is being rebuilt
+            return []
+        round_ = next(parse_file_rounds(io.BytesIO(text)), None)
+        if round_ is not None:
+            return list_shown_messages(self._renumber(round_), keep)
+        return []
+
+    def _advance(self, text: bytes) -> None:
+        self._position += len(text)
+        self._line_count += text.count(b"\n")
+
+    def _renumber(self, round_: FileRound) -> FileRound:
+        """Return a round that was parsed from a chunk, with its ordinal and line numbers counted in the whole file."""
+        blocks = tuple(replace(block, line=block.line + self._line_count) for block in round_.blocks)
+        return replace(round_, ordinal=round_.ordinal + self._round_count, blocks=blocks)

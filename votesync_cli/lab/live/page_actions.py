@@ -1,0 +1,107 @@
+"""The actions behind the page's buttons and menus. Each runs one or more commands, and returns a sentence."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Sequence
+
+from node_runtime.net.faults.rules import KINDS, LOCAL_KINDS
+from votesync_cli.cluster.deploy.readiness import agreed_leader
+from votesync_cli.cluster.engines.context import open_project
+from votesync_cli.cluster.engines.node_status import query_node_statuses
+from votesync_cli.cluster.engines.polling import POLL_INTERVAL
+from votesync_cli.errors import CommandFailed
+from votesync_cli.evidence.votelog.text import format_nodes
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.faults import heal_faults, start_fault
+from votesync_cli.operations.services import apply_action
+
+SLOW_LINKS = ("delay", "all", "300ms")  # covers most of the range of the election timeouts
+SLOW_FOR = 2.5  # seconds: two or three elections
+ELECTION_WAIT = 5.0  # seconds to wait for a leader
+MAX_LINKS = 64
+
+
+def run_action(global_options: GlobalOptions, command: str, arguments: Sequence[str]) -> str:
+    """Run the action that was clicked, and return a sentence on what was done.
+
+    Raises: VotesyncError.
+    """
+    match command, arguments:
+        case "kill" | "stop" | "start" | "pause" | "unpause", [_]:
+            return " ".join(f"{result.text}." for result in apply_action(global_options, command, arguments))
+        case "cut" | "delay", [_, *_] if len(arguments) <= MAX_LINKS:
+            amount = ["100ms"] if command == "delay" else []
+            for link in arguments:
+                start_fault(global_options, [command, link.replace("-", "<->"), *amount])
+            done = "Cut" if command == "cut" else "Slowed down"
+            return f"{done}: {', '.join(arguments)}."
+        case "skew", [node]:
+            start_fault(global_options, ["skew", node, "+10s"])
+            return f"The clock of node {node} is 10 seconds ahead."
+        case "partition", ["minority"]:
+            return _split_cluster(global_options)
+        case "partition", [node]:
+            start_fault(global_options, ["partition", node])
+            return f"Cut off node {node}."
+        case "heal", _:
+            heal_faults(global_options)
+            return "All faults are healed."
+        case "heal-links", _:
+            heal_faults(global_options, [kind for kind in KINDS if kind not in LOCAL_KINDS])
+            return "All links are healed."
+        case "hold", []:
+            return " ".join(start_fault(global_options, ["hold"]).page)
+        case "release", []:
+            heal_faults(global_options, ["hold"])
+            return "The election timers are running again."
+        case "timeout", [node]:
+            return " ".join(start_fault(global_options, ["timeout", node]).page)
+        case "recover", _:
+            return _recover(global_options)
+        case "split-vote", _:
+            return _split_vote(global_options)
+    raise CommandFailed("The page asked for an action that does not exist.", "Reload the page.")
+
+
+def _split_cluster(global_options: GlobalOptions) -> str:
+    """Cut off the largest minority that includes the leader, if there is one."""
+    with open_project(global_options) as (engine, project):
+        ids = [node.id for node in project.nodes]
+        leader_id = agreed_leader(query_node_statuses(engine, project, 2.0)) or 0
+    others = [node for node in ids if node != leader_id]
+    minority_size = max(1, (len(ids) - 1) // 2)
+    minority = sorted([leader_id, *others[: minority_size - 1]])
+    start_fault(global_options, ["partition", ",".join(map(str, minority))])
+    return f"Cut off {format_nodes(minority)}."
+
+
+def _recover(global_options: GlobalOptions) -> str:
+    for command in ("unpause", "start"):
+        with contextlib.suppress(CommandFailed):  # there may be nothing to do
+            list(apply_action(global_options, command, ["all"]))
+    heal_faults(global_options)
+    return "Started all nodes, and healed all faults."
+
+
+def _split_vote(global_options: GlobalOptions) -> str:
+    """Kill the leader while all links are slow, so that several nodes become candidates before they hear of each other."""
+    _, leader_id = wait_for_running_leader(global_options)
+    start_fault(global_options, SLOW_LINKS, SLOW_FOR)
+    list(apply_action(global_options, "kill", [str(leader_id)]))
+    return f"Killed node {leader_id} while all links are slow: several nodes will stand for election at once."
+
+
+def wait_for_running_leader(global_options: GlobalOptions) -> tuple[list[int], int]:
+    """Return the running nodes and the leader. If there is no leader, wait briefly for an election.
+
+    Raises: CommandFailed.
+    """
+    deadline = time.monotonic() + ELECTION_WAIT
+    with open_project(global_options) as (engine, project):
+        while (leader_id := agreed_leader(statuses := query_node_statuses(engine, project, 2.0))) is None:
+            if time.monotonic() > deadline:
+                raise CommandFailed("There is no leader now.", "Heal the cluster first.")
+            time.sleep(POLL_INTERVAL)
+    return [node.node for node in statuses if node.state == "running"], leader_id

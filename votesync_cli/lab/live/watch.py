@@ -1,0 +1,206 @@
+"""Follows a running cluster for the page: its vote logs, its processes, and its compose file."""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+import threading
+import time
+from collections import defaultdict
+from collections.abc import Iterator
+from functools import partial
+from typing import Any
+
+from node_runtime import platform
+from node_runtime.client.history import now_mono
+from node_runtime.protocol.votelog import decode
+from votesync_cli.cluster.engines.base import Engine
+from votesync_cli.cluster.engines.context import last_lines
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.errors import VotesyncError
+from votesync_cli.evidence.runs import store
+from votesync_cli.evidence.runs.following import (
+    OBSERVE_SECONDS,
+    VIEWER_NICENESS,
+    ClusterFollower,
+    observe_processes,
+    read_file_stamp,
+    start_of_last_rounds,
+)
+from votesync_cli.evidence.votelog.events import Fault, Heal, LogReader, PeerDown, RoundEvent, Start
+from votesync_cli.evidence.votelog.recording import parse_manual_actions
+from votesync_cli.evidence.votelog.sampling import mentions_round
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.lab.live.feed import MAX_WAIT, FeedUpdate, RoundFeed
+from votesync_cli.lab.live.file_reader import SharedFileReader
+from votesync_cli.lab.live.hub import EventHub
+from votesync_cli.lab.live.log_filter import LogFilter, read_state_lines
+
+UPDATE_INTERVAL = 0.25  # seconds between two updates
+LOG_DELAY = MAX_WAIT + 2 * UPDATE_INTERVAL  # seconds until what a node has logged is on the page
+PAST_ROUNDS = 200  # the number of earlier rounds that the page starts with
+PAST_SECONDS = 120  # the same for custom nodes that log no votes
+
+
+class ClusterWatcher(threading.Thread):
+    """Keeps the `RoundFeed` up to date and publishes its updates, until `stopped` is set."""
+
+    def __init__(self, global_options: GlobalOptions, engine: Engine, project: ComposeProject, hub: EventHub) -> None:
+        super().__init__(name="watcher", daemon=True)
+        self.project = project
+        self.stopped = threading.Event()
+        self._global_options = global_options
+        self._engine = engine
+        self._hub = hub
+        self._observe_at = 0.0
+        self._problem = ""
+        self._logs_votes = not project.has_custom_nodes or any(
+            decode(line) for node in project.nodes for line in last_lines(engine, project, node.name)
+        )
+        self._start_over()
+
+    def _start_over(self) -> None:
+        self.feed = RoundFeed(SharedFileReader(self.project.output).read_messages, [node.id for node in self.project.nodes])
+        run = store.current_run(self.project)
+        self._run_path = run.path if run else None
+        if not self._logs_votes:
+            since = max(time.time() - PAST_SECONDS, run.started.timestamp() if run else 0)
+            self.feed.show_exchanges(since, now_mono(), time.time())
+        self.log_filter = LogFilter()
+        self._reader = LogReader()
+        self._file_reader = SharedFileReader(self.project.output)
+        self._actions_stamp = (0, 0)
+        self._end = 0  # as published
+
+    def is_busy(self) -> bool:
+        """Return whether the cluster decides so many rounds that only a sample of them is shown."""
+        return self.log_filter.interval > 1
+
+    def run(self) -> None:
+        """Follow the cluster. If that fails unexpectedly, the page says that it is no longer live."""
+        if sys.platform == "linux":  # where this applies to the calling thread only
+            platform.lower_priority(VIEWER_NICENESS)
+        try:
+            since = self.feed.began or start_of_last_rounds(self._engine, self.project, PAST_ROUNDS)
+            if since:
+                self._read_past(since)
+            with ClusterFollower(self._global_options, self._engine, self.project, since, self._filter_lines) as follower:
+                while not self.stopped.wait(UPDATE_INTERVAL):
+                    self._step(follower)
+        except Exception as error:
+            self._hub.publish("problem", f"votesync live no longer follows the cluster: {error}")
+            raise
+
+    def _read_past(self, until: float) -> None:
+        """Read the events before the first shown round, because elections, faults and crashes may still be in effect."""
+        for name in self.project.vote_loggers:
+            with contextlib.suppress(VotesyncError):  # a node on a host that is off
+                for line in read_state_lines(self._engine.raw_log(self.project, name), until):
+                    if (event := self._reader.read(line, time.monotonic())) is not None:
+                        self.feed.add_event(event, is_shown=False)
+
+    def _filter_lines(self, text: bytes) -> bytes:
+        """Apply the current filter, which `_start_over` replaces while the logs are being read."""
+        return self.log_filter.filter_lines(text)
+
+    def _step(self, follower: ClusterFollower) -> None:
+        now = time.monotonic()
+        for line in self._take_lines(follower):
+            self._add_line(line, now)
+        self.log_filter.measure(now)
+        self._read_manual_actions(now)
+        if now >= self._observe_at:
+            self._observe(now)
+        if self.feed.exchanges is not None:
+            self.feed.exchanges.add_file_rounds(self._file_reader.read_closed_rounds(), time.time_ns() // 1000)
+        # `now` is from before the logs were read, so that a slow step does not end the wait for lines that it has not read.
+        self._publish(self.feed.take_update(now))
+
+    def _take_lines(self, follower: ClusterFollower) -> Iterator[bytes]:
+        """Yield the needed lines among those that were read. Not every engine applies the filter itself."""
+        by_service: defaultdict[str, list[str]] = defaultdict(list)
+        with contextlib.suppress(VotesyncError):  # `_observe` reports an engine that does not answer
+            for line in follower.take_lines():
+                if self.feed.exchanges is not None:
+                    self.feed.exchanges.add_line(line)
+                by_service[line.service].append(f"{line.line}\n")
+        self.project = follower.project
+        for lines in by_service.values():
+            yield from self.log_filter.filter_lines("".join(lines).encode(errors="replace")).splitlines()
+
+    def _add_line(self, line: bytes, now: float) -> None:
+        event = self._reader.read(line, now)
+        if event is None:
+            return
+        is_first_vote = not self._logs_votes and not isinstance(event, Fault | Heal)
+        if event.position_before.cluster or is_first_vote:  # the former: `up --fresh` has begun another cluster
+            self._logs_votes = True
+            self._start_over()
+            self._hub.reset()
+            self._add_line(line, now)
+            return
+        if isinstance(event, PeerDown | Start):
+            self._observe_at = now
+        self.feed.add_event(event, is_shown=isinstance(event, RoundEvent) and self.log_filter.is_shown(event))
+
+    def _read_manual_actions(self, now: float) -> None:
+        run = store.current_run(self.project)
+        if run is None:
+            return
+        if not self._logs_votes and run.path != self._run_path:  # such nodes do not log that `up --fresh` has replaced them
+            self._start_over()
+            self._hub.reset()
+        path = run.path / store.MANUAL_ACTIONS
+        stamp = read_file_stamp(path)
+        if stamp != self._actions_stamp:
+            with contextlib.suppress(OSError):  # a run moves when it ends
+                self.feed.set_manual_actions(parse_manual_actions(path.read_bytes().splitlines()), now)
+            self._actions_stamp = stamp
+            self._observe_at = now
+
+    def _observe(self, now: float) -> None:
+        """Record which nodes are running."""
+        self._observe_at = now + OBSERVE_SECONDS
+        start_mono = now_mono()
+        start_wall = time.time()
+        try:
+            processes = observe_processes(self._engine, self.project, self.feed.state.nodes)
+        except VotesyncError as error:
+            self._report_problem(error.message)
+            return
+        self._report_problem("")
+        # Running nodes are dated before the query and the others after it, so that no event in between contradicts them.
+        running = {node: process for node, process in processes.items() if process == "running"}
+        others = {node: process for node, process in processes.items() if process != "running"}
+        self.feed.record_processes(running, start_mono, start_wall, time.monotonic())
+        self.feed.record_processes(others, now_mono(), time.time(), time.monotonic())
+
+    def _report_problem(self, problem: str) -> None:
+        if problem != self._problem:
+            self._problem = problem
+            self._hub.publish("problem", problem)
+
+    def _publish(self, update: FeedUpdate) -> None:
+        if update.rows or update.states or update.end != self._end:
+            self._end = update.end
+            states = update.states.to_json() if update.states else None
+            self._hub.append("update", {"rows": update.rows, "states": states, **self.describe_axis()})
+        if update.between is not None:
+            self._hub.publish("between", {"between": update.between, **self.describe_axis()})
+
+    def describe_axis(self) -> dict[str, Any]:
+        """Return the lanes, when the page's time began, and where it ends."""
+        feed = self.feed
+        lanes = [f"node {node}" for node in range(feed.lane_count)]
+        return {"lanes": lanes, "nodes": len(lanes), "began": feed.began or time.time(), "end": feed.end}
+
+    def find_rows_of_message(self, number: int, text: str, since: float) -> list[list[Any]]:
+        """Return the row of the round that has this message, which the sample of a busy cluster would leave out."""
+        project = self.project
+        try:
+            logs = self._engine.logs(project, project.vote_loggers, follow=False, since=since)
+            lines = [line.line for line in logs if mentions_round(line.line, number)]
+        except VotesyncError:  # the message is written anyway
+            return []
+        events = list(filter(None, map(LogReader().read, lines)))
+        return self.feed.build_single_round(events, number, partial(SharedFileReader(project.output).read_messages, keep=text))

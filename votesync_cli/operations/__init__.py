@@ -1,0 +1,1 @@
+"""How a project is changed: the operations that several commands share, so that no command has to call another one."""

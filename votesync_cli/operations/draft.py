@@ -1,0 +1,286 @@
+"""Drafts and saves the compose file. A file that the user wrote or edited is never lost."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import shutil
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.context import compose_file_path, compose_sources, read_project, resolve_project_name
+from votesync_cli.cluster.engines.docker.build_context import REPOSITORY, image_name, write_context
+from votesync_cli.cluster.project.compose.document import ComposeDocument
+from votesync_cli.cluster.project.compose.file import Authorship, authorship, load, read_text, render
+from votesync_cli.cluster.project.journals import find_marked_cluster, initial_member_count, is_compacted
+from votesync_cli.cluster.project.ownership import record_owner, require_own_data
+from votesync_cli.cluster.project.project_files import (
+    chown_to_invoking_user,
+    ensure_state_dir,
+    file_size,
+    invoking_user,
+    make_directory,
+    service_user,
+    translate_os_errors,
+    write_file,
+)
+from votesync_cli.cluster.project.recovery import recorded_generation
+from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
+from votesync_cli.cluster.project.spec import ClusterSpec, build_spec, flag_of
+from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
+from votesync_cli.evidence.runs import store
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.progress import Step, print_progress, report_step
+from votesync_cli.result import plural
+
+_SHARED_DIR = "shared_data"  # as in the template
+_USER = re.compile(r'^  user: "(\d+):(\d+)"$', re.MULTILINE)
+
+# Giving one of these options turns off the stored setting that conflicts with it.
+_CONFLICTS = {"tls": "insecure", "insecure": "tls", "node": "copies", "node_image": "copies"}
+_NOT_OURS = {"edited": "was edited since votesync wrote it", "foreign": "was not written by votesync"}
+
+
+@dataclass(frozen=True, slots=True)
+class ComposeDraft:
+    """The text of a compose file, and the project it describes. `old_text` is in the file now, and `author` wrote that."""
+
+    text: str
+    project: ComposeProject
+    old_text: str | None
+    author: Authorship | None
+
+    @property
+    def needs_write(self) -> bool:
+        """Whether the file has to be written."""
+        return self.text != self.old_text
+
+
+def draft_compose_file(
+    global_options: GlobalOptions, options: Mapping[str, Any], *, force: bool, from_defaults: bool = False, fresh: bool = False
+) -> ComposeDraft:
+    """Return the compose file for these options, without writing it.
+
+    Missing options are taken from the existing file, or from the defaults if `from_defaults` is set. With `fresh`, the
+    cluster starts over, so all of its nodes are initial members.
+
+    Raises: UsageError if that would change a file that the user wrote or edited; ComposeFileError.
+    """
+    requested = dict(options)
+    if global_options.engine in selection.REMOTE_ENGINES:
+        # Remote hosts share no directory, and their ports must be reachable from other machines.
+        requested = {"copies": True, "listen": "0.0.0.0", **options}
+    old_text, stored = _read_existing(compose_file_path(global_options), force=force, from_defaults=from_defaults)
+    author = authorship(old_text) if old_text is not None else None
+    settings = {} if from_defaults else stored
+    if old_text is not None and author in _NOT_OURS and not force:
+        different = sorted(name for name, value in requested.items() if settings.get(name) != value)
+        changed = [flag_of(name) for name in different]
+        if not from_defaults and not changed:
+            project = _parse_project(global_options, old_text)
+            _warn_of_other_version(project)
+            return ComposeDraft(old_text, project, old_text, author)
+        raise UsageError(
+            f"{', '.join(changed) or 'This'} would replace {compose_file_path(global_options)}, which {_NOT_OURS[author]}.",
+            "Use --force to replace it anyway (the old file is kept next to it), or name another file with --file.",
+        )
+    user = _service_user(global_options, None if from_defaults else old_text)
+    if "cluster" not in settings and not fresh:
+        settings = {**settings, "cluster": _find_cluster_name(compose_file_path(global_options).parent)}
+    spec = _build_spec(global_options, settings, requested, user)
+    state_dir = compose_file_path(global_options).parent / ".votesync"
+    generation = max(spec.generation, recorded_generation(state_dir))
+    first = None if fresh else _initial_node_count(global_options, stored, spec)
+    spec = replace(spec, first=first, generation=generation)
+    has_compacted = not fresh and is_compacted(state_dir)
+    text = render(spec, is_compacted=has_compacted)
+    project = _parse_project(global_options, text)
+    if project.exposed_service is not None and not project.is_secured:  # an override file may publish the ports, too
+        text = render(spec, is_exposed=True, is_compacted=has_compacted)
+        project = load(compose_sources(global_options), global_options.project, text)
+    return ComposeDraft(text, project, old_text, author)
+
+
+def read_or_draft_project(global_options: GlobalOptions) -> tuple[ComposeProject, Mapping[str, Any]]:
+    """Read the project. If only its data is left, draft one that fits the data, and also return the options for that.
+
+    Raises: UsageError, ComposeFileError, EnvironmentFault.
+    """
+    file = compose_file_path(global_options)
+    shared_dir = file.parent / _SHARED_DIR
+    state_dir = file.parent / ".votesync"
+    outputs = [path for pattern in (OUTPUT_FILE, f"node_*/{OUTPUT_FILE}") for path in shared_dir.glob(pattern)]
+    journal_count = len(list(state_dir.glob("data/*/state")))
+    if os.path.lexists(file) or not (outputs or journal_count):
+        return read_project(global_options), {}
+    _, marker_count = find_marked_cluster(shared_dir) or ("", 0)
+    longest = max(outputs, key=file_size, default=shared_dir / OUTPUT_FILE)
+    has_copies = is_compacted(state_dir) or longest.parent != shared_dir
+    options = {"nodes": max(marker_count, journal_count) or None, "copies": has_copies}
+    return draft_compose_file(global_options, options, force=False).project, options
+
+
+def read_last_run_settings(state_dir: Path) -> Mapping[str, Any]:
+    """Return the settings of the cluster that ran last in a directory. Empty if no run is recorded."""
+    run = store.latest_run(state_dir / store.RUNS)
+    settings = None if run is None else store.read_json(run.path / store.SETTINGS).get("cluster")
+    return settings if isinstance(settings, dict) else {}
+
+
+def _find_cluster_name(directory: Path) -> object:
+    """Return the name of the cluster whose data is in a directory, or None. The directory may have had another name."""
+    state_dir = directory / ".votesync"
+    if marked := find_marked_cluster(directory / _SHARED_DIR):
+        return marked[0]
+    return read_last_run_settings(state_dir).get("cluster") if any(state_dir.glob("data/*/state")) else None
+
+
+def _warn_of_other_version(project: ComposeProject) -> None:
+    """Print a note if an edited file names another version's image, which makes outdated nodes look up to date."""
+    if not re.fullmatch(REPOSITORY + ":[0-9a-f]{12}", project.image):
+        return
+    image = image_name(project.base_image)
+    if project.image != image:
+        print_progress(
+            f"note: {project.file.name} names the image of another votesync. To upgrade running nodes, set `image` to {image}."
+        )
+
+
+def _initial_node_count(global_options: GlobalOptions, stored: Mapping[str, Any], spec: ClusterSpec) -> int | None:
+    """Return the number of nodes that the cluster started with, or None if that number has never changed.
+
+    The journals are consulted, because the old file may describe a cluster that never ran. `stored` has the old
+    file's settings.
+    """
+    if spec.has_custom_nodes:  # custom nodes have no journals
+        return None
+    started = initial_member_count(compose_file_path(global_options).parent / ".votesync")
+    if started is None:
+        return None
+    first = stored.get("first")
+    if isinstance(first, int):
+        return first
+    return started if started != spec.nodes else None
+
+
+def save_draft(draft: ComposeDraft) -> None:
+    """Write the file, the image's build context and the directories, so that plain docker compose works with them too.
+
+    Raises: CheckFailed if they are another project's; EnvironmentFault.
+    """
+    project = draft.project
+    require_own_data(project)
+    path = project.file
+    if draft.needs_write:
+        if draft.author in _NOT_OURS:
+            backup = path.with_name(path.name + ".old")
+            with translate_os_errors(backup):
+                shutil.copyfile(path, backup)
+                chown_to_invoking_user(backup)
+            print_progress(f"Kept the old file as {backup.name}.")
+        write_file(path.resolve(), draft.text)  # resolved, so that a symlink is not replaced
+        line = f"{'Wrote' if draft.author is None else 'Rewrote'} {path.name} ({plural(len(project.nodes), 'node')})."
+        report_step(Step("file", path.name, "written", "done"), line)
+    create_service_files(project)
+
+
+def create_service_files(project: ComposeProject) -> None:
+    """Create what the services mount or are built from, unless it exists.
+
+    Raises: EnvironmentFault.
+    """
+    if note := ensure_state_dir(project.state_dir):
+        print_progress(f"note: {note}")
+    _make_certificates(project)
+    create_mounted_directories(project)
+    if project.build is not None and project.build.context == project.state_dir / "image":
+        write_context(project.build.context)
+
+
+def create_mounted_directories(project: ComposeProject) -> None:
+    """Create the directories that the services mount, unless they exist, and record that they are this project's.
+
+    Raises: EnvironmentFault.
+    """
+    for service in project.services:
+        for mount in service.volumes:
+            make_directory(mount.source, service_user(service))
+    record_owner(project)
+
+
+def _make_certificates(project: ComposeProject) -> None:
+    """Create the certificates that the project's services need."""
+    if any("TLS_CA" in service.environment for service in project.services):
+        from votesync_cli.cluster.project.certificates import authority_of  # imported late: most clusters have no TLS
+
+        authority = authority_of(project)
+        for node in project.nodes:
+            authority.node_certificate(node.id)
+
+
+def _read_existing(path: Path, *, force: bool, from_defaults: bool) -> tuple[str | None, Mapping[str, Any]]:
+    """Return the text and the settings of the existing file. A damaged file that will be replaced has no settings."""
+    if not os.path.lexists(path):
+        return None, {}
+    text = ""
+    try:
+        text = read_text(path)
+        settings = ComposeDocument((path.name, text)).settings if text else {}
+    except ComposeFileError:
+        if force or (from_defaults and text):
+            return text, {}
+        raise
+    return text, {name: value.replace("$$", "$") if isinstance(value, str) else value for name, value in settings.items()}
+
+
+def _service_user(global_options: GlobalOptions, old_text: str | None) -> tuple[int, int]:
+    """Return the uid and gid that the services run as: the user's, or root's inside the containers of rootless Docker.
+
+    The old file's value is kept if it is one of these two.
+    """
+    user = invoking_user()
+    match = _USER.search(old_text or "")
+    before = (int(match[1]), int(match[2])) if match is not None else None
+    if before in {user, (0, 0)}:
+        return before
+    if user != (0, 0) and global_options.engine in {None, "auto", "docker"}:
+        with contextlib.suppress(EnvironmentFault), contextlib.closing(selection.connect_docker()) as docker:
+            return (0, 0) if docker.rootless else user
+    return user
+
+
+def _build_spec(
+    global_options: GlobalOptions, settings: Mapping[str, Any], requested: Mapping[str, Any], user: tuple[int, int]
+) -> ClusterSpec:
+    """Merge the requested options into the stored settings."""
+    base = os.environ.get("VOTESYNC_BASE_IMAGE")
+    cluster = settings.get("cluster")
+    name = cluster if isinstance(cluster, str) else resolve_project_name(global_options)[:63]
+    if base:
+        requested = {"base_image": base, **requested}
+    overridden = {_CONFLICTS[option] for option, value in requested.items() if value and option in _CONFLICTS}
+    settings = {option: value for option, value in settings.items() if option not in overridden}
+    if not requested.keys().isdisjoint({"node", "node_image"}):  # a new custom node: drop the old one's settings
+        requested = {**requested, "node_dir": _working_directory_from(compose_file_path(global_options).parent.resolve())}
+        settings = {name: value for name, value in settings.items() if name not in {"node", "node_image", "node_protocol"}}
+    spec = build_spec(settings, requested, cluster=name, image="votesync-node:unnamed", uid=user[0], gid=user[1])
+    return replace(spec, image=image_name(spec.base_image))
+
+
+def _working_directory_from(directory: Path) -> str:
+    """Return the current directory, where the `--node` command runs, as a path for the compose file in `directory`."""
+    current = Path.cwd()
+    if current.is_relative_to(directory):
+        return f"./{current.relative_to(directory)}".removesuffix("/.")
+    return str(current)
+
+
+def _parse_project(global_options: GlobalOptions, text: str) -> ComposeProject:
+    project = load(compose_sources(global_options), global_options.project, text)
+    for note in project.notes:
+        print_progress(f"note: {note}")
+    return project

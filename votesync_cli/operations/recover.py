@@ -1,0 +1,264 @@
+"""Recovers a cluster in two phases, so that an interruption at any point does no harm (invariant 112).
+
+`prepare_recovery` writes the new journals and the new file beside the old ones, and ends by writing a plan. Until then the
+old cluster is untouched. `install_recovery` puts everything in place; each of its steps can be repeated, and once it has
+recorded the new generation, no node starts until all are done.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, replace
+from functools import partial
+from pathlib import Path
+
+from node_runtime import platform
+from node_runtime.protocol.codec import MAX_FRAME
+from node_runtime.recovery.old_file import parse_messages
+from node_runtime.recovery.rebuild import NewNode, rebuild
+from node_runtime.recovery.salvage import Salvage
+from node_runtime.recovery.survivors import LOCAL_DISK
+from votesync_cli.advice import format_command
+from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.base import Engine
+from votesync_cli.cluster.project import journals, recovery
+from votesync_cli.cluster.project.certificates import authority_of
+from votesync_cli.cluster.project.project_files import (
+    HISTORY_DIR,
+    chown_to_invoking_user,
+    complete_file,
+    file_starts_with,
+    make_directory,
+    relative_to_cwd,
+    replace_atomically,
+    service_user,
+    write_file,
+)
+from votesync_cli.cluster.project.recovery import RecoveryDir
+from votesync_cli.cluster.project.services import JOURNAL_DIR, ComposeProject, Service
+from votesync_cli.cluster.project.state import Intent
+from votesync_cli.errors import CheckFailed
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.draft import draft_compose_file, save_draft
+from votesync_cli.operations.hard_links import separate_output
+from votesync_cli.operations.recover_histories import count_lost_acks, find_sent_lines, write_without_lost_acks
+from votesync_cli.operations.remains import Remains, convert_recovery_errors, data_dir_of
+from votesync_cli.operations.remove import remove_cluster
+from votesync_cli.operations.survey import diagnose_project
+from votesync_cli.progress import print_progress
+
+
+@dataclass(frozen=True, slots=True)
+class RecoveryPlan:
+    """Everything that `install_recovery` needs. `identities` (of the new journals) and `old_keys` are hex, by service."""
+
+    engine: str
+    generation: int
+    stamp: str
+    size: int
+    lost_acks: int
+    identities: Mapping[str, str]
+    old_keys: Mapping[str, str]
+
+
+def read_plan(project: ComposeProject) -> RecoveryPlan | None:
+    """Return the plan of a recovery that has to be finished, if there is one.
+
+    Raises: CheckFailed if it is damaged.
+    """
+    path = RecoveryDir(project).plan
+    if not recovery.is_installation_begun(project):
+        return None
+    try:
+        return RecoveryPlan(**json.loads(path.read_bytes()))
+    except (OSError, ValueError, TypeError) as error:
+        raise CheckFailed(f"Cannot read {path}: {error}.", f"Remove it, and run {format_command('recover')} again.") from None
+
+
+# --- the first phase ---
+
+
+def prepare_recovery(engine: Engine, project: ComposeProject, remains: Remains) -> tuple[RecoveryPlan, Salvage]:
+    """Write the new cluster's files under temporary names. The old nodes have to be stopped.
+
+    Raises: VotesyncError.
+    """
+    staging = RecoveryDir(project)
+    is_remote = engine.name in selection.REMOTE_ENGINES
+    generation = recovery.current_generation(project) + 1
+    old_keys = {node.name: authority_of(project).key_fingerprint(node.id) for node in project.nodes if project.is_secured}
+    with convert_recovery_errors(project):
+        _clear_staging(project)
+        nodes = []
+        for node in project.nodes:
+            data_dir = staging.uploads / node.name if is_remote else _staged_dir(project, node)
+            config = replace(remains.configs[node.id], generation=generation, data_dir=str(data_dir))
+            address = f"{node.name}:{config.peer_address.port}"
+            nodes.append(NewNode(LOCAL_DISK, config, address, bytes.fromhex(old_keys.get(node.name, ""))))
+        find_sent = partial(find_sent_lines, project.shared_dir / HISTORY_DIR)
+        rebuilt = rebuild(remains.survivors, remains.files, nodes, LOCAL_DISK, str(staging.output), find_sent)
+        for node in project.nodes:
+            if is_remote:  # this machine has copies of the journals, as after any `verify`
+                journal = staging.uploads / node.name / JOURNAL_DIR
+                shutil.copytree(journal, _staged_dir(project, node) / JOURNAL_DIR, copy_function=os.link)
+            _chown_tree(_staged_dir(project, node), service_user(node))
+        lost_acks = _stage_histories(project, rebuilt.salvage)
+    identities = {node.name: rebuilt.identities[node.id].hex() for node in project.nodes}
+    size = rebuilt.salvage.log.last.end
+    plan = RecoveryPlan(engine.name, generation, journals.timestamp(), size, lost_acks, identities, old_keys)
+    write_file(staging.plan, json.dumps(asdict(plan), indent=1) + "\n")
+    return plan, rebuilt.salvage
+
+
+def _clear_staging(project: ComposeProject) -> None:
+    """Remove what an earlier attempt had prepared."""
+    staging = RecoveryDir(project)
+    recovery.discard_plan(project)
+    for path in (staging.path, *(_staged_dir(project, node) for node in project.nodes)):
+        if path.exists():
+            shutil.rmtree(path)
+    make_directory(staging.histories)
+
+
+def _stage_histories(project: ComposeProject, salvage: Salvage) -> int:
+    """Write the histories that change, and return the number of acknowledged messages that are lost."""
+    last_seq = salvage.log.sessions.last_seq
+    lost = count_lost_acks(project.shared_dir / HISTORY_DIR, last_seq)
+    for path in lost:
+        staged = RecoveryDir(project).histories / path.name
+        write_without_lost_acks(path, staged, last_seq)
+        platform.sync_path(staged)
+    platform.sync_path(RecoveryDir(project).histories)
+    return sum(lost.values())
+
+
+def _staged_dir(project: ComposeProject, node: Service) -> Path:
+    return _path_on_same_disk(project, node, RecoveryDir(project).path, "recovered")
+
+
+def _path_on_same_disk(project: ComposeProject, node: Service, usual: Path, suffix: str) -> Path:
+    """Return a path to or from which a data directory can be renamed: below `usual`, unless it may be on another disk."""
+    data_dir = data_dir_of(node).resolve()
+    if data_dir.is_relative_to(project.state_dir.resolve()):
+        return usual / node.name
+    if data_dir.parent == (project.state_dir / "data").resolve():  # beside the journals, it would be taken for one
+        return data_dir.parent / suffix / node.name
+    return data_dir.with_name(f"{data_dir.name}-{suffix}")
+
+
+def _chown_tree(directory: Path, owner: tuple[int, int] | None) -> None:
+    for path in (directory, *directory.rglob("*")):
+        chown_to_invoking_user(path, owner)
+
+
+# --- the second phase ---
+
+
+def install_recovery(
+    global_options: GlobalOptions, engine: Engine, project: ComposeProject, plan: RecoveryPlan, *, is_resumed: bool = False
+) -> ComposeProject:
+    """Remove the old cluster's services, move its files aside, and put the new ones in their place.
+
+    If the plan `is_resumed`, a file may have got messages that the plan lacks. It is then left as it is.
+
+    Returns the project as the compose file describes it afterwards. Raises: VotesyncError.
+    """
+    staging = RecoveryDir(project)
+    remove_cluster(engine, project)
+    for line in engine.discard_remote_data(project):  # with no service left, this only forgets the volumes on other hosts
+        print_progress(line)
+    diagnose_project(engine, project).require(Intent.DISCARD)
+    recovery.record_generation(project, plan.generation)
+    with convert_recovery_errors(project):
+        journals.mark_recovered(project, {} if plan.engine in selection.REMOTE_ENGINES else plan.identities)
+        _install_journals(project, plan)
+        for output in journals.find_outputs(project):
+            if not file_starts_with(staging.output, output) and not (is_resumed and _continues(output, staging.output)):
+                _move_output_aside(output, plan.stamp)
+        for node_id, output in project.outputs.items():
+            separate_output(output)
+            complete_file(staging.output, output, service_user(project.find_service(str(node_id))))
+        _install_histories(project, plan)
+    for node in project.nodes:
+        if plan.old_keys.get(node.name) and authority_of(project).key_fingerprint(node.id) == plan.old_keys[node.name]:
+            authority_of(project).renew(node.id)
+    record = {"generation": plan.generation, "at": plan.stamp, "size": plan.size, "lost_acks": plan.lost_acks}
+    recovery.record_recovery(project.shared_dir / HISTORY_DIR, record)
+    journals.record_member_count(project)  # the draft takes the initial members from it
+    draft = draft_compose_file(global_options, {}, force=False)
+    save_draft(draft)
+    with convert_recovery_errors(project):
+        staging.plan.unlink()
+        platform.sync_path(staging.path)
+        if not staging.uploads.exists():
+            shutil.rmtree(staging.path)
+    return draft.project
+
+
+def old_generation_dir(project: ComposeProject, plan: RecoveryPlan) -> Path:
+    """Return the directory that keeps the journals and histories of the old cluster."""
+    return project.state_dir / f"old-{plan.stamp}-generation-{plan.generation - 1}"
+
+
+def _install_journals(project: ComposeProject, plan: RecoveryPlan) -> None:
+    old = old_generation_dir(project, plan)
+    make_directory(old)
+    wanted = {data_dir_of(node).resolve() for node in project.nodes}
+    for former in (project.state_dir / "data").glob("cluster_sync_*"):
+        if former.resolve() not in wanted:
+            _rename(former, old / former.name)
+    for node in project.nodes:
+        staged = _staged_dir(project, node)
+        data_dir = data_dir_of(node).resolve()
+        if not staged.exists():
+            continue  # installed before an interruption
+        if data_dir.exists():
+            kept = _path_on_same_disk(project, node, old, old.name)
+            make_directory(kept.parent)
+            _rename(data_dir, kept)
+        make_directory(data_dir.parent)
+        _rename(staged, data_dir)
+
+
+def _continues(output: Path, recovered: Path) -> bool:
+    """Return whether a file has the recovered log, and another message after it."""
+    with output.open("rb") as stream:
+        stream.seek(recovered.stat().st_size)
+        return bool(parse_messages(stream.read(MAX_FRAME), lambda _: 0)) and file_starts_with(output, recovered)
+
+
+def _move_output_aside(output: Path, stamp: str) -> None:
+    kept = output.with_name(f"output-{stamp}.txt")
+    if kept.exists():  # from before an interruption
+        kept = output.with_name(f"output-{stamp}-{os.urandom(2).hex()}.txt")
+    _rename(output, kept)
+    print_progress(f"Moved {relative_to_cwd(output)} to {kept.name}: it has bytes that are not in the recovered log.")
+
+
+def _install_histories(project: ComposeProject, plan: RecoveryPlan) -> None:
+    history = project.shared_dir / HISTORY_DIR
+    for staged in sorted(RecoveryDir(project).histories.glob("*.jsonl")):
+        original = old_generation_dir(project, plan) / HISTORY_DIR / staged.name
+        if not original.exists():
+            _copy_durably(history / staged.name, original)
+        _copy_durably(staged, history / staged.name)
+        staged.unlink()
+    if plan.engine in selection.REMOTE_ENGINES:  # the clients get new volumes, whose histories would be copied over these
+        for path in history.glob("client_*.jsonl"):
+            if path.suffixes == [".jsonl"]:
+                _rename(path, path.with_suffix(f".generation-{plan.generation - 1}.jsonl"))
+
+
+def _copy_durably(source: Path, target: Path) -> None:
+    """Copy a file, so that `target` is complete or unchanged."""
+    with replace_atomically(target) as draft:
+        shutil.copyfile(source, draft)
+
+
+def _rename(source: Path, target: Path) -> None:
+    source.rename(target)
+    platform.sync_path(target.parent)
+    platform.sync_path(source.parent)

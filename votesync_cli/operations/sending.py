@@ -1,0 +1,239 @@
+"""Finds the nodes for `send`, and finds them again whenever none answers.
+
+One `Sender` in this process numbers the lines and sends them. Where this machine cannot reach the nodes' ports, its connections
+go through the engine instead: `docker exec`, or the supervisors of a swarm.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Any, Protocol
+
+from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials, read_access
+from node_runtime.client.places import ClusterLocation, locate
+from node_runtime.client.queries import IdentityQuery
+from node_runtime.client.sockets import TunnelAddress, run_query
+from node_runtime.errors import NodeError
+from node_runtime.load.sender import LineBatch, Replies, Sender, SendJob
+from node_runtime.protocol.config import parse_peers
+from node_runtime.tls import TlsError, client_context
+from votesync_cli.advice import format_command
+from votesync_cli.cluster.engines.base import Engine, ServiceState
+from votesync_cli.cluster.engines.cluster_id import read_cluster_id
+from votesync_cli.cluster.engines.context import running_nodes
+from votesync_cli.cluster.engines.selection import REMOTE_ENGINES
+from votesync_cli.cluster.engines.tunnels import NoTunnel
+from votesync_cli.cluster.project.project_files import make_directory
+from votesync_cli.cluster.project.services import ComposeProject, Service
+from votesync_cli.errors import CommandFailed, EnvironmentFault, UsageError, VotesyncError
+from votesync_cli.operations.access_file import load_access
+from votesync_cli.operations.sending_by_command import CommandRoute
+from votesync_cli.progress import print_progress
+
+_PROBE_SECONDS = 2.0
+
+ProjectOpener = Callable[[], contextlib.AbstractContextManager[tuple[Engine, ComposeProject]]]
+
+
+class Route(Protocol):
+    """Sends the batches of one job; see `Sender`."""
+
+    def deliver(self, batch: LineBatch) -> dict[str, Any] | None: ...
+    def close(self) -> None: ...
+
+
+def open_access_route(file: Path, node: str | None, job: SendJob, *, failover: bool) -> Route:
+    """Return a route to the nodes of an access file, beginning with `node`. Raises: UsageError."""
+    location = ClusterLocation(load_access(file))
+    return _open_listed_route(str(file), location, lambda: ClusterLocation(read_access(str(file))), node, job, failover)
+
+
+def open_named_route(where: str, node: str | None, job: SendJob, *, failover: bool) -> Route:
+    """Return a route to the cluster that $VOTESYNC names, which is found as the library finds it. Raises: UsageError."""
+    try:
+        location = locate(where)
+    except NodeError as error:
+        raise UsageError(f"$VOTESYNC names no cluster: {str(error).rstrip('.')}.", "Correct it, or unset it.") from None
+    return _open_listed_route(where, location, partial(locate, where), node, job, failover)
+
+
+def _open_listed_route(
+    name: str, location: ClusterLocation, find: Callable[[], ClusterLocation], node: str | None, job: SendJob, failover: bool
+) -> Sender:
+    def choose_nodes(found: ClusterLocation) -> ClusterLocation:
+        nodes = sorted(found.access.nodes, key=lambda entry: str(entry[0]) != node)
+        return found._replace(access=found.access._replace(nodes=tuple(nodes if failover else nodes[:1])))
+
+    listed = [str(entry) for entry, _ in location.access.nodes]
+    if node is not None and node not in listed:
+        raise UsageError(f"{name} does not list node {node}.", f"Nodes: {', '.join(listed)}.")
+    return Sender(job, choose_nodes(location), lambda: choose_nodes(find()))
+
+
+class ProjectRoute:
+    """The route to a project's nodes, beginning with `node` or else the first running one. Its first batch looks for them.
+
+    While no node answers, it calls `reopen`, because the compose file, the keys and the engine may have changed.
+    """
+
+    def __init__(
+        self,
+        engine: Engine,
+        project: ComposeProject,
+        node: str | None,
+        job: SendJob,
+        *,
+        failover: bool,
+        reopen: ProjectOpener | None = None,
+    ) -> None:
+        self._engine = engine
+        self._project = project
+        self._preferred = project.find_node(node) if node is not None else None
+        self._job = job
+        self._failover = failover
+        self._reopen = reopen
+        self._reopened = contextlib.ExitStack()
+        self._route: Route | None = None
+        self._problem = ""  # why the last search or the last connection through the engine failed
+
+    def deliver(self, batch: LineBatch) -> dict[str, Any] | None:
+        """See `Sender`. Raises: CommandFailed if no node is running when the first batch comes, EnvironmentFault."""
+        self._route = self._route or self._open_route()
+        self._problem = ""
+        failure = self._route.deliver(batch)
+        if failure is not None and failure["code"] == "unknown" and self._problem:
+            failure["hint"] = self._problem
+        return failure
+
+    def send(self, data: bytes, first_time: int) -> Replies:
+        """Deliver whole lines, and return their replies."""
+        batch = LineBatch(data, first_time)
+        return batch.list_replies(self._job.session, self.deliver(batch))
+
+    def close(self) -> None:
+        with self._reopened:
+            if self._route is not None:
+                self._route.close()
+
+    def _open_route(self) -> Route:
+        nodes = self._choose_nodes()
+        if self._engine.name in REMOTE_ENGINES and not self._has_tunnels(nodes):
+            return CommandRoute(self._engine, self._project, self._choose_nodes, self._job)
+        job = self._job
+        if self._project.has_custom_nodes and job.is_new:
+            job = SendJob(job.session, 1, job.timeout)  # a node that reports a wrong last number must not cause new numbers
+        return Sender(job, self._locate_nodes(nodes), self._find_again)
+
+    def _has_tunnels(self, nodes: Sequence[Service]) -> bool:
+        try:
+            self._engine.connect_to_node(self._project, nodes[0]).close()
+        except VotesyncError as error:  # the sender tries again, and tries the other nodes
+            return not isinstance(error, NoTunnel)
+        return True
+
+    def _find_again(self) -> ClusterLocation:
+        """Look for the nodes from the start. Raises: NodeError, upon which the sender keeps the location that it has."""
+        try:
+            if self._reopen is not None:
+                with contextlib.ExitStack() as stack:
+                    self._engine, self._project = stack.enter_context(self._reopen())
+                    self._reopened.close()
+                    self._reopened = stack.pop_all()
+            location = self._locate_nodes(self._choose_nodes())
+        except VotesyncError as error:
+            self._problem = f"{error.message} {error.hint}".strip()
+            raise NodeError(error.message) from None
+        self._problem = ""
+        return location
+
+    def _choose_nodes(self) -> list[Service]:
+        """Return the running nodes to send through, the preferred one first."""
+        preferred = self._preferred
+        nodes = running_nodes(self._engine, self._project)
+        if preferred is not None:
+            nodes.sort(key=lambda service: service.name != preferred.name)
+            if nodes[0].name != preferred.name:
+                if not self._failover:
+                    hint = f"Run {format_command(f'start {preferred.id}')} first."
+                    raise CommandFailed(f"{preferred.display_name} is not running.", hint)
+                print_progress(f"{preferred.display_name} is not running. Sending through {nodes[0].display_name}.")
+        self._preferred = nodes[0]
+        return nodes if self._failover else nodes[:1]
+
+    def _locate_nodes(self, nodes: Sequence[Service]) -> ClusterLocation:
+        """Return how this machine reaches these nodes. Raises: EnvironmentFault if their keys cannot be read."""
+        project = self._project
+        is_remote = self._engine.name in REMOTE_ENGINES
+        states = {} if is_remote else {state.service: state for state in self._engine.observe(project)}
+        first = states.get(nodes[0].name)
+        credentials = self._read_credentials(nodes[0])
+        access = self._find_direct_access(nodes, states, credentials)
+        if access is None:
+            tunnels = tuple((node.id, TunnelAddress(node.name, 0, partial(self._open_tunnel, node))) for node in nodes)
+            access = Access(project.cluster, tunnels, credentials._replace(cluster_id=first.cluster_id if first else None))
+            if first is not None and first.is_misplaced:
+                return ClusterLocation(access)  # a history here may be about another file than the one beside it
+        history = self._engine.find_history_dir(project)
+        with contextlib.suppress(EnvironmentFault):  # the writer warns that it cannot keep a history
+            make_directory(history)
+        return ClusterLocation(access, None, history)
+
+    def _find_direct_access(
+        self, nodes: Sequence[Service], states: Mapping[str, ServiceState], credentials: Credentials
+    ) -> Access | None:
+        """Return the nodes' addresses, if that of the first one leads to this cluster.
+
+        The ports of a remote Docker, for example, are not on this machine, where another cluster may have the same ones.
+        """
+        cluster_id = read_cluster_id(self._project)
+        addresses = {node.id: states[node.name].client_address if node.name in states else None for node in nodes}
+        if self._project.has_custom_nodes or cluster_id is None or None in addresses.values():
+            return None
+        listed = tuple((node, parse_peers("nodes", f"0={address}")[0]) for node, address in addresses.items())
+        access = Access(self._project.cluster, listed, credentials._replace(cluster_id=cluster_id))
+        with contextlib.suppress(NodeError):  # no answer
+            if run_query(IdentityQuery(), access._replace(nodes=listed[:1]), _PROBE_SECONDS):
+                return access
+        return None
+
+    def _open_tunnel(self, node: Service) -> socket.socket:
+        try:
+            tunnel: socket.socket = self._engine.connect_to_node(self._project, node)
+        except VotesyncError as error:
+            self._problem = self._problem or error.message
+            raise ConnectionRefusedError(error.message) from None
+        return tunnel
+
+    def _read_credentials(self, node: Service) -> Credentials:
+        """Return what a client of this node needs. Raises: EnvironmentFault, CommandFailed."""
+        try:
+            if self._engine.name in REMOTE_ENGINES:
+                from votesync_cli.cluster.project.certificates import authority_of
+
+                authority = authority_of(self._project)
+                return Credentials.from_env({"TLS_CA": str(authority.ca_file), "CLIENT_TOKEN_FILE": str(authority.token_file)})
+            credentials = NO_CREDENTIALS
+            if path := node.environment.get("TLS_CA"):
+                credentials = credentials._replace(tls=client_context(self._read_node_file(node, path)))
+            if path := node.environment.get("CLIENT_TOKEN_FILE"):
+                credentials = credentials._replace(token=self._read_node_file(node, path).strip())
+        except TlsError as error:
+            raise EnvironmentFault(
+                f"Cannot use the keys of the cluster: {error}.", f"See {format_command('status')}."
+            ) from None
+        return credentials
+
+    def _read_node_file(self, node: Service, path: str) -> str:
+        """Return a file as the node sees it. If it is not mounted, or is another user's, a command beside the node reads it."""
+        host_path = node.host_path(path)
+        if host_path is not None:
+            with contextlib.suppress(OSError):
+                return host_path.read_text("ascii", "replace")
+        result = self._engine.run_command(self._project, node.name, ["cat", path])
+        if result.code:
+            raise EnvironmentFault(f"Cannot read {host_path or path}.", "Check its name and permissions.")
+        return result.stdout.decode("ascii", "replace")

@@ -1,0 +1,158 @@
+"""Kills, stops, starts, pauses and resumes services, several at once."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+from votesync_cli.advice import format_command
+from votesync_cli.chaos.fault_parser import ROLES
+from votesync_cli.chaos.inject import resolve_role
+from votesync_cli.cluster.deploy.exits import explain_exit, find_failed_starts
+from votesync_cli.cluster.deploy.membership import transfer_leadership
+from votesync_cli.cluster.engines.base import Engine, ServiceState
+from votesync_cli.cluster.engines.context import observe_service, open_project
+from votesync_cli.cluster.engines.node_status import no_response_reason
+from votesync_cli.cluster.engines.polling import query_in_parallel
+from votesync_cli.cluster.project.services import ComposeProject, Service
+from votesync_cli.errors import CommandFailed, UsageError, VotesyncError, nearest
+from votesync_cli.evidence.runs import recorder
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.start import prepare_start
+from votesync_cli.progress import print_progress
+from votesync_cli.result import Said
+
+_DOWN = ("created", "exited", "dead")
+_RUNNING = ("running", "restarting")
+_PAUSED = ("paused",)
+_CLIENTS = "clients"
+
+
+class Action(NamedTuple):
+    """What a command does to a service. In the `refused` states that is an error; in the `done` states it is unnecessary.
+
+    With `starts`, the action has failed if the service exits at once.
+    """
+
+    past_tense: str
+    run: Callable[[Engine, ComposeProject, str], None]
+    refused: Sequence[str] = ()
+    done: Sequence[str] = ()
+    starts: bool = False
+
+
+class _Outcome(NamedTuple):
+    """A service after an action, and whether the action had to do anything."""
+
+    service: ServiceState
+    has_changed: bool
+
+
+def _stop(engine: Engine, project: ComposeProject, name: str) -> None:
+    if observe_service(engine, project, name).state in _PAUSED:
+        engine.unpause(project, name)  # a paused process cannot handle SIGTERM
+    elif project.service(name).role == "node":
+        transfer_leadership(engine, project, name)
+    engine.stop(project, name, project.service(name).stop_grace_period)
+
+
+def _restart(engine: Engine, project: ComposeProject, name: str) -> None:
+    _stop(engine, project, name)
+    engine.start(project, name)
+
+
+ACTIONS = {
+    "kill": Action("Killed", lambda engine, *service: engine.kill(*service), refused=_DOWN),
+    "stop": Action("Stopped", _stop),
+    "start": Action("Started", lambda engine, *service: engine.start(*service), refused=_PAUSED, done=_RUNNING, starts=True),
+    "restart": Action("Restarted", _restart, refused=_PAUSED, starts=True),
+    "pause": Action("Paused", lambda engine, *service: engine.pause(*service), refused=_DOWN, done=_PAUSED),
+    "unpause": Action("Resumed", lambda engine, *service: engine.unpause(*service), refused=_DOWN, done=_RUNNING),
+}
+
+
+def apply_action(global_options: GlobalOptions, command: str, nodes: Sequence[str], *, check: bool = True) -> Iterator[Said]:
+    """Apply one of the `ACTIONS` to all of these services at once. With `check`, make sure that those it starts stay up.
+
+    Raises: UsageError for an unknown service; CommandFailed for a service in a `refused` state. If one word selects several
+    services, as `majority` does, those in such a state are skipped instead.
+    """
+    action = ACTIONS[command]
+    with open_project(global_options) as (engine, project):
+        typed = [project.to_service_name(text) for text in nodes]
+        selected = [_select_services(engine, project, text) for text in typed]
+        targets = {service.name: service for services in selected for service in services}
+        named_directly = {services[0].name for services in selected if len(services) == 1}
+
+        recreated = set[str]()
+        if action.starts:
+            observed = engine.observe(project)
+            skipped = {service.service for service in observed if service.state in (*action.refused, *action.done)}
+            recreated = prepare_start(engine, project, targets.keys() - skipped, observed)
+
+        def apply(name: str) -> _Outcome | None:
+            before = observe_service(engine, project, name)
+            if name in recreated:
+                return _Outcome(before, has_changed=True)
+            if before.state in action.refused and name not in named_directly:
+                return None
+            if before.state in action.refused:
+                raise _wrong_state_error(command, targets[name], before.state)
+            if before.state in action.done:
+                return _Outcome(before, has_changed=False)
+            action.run(engine, project, name)
+            return _Outcome(observe_service(engine, project, name), has_changed=True)
+
+        outcomes, errors = query_in_parallel(targets, apply)
+        if action.starts and check:
+            started = [name for name, outcome in outcomes.items() if outcome is not None and outcome.has_changed]
+            for service in find_failed_starts(engine, project, started):
+                del outcomes[service.service]
+                errors[service.service] = explain_exit(engine, project, service, command)
+    if not errors and not any(outcomes.values()):
+        raise CommandFailed(f"There is nothing to {command}.", f"See {format_command('ps')}.")
+    return _report_outcomes(project, command, filter(None, outcomes.values()), list(errors.values()), typed)
+
+
+def _report_outcomes(
+    project: ComposeProject, command: str, done: Iterable[_Outcome], errors: list[VotesyncError], typed: Sequence[str]
+) -> Iterator[Said]:
+    """Yield a sentence for each service, changed or not, and then raise the first error.
+
+    A service that the user `typed` by name is also shown by name, because its id is one less than the number in it.
+    """
+    for service, has_changed in done:
+        name = service.service
+        if has_changed:
+            recorder.record_manual_action(project, command, name)
+        facts = {"project": project.name, "service": name, "role": service.role, "id": service.id, "state": service.state}
+        title = project.find_service(name).display_name
+        if name in typed:
+            title += f" ({name})"
+        prefix = ACTIONS[command].past_tense if has_changed else f"Already {service.state}:"
+        yield Said(command, f"{prefix} {title}", facts)
+    for error in errors[1:]:
+        print_progress(error.message)
+    if errors:
+        raise errors[0]
+
+
+def _wrong_state_error(command: str, service: Service, state: str) -> CommandFailed:
+    remedy = "unpause" if state in _PAUSED else "start"
+    hint = f"Run {format_command(f'{remedy} {service.name}')} first."
+    return CommandFailed(f"Cannot {command} {service.display_name}: it is {no_response_reason(state)}.", hint)
+
+
+def _select_services(engine: Engine, project: ComposeProject, text: str) -> list[Service]:
+    """Return the services that an id, a name or a role selects.
+
+    Raises: UsageError, which suggests a similar role.
+    """
+    if text == _CLIENTS:
+        return list(project.clients)
+    if text in ROLES:
+        return [project.find_service(str(node)) for node in resolve_role(engine, project, text)]
+    is_known = text in project.other_services or any(service.name == text for service in project.services)
+    if not is_known and (suggestion := nearest(text, (*ROLES, _CLIENTS))):
+        raise UsageError(f"There is no service {text!r} in {project.file.name}.", f"Did you mean {suggestion}?")
+    return [project.find_service(text)]

@@ -1,0 +1,345 @@
+"""Creates a cluster, or brings a running one up to date, and rolls back if that fails."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import time
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from functools import partial
+from typing import Any, NamedTuple
+
+from votesync_cli.advice import format_command
+from votesync_cli.cluster.deploy.membership import change_members
+from votesync_cli.cluster.deploy.plan import Operation, effective_operations, is_outdated, plan
+from votesync_cli.cluster.deploy.rolling_update import disruptive_steps, roll_update
+from votesync_cli.cluster.deploy.rollout import Rollout
+from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, NodeStatus, ServiceState
+from votesync_cli.cluster.engines.cluster_id import record_cluster_id
+from votesync_cli.cluster.engines.context import open_engine, read_project
+from votesync_cli.cluster.project import journals
+from votesync_cli.cluster.project.kept_files import describe_kept_files
+from votesync_cli.cluster.project.ownership import require_own_data
+from votesync_cli.cluster.project.project_files import relative_to_cwd, write_file
+from votesync_cli.cluster.project.recovery import discard_plan
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.spec import node_service_name, parse_node_service_name
+from votesync_cli.cluster.project.state import Intent, ProjectState
+from votesync_cli.errors import CheckFailed, CommandFailed, Interrupted, TimedOut, VotesyncError
+from votesync_cli.evidence.runs import recorder
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.draft import (
+    ComposeDraft,
+    create_mounted_directories,
+    create_service_files,
+    draft_compose_file,
+    save_draft,
+)
+from votesync_cli.operations.hard_links import separate_hard_links
+from votesync_cli.operations.remove import stop_all
+from votesync_cli.operations.survey import diagnose_project
+from votesync_cli.progress import print_progress
+
+_LOCK_WAIT = 10.0  # seconds that `start` waits for another command that changes the project
+
+
+class StartResult(NamedTuple):
+    """The result of `start_cluster`: the changes made, and the status of the nodes if they were waited for.
+
+    `is_new` is True if none of the services existed before.
+    """
+
+    project: ComposeProject
+    engine: str
+    changes: Sequence[Operation]
+    nodes: Sequence[NodeStatus] | None
+    is_new: bool
+
+
+def start_cluster(
+    global_options: GlobalOptions,
+    options: Mapping[str, Any],
+    *,
+    force: bool = False,
+    timeout: float = 60.0,
+    wait: bool = True,
+    rollback: bool = True,
+    fresh: bool = False,
+) -> StartResult:
+    """Write the compose file for these settings of `ClusterSpec`, and run it.
+
+    Raises: VotesyncError.
+    """
+    draft = draft_compose_file(global_options, options, force=force, fresh=fresh)
+    project = draft.project
+    with open_engine(global_options, project) as engine, selection.project_lock(project):
+        rollout = Rollout(engine, project, time.monotonic() + timeout)
+        before = engine.observe(project)
+        steps = plan(project, before)
+        if wait and rollback and not fresh:
+            refuse_outage(steps, before)
+        _prepare_data(engine, project, before, choose_intent(engine, fresh=fresh, wait=wait))
+        previous = previous_project(global_options, project)
+        rollout.is_upgrade = previous.image != project.image and previous.is_secured == project.is_secured
+        save_draft(draft)
+        if before:
+            rollout.after_undo = partial(_restore_compose_file, draft, previous)
+        recorded_options = {**options, "fresh": True} if fresh else options
+        with _explain_failure(engine, project), _record_run(rollout, previous, steps, before, recorded_options):
+            nodes = execute_plan(rollout, steps, before, wait=wait, rollback=rollback)
+        _warn_of_frozen_outputs(project)
+        if warning := describe_kept_files(project):
+            print_progress(warning)
+        return StartResult(project, engine.name, effective_operations(steps), nodes, is_new=not before)
+
+
+def choose_intent(engine: Engine, *, fresh: bool, wait: bool) -> Intent:
+    """Return what `up` does with these options. Journals that are missing here cannot be replaced on other hosts."""
+    if fresh:
+        return Intent.DISCARD
+    return Intent.WAIT if wait or engine.name in selection.REMOTE_ENGINES else Intent.APPLY
+
+
+def prepare_start(engine: Engine, project: ComposeProject, names: Collection[str], before: Sequence[ServiceState]) -> set[str]:
+    """Do what `up` would do before it starts these existing services. Return those that were recreated, and so run already.
+
+    While nodes with older settings run, a service keeps its settings too: it may not be able to talk to them otherwise.
+
+    Raises: VotesyncError.
+    """
+    require_own_data(project)
+    leaves_misplaced_node = any(node.service not in names for node in _find_misplaced_nodes(before))
+    if leaves_misplaced_node or any(node.name in names for node in project.nodes):
+        diagnosis = diagnose_project(engine, project, observed=before)
+        if leaves_misplaced_node or diagnosis.prevents(Intent.START):
+            raise CheckFailed(diagnosis.explanation, diagnosis.next_step)
+    separate_hard_links(engine, project, before)
+    wanted = {service.name: service for service in project.services}
+    outdated = [each for each in before if each.service in wanted and is_outdated(wanted[each.service], each)]
+    if any(each.role == "node" and each.state in ACTIVE_STATES for each in outdated):
+        outdated = [each for each in outdated if each.is_misplaced]
+    recreated = {each.service for each in outdated if each.service in names}
+    if not recreated:
+        create_mounted_directories(project)
+        return recreated
+    steps = [step for step in plan(project, before) if step.service in recreated]
+    rollout = Rollout(engine, project, math.inf)
+    with selection.project_lock(project, _LOCK_WAIT), _record_run(rollout, project, steps, before, {}):
+        create_service_files(project)
+        _prepare_engine(rollout, before)
+        rollout.execute(steps)
+    return recreated
+
+
+def _find_misplaced_nodes(observed: Sequence[ServiceState]) -> list[ServiceState]:
+    """Return the nodes that run on other files than the project's. They must not form a cluster with those that use these."""
+    return [each for each in observed if each.role == "node" and each.is_misplaced and each.state in ACTIVE_STATES]
+
+
+def _record_run(
+    rollout: Rollout,
+    previous: ComposeProject,
+    steps: Sequence[Operation],
+    before: Sequence[ServiceState],
+    options: Mapping[str, Any],
+) -> contextlib.AbstractContextManager[None]:
+    """Return a context for a rollout, which keeps the logs of the nodes that it removes, and opens a run afterwards."""
+    begun = recorder.prepare_run_start(rollout.engine, previous, steps, is_new_cluster=not before)
+    rollout.before_removal = partial(recorder.save_final_log, rollout.engine, previous, begun)
+    return recorder.open_run_afterwards(rollout.engine, rollout.project, options, begun)
+
+
+@contextlib.contextmanager
+def _explain_failure(engine: Engine, project: ComposeProject) -> Iterator[None]:
+    """If the nodes do not start in the block, read their journals. Give the project's state as the hint if it is the cause."""
+    try:
+        yield
+    except (CheckFailed, CommandFailed, TimedOut) as error:
+        with contextlib.suppress(VotesyncError):  # the first error matters more
+            diagnosis = diagnose_project(engine, project, thorough=True)
+            if diagnosis.prevents(Intent.WAIT) or diagnosis.state is ProjectState.FAULTS_STORED:
+                error.hint = str(diagnosis)
+        raise
+
+
+def _restore_compose_file(draft: ComposeDraft, previous: ComposeProject) -> None:
+    """After a rollback, make the compose file describe the services that are left."""
+    if draft.needs_write and draft.old_text:
+        write_file(previous.file.resolve(), draft.old_text)
+        journals.record_member_count(previous)
+        print_progress(f"Restored the previous {previous.file.name}. To try again, repeat the options.")
+
+
+def _warn_of_frozen_outputs(project: ComposeProject) -> None:
+    """Warn of files that no node writes any more, because their readers would wait forever for new messages."""
+    frozen = [str(relative_to_cwd(path)) for path in journals.stale_outputs(project)]
+    if not frozen:
+        return
+    current = relative_to_cwd(project.outputs[project.nodes[0].id])
+    reason = "each node has its own copy" if project.has_copies else "the nodes share one file"
+    print_progress(
+        f"warning: No node writes {', '.join(frozen)} any more, because {reason}."
+        f" Read {current} or {format_command('file')} instead."
+    )
+
+
+def previous_project(global_options: GlobalOptions, project: ComposeProject) -> ComposeProject:
+    """Return the project of the old compose file, which says where its evidence is. Without an old file, return `project`."""
+    try:
+        return read_project(global_options)
+    except VotesyncError:
+        return project
+
+
+def refuse_outage(steps: Sequence[Operation], before: Sequence[ServiceState]) -> None:
+    """Refuse to replace nodes while another one cannot answer: the cluster could lose its majority.
+
+    Raises: CommandFailed.
+    """
+    unreachable = {service.service: service.problem for service in before if service.role == "node" and service.problem}
+    recreated = [step.service for step in steps if step.kind == "recreate" and step.role == "node"]
+    if unreachable and any(service not in unreachable for service in recreated):
+        name, problem = next(iter(unreachable.items()))
+        raise CommandFailed(
+            f"The nodes have to be recreated, but {name} would not come back: {problem}",
+            f"Wait until it can, or continue without it: {format_command('up --no-wait')}.",
+        )
+
+
+def _prepare_data(engine: Engine, project: ComposeProject, before: Sequence[ServiceState], intent: Intent) -> None:
+    """Make sure that the nodes can continue with the shared file and the journals, or move these out of the way."""
+    diagnosis = diagnose_project(engine, project, observed=before)
+    diagnosis.require(intent)
+    if intent is not Intent.DISCARD:
+        if diagnosis.state is ProjectState.FAULTS_STORED:
+            print_progress(f"note: {diagnosis}")
+        discard_plan(project)
+        separate_hard_links(engine, project, before)
+        return
+    if before:
+        raise CommandFailed(
+            f"--fresh requires that the cluster is removed, but {project.name} still exists.",
+            f"Run {format_command('down')} first.",
+        )
+    for line in (*journals.move_aside(project, journals.timestamp()), *engine.discard_remote_data(project)):
+        print_progress(line)
+
+
+def execute_plan(
+    rollout: Rollout, steps: tuple[Operation, ...], before: Sequence[ServiceState], *, wait: bool, rollback: bool
+) -> Sequence[NodeStatus] | None:
+    """Start or update the nodes, change the members, and start the clients.
+
+    An error or Ctrl-C causes a rollback, unless a rolling update or a change of members has begun. Returns the status of the
+    nodes, or None without `wait`.
+    """
+    can_roll_back = rollback
+    try:
+        rollout.announce(steps)
+        _prepare_engine(rollout, before)
+        if not journals.has_lost_member_count(rollout.project):  # otherwise the nodes have to accept the number first
+            journals.record_member_count(rollout.project)
+        phases = _split_into_phases(rollout, steps)
+        rollout.execute(phases.immediate)
+        if phases.rolling:
+            can_roll_back = False  # a rollback would remove the updated nodes, and the majority with them
+            roll_update(rollout, phases.rolling, wait=wait)
+        if rollout.project.members_changed:
+            can_roll_back = False  # the cluster decides who is a member, and a decision cannot be undone
+            _change_members(rollout, phases.leaving, wait=wait)
+        nodes = _start_clients(rollout, phases.clients, wait=wait)
+        journals.record_member_count(rollout.project)
+        return nodes
+    except VotesyncError:
+        if can_roll_back:
+            _roll_back(rollout, is_new_project=not before)
+        raise
+    except KeyboardInterrupt:
+        outcome = "what was already started keeps running"
+        if can_roll_back:
+            _roll_back(rollout, is_new_project=not before)
+            outcome = "the changes were rolled back"
+        raise Interrupted(f"Interrupted: {outcome}.", "Run the command again.") from None
+
+
+class _Phases(NamedTuple):
+    """The steps of a plan, grouped by when they run."""
+
+    immediate: list[Operation]  # everything that is in none of the later groups
+    rolling: list[Operation]  # healthy nodes, which are recreated one at a time
+    leaving: list[Operation]  # nodes that are removed once they are no longer members
+    clients: list[Operation]  # clients, which start when the cluster is ready
+
+
+def _prepare_engine(rollout: Rollout, before: Sequence[ServiceState]) -> None:
+    """Record the engine and the cluster's identity, create what the services need, and stop misplaced nodes."""
+    selection.record_engine(rollout.project, rollout.engine.name)
+    record_cluster_id(rollout.project, before)
+    started = time.monotonic()
+    rollout.engine.prepare(rollout.project)
+    rollout.deadline += time.monotonic() - started  # the time to build an image does not count toward --timeout
+    stop_all(rollout.engine, rollout.project, _find_misplaced_nodes(before))
+
+
+def _split_into_phases(rollout: Rollout, steps: Sequence[Operation]) -> _Phases:
+    """Group the steps of a plan by when they run."""
+    leaving = []
+    if rollout.project.members_changed:
+        leaving = [step for step in steps if step.role == "node" and step.kind == "remove"]
+    rolling = disruptive_steps(rollout, steps)
+    clients = [step for step in steps if step.role == "client" and step.kind != "remove"]
+    immediate = [step for step in steps if step not in (*leaving, *rolling, *clients)]
+    return _Phases(immediate, rolling, leaving, clients)
+
+
+def _change_members(rollout: Rollout, leaving: Sequence[Operation], *, wait: bool) -> None:
+    """Add and remove members until the cluster has the nodes of the compose file."""
+
+    def check_nodes() -> None:
+        if wait:
+            rollout.check_alive("node")
+
+    leaving_ids = [node for step in leaving if (node := parse_node_service_name(step.service)) is not None]
+    change_members(
+        rollout.engine,
+        rollout.project,
+        rollout.deadline,
+        partial(_retire_node, rollout, leaving),
+        leaving=leaving_ids,
+        check=check_nodes,
+    )
+
+
+def _start_clients(rollout: Rollout, steps: Sequence[Operation], *, wait: bool) -> Sequence[NodeStatus] | None:
+    """Start the clients. With `wait`, first wait until the cluster is ready, and return the status of its nodes."""
+    if not wait:
+        rollout.execute(steps)
+        return None
+    nodes = rollout.wait_until_ready()
+    rollout.execute(steps)
+    rollout.check_alive("client")
+    return nodes
+
+
+def _retire_node(rollout: Rollout, leaving: Sequence[Operation], node: int) -> None:
+    """Remove a node that is no longer a member, and move its journal aside so that no node starts with it again."""
+    service = node_service_name(node)
+    for line in rollout.engine.discard_remote_data(rollout.project, [service]):
+        print_progress(line)
+    rollout.execute([step for step in leaving if step.service == service])
+    journals.retire_journal(rollout.project, service, node)
+
+
+def _roll_back(rollout: Rollout, *, is_new_project: bool) -> None:
+    """Undo the rollout's changes. Raises: Interrupted after a second Ctrl-C."""
+    try:
+        rollout.roll_back(is_new_project=is_new_project)
+        if is_new_project:
+            selection.record_engine(rollout.project, None)
+            if rollout.engine.name not in selection.REMOTE_ENGINES:
+                journals.clear_member_count(rollout.project)
+    except KeyboardInterrupt:
+        raise Interrupted(
+            "Interrupted again: some services are left.", f"Run {format_command('down')} to remove them."
+        ) from None

@@ -1,0 +1,239 @@
+"""Looks at a project's files and services, for the decision in `cluster/project/state.py`. Nothing here changes them.
+
+Nodes check their own journals when they start, so the journals are read only if something else looks wrong.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from node_runtime.output_lock import REFUSING
+from votesync_cli.advice import format_command
+from votesync_cli.chaos.inject import read_stored_faults
+from votesync_cli.cluster.deploy.plan import is_outdated
+from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, NodeStatus, ServiceState
+from votesync_cli.cluster.engines.node_status import query_node_statuses
+from votesync_cli.cluster.project import journals, ownership, recovery
+from votesync_cli.cluster.project.compose.file import authorship, read_text
+from votesync_cli.cluster.project.project_files import describe_broken_link, file_size, find_broken_link, relative_to_cwd
+from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
+from votesync_cli.cluster.project.state import Intent, ProjectDiagnosis, Survey, decide_state
+from votesync_cli.errors import VotesyncError
+from votesync_cli.operations.draft import read_last_run_settings
+from votesync_cli.operations.hard_links import has_hard_linked_journals
+from votesync_cli.progress import print_progress
+from votesync_cli.result import plural
+
+if TYPE_CHECKING:
+    from votesync_cli.operations.remains import Remains
+
+_STATUS_TIMEOUT = 2.0  # seconds
+_REFUSED_DATA = 1  # the exit code of a node that cannot use its journal or the file
+
+
+def diagnose_project(
+    engine: Engine,
+    project: ComposeProject,
+    *,
+    observed: Sequence[ServiceState] | None = None,
+    statuses: Sequence[NodeStatus] | None = None,
+    thorough: bool = False,
+    remains: Remains | None = None,
+) -> ProjectDiagnosis:
+    """Survey a project, and return its state. What the caller has already looked up is not looked up again.
+
+    With `thorough` or `remains`, every journal is read, and a node whose journal has any problem counts as lost.
+
+    Raises: VotesyncError.
+    """
+    if observed is None:
+        observed = engine.observe(project)
+    if statuses is None:
+        can_answer = not project.has_custom_nodes and _find_nodes(observed, {"running"})
+        statuses = query_node_statuses(engine, project, _STATUS_TIMEOUT) if can_answer else ()
+    survey = _survey_services(_survey_files(project, observed), engine, project, observed, statuses)
+    return decide_state(_survey_journals(survey, engine, project, observed, remains, thorough=thorough))
+
+
+def warn_of_unfit_journals(project: ComposeProject) -> None:
+    """Print a warning if plain Compose could not continue the project's data with its compose file.
+
+    No engine is asked, and no journal is read beyond its state file.
+    """
+    if selection.recorded_engine(project) in selection.REMOTE_ENGINES:
+        return
+    diagnosis = decide_state(replace(_survey_files(project, ()), available=len(project.nodes)))
+    members = journals.count_present_members(project)
+    if diagnosis.prevents(Intent.WAIT):
+        print_progress(f"warning: {diagnosis}")
+    elif members not in {0, len(project.nodes)}:
+        print_progress(
+            f"warning: The journals belong to a cluster of {plural(members, 'node')}, and `docker compose up` cannot change its"
+            f" members. Run {format_command('up')} once, which does, or start over with {format_command('up --fresh')}."
+        )
+
+
+def _survey_files(project: ComposeProject, observed: Sequence[ServiceState]) -> Survey:
+    """Return what the compose file says, and which files exist."""
+    longest = max([project.output, *journals.find_outputs(project)], key=file_size)
+    generation_hint = recovery.generation_hint(project)
+    is_saved = project.file.exists()
+    if generation_hint and is_saved and authorship(read_text(project.file)) == "ours":
+        generation_hint = f"Run {format_command('up')}, which updates it."
+    lost = journals.find_lost_journals(project)
+    foreign = ownership.find_foreign_data(project)
+    return Survey(
+        foreign_data=foreign and (foreign.explanation, foreign.next_step),
+        broken_link=_survey_links(project),
+        is_hard_linked=has_hard_linked_journals(project),
+        name=project.name,
+        nodes=len(project.nodes),
+        is_saved=is_saved,
+        has_custom_nodes=project.has_custom_nodes,
+        has_copies=project.has_copies,
+        is_resized=project.members_changed,
+        generation_hint=generation_hint,
+        is_recovery_prepared=recovery.RecoveryDir(project).plan.exists(),
+        is_recovery_unfinished=recovery.is_installation_begun(project),
+        is_written_by_votesync=journals.has_votesync_data(project) and not _ran_custom_nodes(project, observed),
+        file=str(relative_to_cwd(longest)),
+        file_size=file_size(longest),
+        has_journals=not all(map(journals.is_fresh, project.nodes)),
+        members=journals.count_members(project),
+        has_majority=2 * len(lost) < len(project.nodes),
+        lost=lost,
+        is_compacted=not project.has_custom_nodes and journals.is_compacted(project.state_dir),
+    )
+
+
+def _survey_links(project: ComposeProject) -> tuple[str, str] | None:
+    """Describe a link that leads nowhere. Nodes create a missing file, if its directory is there."""
+    for path in ownership.list_data_paths(project):
+        link = find_broken_link(path)
+        if link is not None and not (link.name == OUTPUT_FILE and os.path.isdir(os.path.dirname(os.path.realpath(link)))):
+            return describe_broken_link(link)
+    return None
+
+
+def _ran_custom_nodes(project: ComposeProject, observed: Sequence[ServiceState]) -> bool:
+    """Return whether custom nodes ran last. They may be built on votesync's node, and then write the same files."""
+    if observed:
+        return any(service.role == "links" for service in observed)
+    settings = read_last_run_settings(project.state_dir)
+    return bool(settings.get("node") or settings.get("node_image"))
+
+
+def _survey_services(
+    survey: Survey, engine: Engine, project: ComposeProject, observed: Sequence[ServiceState], statuses: Sequence[NodeStatus]
+) -> Survey:
+    """Add what runs, here and elsewhere, and the faults of the nodes."""
+    recorded = selection.recorded_engine(project) or engine.name
+    # If the other engine does not answer, probably nothing runs, and the journals are locked anyway.
+    is_elsewhere = recorded != engine.name and selection.exists_on_engine(recorded, project)
+    stored = read_stored_faults(project, observed)
+    faults = {node.node: node.faults for node in statuses} | stored
+    held = {node for node, rules in faults.items() for rule in rules if rule["kind"] == "hold" and not rule.get("left_ms")}
+    has_election = any(node.get("role") in {"leader", "candidate"} for node in statuses)
+    misplaced = tuple(service.service for service in observed if service.is_misplaced)
+    running = {service.service: service for service in observed if service.state == "running"}
+    healthy = [node for node in statuses if node.is_healthy and _reaches_majority(node)]
+    refusing = tuple(node.node for node in statuses if node.get("role") == REFUSING)
+    writers = {each.id for each in observed if each.role == "node" and each.state in ACTIVE_STATES}.difference(refusing)
+    file_in_use = None if project.has_custom_nodes else journals.find_other_writer(project, writers)
+    return replace(
+        survey,
+        file_in_use=str(relative_to_cwd(file_in_use)) if file_in_use else "",
+        refusing=refusing,
+        other_engine=recorded if is_elsewhere else "",
+        other_user=journals.find_other_user(project, {each.service for each in observed if each.state in ACTIVE_STATES}),
+        has_services=bool(observed),
+        healthy=tuple(node.node for node in healthy if node.service not in misplaced),
+        available=len({node.id for node in project.nodes} | _find_nodes(observed, {"running"})),
+        misplaced=misplaced,
+        outdated=tuple(node.name for node in project.nodes if node.name in running and is_outdated(node, running[node.name])),
+        stored_faults=tuple(sorted({rule["kind"] for rules in stored.values() for rule in rules})),
+        are_elections_held=len(held) == len(project.nodes) and not has_election,
+    )
+
+
+def _reaches_majority(node: NodeStatus) -> bool:
+    """Return whether a node is connected to a majority. It still reports itself healthy for a moment after losing one."""
+    peers = node.get("peers", {}).values()
+    reachable = 1 + sum(1 for peer in peers if peer.get("connected"))  # including the node itself
+    return 2 * reachable > 1 + len(peers)
+
+
+def _survey_journals(
+    survey: Survey,
+    engine: Engine,
+    project: ComposeProject,
+    observed: Sequence[ServiceState],
+    remains: Remains | None,
+    *,
+    thorough: bool,
+) -> Survey:
+    """Add what the journals contain, if they have to be read."""
+    if survey.foreign_data or survey.broken_link:
+        return survey
+    thorough = thorough or remains is not None
+    refused = {service.id for service in observed if service.role == "node" and service.exit_code == _REFUSED_DATA}
+    if remains is None and observed and engine.name in selection.REMOTE_ENGINES:
+        return replace(survey, file_size=0, lost=(), has_majority=True)  # this machine has only copies, which may be partial
+    if remains is None and not can_read_journals(engine, project):
+        return survey
+    if survey.is_compacted and not survey.healthy:
+        from votesync_cli.operations.remains import find_compacted_bytes  # imported late, as below: most starts read no journal
+
+        survey = replace(survey, compacted_bytes=find_compacted_bytes(project))
+    if remains is None:
+        if not (thorough or refused or _looks_incomplete(survey, project)):
+            return survey
+        from votesync_cli.operations.remains import read_remains
+
+        try:
+            remains = read_remains(engine, project, observed, quick=True)
+        except VotesyncError:  # such as a newer format, which the nodes report themselves
+            return survey
+    # The journal of a node that is writing may look damaged, or newer than the others.
+    trusted = set(survey.healthy) if thorough else _find_nodes(observed, ACTIVE_STATES)
+    able = {*remains.quorum.able_to_vote, *trusted}
+    if not remains.has_messages:  # then a node that has never started can still vote
+        able |= {node.id for node in project.nodes if journals.is_fresh(node) and node.id not in survey.lost}
+    voters = remains.quorum.voters
+    # Otherwise only the nodes that are known not to start count as lost, since the leader repairs damaged journals.
+    suspects = {node.id for node in project.nodes} if thorough else {*survey.lost, *refused}
+    lost = [node.id for node in project.nodes if node.id in suspects - able and (node.id in voters or not survey.is_resized)]
+    return replace(
+        survey,
+        has_journals=survey.has_journals or remains.most_advanced is not None,
+        has_majority=2 * len(able.intersection(voters)) > len(voters),
+        lost=tuple(lost),
+        newer=remains.newer and str(relative_to_cwd(Path(remains.newer))),
+    )
+
+
+def _looks_incomplete(survey: Survey, project: ComposeProject) -> bool:
+    """Return whether some journals may be missing or older than the file, in a way that starting nodes could overlook."""
+    if survey.healthy:
+        return False
+    has_missing_journal = survey.has_journals and any(map(journals.is_fresh, project.nodes))
+    has_longer_unused_file = survey.file_size > file_size(project.output)
+    return has_missing_journal or has_longer_unused_file or survey.is_recovery_prepared
+
+
+def can_read_journals(engine: Engine, project: ComposeProject) -> bool:
+    """Return whether the nodes are votesync's, and their journals are on this machine and belong to this user."""
+    if project.has_custom_nodes or engine.name in selection.REMOTE_ENGINES:
+        return False
+    paths = [node.data_dir for node in project.nodes]
+    return all(path is not None and (os.access(path, os.R_OK | os.W_OK) or not os.path.exists(path)) for path in paths)
+
+
+def _find_nodes(observed: Sequence[ServiceState], states: Collection[str]) -> set[int]:
+    """Return the nodes that are in one of these states, on the project's own files."""
+    return {each.id for each in observed if each.role == "node" and each.state in states and not each.is_misplaced}

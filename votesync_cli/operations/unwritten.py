@@ -1,0 +1,75 @@
+"""Saves the messages that only the journals have, before `down -v` removes them."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import BinaryIO
+
+from node_runtime.recovery.salvage import LogSink, Salvage
+from votesync_cli.cluster.engines.base import Engine
+from votesync_cli.cluster.project import journals
+from votesync_cli.cluster.project.project_files import (
+    complete_file,
+    file_size,
+    file_starts_with,
+    relative_to_cwd,
+    replace_atomically,
+)
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.errors import VotesyncError
+from votesync_cli.operations.hard_links import separate_output
+from votesync_cli.operations.remains import Remains, convert_recovery_errors, read_remains
+from votesync_cli.progress import print_progress
+from votesync_cli.result import plural
+
+
+class _FileWriter(LogSink):
+    """Writes the first `size` bytes of the salvaged file."""
+
+    def __init__(self, stream: BinaryIO, size: int) -> None:
+        self._stream = stream
+        self._size = size
+
+    def write_file(self, offset: int, data: bytes) -> None:
+        self._stream.write(data[: max(0, self._size - offset)])
+
+
+def save_unwritten_messages(engine: Engine, project: ComposeProject) -> None:
+    """Complete the file if it is behind the journals of stopped nodes. If that is impossible, warn of the loss."""
+    try:
+        remains = read_remains(engine, project, (), quick=True)
+        size = _find_acknowledged_size(remains)
+        if size > max((file.size for file in remains.files), default=0):
+            with convert_recovery_errors(project):
+                _complete_output(project, remains, size)
+    except VotesyncError as error:
+        print_progress(f"warning: The journals may have had messages that the file lacks. {error.message}")
+
+
+def _find_acknowledged_size(remains: Remains) -> int:
+    """Return how much of the file may have been acknowledged: what is known to be decided, or a majority may have had."""
+    ends = sorted(survivor.last.end for survivor in remains.survivors if survivor.is_readable)
+    if not ends:
+        return 0
+    minority = (len(remains.quorum.voters) - 1) // 2
+    return max(ends[min(minority, len(ends) - 1)], *(survivor.last_decided.end for survivor in remains.survivors))
+
+
+def _complete_output(project: ComposeProject, remains: Remains, size: int) -> None:
+    """Append the missing bytes. A file that was deleted or changed stays so, and the messages go to another one."""
+    output = project.output
+    kept = output.with_name(f"output-{journals.timestamp()}.txt")
+    _write_log(project, remains, size, kept)
+    old_size = file_size(output)
+    if old_size and file_starts_with(kept, output):
+        separate_output(output)
+        complete_file(kept, output)
+        kept.unlink()
+        print_progress(f"Added {plural(size - old_size, 'byte')} to {relative_to_cwd(output)} that only the journals had.")
+    else:
+        print_progress(f"The journals had messages that the file lacks. They are kept in {relative_to_cwd(kept)}.")
+
+
+def _write_log(project: ComposeProject, remains: Remains, size: int, path: Path) -> None:
+    with replace_atomically(path) as draft, draft.open("wb") as stream:
+        Salvage(remains.survivors, remains.files, _FileWriter(stream, size)).run(remains.configs[project.nodes[0].id].policy)

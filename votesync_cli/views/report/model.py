@@ -1,0 +1,302 @@
+"""The content of a report, computed from the evidence of a run; `page` and `markdown` format it. Does no I/O.
+
+Times are in microseconds after the start of the report. `missing` explains what is missing from its sections.
+"""
+
+from __future__ import annotations
+
+from array import array
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, fields, is_dataclass, replace
+from typing import Any, NamedTuple
+
+from votesync_cli.evidence.votelog.events import Fault, Heal, Leader, Start
+from votesync_cli.evidence.votelog.fault_intervals import find_noticed_intervals
+from votesync_cli.evidence.votelog.log_index import VoteLogIndex
+from votesync_cli.evidence.votelog.recording import ManualAction, Recording, find_downtimes
+from votesync_cli.verify.verdict import Report
+from votesync_cli.views.report.clients import ClientStats, ClientSummary, Overtaking
+from votesync_cli.views.report.event_rows import EventRow, FaultSpan, event_rows, manual_action_rows
+from votesync_cli.views.report.highlights import Highlight, draw_highlights, find_highlights
+from votesync_cli.views.report.incidents import Incident, add_manual_actions, group_incidents
+from votesync_cli.views.report.scan import RoundScan
+from votesync_cli.views.report.summary import summarize_run
+from votesync_cli.views.report.vote_stats import VoteStats
+from votesync_cli.views.stats import (
+    MAX_INTERVALS,
+    Bucket,
+    Distribution,
+    TimeGrid,
+    compute_distribution,
+    jain_index,
+    log_histogram,
+    make_time_grid,
+)
+from votesync_cli.views.timeline.diagram import Violation
+
+NOTABLE_KINDS = frozenset({"leader", "election", "fault", "heal", "step_down", "timeout", "start"})
+MAX_BUSY_MULTIPLE = 8  # the report covers at most this multiple of the busy time
+MARGIN = 0.1  # share of the busy time that is shown before and after it
+MISSING_NOTES = {  # notes for the sections that lack evidence
+    "file": "There is no output.txt: nothing could be verified, and the order of messages is unknown.",
+    "histories": "There are no client histories (history/*.jsonl, or --history DIR): how long clients waited is unknown.",
+    "votes": "There are no vote logs (votes/*.log, or --votes FILE).",
+}
+VOTE_RULES = ("one-writer", "majority", "agreement")
+NO_VOTES_NOTE = "Rules about votes and journals do not apply to these nodes. `votesync grade` checks their critical sections."
+
+
+class ReportEvidence(NamedTuple):
+    """The evidence, and what the checker found. Only custom nodes have links."""
+
+    votes: VoteLogIndex
+    scan: RoundScan
+    manual_actions: Sequence[ManualAction]
+    clients: ClientSummary | None
+    verdict: Report | None
+    violations: Sequence[Violation]
+    order: Overtaking | None
+    has_links: bool = False
+
+
+@dataclass(slots=True)
+class Curves:
+    """Time series, with a value for each interval of `grid`. `rate` is in messages per second, taken from `rate_source`."""
+
+    grid: TimeGrid
+    rate: list[float] = field(default_factory=list)
+    rate_source: str = ""
+    waits: list[Distribution | None] = field(default_factory=list)
+    round_durations: list[Distribution | None] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class RunReport:
+    """The report. `began` is its start in Unix seconds, if known; `busy` is the time in which messages were sent.
+
+    `order_source` names the source of the times in `order`. `fairness_index` is Jain's index of the clients' mean waits.
+    """
+
+    title: str
+    source: str
+    story: tuple[str, ...]
+    verdict: Report | None
+    began: float | None
+    policy: str
+    busy: tuple[int, int]
+    curves: Curves
+    votes: VoteStats
+    wait: Distribution | None
+    wait_histogram: list[Bucket]
+    quorum: Distribution | None
+    round_duration: Distribution | None
+    per_round: Distribution | None
+    clients: list[ClientStats] | None
+    fairness_index: float | None
+    order: Overtaking | None
+    order_source: str
+    events: list[EventRow]
+    fault_spans: list[FaultSpan]
+    highlights: list[Highlight]
+    missing: Mapping[str, str]
+    notes: tuple[str, ...]
+    has_votes: bool = True  # False for custom nodes that log none; whatever is about votes does not apply to them
+
+    @property
+    def shown_verdict(self) -> Report | None:
+        """The verdict without the rules that cannot apply to these nodes."""
+        if self.verdict is None or self.has_votes:
+            return self.verdict
+        unchecked = self.verdict.unchecked
+        applicable = (row for row in self.verdict.verdicts if row.rule not in VOTE_RULES or row not in unchecked)
+        return replace(self.verdict, verdicts=tuple(applicable), notes=(*self.verdict.notes, NO_VOTES_NOTE))
+
+    @property
+    def messages(self) -> int:
+        """The messages in the file, or else in the vote logs, or else those acknowledged to clients."""
+        if self.verdict is not None:
+            return self.verdict.blocks
+        written = sum(round_.messages for round_ in self.votes.rounds if round_.state == "written")
+        return written or sum(row.acked for row in self.clients or ())
+
+    @property
+    def rate(self) -> float | None:
+        """Messages per second over the busy time."""
+        span = self.busy[1] - self.busy[0]
+        return self.messages / span * 1e6 if span > 0 and self.messages else None
+
+    def to_json(self) -> Iterator[dict[str, Any]]:
+        """Yield the report as one JSON object, without the diagrams."""
+        values = _to_json_value(replace(self, verdict=None))
+        del values["moments"], values["verdict"]
+        values["moments"] = [
+            _to_json_value(highlight) | {"svg": "", "drawn": bool(highlight.svg)} for highlight in self.highlights
+        ]
+        values["verdict"] = list(self.verdict.to_json()) if self.verdict is not None else None
+        yield {"messages": self.messages, "rate": self.rate, **values}
+
+
+# The released JSON keys of fields that have another name in Python.
+_JSON_KEYS: Mapping[type, Mapping[str, str]] = {
+    RunReport: {
+        "wait_histogram": "classes",
+        "round_duration": "took",
+        "fairness_index": "evenness",
+        "order_source": "order_by",
+        "fault_spans": "stretches",
+        "highlights": "moments",
+    },
+    Curves: {"grid": "cut", "rate_source": "rate_of", "round_durations": "took"},
+    Bucket: {"lower": "least", "upper": "below", "samples": "many"},
+    VoteStats: {"leaderships": "reigns"},
+    EventRow: {"severity": "mood"},
+}
+
+
+def _to_json_value(value: object) -> Any:
+    """Convert named tuples, dataclasses and containers to what `json` can encode."""
+    if isinstance(value, Distribution):
+        return value.to_json()
+    keys = _JSON_KEYS.get(type(value), {})
+    if isinstance(value, tuple) and hasattr(value, "_asdict"):
+        return {keys.get(name, name): _to_json_value(item) for name, item in value._asdict().items()}
+    if is_dataclass(value):
+        return {keys.get(item.name, item.name): _to_json_value(getattr(value, item.name)) for item in fields(value)}
+    if isinstance(value, Mapping):
+        return {str(key): _to_json_value(item) for key, item in value.items()}
+    if isinstance(value, list | tuple | array):
+        return [_to_json_value(item) for item in value]
+    return value
+
+
+def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -> RunReport:
+    """Compute the report from the evidence of a run."""
+    recording = evidence.votes.read_outline()
+    stats = evidence.scan.stats
+    client_stats = evidence.clients or ClientSummary()
+    verdict = evidence.verdict
+    actions = evidence.manual_actions
+    base = recording.base
+    busy = _find_busy_time(recording, stats, client_stats)
+    origin, end = _find_shown_time(recording, busy)
+    recording.paused = evidence.votes.paused = find_downtimes(actions, base, end)
+
+    highlights = find_highlights(stats.rounds, recording.events, evidence.scan.failures, evidence.violations)
+    highlights = draw_highlights(highlights, evidence.votes, evidence.violations)
+    rows = sorted([*event_rows(recording.events), *manual_action_rows(actions, base)], key=lambda row: row.t)
+    incidents = _find_incidents(recording, actions, busy[1])
+    fault_spans = [incident.span for incident in incidents]
+    waits = sorted(client_stats.waits)
+    # The links log the faults of custom nodes. Any other event comes from a node.
+    node_events = [event for event in recording.events if not isinstance(event, Fault | Heal)]
+    has_votes = not evidence.has_links or bool(stats.rounds) or bool(node_events)
+    sources = {"file": verdict, "histories": evidence.clients, "votes": recording.events or not has_votes}
+    return RunReport(
+        title=title,
+        source=verdict.file if verdict else title,
+        verdict=verdict,
+        story=tuple(summarize_run(origin, busy, stats, evidence.clients, incidents, verdict)),
+        began=(base + origin) / 1e6 if base is not None else None,
+        policy=_find_writer_policy(recording),
+        busy=(busy[0] - origin, busy[1] - origin),
+        curves=_compute_curves(stats, client_stats, origin, end),
+        wait=compute_distribution(waits),
+        wait_histogram=log_histogram(waits),
+        quorum=compute_distribution(round_.quorum_us for round_ in stats.rounds if round_.quorum_us is not None),
+        round_duration=compute_distribution(round_.duration_us for round_ in stats.rounds if round_.state == "written"),
+        per_round=compute_distribution(round_.messages for round_ in stats.rounds),
+        clients=client_stats.rows if evidence.clients is not None else None,
+        fairness_index=jain_index([row.mean for row in client_stats.rows if row.mean is not None]),
+        order=evidence.order,
+        order_source=_name_order_source(evidence),
+        events=[row._replace(t=row.t - origin) for row in rows],
+        fault_spans=[span._replace(start=span.start - origin, end=span.end - origin) for span in fault_spans],
+        highlights=[replace(highlight, start=highlight.start - origin) for highlight in highlights],
+        missing={name: note for name, note in MISSING_NOTES.items() if not sources[name]},
+        notes=notes,
+        has_votes=has_votes,
+        votes=_shift_to_origin(stats, origin),
+    )
+
+
+def _name_order_source(evidence: ReportEvidence) -> str:
+    if evidence.order is None:
+        return ""
+    return "the histories" if evidence.clients else "the file"
+
+
+def _find_incidents(recording: Recording, actions: Sequence[ManualAction], busy_until: int) -> list[Incident]:
+    """Return what was broken. Nodes that go down after everything else, without a command, were removed by `votesync down`."""
+    last_activity = max([busy_until, *(event.t for event in recording.events if isinstance(event, Start | Leader))])
+    timed_actions = [(action.time_on_axis(recording.base), action) for action in actions]
+    end = recording.events[-1].t if recording.events else busy_until
+    intervals = add_manual_actions(find_noticed_intervals(recording), timed_actions, end)
+    return group_incidents(
+        interval for interval in intervals if interval.kind != "down" or interval.command or interval.start <= last_activity
+    )
+
+
+def _find_writer_policy(recording: Recording) -> str:
+    """Return the writer policy that the nodes logged, or an empty string."""
+    return next((event.writer for event in recording.events if isinstance(event, Start)), "")
+
+
+def _find_busy_time(recording: Recording, stats: VoteStats, client_stats: ClientSummary) -> tuple[int, int]:
+    """Return the time from the first message that was sent or proposed to the last one that was written or acknowledged."""
+    starts = []
+    ends = []
+    if stats.rounds:
+        starts.append(stats.rounds[0].start)
+        ends.append(max(round_.end for round_ in stats.rounds))
+    if client_stats.first_send_time is not None:
+        starts.append(client_stats.first_send_time)
+    if client_stats.acks:
+        ends.append(max(client_stats.acks))
+    if not starts:
+        first_event = recording.events[0].t if recording.events else 0
+        return first_event, first_event
+    return min(starts), max([*starts, *ends])
+
+
+def _find_shown_time(recording: Recording, busy: tuple[int, int]) -> tuple[int, int]:
+    """Return the time that the report covers: the whole run, or mainly the busy time if that is only a small part."""
+    if not recording.events:
+        return busy
+    busy_start, busy_end = busy
+    busy_duration = busy_end - busy_start
+    notable = [event.t for event in recording.events if event.kind in NOTABLE_KINDS]
+    start = min(recording.events[0].t, busy_start)
+    end = max(busy_end, max(notable, default=recording.events[-1].t))
+    if end - start <= MAX_BUSY_MULTIPLE * busy_duration or busy_duration == 0:
+        return start, end
+    margin = int(busy_duration * MARGIN)
+    return max(start, busy_start - margin), min(end, busy_end + margin)
+
+
+def _compute_curves(stats: VoteStats, client_stats: ClientSummary, origin: int, end: int) -> Curves:
+    # With fewer than about three rounds per interval, the curves would jump between zero and a peak.
+    sample_count = len(stats.rounds) or len(client_stats.acks)
+    grid = make_time_grid(origin, end, max(10, min(MAX_INTERVALS, sample_count // 3)))
+    curves = Curves(grid._replace(start=0))
+    if client_stats.acks:
+        waits = grid.group_values(zip(client_stats.acks, client_stats.waits, strict=True))
+        curves.rate_source = "acknowledged, according to the clients' histories"
+        curves.rate = [len(interval) / grid.width * 1e6 for interval in waits]
+        curves.waits = list(map(compute_distribution, waits))
+    if finished := [round_ for round_ in stats.rounds if round_.state in ("written", "decided")]:
+        message_counts = grid.group_values((round_.end, round_.messages) for round_ in finished)
+        round_times = grid.group_values((round_.end, round_.duration_us) for round_ in finished)
+        curves.rate_source = "written, according to the vote logs"
+        curves.rate = [sum(interval) / grid.width * 1e6 for interval in message_counts]
+        curves.round_durations = list(map(compute_distribution, round_times))
+    return curves
+
+
+def _shift_to_origin(stats: VoteStats, origin: int) -> VoteStats:
+    """Return a copy whose times count from the start of the report."""
+    shifted = replace(stats)
+    shifted.rounds = [round_._replace(start=round_.start - origin, end=round_.end - origin) for round_ in stats.rounds]
+    shifted.leaderships = [
+        period._replace(start=period.start - origin, end=period.end - origin) for period in stats.leaderships
+    ]
+    return shifted

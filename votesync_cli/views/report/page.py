@@ -1,0 +1,71 @@
+"""The report as a single HTML page without scripts or external resources. Does no I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from copy import copy
+from typing import Any
+
+from votesync_cli.evidence.votelog.text import format_round_duration
+from votesync_cli.views.report import tables
+from votesync_cli.views.report.highlights import MAX_DRAWN
+from votesync_cli.views.report.model import RunReport
+from votesync_cli.views.report.plots import Plot
+from votesync_cli.views.timeline.page import policy_digest
+from votesync_cli.views.timeline.svg import STYLE
+
+
+def render_html(model: RunReport, template: str, style: str, plots: Mapping[str, Plot]) -> str:
+    """Render the page. `template` is a Jinja template, `style` a style sheet."""
+    import jinja2  # slow to import
+    from markupsafe import Markup
+
+    full_style = f"{style}\n.diagram{{{STYLE}}}"
+    environment = jinja2.Environment(autoescape=True, undefined=jinja2.StrictUndefined, trim_blocks=True)
+    word, sentence = tables.build_headline(model)
+    return environment.from_string(template).render(
+        model=model,
+        word=word,
+        sentence=sentence,
+        subtitle=_build_subtitle(model),
+        facts=tables.list_facts(model),
+        tables=_build_tables(model),
+        plots=plots,
+        rate_source=model.curves.rate_source,
+        interval=format_round_duration(model.curves.grid.width),
+        order_sentences=tables.order_sentences(model),
+        overtaking_definition=tables.define_overtaking(model),
+        highlights=model.highlights,
+        max_drawn=MAX_DRAWN,
+        format_counterexample=tables.format_counterexample,
+        format_time=tables.format_time,
+        svg=Markup,
+        style=Markup(full_style),
+        digest=policy_digest(full_style),
+    )
+
+
+def _build_tables(model: RunReport) -> dict[str, Any]:
+    undrawn = copy(model)
+    undrawn.highlights = [highlight for highlight in model.highlights if not highlight.svg]
+    return {
+        "rules": tables.rules_table(model),
+        "over_time": tables.over_time_table(model),
+        "histogram": tables.histogram_table(model),
+        "nodes": tables.node_table(model),
+        "leaders": tables.leaders_table(model),
+        "events": tables.events_table(model),
+        "fairness": tables.fairness_table(model),
+        "undrawn": tables.highlights_table(undrawn),
+    }
+
+
+def _build_subtitle(model: RunReport) -> str:
+    values = {fact.name: fact.value for fact in tables.list_facts(model)}
+    parts = []
+    if "started" in values:
+        parts.append(values["started"])
+    parts += [f"{values[name]} {name}" for name in ("nodes", "clients", "messages", "rounds") if name in values]
+    if "active for" in values:
+        parts.append(f"active for {values['active for']}")
+    return " · ".join(parts)

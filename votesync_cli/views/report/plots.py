@@ -1,0 +1,331 @@
+"""The plots of the report, each for wide and for narrow pages, with a description. Does no I/O.
+
+Nothing depends on color alone: lines have dashes and markers, areas are hatched, and both have a legend.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
+from itertools import accumulate, pairwise
+from typing import NamedTuple, TypeVar
+
+from votesync_cli.evidence.votelog.text import format_duration
+from votesync_cli.result import plural
+from votesync_cli.views.report.chart import (
+    DOT,
+    LEFT_MARGIN,
+    STAR,
+    STROKE,
+    TRIANGLE,
+    Chart,
+    Scale,
+    duration_scale,
+    linear_scale,
+    row_scale,
+)
+from votesync_cli.views.report.event_rows import FaultSpan
+from votesync_cli.views.report.model import RunReport
+from votesync_cli.views.report.tables import format_time
+from votesync_cli.views.report.vote_stats import LeadershipPeriod
+from votesync_cli.views.stats import Distribution
+from votesync_cli.views.timeline.diagram import PROCESS_STATES
+
+WIDE_WIDTH = 860  # pixels
+NARROW_WIDTH = 380
+PLOT_HEIGHT = 150  # of the axes, unless they have rows
+MAX_ROWS = 40
+MAX_DESCRIBED = 12  # items in a description
+TIME_LABEL = "seconds since the start"
+WAIT_LABEL = "from the first attempt to the acknowledgement"
+_Period = TypeVar("_Period", FaultSpan, LeadershipPeriod)
+
+
+class Plot(NamedTuple):
+    """A plot in two widths, with its description `alt`."""
+
+    title: str
+    alt: str
+    wide: str
+    narrow: str
+
+
+class _PlotSpec(NamedTuple):
+    """A plot that is yet to be drawn. `draw` takes the report and a width."""
+
+    name: str
+    title: str
+    alt: str
+    draw: Callable[[RunReport, int], Chart]
+
+
+def draw_report_plots(model: RunReport) -> dict[str, Plot]:
+    """Draw all plots that have data."""
+    plots = {}
+    for spec in _list_plots(model):
+        wide = spec.draw(model, WIDE_WIDTH).to_svg(spec.title, spec.alt)
+        narrow = spec.draw(model, NARROW_WIDTH).to_svg(spec.title, spec.alt)
+        plots[spec.name] = Plot(spec.title, spec.alt, wide, narrow)
+    return plots
+
+
+def _list_plots(model: RunReport) -> Iterator[_PlotSpec]:
+    curves = model.curves
+    votes = model.votes
+    if curves.rate:
+        yield _PlotSpec("rate", "Messages per second", _describe_rate(model), _draw_rate)
+    if any(curves.waits):
+        alt = _describe_quantiles("client latency", curves.waits)
+        yield _PlotSpec("wait", "Client latency", alt, partial(_draw_quantiles, series=curves.waits))
+    if any(curves.round_durations):
+        alt = _describe_quantiles("duration of rounds", curves.round_durations)
+        yield _PlotSpec(
+            "took", "Rounds, from proposal to written", alt, partial(_draw_quantiles, series=curves.round_durations)
+        )
+    shown_nodes = ""
+    if len(votes.nodes) > MAX_ROWS:
+        shown_nodes = f" (nodes 0 to {votes.nodes[MAX_ROWS - 1].node})"
+    if votes.nodes and (votes.leaderships or model.fault_spans):
+        subject = "Leaders and faults" if model.has_votes else "Faults"
+        yield _PlotSpec("lanes", f"{subject}{shown_nodes}", _describe_leaders_and_faults(model), _draw_lanes)
+    if model.wait_histogram:
+        yield _PlotSpec("classes", "Distribution of client latency", _describe_histogram(model), _draw_histogram)
+    if votes.nodes and votes.rounds:
+        yield _PlotSpec("votes", f"Votes of each node{shown_nodes}", _describe_votes(model), _draw_votes)
+    if client_waits := _list_client_waits(model):
+        title = "Latency by client"
+        if len(client_waits) > MAX_ROWS:
+            title += f" (the {MAX_ROWS} that waited longest)"
+        yield _PlotSpec("clients", title, _describe_client_waits(client_waits), _draw_clients)
+
+
+def _list_client_waits(model: RunReport) -> list[tuple[str, Distribution]]:
+    return [(client.session, client.wait) for client in model.clients or () if client.wait is not None]
+
+
+# --- text alternatives ---
+
+
+def _describe_rate(model: RunReport) -> str:
+    peak = max(model.curves.rate)
+    when = format_time(model.curves.grid.start_of(model.curves.rate.index(peak)))
+    mean = f"{model.rate:,.0f} per second on average, " if model.rate else ""
+    return f"{mean}at most {peak:,.0f} at {when}; {model.curves.rate_source}. {_describe_leaders_and_faults(model)}"
+
+
+def _describe_quantiles(subject: str, series: Sequence[Distribution | None]) -> str:
+    known = [values for values in series if values is not None]
+    lowest = format_duration(min(values.p50 for values in known))
+    highest = format_duration(max(values.p99 for values in known))
+    return f"The {subject} over time: the lowest median is {lowest}, the highest 99th percentile {highest}."
+
+
+def _describe_leaders_and_faults(model: RunReport) -> str:
+    elected = [
+        f"node {period.node} for term {period.term} at {format_time(period.start)}" for period in model.votes.leaderships
+    ]
+    node_count = len(model.votes.nodes)
+    faults = [
+        f"{span.describe(node_count)} from {format_time(span.start)} to {format_time(span.end)}" for span in model.fault_spans
+    ]
+    leaders = f"Elected: {_join_limited(elected)}." if elected else "No leader was elected."
+    if not model.has_votes:
+        leaders = "The nodes log no votes."
+    if not faults:
+        return f"{leaders} No faults, and no node was down."
+    return f"{leaders} Faults: {_join_limited(faults)}."
+
+
+def _join_limited(phrases: Sequence[str]) -> str:
+    text = "; ".join(phrases[:MAX_DESCRIBED])
+    if len(phrases) > MAX_DESCRIBED:
+        text += f", and {len(phrases) - MAX_DESCRIBED} more"
+    return text
+
+
+def _describe_histogram(model: RunReport) -> str:
+    fullest = max(model.wait_histogram, key=lambda bucket: bucket.samples)
+    text = f"Most messages wait {format_duration(fullest.lower)} to {format_duration(fullest.upper)}."
+    if model.wait is not None:
+        text += f" 50% wait at most {format_duration(model.wait.p50)}, 99% at most {format_duration(model.wait.p99)}."
+    return text
+
+
+def _describe_votes(model: RunReport) -> str:
+    tallies = [
+        f"node {node.node}: {node.yes} yes, {node.late} late, {node.no.total()} no, {node.silent} silent"
+        for node in model.votes.nodes[:MAX_DESCRIBED]
+    ]
+    return "; ".join(tallies) + "."
+
+
+def _describe_client_waits(client_waits: Sequence[tuple[str, Distribution]]) -> str:
+    fastest = min(client_waits, key=lambda pair: pair[1].p99)
+    slowest = max(client_waits, key=lambda pair: pair[1].p99)
+    limits = " to ".join(f"{format_duration(wait.p99)} (client {session})" for session, wait in (fastest, slowest))
+    return f"99% of the messages wait at most {limits}."
+
+
+# --- over time ---
+
+
+def _time_scale(model: RunReport, width: int) -> Scale:
+    grid = model.curves.grid
+    return linear_scale(grid.start_of(grid.parts), width // 80, 1_000_000)
+
+
+def _select_visible(model: RunReport, periods: Iterable[_Period]) -> list[_Period]:
+    """Return the periods that lie on the time axis, at least in part."""
+    grid = model.curves.grid
+    return [period for period in periods if period.end >= grid.start and period.start <= grid.start_of(grid.parts)]
+
+
+def _css_class(span: FaultSpan) -> str:
+    return "down" if span.kind in PROCESS_STATES else "fault"
+
+
+def _make_time_chart(model: RunReport, width: int, y: Scale, *, legend_rows: int = 0) -> Chart:
+    """Return a chart over time, with shaded faults and a line for each election."""
+    chart = Chart(width, PLOT_HEIGHT, _time_scale(model, width), y, TIME_LABEL, above=2 + legend_rows)
+    notes: list[tuple[float, str, str]] = []
+    for span in _select_visible(model, model.fault_spans):
+        text = span.describe(len(model.votes.nodes))
+        chart.draw_bar(_css_class(span), span.start, span.end, text)
+        notes.append((span.start, text if width == WIDE_WIDTH else span.kind, _css_class(span)))
+    elected = [period for period in _select_visible(model, model.votes.leaderships) if period.start >= 0]
+    for period in elected:
+        chart.draw_vertical_line("elected", period.start)
+        notes.append((period.start, f"term {period.term}", "elected"))
+    chart.draw_markers("elected", [(period.start, y.high) for period in elected], STAR)
+    chart.draw_notes(sorted(notes))
+    return chart
+
+
+def _add_tooltips(model: RunReport, chart: Chart, texts: Iterable[str]) -> None:
+    """Add a tooltip to each interval of the time axis that has a text."""
+    grid = model.curves.grid
+    for index, text in enumerate(texts):
+        if text:
+            start = grid.start_of(index)
+            chart.draw_bar("value", start, start + grid.width, f"{format_time(start, grid.width)}: {text}")
+
+
+def _draw_rate(model: RunReport, width: int) -> Chart:
+    grid = model.curves.grid
+    rates = model.curves.rate
+    # Rates are scaled by 1000, so that a slow run gets ticks below 1. The axis ends 8 % above the peak.
+    chart = _make_time_chart(model, width, linear_scale(max(rates) * 1080, 5, 1000))
+    chart.draw_steps("rate", [grid.start_of(index) for index in range(grid.parts + 1)], [rate * 1000 for rate in rates])
+    _add_tooltips(model, chart, (f"{rate:,.4g} per second" for rate in rates))
+    return chart
+
+
+def _draw_quantiles(model: RunReport, width: int, series: Sequence[Distribution | None]) -> Chart:
+    """Draw the median and the 99th percentile, with gaps where there is no data."""
+    grid = model.curves.grid
+    medians: list[tuple[float, int] | None] = [None] * len(series)
+    tails = medians.copy()
+    tooltips = [""] * len(series)
+    extremes = []
+    for index, values in enumerate(series):
+        if values is not None:
+            middle = grid.start_of(index) + grid.width / 2
+            medians[index] = (middle, values.p50)
+            tails[index] = (middle, values.p99)
+            tooltips[index] = f"p50 {format_duration(values.p50)}, p99 {format_duration(values.p99)}"
+            extremes += [values.p50, values.p99]
+    chart = _make_time_chart(model, width, duration_scale(extremes, 8), legend_rows=1)
+    chart.draw_line("p50", medians, DOT)
+    chart.draw_line("p99", tails, TRIANGLE)
+    chart.draw_legend(("p50", "p50", DOT), ("p99", "p99", TRIANGLE))
+    _add_tooltips(model, chart, tooltips)
+    return chart
+
+
+# --- rows and bars ---
+
+
+def make_row_chart(names: Sequence[str], width: int, x: Scale, x_label: str, left: int = LEFT_MARGIN) -> Chart:
+    """Return a chart with a row for each name, and with room for a legend."""
+    row_height = 25 if len(names) <= 12 else 16
+    return Chart(width, row_height * len(names), x, row_scale(names), x_label, above=1, left=left)
+
+
+def _draw_lanes(model: RunReport, width: int) -> Chart:
+    lanes = {node.node: index for index, node in enumerate(model.votes.nodes[:MAX_ROWS])}
+    chart = make_row_chart([f"node {node}" for node in lanes], width, _time_scale(model, width), TIME_LABEL)
+    for span in _select_visible(model, model.fault_spans):
+        for node in span.nodes:
+            if node in lanes:
+                chart.draw_bar(_css_class(span), span.start, span.end, span.describe(len(model.votes.nodes)), lanes[node], 0.8)
+    periods = [period for period in _select_visible(model, model.votes.leaderships) if period.node in lanes]
+    for period in periods:
+        chart.draw_bar(
+            "leads", period.start, period.end, f"node {period.node} leads term {period.term}", lanes[period.node], 0.4
+        )
+    chart.draw_markers("elected", [(period.start, lanes[period.node]) for period in periods if period.start >= 0], STAR)
+    about_leaders = [("leads", "leads", ""), ("elected", "elected", STAR)] if model.has_votes else []
+    chart.draw_legend(*about_leaders, ("fault", "fault", ""), ("down or paused", "down", ""))
+    return chart
+
+
+def _draw_histogram(model: RunReport, width: int) -> Chart:
+    buckets = model.wait_histogram
+    edges = [buckets[0].lower, *(bucket.upper for bucket in buckets)]
+    counts = [bucket.samples for bucket in buckets]
+    chart = Chart(
+        width, PLOT_HEIGHT, duration_scale(edges, width // 50), linear_scale(max(counts) * 1.08, 5), WAIT_LABEL, above=2
+    )
+    chart.draw_steps("rate", edges, counts)
+    if model.wait is not None:
+        quantiles = [(model.wait.p50, "p50"), (model.wait.p99, "p99")]
+        for us, name in quantiles:
+            chart.draw_vertical_line(name, us)
+        chart.draw_notes((us, f"{name} {format_duration(us)}", name) for us, name in quantiles)
+    for bucket in buckets:
+        tooltip = f"{format_duration(bucket.lower)} – {format_duration(bucket.upper)}: {plural(bucket.samples, 'message')}"
+        chart.draw_bar("value", bucket.lower, bucket.upper, tooltip)
+    return chart
+
+
+def _draw_votes(model: RunReport, width: int) -> Chart:
+    shown = model.votes.nodes[:MAX_ROWS]
+    kinds = ("yes", "late", "no", "silent")
+    edges_by_row = [[0, *accumulate((node.yes, node.late, node.no.total(), node.silent))] for node in shown]
+    x = linear_scale(max(edges[-1] for edges in edges_by_row), width // 80)
+    chart = make_row_chart([f"node {node.node}" for node in shown], width, x, "ballots")
+    for row, edges in enumerate(edges_by_row):
+        for kind, (start, end) in zip(kinds, pairwise(edges), strict=True):
+            if end > start:
+                chart.draw_bar(kind, start, end, f"{end - start:,} {kind}", row)
+    chart.draw_legend(*((kind, kind, "") for kind in kinds))
+    return chart
+
+
+def _draw_clients(model: RunReport, width: int) -> Chart:
+    shown = _list_client_waits(model)
+    if len(shown) > MAX_ROWS:
+        shown = sorted(shown, key=lambda pair: -pair[1].p99)[:MAX_ROWS]
+    return draw_waits([(_label_session(session), wait) for session, wait in shown], width)
+
+
+def draw_waits(shown: Sequence[tuple[str, Distribution]], width: int, left: int = LEFT_MARGIN) -> Chart:
+    """Draw a row for each name, with the median, the 99th percentile and the maximum of its waits."""
+    numbered = [(row, wait) for row, (_, wait) in enumerate(shown)]
+    x = duration_scale((us for _, wait in shown for us in (wait.p50, wait.maximum)), (width - left) // 44)
+    chart = make_row_chart([name for name, _ in shown], width, x, WAIT_LABEL, left)
+    for row, wait in numbered:
+        chart.draw_bar("between", wait.p50, wait.maximum, "", row, height=0)
+    chart.draw_markers("p50", [(wait.p50, row) for row, wait in numbered], DOT)
+    chart.draw_markers("p99", [(wait.p99, row) for row, wait in numbered], TRIANGLE)
+    chart.draw_markers("max", [(wait.maximum, row) for row, wait in numbered], STROKE)
+    for row, wait in numbered:
+        tooltip = f"p50 {format_duration(wait.p50)}, p99 {format_duration(wait.p99)}, at most {format_duration(wait.maximum)}"
+        chart.draw_bar("value", x.low, x.high, tooltip, row, height=1)
+    chart.draw_legend(("p50", "p50", DOT), ("p99", "p99", TRIANGLE), ("max", "max", STROKE))
+    return chart
+
+
+def _label_session(session: str) -> str:
+    text = f"client {session}" if session.isdecimal() else session
+    return text if len(text) <= 10 else f"…{text[-7:]}"

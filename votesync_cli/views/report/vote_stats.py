@@ -1,0 +1,212 @@
+"""Statistics from the vote logs: times of rounds, votes and turns of nodes, and leaders. Does no I/O."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from votesync_cli.evidence.votelog.elections import find_elections
+from votesync_cli.evidence.votelog.events import Event, Leader, PeerDown, Start, StepDown, Stop
+from votesync_cli.evidence.votelog.recording import Recording
+from votesync_cli.evidence.votelog.rounds import RoundState, RoundTrace, RoundView
+from votesync_cli.evidence.votelog.timing import find_round_span, list_holds
+
+CONNECTION_LOST = "the connection was lost"
+
+
+class RoundStats(NamedTuple):
+    """One round, from its proposal until it was written, or else decided."""
+
+    round: int
+    start: int
+    end: int
+    state: RoundState
+    term: int | None
+    leader: int | None
+    messages: int
+    size: int
+    quorum_us: int | None
+    attempts: int
+    stalls: int
+    refusals: int
+
+    @property
+    def duration_us(self) -> int:
+        """Microseconds from the proposal to the end."""
+        return self.end - self.start
+
+
+class LeadershipPeriod(NamedTuple):
+    """The time in which a node led a term, and `why` it ended."""
+
+    node: int
+    term: int
+    start: int
+    end: int
+    why: str
+
+
+@dataclass(slots=True)
+class NodeStats:
+    """One node's part in the run. `no` counts votes by reason; `held` and `led` are in microseconds."""
+
+    node: int
+    yes: int = 0
+    late: int = 0
+    silent: int = 0
+    no: Counter[str] = field(default_factory=Counter)
+    turns: int = 0
+    written: int = 0
+    held: int = 0
+    led: int = 0
+    terms: int = 0
+    stood: int = 0
+    starts: int = 0
+
+
+@dataclass(slots=True)
+class VoteStats:
+    """The statistics of a run's votes. `rounds` lacks the rounds whose time is unknown; `states` counts those too."""
+
+    rounds: list[RoundStats] = field(default_factory=list)
+    nodes: list[NodeStats] = field(default_factory=list)
+    leaderships: list[LeadershipPeriod] = field(default_factory=list)
+    states: Counter[str] = field(default_factory=Counter)
+    elections: int = 0
+    terms: int = 0
+    stalls: int = 0
+    span: int = 0  # microseconds from the first election to the last event
+    leaderless: int = 0  # microseconds without a leader
+
+
+def compute_vote_stats(outline: Recording, windows: Iterable[Recording]) -> VoteStats:
+    """Compute the statistics of a run from what happened between its rounds, and from its rounds, a window at a time."""
+    stats = VoteStats(nodes=[NodeStats(node) for node in outline.nodes])
+    by_node = {row.node: row for row in stats.nodes}
+    for window in windows:
+        _add_rounds(stats, by_node, window)
+    stats.rounds.sort(key=lambda round_: (round_.start, round_.round))
+    stats.leaderships = list(find_leadership_periods(outline.events))
+    _add_leadership(stats, by_node, outline.events)
+    return stats
+
+
+def _add_rounds(stats: VoteStats, by_node: Mapping[int, NodeStats], recording: Recording) -> None:
+    for view in recording.rounds:
+        _count_votes_and_turns(view, by_node)
+        stats.states[view.state] += 1
+        if view.state != "replaced" and (row := _summarize_round(view, recording.traces[view.round])) is not None:
+            stats.rounds.append(row)
+    for trace in recording.traces.values():
+        for hold in list_holds(trace):
+            if hold.writer in by_node:
+                by_node[hold.writer].held += hold.end - hold.start
+        stats.stalls += len(trace.timeouts)
+
+
+def _summarize_round(view: RoundView, trace: RoundTrace) -> RoundStats | None:
+    """Return the statistics of a round, or None if its time is unknown."""
+    span = find_round_span(trace)
+    if span is None:
+        return None
+    return RoundStats(
+        round=view.round,
+        start=span.start,
+        end=span.end,
+        state=view.state,
+        term=view.term,
+        leader=view.leader,
+        messages=view.count or 0,
+        size=view.size or 0,
+        quorum_us=view.quorum_us,
+        attempts=view.attempts,
+        stalls=view.stalls,
+        refusals=sum(1 for vote in trace.votes if not vote.ok),
+    )
+
+
+def _count_votes_and_turns(view: RoundView, by_node: Mapping[int, NodeStats]) -> None:
+    for node, vote in view.votes.items():
+        row = by_node.get(node)
+        if row is None:
+            continue
+        if vote.kind == "no":
+            row.no[vote.reason or "no"] += 1
+        elif vote.kind == "yes":
+            row.yes += 1
+        elif vote.kind == "late":
+            row.late += 1
+        elif vote.kind == "silent":
+            row.silent += 1
+    if view.state != "written":
+        return
+    for turn in view.turns:
+        if turn.writer in by_node:
+            by_node[turn.writer].turns += 1
+            by_node[turn.writer].written += turn.end - turn.start
+
+
+def _add_leadership(stats: VoteStats, by_node: Mapping[int, NodeStats], events: Sequence[Event]) -> None:
+    """Count starts, candidacies and terms, and the time with and without a leader."""
+    for event in events:
+        if isinstance(event, Start):
+            by_node[event.node].starts += 1
+        stats.terms = max(stats.terms, event.term)
+    for election in find_elections(events).values():
+        for candidacy in election.candidacies:
+            by_node[candidacy.node].stood += 1
+    periods = stats.leaderships
+    stats.elections = len(periods)
+    if not periods:
+        return
+    stats.span = events[-1].t - periods[0].start
+    led_until = periods[0].start
+    for period in periods:
+        by_node[period.node].led += period.end - period.start
+        by_node[period.node].terms += 1
+        stats.leaderless += max(0, period.start - led_until)
+        led_until = max(led_until, period.end)
+    stats.leaderless += max(0, events[-1].t - led_until)
+
+
+def find_leadership_periods(events: Sequence[Event]) -> Iterator[LeadershipPeriod]:
+    """Yield who led when. A period ends when the leader steps down, stops, is lost by another node, or is succeeded."""
+    leader: Leader | None = None
+    last_seen = 0  # the time of the leader's last event
+    lost_at = 0  # when another node first reported it as lost since then, or 0
+    for event in events:
+        if leader is not None and (why := _find_end_reason(leader, event)):
+            if why == CONNECTION_LOST or (lost_at > 0 and isinstance(event, Leader)):
+                yield LeadershipPeriod(leader.node, leader.term, leader.t, lost_at or last_seen, CONNECTION_LOST)
+            else:
+                yield LeadershipPeriod(leader.node, leader.term, leader.t, event.t, why)
+            leader = None
+        if isinstance(event, Leader) and (leader is None or event.term > leader.term):
+            leader = event
+        if leader is None:
+            continue
+        if event.node == leader.node:
+            last_seen = event.t
+            lost_at = 0
+        elif isinstance(event, PeerDown) and event.peer == leader.node:
+            lost_at = lost_at or event.t
+    if leader is not None:
+        yield LeadershipPeriod(
+            leader.node, leader.term, leader.t, lost_at or events[-1].t, CONNECTION_LOST if lost_at else "the run ended"
+        )
+
+
+def _find_end_reason(leader: Leader, event: Event) -> str:
+    """Return why this event ends the leadership, or an empty string if it does not."""
+    match event:
+        case Leader() if event.term > leader.term:
+            return f"node {event.node} was elected"
+        case StepDown(node=leader.node):
+            return event.reason or "it stepped down"
+        case Stop(node=leader.node):
+            return "it stopped"
+        case Start(node=leader.node):
+            return CONNECTION_LOST
+    return ""

@@ -1,0 +1,227 @@
+"""The default table of `tail`: for each round, who voted, and which messages were written by whom, in order."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from datetime import datetime, tzinfo
+from typing import NamedTuple
+
+from rich import box
+from rich.console import Console
+from rich.table import Table
+from rich.text import Text
+
+from votesync_cli.evidence.votelog.blocks import Block
+from votesync_cli.evidence.votelog.rounds import RoundView
+from votesync_cli.evidence.votelog.text import format_nodes
+from votesync_cli.evidence.votelog.voters import VoterHistory
+from votesync_cli.evidence.votelog.wording import REJECTION_REASONS
+from votesync_cli.result import escape_text, plural
+from votesync_cli.views.rounds import describe_outcome
+
+MIN_WIDTH = 72  # terminal columns below which the messages would have no room
+MAX_WIDTH = 160
+CLIENT_COLUMN_FROM = 110  # terminal columns from which the client has a column of its own
+MAX_MESSAGES = 10  # messages that are listed for one round
+MAX_MESSAGE_LINES = 3
+UNIX_MICROSECONDS = range(10**15, 5 * 10**15)  # timestamps from 2001 to 2128; others are shown as numbers
+MIN_SHORTENED_NAME = 6  # characters of a long client name that are worth showing
+
+MessageReader = Callable[[RoundView], Sequence[Block]]
+
+
+class MessageRow(NamedTuple):
+    """The cells of one line in the message columns."""
+
+    writer: str = ""
+    timestamp: str = ""
+    client: str = ""
+    text: str = ""
+    is_note: bool = False
+
+
+class MessageTable:
+    """Renders rounds as lines of a Rich table that grows downwards.
+
+    Each round is rendered as a table of its own with fixed column widths, whose top and bottom borders are left out where it
+    continues the previous one.
+    """
+
+    def __init__(
+        self, console: Console, voters: VoterHistory, read_messages: MessageReader, zone: tzinfo | None = None
+    ) -> None:
+        self._console = console
+        self._voters = voters
+        self._read_messages = read_messages
+        self._zone = zone
+        self._bottom_border: str | None = None  # set while a table is open
+        self._width = 0
+        self._lines_since_header = 0
+
+    def add_round(self, view: RoundView, width: int) -> list[str]:
+        """Return the lines for a round. A new width, or a full screen, closes the table and begins a new one."""
+        lines = []
+        is_screen_full = self._console.is_terminal and self._lines_since_header >= max(20, self._console.height - 4)
+        if width != self._width or is_screen_full:
+            lines += self.close()
+        self._width = width
+        is_new = self._bottom_border is None
+        table = self._build_table(view, show_header=is_new)
+        with self._console.capture() as capture:
+            self._console.print(table, crop=False)
+        top_border, *body, self._bottom_border = capture.get().removesuffix("\n").split("\n")
+        if is_new:
+            self._lines_since_header = 0
+        else:
+            widths = [(column.width or 0) + 2 for column in table.columns]
+            top_border = box.HEAVY_HEAD.substitute(self._console.options).get_row(widths, "row")
+        self._lines_since_header += 1 + len(body)
+        return [*lines, top_border, *body]
+
+    def close(self) -> list[str]:
+        """Return the bottom border if a table is open."""
+        border = self._bottom_border
+        self._bottom_border = None
+        return [] if border is None else [border]
+
+    def _build_table(self, view: RoundView, *, show_header: bool) -> Table:
+        widths = {"Round": 9, "Votes": 18, "Writer": 6, "Timestamp": 15}
+        has_client_column = self._width >= CLIENT_COLUMN_FROM
+        if has_client_column:
+            widths["Client"] = 17
+        borders_and_padding = 3 * (len(widths) + 1) + 1
+        widths["Message"] = min(self._width, MAX_WIDTH) - sum(widths.values()) - borders_and_padding
+        table = Table(box=box.HEAVY_HEAD, show_header=show_header)
+        for title, width in widths.items():
+            table.add_column(title, width=width, no_wrap=title != "Votes", overflow="ellipsis")
+        columns: dict[str, list[Text]] = {"Writer": [], "Timestamp": [], "Client": [], "Message": []}
+        for row in list_messages(view, self._read_messages(view), self._zone):
+            message_lines = self._wrap(Text(row.text, "dim" if row.is_note else ""), widths["Message"])
+            if row.client and not has_client_column:
+                _add_client(message_lines, row.client, widths["Message"])
+            blank_lines = [Text()] * (len(message_lines) - 1)
+            columns["Writer"] += [Text(row.writer), *blank_lines]
+            columns["Timestamp"] += [Text(row.timestamp), *blank_lines]
+            columns["Client"] += [Text(row.client), *blank_lines]
+            columns["Message"] += message_lines
+        message_cells = [Text("\n").join(lines) for title, lines in columns.items() if title in widths]
+        table.add_row(describe_round(view), describe_votes(view, self._voters.voters_of(view.round)), *message_cells)
+        return table
+
+    def _wrap(self, message: Text, width: int) -> list[Text]:
+        """Break a message into at most `MAX_MESSAGE_LINES` lines; the last one ends with "…" if there is more."""
+        lines = list(message.wrap(self._console, width, overflow="fold"))
+        if len(lines) > MAX_MESSAGE_LINES:
+            del lines[MAX_MESSAGE_LINES:]
+            lines[-1].truncate(width - 1, overflow="crop")
+            lines[-1].append("…")
+        return lines
+
+
+def describe_round(view: RoundView) -> Text:
+    """Return the number of a round, with the term and the leader that proposed it."""
+    text = Text.assemble((str(view.round), "bold"))
+    if view.term is not None:
+        text.append(f"\nterm {view.term}\nleader {view.leader}")
+    return text
+
+
+def describe_votes(view: RoundView, voters: Sequence[int] | None) -> Text:
+    """Return the count of the votes, who voted how, and anything unusual. `voters` is None if they are not known."""
+    kinds = {node: vote.kind for node, vote in view.votes.items()}
+    counted = sorted(kinds) if voters is None else voters
+    yes = [node for node in counted if kinds.get(node) in ("yes", "late")]
+    no = [node for node in counted if kinds.get(node) == "no"]
+    missing = [node for node in voters or () if node not in yes and node not in no]
+    lines = [_count_votes(view, len(yes), voters)]
+    if yes:
+        lines.append(Text(f"yes: {', '.join(map(str, yes))}"))
+    for node in no:
+        reason = view.votes[node].reason
+        lines.append(Text(f"no: {node} ({_escape(REJECTION_REASONS.get(reason, reason))})", "no"))
+    if missing:
+        lines.append(Text(f"no answer: {', '.join(map(str, missing))}", "late"))
+    lines += [Text(note, "event") for note in describe_outcome(view)]
+    for writer in sorted({turn.stand_in for turn in view.turns if turn.stand_in is not None}):
+        owners = sorted({turn.owner for turn in view.turns if turn.stand_in == writer})
+        lines.append(Text(f"node {writer} wrote in place of {format_nodes(owners)}", "event"))
+    return Text("\n").join(lines)
+
+
+def _count_votes(view: RoundView, yes_count: int, voters: Sequence[int] | None) -> Text:
+    """Return e.g. "4 of 5: majority". The leader's log decides whether there was one, since votes may be missing."""
+    is_decided = view.state in ("written", "decided")
+    if voters is None:
+        count = plural(yes_count, "vote")
+        if is_decided and view.quorum_us is not None:
+            return Text(f"{count}: majority", "good")
+        return Text(count)
+    count = f"{yes_count} of {len(voters)}"
+    is_majority = 2 * yes_count > len(voters)
+    if is_decided and is_majority:
+        return Text(f"{count}: majority", "good")
+    if is_decided:
+        return Text(f"{count} in the logs")
+    if is_majority:
+        return Text(count)
+    return Text(f"{count}: too few", "bad")
+
+
+def list_messages(view: RoundView, blocks: Sequence[Block], zone: tzinfo | None) -> list[MessageRow]:
+    """Return a row for each of the first messages of a round, or a note on why they cannot be shown."""
+    if not blocks:
+        return [MessageRow(text=_explain_missing_messages(view), is_note=True)]
+    rows = [
+        MessageRow(_name_writer(view, block), _format_timestamp(block.time, zone), _escape(block.session), _escape(block.text))
+        for block in blocks[:MAX_MESSAGES]
+    ]
+    hidden = (view.count or 0) - len(rows)
+    if hidden > 0:
+        rows.append(MessageRow(text=f"and {hidden:,} more", is_note=True))
+    return rows
+
+
+def _explain_missing_messages(view: RoundView) -> str:
+    if view.count is None:
+        return "unknown"
+    if view.count == 0:
+        return "no messages"
+    if view.state == "written":
+        return f"{plural(view.count, 'message')}, not found in the file"
+    return plural(view.count, "message")
+
+
+def _name_writer(view: RoundView, block: Block) -> str:
+    """Return the node whose turn covers a block; "?" if the logs do not have the grant."""
+    offset = (view.start or 0) + block.offset
+    for turn in view.turns:
+        if turn.start <= offset < turn.end:
+            return f"node {turn.writer}"
+    return "?"
+
+
+def _format_timestamp(text: str, zone: tzinfo | None) -> str:
+    """Return Unix microseconds as a time of day. Clients may use any other number, which is shown as it is."""
+    if not text.isdecimal() or len(text) > 16 or int(text) not in UNIX_MICROSECONDS:
+        return text
+    seconds, microseconds = divmod(int(text), 1_000_000)
+    return f"{datetime.fromtimestamp(seconds, zone):%H:%M:%S}.{microseconds:06}"
+
+
+def _add_client(lines: list[Text], client: str, width: int) -> None:
+    """Name the client after its message, or on the next line. A name too long for that gets only the space that is left."""
+    last = lines[-1]
+    free = width - last.cell_len - 1
+    label = f"(client {client})"
+    if len(label) <= free:
+        last.append(f" {label}", "dim")
+    elif len(label) <= width:
+        lines.append(Text(label, "dim"))
+    elif (room := free - len("()")) > MIN_SHORTENED_NAME:
+        name = client if len(client) <= room else f"{client[: room - 1]}…"
+        last.append(f" ({name})", "dim")
+
+
+def _escape(text: str) -> str:
+    """Escape as much of a text as the table can show."""
+    return escape_text(text[: MAX_MESSAGE_LINES * MAX_WIDTH])

@@ -1,0 +1,113 @@
+"""Builds the timeline and the interactive page of a run, and saves pages."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from votesync_cli.advice import format_command
+from votesync_cli.cluster.project import project_files
+from votesync_cli.cluster.project.compose.file import template_file
+from votesync_cli.errors import Inconclusive
+from votesync_cli.evidence.runs.custom import read_custom_run
+from votesync_cli.evidence.runs.evidence import RunEvidence
+from votesync_cli.evidence.votelog.blocks import parse_file_rounds
+from votesync_cli.evidence.votelog.events import RoundEvent
+from votesync_cli.evidence.votelog.log_index import VoteLogIndex
+from votesync_cli.evidence.votelog.recording import Recording, add_histories
+from votesync_cli.progress import print_progress, track_progress
+from votesync_cli.views.timeline.custom import OVERLAP_RULE, align_with_verdict, draw_custom_run
+from votesync_cli.views.timeline.diagram import WHOLE_RUN, DiagramScope, Timeline, draw_timeline
+from votesync_cli.views.timeline.page import assemble_page, encode_data
+from votesync_cli.views.timeline.recorded_page import RecordedPage
+from votesync_cli.views.timeline.verdict import add_violations
+
+VerdictRows = Sequence[Mapping[str, Any]]  # what `verify --json` prints
+
+
+def read_recording(run_evidence: RunEvidence, index: VoteLogIndex, rounds: range, *, with_messages: bool) -> Recording:
+    """Decode some rounds of a run, and optionally the clients' histories. Raises: Inconclusive if it has no votes."""
+    if (custom := read_custom_run(run_evidence, index)) is not None:
+        return custom
+    recording = index.read_rounds(rounds)
+    if not recording.events:
+        hint = f"Name a recorded run (--run latest) or log files (--votes), or start a cluster with {format_command('up')}."
+        raise Inconclusive("There are no vote logs.", hint)
+    if with_messages:
+        add_histories(recording, run_evidence.history_lines())
+    return recording
+
+
+def has_violations(verdict: VerdictRows) -> bool:
+    """Return whether a verdict has violations. Marking them in a diagram may need the clients' histories."""
+    return any(row.get("status") == "FAIL" for row in verdict)
+
+
+def render_whole_run(run_evidence: RunEvidence, index: VoteLogIndex, verdict: VerdictRows) -> Iterator[str]:
+    """Return the chunks of the interactive page for all rounds of a run. Raises: Inconclusive if it has no votes."""
+    if len(index.split_rounds()) > 1:
+        return _write_long_page(run_evidence, index, verdict)
+    recording = read_recording(run_evidence, index, index.rounds, with_messages=has_violations(verdict))
+    timeline = build_timeline(run_evidence, recording, verdict)
+    return iter([render_run_page(run_evidence, recording, verdict, timeline)])
+
+
+def _write_long_page(run_evidence: RunEvidence, index: VoteLogIndex, verdict: VerdictRows) -> Iterator[str]:
+    """Yield the page while the rounds are read. The rounds come first in its data; the rest is known only at the end."""
+    placeholder = {"data": "follows"}
+    head, _, tail = render_page_data(placeholder).partition(encode_data(placeholder))
+    outline = index.read_outline()
+    events = [event for event in outline.events if not isinstance(event, RoundEvent)]
+    long_page = RecordedPage(draw_timeline(outline), events, index.rounds, parse_file_rounds(run_evidence.file_lines()))
+    yield head + '{"rounds":['
+    separator = ""
+    for window in read_windows(index):
+        if rows := long_page.add_window(window):
+            yield separator + encode_data(rows)[1:-1]  # without the list's brackets
+            separator = ","
+    if has_violations(verdict):
+        add_histories(outline, run_evidence.history_lines())
+        add_violations(long_page.diagram, outline, verdict, run_evidence.file_lines(), long_page.rounds_by_offset)
+    summary = long_page.finish(run_evidence.title, verdict)
+    yield "]," + encode_data(summary)[1:] + tail  # without the opening brace, since the object is already open
+
+
+def read_windows(index: VoteLogIndex) -> Iterator[Recording]:
+    """Decode all rounds of a run, a window at a time, and show the progress."""
+    return map(index.read_rounds, track_progress(index.split_rounds(), "Reading the rounds"))
+
+
+def build_timeline(
+    run_evidence: RunEvidence, recording: Recording, verdict: VerdictRows, scope: DiagramScope = WHOLE_RUN
+) -> Timeline:
+    """Return the timeline of a run, with the verdict's violations marked."""
+    if recording.custom is None:
+        timeline = draw_timeline(recording, scope)
+        add_violations(timeline, recording, verdict, run_evidence.file_lines())
+        return timeline
+    timeline = draw_custom_run(recording, recording.custom, scope)
+    others = [row for row in verdict if row.get("rule") != OVERLAP_RULE]  # overlaps are marked already
+    add_violations(timeline, recording, others, run_evidence.file_lines())
+    align_with_verdict(timeline, verdict, scope)
+    return timeline
+
+
+def render_run_page(run_evidence: RunEvidence, recording: Recording, verdict: VerdictRows, timeline: Timeline) -> str:
+    """Return the timeline as an interactive page, with the file's messages and the verdict."""
+    numbers = [span.round for span in timeline.rounds]
+    rounds = range(min(numbers, default=0), max(numbers, default=-1) + 1)
+    page = RecordedPage(timeline, recording.events, rounds, parse_file_rounds(run_evidence.file_lines()))
+    rows = page.build_rows(timeline, recording.rounds_by_offset) if timeline.has_votes else page.build_exchange_rows()
+    return render_page_data({"rounds": rows, **page.finish(run_evidence.title, verdict)})
+
+
+def render_page_data(data: Mapping[str, Any]) -> str:
+    """Return the interactive page for this data as one self-contained HTML document."""
+    return assemble_page(lambda name: template_file(f"page/{name}").read_text(encoding="utf-8"), data)
+
+
+def save_page(path: Path, parts: Iterable[str]) -> None:
+    """Write a file, and report its path and size."""
+    project_files.write_chunks(path, parts)
+    print_progress(f"Wrote {path} ({path.stat().st_size:,} bytes).")

@@ -1,0 +1,156 @@
+"""The diagram of nodes that log no votes: their messages, clients and faults, and what they printed. Does no I/O.
+
+Its rounds are those of the file. No log says when a round was written, so it is drawn at the first critical section of its
+writer after its message was sent, or else at its acknowledgement.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import defaultdict, deque
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from votesync_cli.evidence.votelog.activity import PrintedLine
+from votesync_cli.evidence.votelog.blocks import Block
+from votesync_cli.evidence.votelog.custom_run import CustomRun
+from votesync_cli.evidence.votelog.recording import Recording, SentMessage
+from votesync_cli.evidence.votelog.sections import CriticalSection, find_overlaps
+from votesync_cli.evidence.votelog.timing import RoundSpan
+from votesync_cli.views.timeline.diagram import WHOLE_RUN, Band, Bar, DiagramScope, Timeline, Violation, draw_without_votes
+
+OVERLAP_RULE = "one-writer"
+MAX_OVERLAPS = 50  # further overlaps are not drawn
+MESSAGES_BEFORE_VIOLATION = 40
+MESSAGES_AFTER_VIOLATION = 12
+NO_SECTIONS_NOTE = (
+    "To see the critical sections of these nodes, let them print ENTER and LEAVE (docs/reference/node-contract.md)."
+)
+
+
+def draw_custom_run(recording: Recording, run: CustomRun, scope: DiagramScope) -> Timeline:
+    """Draw the rounds of `scope`, always with the clients."""
+    all_spans, round_of_section = _assign_times(recording, run)
+    spans = [span for span in all_spans if scope.includes(span.round)]
+    if scope.newest:
+        spans = spans[-scope.newest :]
+    numbers = {span.round for span in spans}
+    start = run.start
+    end = run.end
+    if spans and spans[0] is not all_spans[0]:
+        start = min([spans[0].start, *(sent.first_sent_at for sent in recording.sent.values() if sent.round in numbers)])
+    if spans and spans[-1] is not all_spans[-1]:
+        end = max(span.end for span in spans)
+    diagram = draw_without_votes(recording, numbers, start, end)
+    diagram.began = ((recording.base or 0) + start) / 1e6
+    diagram.rounds = [span._replace(start=span.start - start, end=span.end - start) for span in spans]
+    sections = [section for section in run.sections if start <= section.start <= end]
+    diagram.bars = [_section_bar(diagram, section, round_of_section[section]) for section in sections]
+    diagram.bands += _down_bands(diagram, run, end)
+    _add_overlaps(diagram, sections, round_of_section)
+    _add_activity(diagram, run, end)
+    diagram.notes += [*run.error_notes, *run.notes]
+    if run.rounds and not run.sections:
+        diagram.notes.append(NO_SECTIONS_NOTE)
+    return diagram
+
+
+def _add_activity(diagram: Timeline, run: CustomRun, end: int) -> None:
+    lanes = {diagram.node_of(lane): lane for lane in range(diagram.nodes)}
+    start = diagram.origin
+    for message in run.messages:
+        if start <= message.t <= end:
+            diagram.messages.append(
+                message.shifted(-start)._replace(source=lanes[message.source], target=lanes[message.target])
+            )
+    diagram.printed = [PrintedLine(t - start, lanes[node], text) for t, node, text in run.printed if start <= t <= end]
+
+
+def align_with_verdict(diagram: Timeline, verdict: Sequence[Mapping[str, Any]], scope: DiagramScope) -> None:
+    """Count the time as `grade` did, and focus a whole run on the messages around its first violation."""
+    for row in verdict:
+        if isinstance(row.get("origin_mono"), int):
+            diagram.zero = row["origin_mono"] - diagram.origin
+    if not diagram.violations or scope._replace(clients=False) != WHOLE_RUN:
+        return
+    violation = diagram.violations[0]
+    times = [message.t for message in diagram.messages]
+    first = bisect_right(times, violation.start) - MESSAGES_BEFORE_VIOLATION
+    last = bisect_right(times, violation.end) + MESSAGES_AFTER_VIOLATION
+    if first > 0 or last < len(times):
+        start = times[first] if first > 0 else 0
+        end = times[last] if last < len(times) else diagram.end
+        diagram.focus = (start, end)
+
+
+def messages_by_content(recording: Recording) -> dict[tuple[str, str, str], SentMessage]:
+    """Return the sent messages, keyed by their session, time and text."""
+    return {(sent.session, str(sent.time), sent.text): sent for sent in recording.sent.values()}
+
+
+def block_content(block: Block) -> tuple[str, str, str]:
+    """Return the session, the time and the text of a block."""
+    return block.session, block.time, block.text
+
+
+def _assign_times(recording: Recording, run: CustomRun) -> tuple[list[RoundSpan], dict[CriticalSection, int]]:
+    """Give each round of the file a time, and each section and each message in the recording a round."""
+    messages = messages_by_content(recording)
+    unused = defaultdict[int, deque[CriticalSection]](deque)
+    for section in run.sections:
+        unused[section.node].append(section)
+    spans: list[RoundSpan] = []
+    round_of_section: dict[CriticalSection, int] = {}
+    for round_ in run.rounds:
+        times = []
+        for block in round_.blocks:
+            sent = messages.get(block_content(block))
+            if sent is not None and sent.round is None:
+                sent.round = round_.ordinal
+            if (found := _take_section(unused[block.node], sent)) is not None:
+                round_of_section[found] = round_.ordinal
+                times += [found.start, found.end]
+            elif sent is not None:
+                times.append(sent.answered_at or sent.first_sent_at)
+        previous = spans[-1].start if spans else run.start
+        start = max(previous, min(times, default=previous))
+        spans.append(RoundSpan(round_.ordinal, start, max([start, *times]), "written", None, len(round_.blocks)))
+    starts = [span.start for span in spans]
+    for section in run.sections:  # a section in which nothing was written belongs to the round before it
+        round_of_section.setdefault(section, max(1, bisect_right(starts, section.start)))
+    return spans, round_of_section
+
+
+def _take_section(sections: deque[CriticalSection], sent: SentMessage | None) -> CriticalSection | None:
+    while sections and sent is not None and sections[0].end < sent.first_sent_at:
+        sections.popleft()
+    return sections.popleft() if sections else None
+
+
+def _section_bar(diagram: Timeline, section: CriticalSection, round_: int) -> Bar:
+    (lane,) = diagram.lanes_of([section.node])
+    return Bar(lane, section.start - diagram.origin, section.end - diagram.origin, round_, 0, 0, 0, section.has_left)
+
+
+def _down_bands(diagram: Timeline, run: CustomRun, end: int) -> list[Band]:
+    bands = []
+    for since, until, node in run.down:
+        if since <= end and until >= diagram.origin and f"node {node}" in diagram.lanes:
+            (lane,) = diagram.lanes_of([node])
+            start = max(0, since - diagram.origin)
+            bands.append(
+                Band(lane, start, min(until, end) - diagram.origin, "down", f"node {node} was down", (), until >= run.end)
+            )
+    return bands
+
+
+def _add_overlaps(
+    diagram: Timeline, sections: Sequence[CriticalSection], round_of_section: Mapping[CriticalSection, int]
+) -> None:
+    overlaps = find_overlaps(sections)
+    for overlap in overlaps[:MAX_OVERLAPS]:
+        start = overlap.intruder.start - diagram.origin
+        end = min(overlap.holder.end, overlap.intruder.end) - diagram.origin
+        diagram.violations.append(Violation(OVERLAP_RULE, start, end, round_of_section[overlap.intruder], overlap.text))
+    if len(overlaps) > MAX_OVERLAPS:
+        diagram.notes.append(f"Only the first {MAX_OVERLAPS} of {len(overlaps):,} overlaps of critical sections are marked.")

@@ -1,0 +1,87 @@
+"""Groups what custom nodes did into the scenes of the page. Does no I/O.
+
+These nodes have no rounds that the page could play. It plays *exchanges* instead: messages, printed lines, critical sections
+and writes that follow each other closely. An exchange has the row of a round, with its messages as one more field.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterable, Sequence
+from typing import Any, NamedTuple
+
+from votesync_cli.evidence.votelog.activity import PeerMessage, PrintedLine
+from votesync_cli.evidence.votelog.blocks import FileRound
+from votesync_cli.evidence.votelog.timing import RoundSpan
+from votesync_cli.views.timeline.diagram import Arrow, Bar, DiagramPoint, Timeline
+from votesync_cli.views.timeline.page import build_round_row, list_shown_messages
+
+QUIET_US = 40_000  # a pause that ends an exchange
+MAX_STEPS = 64  # of an exchange
+
+
+class Written(NamedTuple):
+    """A round of the file, and about when it was written."""
+
+    t: int
+    round: FileRound
+
+
+Step = PeerMessage | PrintedLine | Bar | Written | Arrow | DiagramPoint  # the last two are about clients
+
+
+def start_of(step: Step) -> int:
+    """Return when a step begins."""
+    return step.start if isinstance(step, Bar) else step.t
+
+
+def end_of(step: Step) -> int:
+    """Return when a step ends."""
+    if isinstance(step, Bar):
+        return step.end
+    return step.arrives if isinstance(step, PeerMessage) else step.t
+
+
+def list_steps(diagram: Timeline, file_rounds: Iterable[FileRound]) -> list[Step]:
+    """Return all that the diagram of custom nodes has, except its faults."""
+    times = {span.round: span.end for span in diagram.rounds}
+    written = [Written(times[round_.ordinal], round_) for round_ in file_rounds if round_.ordinal in times]
+    of_clients = [point for point in diagram.points if point.event is None]
+    return [*of_clients, *diagram.arrows, *diagram.printed, *diagram.messages, *diagram.bars, *written]
+
+
+def split_exchanges(steps: Iterable[Step], breaks: Sequence[int]) -> list[list[Step]]:
+    """Sort steps into exchanges. None of them spans one of the sorted times `breaks`, such as those of faults."""
+    exchanges: list[list[Step]] = []
+    start = 0
+    end = 0
+    for step in sorted(steps, key=start_of):
+        t = start_of(step)
+        is_interrupted = bisect_right(breaks, start) != bisect_right(breaks, t)
+        if not exchanges or t - end > QUIET_US or len(exchanges[-1]) >= MAX_STEPS or is_interrupted:
+            exchanges.append([])
+            start = t
+            end = t
+        exchanges[-1].append(step)
+        end = max(end, end_of(step))
+    return exchanges
+
+
+def build_exchange_row(number: int, steps: Sequence[Step]) -> list[Any]:
+    """Return the page's row of an exchange. Its lines of the file also have their time and their round."""
+    start = start_of(steps[0])
+    written = [step for step in steps if isinstance(step, Written)]
+    span = RoundSpan(number, start, max(map(end_of, steps)), "written", None, sum(len(step.round.blocks) for step in written))
+    lines = [(*line, t - start, round_.ordinal) for t, round_ in written for line in list_shown_messages(round_)]
+    points = [step for step in steps if isinstance(step, DiagramPoint)]
+    points += [
+        DiagramPoint(step.t, step.node, "printed", 0, None, step.text) for step in steps if isinstance(step, PrintedLine)
+    ]
+    arrows = [step for step in steps if isinstance(step, Arrow)]
+    bars = [step for step in steps if isinstance(step, Bar)]
+    messages = [
+        [step.t - start, step.arrives - step.t, step.source, step.target, step.label, step.content, step.fate, step.fate_text]
+        for step in steps
+        if isinstance(step, PeerMessage)
+    ]
+    return [*build_round_row(span, arrows, bars, points, lines), messages]

@@ -1,0 +1,116 @@
+"""Passes a recorded run to the `PageBuilder`: at once, or one window of rounds at a time if it is long. Does no I/O."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Container, Iterator, Mapping, Sequence
+from typing import Any
+
+from votesync_cli.evidence.votelog.blocks import FileRound
+from votesync_cli.evidence.votelog.events import Event, Leader, RoundEvent
+from votesync_cli.evidence.votelog.recording import Recording
+from votesync_cli.evidence.votelog.rounds import MAX_LOST_ROUNDS
+from votesync_cli.evidence.votelog.text import one_two_five_series
+from votesync_cli.views.timeline import page
+from votesync_cli.views.timeline.builder import PageBuilder
+from votesync_cli.views.timeline.diagram import Timeline, draw_rounds, list_noticed_bands
+from votesync_cli.views.timeline.exchanges import build_exchange_row, list_steps, split_exchanges
+from votesync_cli.views.timeline.history import ProcessChange, StateHistory
+
+MAX_PAGE_ROUNDS = 20_000  # a longer run is sampled: its page has every second, fifth, tenth … round
+
+
+class RecordedPage:
+    """The page of a diagram, whose `events` are those that it was drawn from. For a long run, both begin without rounds."""
+
+    def __init__(self, diagram: Timeline, events: Sequence[Event], rounds: range, file_rounds: Iterator[FileRound]) -> None:
+        self.diagram = diagram
+        self.rounds_by_offset: dict[int, int] = {}
+        empty_rounds = sum(isinstance(event, Leader) and event.term > 1 for event in events)  # not logged
+        step = next(step for step in one_two_five_series() if len(rounds) - empty_rounds <= step * MAX_PAGE_ROUNDS)
+        self._shown_rounds: Container[int] = rounds[::step]
+        self._file_rounds = file_rounds
+        # A proposal that was replaced may lie further in the file than the next window's first rounds.
+        self._recent_messages: deque[tuple[int, list[page.ShownMessage]]] = deque(maxlen=MAX_LOST_ROUNDS)
+        self._builder = PageBuilder(StateHistory(diagram.origin, shown_rounds=self._shown_rounds))
+        self._builder.add([*events, *_find_process_changes(diagram)])
+
+    def build_rows(self, drawn: Timeline, rounds_by_offset: Mapping[int, int]) -> list[list[Any]]:
+        """Return the page's rows for the rounds of a diagram. Rounds have to come in their order."""
+        self.rounds_by_offset |= rounds_by_offset
+        rows = page.build_round_rows(drawn, self._read_messages(rounds_by_offset))
+        return [row for row in rows if row[0] in self._shown_rounds]
+
+    def build_exchange_rows(self) -> list[list[Any]]:
+        """Return the rows of custom nodes that log no votes."""
+        diagram = self.diagram
+        breaks = {point.t for point in diagram.points if point.event is not None}
+        breaks.update(*((band.start, band.end) for band in diagram.bands if not band.is_open))
+        breaks.update(band.start for band in diagram.bands)
+        exchanges = split_exchanges(list_steps(diagram, self._file_rounds), sorted(breaks))
+        return [build_exchange_row(number, steps) for number, steps in enumerate(exchanges, 1)]
+
+    def add_window(self, window: Recording) -> list[list[Any]]:
+        """Add the next window of a long run, and return the page's rows for its rounds."""
+        if not window.traces:
+            return []
+        self._add_events(window)
+        drawn = draw_rounds(window, window.traces, self.diagram.origin, window.events[-1].t)
+        self.diagram.rounds += drawn.rounds
+        if drawn.points and drawn.points[-1].t > self.diagram.end:
+            self.diagram.points.append(drawn.points[-1])  # so that the diagram ends where the run does
+        offsets = {offset: number for offset, number in window.rounds_by_offset.items() if number in window.traces}
+        return self.build_rows(drawn, offsets)
+
+    def finish(self, title: str, verdict: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
+        """Return all data of the page except its `rounds`."""
+        self._builder.advance(self.diagram.origin + self.diagram.end)
+        return self._builder.describe(self.diagram, title, verdict)
+
+    def _add_events(self, window: Recording) -> None:
+        """Build the history up to a window, and add the window's events.
+
+        The events between the rounds are taken from the window again, which has them in order among those of its rounds.
+        """
+        builder = self._builder
+        builder.advance(min(e.t for e in window.events if isinstance(e, RoundEvent) and e.round in window.traces) - 1)
+        builder.remove(lambda item: not isinstance(item, RoundEvent | ProcessChange))
+
+        def is_needed(event: Event) -> bool:
+            if isinstance(event, RoundEvent):
+                return event.round in window.traces
+            return event.t > builder.built_until
+
+        builder.add(event for event in window.events if is_needed(event))
+
+    def _read_messages(self, offsets: Mapping[int, int]) -> dict[int, list[page.ShownMessage]]:
+        """Read the file up to the last of these offsets, and return the first messages of the rounds that begin at them."""
+        if not offsets:
+            return {}
+        recent = self._recent_messages
+        messages = {offsets[start]: shown for start, shown in recent if start in offsets}
+        last_offset = max(offsets)
+        while not recent or recent[-1][0] < last_offset:
+            found = next(self._file_rounds, None)
+            if found is None:
+                break
+            recent.append((found.start, page.list_shown_messages(found)))
+            if found.start in offsets:
+                messages[offsets[found.start]] = recent[-1][1]
+        return messages
+
+
+def _find_process_changes(diagram: Timeline) -> Iterator[ProcessChange]:
+    """Yield the changes that are only known afterwards: a node was paused, or it must have been down since it restarted."""
+    if not diagram.has_votes:  # such nodes log neither their start nor their end
+        yield from (ProcessChange(diagram.origin - 1, diagram.node_of(lane), "running") for lane in range(diagram.nodes))
+    for silent, band in zip(diagram.bands, list_noticed_bands(diagram), strict=True):
+        node = diagram.node_of(band.lane)
+        start = diagram.origin + band.start
+        if band.kind == "paused" or (band.kind == "down" and not diagram.has_votes):
+            yield ProcessChange(start, node, "paused" if band.kind == "paused" else "down")
+            if not band.is_open:
+                yield ProcessChange(diagram.origin + band.end, node, "running")
+        elif band.kind == "down" and not band.is_open:
+            was_noticed = band.start > silent.start
+            yield ProcessChange(start, node, "down" if was_noticed else "unknown")

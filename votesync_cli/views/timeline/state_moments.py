@@ -1,0 +1,267 @@
+"""Divides the history of a cluster into the moments that the page plays between the rounds. Does no I/O.
+
+The rules:
+
+1. Each change that a viewer should see has a topic. `TOPICS` lists them, with what causes a change and how it is described.
+2. A change continues the newest moment if that has the same topic and subject, and ended at most `SAME_MOMENT_US` ago or
+   sent a message that arrives now. So the cuts of a partition are one moment, and so are the votes of an election, even over
+   slow links. Any other change begins a moment.
+3. Only the newest moment is ever continued, so moments never overlap.
+4. If a node changes several things in one step, the first topic in `TOPICS` counts, and the others are added to its caption.
+5. Each state gets a caption of its own, which describes the newest moment in that state. So it cannot contradict the state.
+
+Times are on the axis of the events.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from votesync_cli.evidence.votelog import events
+from votesync_cli.evidence.votelog.cluster_state import ClusterState, NodeState, term_at
+from votesync_cli.evidence.votelog.events import ClusterEvent, Event
+from votesync_cli.evidence.votelog.wording import describe_group, group_similar_events
+from votesync_cli.views.timeline import captions, election_captions
+from votesync_cli.views.timeline.election_messages import ElectionEvent, ElectionMessage, ElectionMessages
+
+SAME_MOMENT_US = 700_000
+_COMPARED_ROUNDS = 256  # more than a leader can have undecided
+
+# Events that get no note: other topics cover them, or they are too frequent.
+_FAULT_EVENTS = events.Start | events.Stop | events.Fault | events.Heal | events.PeerDown
+_NO_NOTE = _FAULT_EVENTS | events.Refused | events.Dropped | events.Thinned | events.Timeout
+
+
+class Change(NamedTuple):
+    """Something that a viewer should see.
+
+    `subject` tells moments of one topic apart, such as the term of an election; None fits any. `dropped` are the rounds that
+    `node` removed from its log. A change that is `minor` is left out if it cannot continue a moment.
+    """
+
+    topic: str
+    subject: int | str | None = None
+    event: Event | None = None
+    messages: Sequence[ElectionMessage] = ()
+    node: int = -1
+    dropped: range = range(0)
+    is_minor: bool = False
+
+
+class Description(NamedTuple):
+    """How the page shows a moment. `kind` is election, tie, down, paused, fault, up, heal, log, stuck or note."""
+
+    kind: str
+    nodes: Sequence[int]
+    sentences: Sequence[str]
+    term: int = 0
+
+
+@dataclass(slots=True)
+class Moment:
+    """Changes that belong together, and the state before the first of them."""
+
+    start: int
+    end: int
+    before: ClusterState
+    changes: list[Change]
+    remarks: list[str] = field(default_factory=list)  # on simultaneous changes of other topics
+
+    def describe(self, state: ClusterState) -> Description:
+        """Describe the moment as it appears in a state."""
+        description = TOPICS[self.changes[0].topic](self, state)
+        return description._replace(sentences=[*description.sentences, *self.remarks])
+
+    def list_messages(self) -> list[ElectionMessage]:
+        """Return each message once, with its arrival if that is logged."""
+        return list({message.identity: message for change in self.changes for message in change.messages}.values())
+
+    def is_continued_by(self, t: int, changes: Sequence[Change]) -> bool:
+        """Return whether changes of one topic at this time belong to the moment."""
+        subject = next((change.subject for change in self.changes if change.subject is not None), None)
+        has_same_subject = subject is None or all(change.subject in (subject, None) for change in changes)
+        is_arrival = any(self.start <= message.sent <= self.end for change in changes for message in change.messages)
+        return changes[0].topic == self.changes[0].topic and has_same_subject and (is_arrival or t - self.end <= SAME_MOMENT_US)
+
+
+# --- what each topic says ---
+
+
+def _describe_election(moment: Moment, state: ClusterState) -> Description:
+    """Describe an election. Its kind is `tie` until somebody has won it."""
+    logged = [change.event for change in moment.changes if change.event is not None]
+    for win in reversed(logged):
+        if isinstance(win, events.Leader):
+            return Description("election", [win.node], [election_captions.describe_win(win, state)], win.term)
+    candidates = sorted({event.node for event in logged if isinstance(event, events.Election)})
+    term = max([logged[0].term, *(message.term for change in moment.changes for message in change.messages)])
+    return Description("tie", candidates, election_captions.describe_open_election(logged, state), term)
+
+
+def _describe_failure(moment: Moment, state: ClusterState) -> Description:
+    nodes = captions.changed_processes(moment.before, state)
+    kind = "down" if nodes else "fault"
+    if {state.nodes[node].process for node in nodes} == {"paused"}:
+        kind = "paused"
+    return Description(kind, nodes, captions.describe_change(moment.before, state))
+
+
+def _describe_recovery(moment: Moment, state: ClusterState) -> Description:
+    nodes = captions.changed_processes(moment.before, state)
+    return Description("up" if nodes else "heal", nodes, captions.describe_change(moment.before, state))
+
+
+def _describe_logs(moment: Moment, _: ClusterState) -> Description:
+    dropped = {change.node: change.dropped for change in moment.changes if change.dropped}
+    caught_up = {change.node for change in moment.changes if not change.dropped}
+    return Description("log", sorted({*dropped, *caught_up}), captions.describe_log_changes(dropped, caught_up))
+
+
+def _describe_stuck(moment: Moment, state: ClusterState) -> Description:
+    ballots = [change.event for change in moment.changes if isinstance(change.event, events.Ballot)]
+    first = ballots[0]
+    return Description("stuck", [first.node], captions.describe_stuck(first, ballots[-1].round, state), first.term)
+
+
+def _describe_note(moment: Moment, _: ClusterState) -> Description:
+    logged = [change.event for change in moment.changes if isinstance(change.event, ClusterEvent)]
+    sentences = [f"{captions.capitalize(describe_group(group))}." for group in group_similar_events(logged)]
+    return Description("note", sorted({event.node for event in logged}), sentences, logged[0].term)
+
+
+TOPICS: dict[str, Callable[[Moment, ClusterState], Description]] = {
+    "election": _describe_election,  # a node asks for votes or PreVotes, answers, wins, or follows the winner
+    "failure": _describe_failure,  # a process stops running, or a fault begins
+    "recovery": _describe_recovery,  # a process runs again, or a fault ends
+    "log": _describe_logs,  # a node's undecided rounds are overwritten, or it has caught up after a recovery
+    "stuck": _describe_stuck,  # a leader that cannot reach a majority proposes a round, or gets a vote on it
+    "note": _describe_note,  # any other rare event
+}
+
+
+# --- finding the changes ---
+
+
+class MomentFinder:
+    """Finds the changes in each step of a history, and applies the rules to them. A step is all that has the same time."""
+
+    def __init__(self) -> None:
+        self.newest: Moment | None = None
+        self.changes: list[Change] = []  # of the current step
+        self._election_messages = ElectionMessages()
+        self._last_stuck: events.Ballot | None = None
+        self._behind: set[int] = set()  # nodes that missed rounds and are reachable again
+
+    def add_event(self, event: Event, state: ClusterState) -> None:
+        """Add an event of the current step. `state` is that before the step."""
+        if isinstance(event, events.Ballot):
+            self._add_ballot(event, state)
+        elif isinstance(event, events.Vote):
+            self._add_vote(event)
+        elif isinstance(event, ElectionEvent):
+            self._add_election_event(event, state)
+        elif isinstance(event, ClusterEvent) and not isinstance(event, _NO_NOTE) and not event.is_routine:
+            self.changes.append(Change("note", event.kind, event))
+
+    def add_progress(self, node: int, last: int, decided: int) -> None:
+        """Add the last round of a node's log in the current step."""
+        if node in self._behind and last >= decided:
+            self._behind.remove(node)
+            self.changes.append(Change("log", node=node))
+
+    def finish_step(self, t: int, before: ClusterState, after: ClusterState) -> Moment | None:
+        """Return the moment that the step began or continued, if any."""
+        changes = [*self.changes, *_compare_states(before, after)]
+        self.changes = []
+        if any(change.topic == "recovery" for change in changes):
+            self._behind.update(_find_behind(before))
+        moment = None
+        for topic in TOPICS:
+            of_topic = [change for change in changes if change.topic == topic]
+            major = [change for change in of_topic if not change.is_minor]
+            if moment is not None:
+                if major:
+                    moment.remarks += Moment(t, t, before, major).describe(after).sentences
+            elif of_topic and self.newest is not None and self.newest.is_continued_by(t, of_topic):
+                moment = self.newest
+                moment.end = t
+                moment.changes += of_topic
+            elif major:
+                moment = self.newest = Moment(t, t, before, major)
+        return moment
+
+    def _add_election_event(self, event: ElectionEvent, state: ClusterState) -> None:
+        if getattr(event, "skipped", 0):
+            return  # it only says that what has been shown still goes on
+        messages = self._election_messages.add(event, state)
+        match event:
+            case events.Election(pre=True, forced=False, asked=()):
+                return  # versions up to 0.5.0 log nothing else of a PreVote, and this twice a second
+            case events.Election():
+                change = Change("election", event.for_term, event, messages)
+            case events.Leader() | events.Follow():
+                change = Change("election", event.term, event, messages, is_minor=isinstance(event, events.Follow))
+            case events.VoteRefused():
+                change = Change("election", None, event, messages)
+            case _:
+                is_late = self._election_messages.is_won(messages[0].term)
+                change = Change("election", None, event, messages, is_minor=is_late)
+        self.changes.append(change)
+
+    def _add_ballot(self, ballot: events.Ballot, state: ClusterState) -> None:
+        if not state.voters or len(state.reachable_voters(ballot.node)) >= state.majority:
+            return
+        is_repeated = self._last_stuck is not None and _follows_closely(ballot, self._last_stuck)
+        self._last_stuck = ballot
+        self.changes.append(Change("stuck", ballot.term, ballot, is_minor=is_repeated))
+
+    def _add_vote(self, vote: events.Vote) -> None:
+        """Add a vote if it is on the first round of a moment of the topic `stuck`."""
+        ballot = self.newest.changes[0].event if self.newest is not None else None
+        if isinstance(ballot, events.Ballot) and vote.ok and vote.first <= ballot.round <= vote.round:
+            there = ElectionMessage("ballot", ballot.node, vote.node, ballot.t, vote.t, vote.term)
+            back = ElectionMessage("vote", vote.node, ballot.node, vote.t, vote.t, vote.term)
+            self.changes.append(Change("stuck", vote.term, vote, [there, back], is_minor=True))
+
+
+def _follows_closely(event: Event, earlier: Event) -> bool:
+    """Return whether an event only adds to an earlier one. It then does not interrupt a moment of another topic."""
+    return event.term == earlier.term and event.t - earlier.t <= SAME_MOMENT_US
+
+
+def _compare_states(before: ClusterState, after: ClusterState) -> Iterator[Change]:
+    """Yield the changes of processes, faults and logs that no single event tells."""
+    changed = captions.changed_processes(before, after)
+    if changed or before.faults != after.faults:
+        is_failure = len(after.faults) > len(before.faults)
+        if changed:
+            is_failure = any(after.nodes[node].process != "running" for node in changed)
+        is_known = not captions.describe_change(before, after)  # the other end of the link has reported it already
+        yield Change("failure" if is_failure else "recovery", is_minor=is_known)
+    for number, node in after.nodes.items():
+        if dropped := _find_dropped(before.nodes.get(number), node):
+            yield Change("log", node=number, dropped=dropped)
+
+
+def _find_behind(state: ClusterState) -> list[int]:
+    """Return the nodes that lack decided rounds because they were down or cut off from the leader."""
+    behind = []
+    for number, node in state.nodes.items():
+        is_away = node.process != "running" or [node.leader] != state.leaders[:1]
+        if is_away and node.last is not None and node.last < state.decided:
+            behind.append(number)
+    return behind
+
+
+def _find_dropped(before: NodeState | None, after: NodeState) -> range:
+    """Return the rounds of a log that were replaced by those of another term."""
+    if before is None or not before.last or not after.last or before.terms == after.terms:
+        return range(0)
+    for index in range(max(1, before.last - _COMPARED_ROUNDS), min(before.last, after.last) + 1):
+        old = term_at(before.terms, index)
+        new = term_at(after.terms, index)
+        if old is not None and new is not None and old != new:
+            return range(index, before.last + 1)
+    return range(0)

@@ -1,0 +1,293 @@
+"""The current state of a cluster, as shown by `top` and `who`, from its nodes' status and their recent vote logs. No I/O."""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from itertools import product
+from typing import Any, NamedTuple
+
+from votesync_cli.cluster.engines.base import NodeStatus
+from votesync_cli.evidence.votelog.events import ClusterEvent
+from votesync_cli.evidence.votelog.faults import FaultRule
+from votesync_cli.evidence.votelog.rounds import RoundView, StreamItem, VoteView
+from votesync_cli.evidence.votelog.text import describe_role
+from votesync_cli.jsonlines import pick_attributes
+from votesync_cli.result import CommandResult
+from votesync_cli.views.stats import Distribution, compute_distribution
+
+RATE_WINDOW = 10.0  # seconds over which rates are measured
+HISTORY_SECONDS = 60  # the length of the latency history
+MISSED_VOTE_ROUNDS = 200  # rounds in which missing votes are counted
+MAX_EVENTS = 50  # cluster events that are kept
+DEFAULT_ROUNDS = 20  # rounds that are kept by default
+
+
+class _FinishedRound(NamedTuple):
+    ts: float
+    rounds: int
+    messages: int
+    quorum_us: int | None
+
+
+class RoundMeter:
+    """Keeps statistics on a stream of rounds, the latest cluster events, and the latest `rounds` rounds."""
+
+    def __init__(self, rounds: int = DEFAULT_ROUNDS) -> None:
+        self._finished: deque[_FinishedRound] = deque(maxlen=100_000)
+        self._missed: deque[list[tuple[int, int]]] = deque(maxlen=MISSED_VOTE_ROUNDS)  # (leader, node without which it decided)
+        self.votes: dict[int, VoteView] = {}
+        self.cluster_events: deque[ClusterEvent] = deque(maxlen=MAX_EVENTS)
+        self.rounds: deque[RoundView] = deque(maxlen=rounds)
+
+    def add_items(self, items: Iterable[StreamItem], every: int = 1) -> None:
+        """Add items. If rounds are sampled, each one represents `every` rounds."""
+        for item in items:
+            if isinstance(item, ClusterEvent):
+                if not item.is_routine:
+                    self.cluster_events.append(item)
+            elif item.state != "replaced":
+                self._finished.append(_FinishedRound(item.ts, every, every * (item.count or 0), item.quorum_us))
+                self.votes.update(item.votes)
+                self.rounds.append(item)
+                if item.leader is not None:
+                    missing = [node for node, vote in item.votes.items() if vote.kind in ("no", "silent")]
+                    self._missed.append([(item.leader, node) for node in missing])
+
+    def recent_rounds(self, now: float) -> list[_FinishedRound]:
+        """Return the rounds of the last `RATE_WINDOW` seconds. `now` is in Unix seconds."""
+        return [finished for finished in self._finished if now - RATE_WINDOW <= finished.ts <= now]
+
+    def latency_history(self, now: float) -> tuple[int, ...]:
+        """Return the maximum latency in each of the last `HISTORY_SECONDS` seconds, or 0 for a second without rounds."""
+        maximum: Counter[int] = Counter()
+        for finished in self._finished:
+            second = int(finished.ts)
+            maximum[second] = max(maximum[second], finished.quorum_us or 0)
+        return tuple(maximum[second] for second in range(int(now) - HISTORY_SECONDS + 1, int(now) + 1))
+
+    def count_missed_votes(self) -> Mapping[tuple[int, int], int]:
+        """Count for each (leader, node) the recent rounds that the leader decided without a vote from the node."""
+        return Counter(pair for missed in self._missed for pair in missed)
+
+
+@dataclass(frozen=True, slots=True)
+class NodeSnapshot:
+    """The state of one node. None means unknown.
+
+    `last` is its last round, `lag` how many it is behind the leader, `written` the size of the file as far as it knows;
+    `links` tells whether each peer is connected.
+    """
+
+    node: int
+    service: str
+    state: str
+    role: str
+    term: int | None
+    leader: int | None
+    vote: VoteView | None
+    queue: int | None
+    lag: int | None
+    last: int | None
+    written: int | None
+    healthy: bool | None
+    why: str
+    links: Mapping[int, bool]
+    shown_role: str  # for people; `role` is for JSON
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the node as JSON. `links` and `written` are omitted, because the snapshot has them for the whole cluster."""
+        vote = None
+        if self.vote is not None:
+            vote = {"vote": self.vote.kind, "us": self.vote.us, "reason": self.vote.reason}
+        return {
+            **pick_attributes(self, "node", "service", "state", "role", "term", "leader"),
+            "vote": vote,
+            **pick_attributes(self, "queue", "lag", "last", "healthy", "why"),
+        }
+
+
+class CurrentTurn(NamedTuple):
+    """The current turn; `attempt` counts how often it was granted again."""
+
+    round: int
+    turn: int
+    writer: int
+    attempt: int
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterSnapshot:
+    """Everything that `top` shows. `waiting` lists the writers after the current turn; rates are per second.
+
+    `idle_hint` says why no client sends anything, if none does, and how to change that.
+    """
+
+    project: str
+    ts: float
+    term: int | None
+    leader: int | None
+    written: int | None
+    round: int | None
+    turn: CurrentTurn | None
+    waiting: tuple[int, ...]
+    nodes: tuple[NodeSnapshot, ...]
+    rounds_per_second: float
+    messages_per_second: float
+    quorum: Distribution | None
+    latency_history: tuple[int, ...]
+    missed_votes: Mapping[tuple[int, int], int]
+    faults: tuple[tuple[int, FaultRule], ...]
+    cluster_events: tuple[ClusterEvent, ...]
+    rounds: tuple[RoundView, ...] = ()
+    idle_hint: str = ""
+    view: str = "top.text"
+
+    @property
+    def last_written(self) -> RoundView | None:
+        """The last round with known writers. A turn is so short that there is rarely a current one."""
+        return next((view for view in reversed(self.rounds) if view.turns), None)
+
+    @property
+    def cut_links(self) -> frozenset[tuple[int, int]]:
+        """The (from, to) links that a fault has cut: connected, but nothing gets through."""
+        links: set[tuple[int, int]] = set()
+        for _, rule in self.faults:
+            if rule.kind == "cut":
+                links.update(product(rule.sources, rule.targets))
+        return frozenset(links)
+
+    @property
+    def healthy(self) -> int:
+        """The number of healthy nodes."""
+        return sum(1 for node in self.nodes if node.healthy)
+
+    @property
+    def exit_code(self) -> int:
+        """1 unless a majority of the nodes is healthy."""
+        return 0 if 2 * self.healthy > len(self.nodes) else 1
+
+    def turn_json(self) -> dict[str, Any]:
+        """Return the current writer, the next writers and the last written round as JSON."""
+        last = self.last_written
+        return {
+            "holder": self.turn._asdict() if self.turn else None,
+            "waiting": list(self.waiting),
+            "last_written": {"round": last.round, "writers": list(last.writers)} if last else None,
+        }
+
+    def to_json(self) -> Iterator[dict[str, Any]]:
+        """Yield the snapshot as one JSON object."""
+        quorum: dict[str, int | None] = {"p50": None, "p99": None, "max": None}
+        if self.quorum:
+            quorum = {"p50": self.quorum.p50, "p99": self.quorum.p99, "max": self.quorum.maximum}
+        yield {
+            **pick_attributes(self, "project", "ts", "term", "leader", "round", "written", "healthy"),
+            **self.turn_json(),
+            "rounds_s": round(self.rounds_per_second, 2),
+            "messages_s": round(self.messages_per_second, 2),
+            "quorum_us": quorum,
+            "history_us": list(self.latency_history),
+            "nodes": [node.to_json() for node in self.nodes],
+            "links": {str(node.node): {str(peer): up for peer, up in sorted(node.links.items())} for node in self.nodes},
+            "missed": [
+                {"leader": leader, "node": node, "rounds": count} for (leader, node), count in sorted(self.missed_votes.items())
+            ],
+            "faults": [{"node": node, **rule.to_json()} for node, rule in self.faults],
+            "events": [event.to_json() for event in self.cluster_events],
+        }
+
+
+def build_who_result(snapshot: ClusterSnapshot) -> CommandResult:
+    """Build the output of `who`: the current writer, the next or last writers, and the number of waiting messages.
+
+    The exit code is 1 if there is no leader.
+    """
+    last = snapshot.last_written
+    lines = [_describe_writer(snapshot)]
+    if snapshot.turn is not None and snapshot.waiting:
+        lines.append(f"Waiting for their turns, in order: {' then '.join(map(str, snapshot.waiting))}.")
+    elif snapshot.turn is not None:
+        lines.append("It is the last turn of this round.")
+    elif last is not None:
+        lines.append(f"Round {last.round} was the last, written by node {' then node '.join(map(str, last.writers))}.")
+    queues = {str(node.node): node.queue for node in snapshot.nodes if node.queue is not None}
+    queued = ", ".join(f"{count:,} at node {node}" for node, count in queues.items() if count)
+    if queued:
+        lines.append(f"Messages not written yet: {queued}.")
+    else:
+        lines.append("No messages are waiting.")
+    row = pick_attributes(snapshot, "project", "term", "leader") | snapshot.turn_json() | {"queues": queues}
+    return CommandResult(lines, [row], 0 if snapshot.leader is not None else 1)
+
+
+def _describe_writer(snapshot: ClusterSnapshot) -> str:
+    turn = snapshot.turn
+    leads = f"(node {snapshot.leader} leads term {snapshot.term})"
+    if snapshot.leader is None:
+        return "No node may write: no reachable node leads a majority."
+    if turn is None:
+        return f"No node is writing: everything that was decided is in the file {leads}."
+    times = f" {turn.attempt} times" if turn.attempt > 1 else ""
+    again = f", granted again{times}" if turn.attempt else ""
+    return f"Node {turn.writer} may write: turn {turn.turn} of round {turn.round}{again} {leads}."
+
+
+def build_snapshot(
+    project: str, nodes: tuple[NodeStatus, ...], meter: RoundMeter, now: float, idle_hint: str = ""
+) -> ClusterSnapshot:
+    """Combine the status of the nodes with the statistics; `now` is in Unix seconds."""
+    statuses = [(node.node, node.status) for node in nodes if node.status]
+    # The leader is the node in the highest term that claims to lead a majority.
+    leading = [(node, status) for node, status in statuses if status.get("role") == "leader" and status.get("healthy")]
+    leader, status = max(leading, key=lambda pair: pair[1].get("term", 0), default=(None, {}))
+    turn = None
+    waiting: tuple[int, ...] = ()
+    if holder := status.get("holder"):
+        turn = CurrentTurn(holder["round"], holder["turn"], holder["writer"], holder.get("attempt", 0))
+        waiting = tuple(status.get("waiting", ()))
+    recent = meter.recent_rounds(now)
+    return ClusterSnapshot(
+        project=project,
+        ts=now,
+        term=status.get("term"),
+        leader=leader,
+        written=max((answer["written"] for _, answer in statuses if "written" in answer), default=None),
+        round=max((answer["decided"] for _, answer in statuses if "decided" in answer), default=None),
+        turn=turn,
+        waiting=waiting,
+        nodes=tuple(_build_node_line(node, status.get("peers", {}).get(str(node.node), {}), meter) for node in nodes),
+        rounds_per_second=sum(finished.rounds for finished in recent) / RATE_WINDOW,
+        messages_per_second=sum(finished.messages for finished in recent) / RATE_WINDOW,
+        quorum=compute_distribution(finished.quorum_us for finished in recent if finished.quorum_us is not None),
+        latency_history=meter.latency_history(now),
+        missed_votes=meter.count_missed_votes(),
+        faults=tuple((node.node, FaultRule.parse(row)) for node in nodes for row in node.faults),
+        cluster_events=tuple(meter.cluster_events),
+        rounds=tuple(meter.rounds),
+        idle_hint=idle_hint,
+    )
+
+
+def _build_node_line(node: NodeStatus, link: Mapping[str, Any], meter: RoundMeter) -> NodeSnapshot:
+    """Build the state of a node. `link` is the leader's status of its link to this node."""
+    status: Mapping[str, Any] = node.status or {}
+    lag = link.get("lag") if link.get("match") != 0 else None  # unknown until the node has answered the leader
+    return NodeSnapshot(
+        node=node.node,
+        service=node.service,
+        state=node.state,
+        role=status.get("role", "unknown") if status else "-",
+        term=status.get("term"),
+        leader=status.get("leader"),
+        vote=meter.votes.get(node.node),
+        queue=status.get("queue"),
+        lag=0 if status.get("role") == "leader" else lag,
+        last=status.get("last"),
+        written=status.get("written"),
+        healthy=bool(status.get("healthy")) if status else None,
+        why=str(status.get("why") or "") if status else node.problem,
+        links={int(peer): bool(link.get("connected")) for peer, link in status.get("peers", {}).items()},
+        shown_role=describe_role(status),
+    )

@@ -1,0 +1,180 @@
+"""The output of `top` as text: one snapshot, or the changes in words. The full-screen view is in `views/tui`."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from datetime import tzinfo
+
+from rich.console import Console
+
+from votesync_cli.evidence.votelog.faults import describe_cluster_faults
+from votesync_cli.evidence.votelog.rounds import VoteView
+from votesync_cli.evidence.votelog.text import format_count, format_duration, format_time_of_day, sparkline
+from votesync_cli.evidence.votelog.wording import describe_group, group_similar_events
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.result import PagePart, Table
+from votesync_cli.views import page
+from votesync_cli.views.rounds import DenseTable
+from votesync_cli.views.terminal import colorize, create_console, print_lines
+from votesync_cli.views.top.snapshot import ClusterSnapshot, NodeSnapshot
+
+MAX_ROUNDS_WIDTH = 110  # a wider table of rounds would add details that nobody can read while it scrolls
+DEFAULT_HEIGHT = 40  # lines, if the output is not a terminal
+NUMBER_COLUMNS = frozenset({"node", "term", "missed", "queue", "lag"})
+
+
+def lines(snapshot: ClusterSnapshot, output: Console, height: int = DEFAULT_HEIGHT, zone: tzinfo | None = None) -> list[str]:
+    """Return the lines of a snapshot, with as many rounds and events as fit, the newest first."""
+    summary = list(page.page_lines(_build_summary(snapshot), output))
+    table = DenseTable([node.node for node in snapshot.nodes], min(output.width, MAX_ROUNDS_WIDTH), zone)
+    rows = [table.row(view)[0][0] for view in reversed(snapshot.rounds)]
+    rounds = []
+    if rows:
+        rounds = ["", *table.header(), *(colorize(output, row) for row in rows)]
+    events = ["", *page.page_lines(event_lines(snapshot, zone), output)]
+    free_lines = max(6, height - len(summary))
+    rounds = rounds[: max(free_lines // 2, free_lines - len(events))]
+    return [*summary, *rounds, *events[: free_lines - len(rounds)]]
+
+
+def spoken(snapshot: ClusterSnapshot, zone: tzinfo | None = None) -> Iterator[str]:
+    """Yield a snapshot as sentences, without the rounds."""
+    return page.page_in_words([*_build_summary(snapshot), *event_lines(snapshot, zone)])
+
+
+def describe_changes(before: ClusterSnapshot, snapshot: ClusterSnapshot, zone: tzinfo | None = None) -> Iterator[str]:
+    """Yield sentences about what has changed since the previous snapshot."""
+    previous = {*_describe_state(before), *page.page_in_words(event_lines(before, zone))}
+    return (
+        line for line in (*page.page_in_words(event_lines(snapshot, zone)), *_describe_state(snapshot)) if line not in previous
+    )
+
+
+def _build_summary(snapshot: ClusterSnapshot) -> list[PagePart]:
+    columns = ("node", "role", "term", "vote", "missed", "queue", "lag", "no link")
+    rows = (node_cells(snapshot, node) for node in snapshot.nodes)
+    table = Table(columns, tuple(tuple(row[column] for column in columns) for row in rows), NUMBER_COLUMNS)
+    return [*headline_lines(snapshot), "", table, *problem_lines(snapshot)]
+
+
+def headline_lines(snapshot: ClusterSnapshot) -> list[str]:
+    """Return one line each about the leader, the throughput, the duration of votes and the current writer."""
+    if snapshot.quorum:
+        p50, p99, maximum = map(format_duration, snapshot.quorum[1:])
+        vote_times = f"p50 {p50}, p99 {p99}, max {maximum} {sparkline(snapshot.latency_history[-30:])}"
+    else:
+        vote_times = "no votes in the last 10 s"
+    headline = [
+        f"{snapshot.project}: {_describe_leader(snapshot)}, {snapshot.healthy} of {len(snapshot.nodes)} nodes healthy",
+        f"{snapshot.rounds_per_second:,.1f} rounds/s, {snapshot.messages_per_second:,.1f} messages/s, "
+        f"{format_count(snapshot.written)} bytes written",
+        f"time to quorum: {vote_times}",
+        _describe_writer(snapshot),
+    ]
+    if snapshot.idle_hint:
+        headline.append(snapshot.idle_hint)
+    return headline
+
+
+def problem_lines(snapshot: ClusterSnapshot) -> list[str]:
+    """Return a line for each unhealthy node and each active fault."""
+    unhealthy = [f"node {node.node}: {node.why or 'not healthy'}" for node in snapshot.nodes if not node.healthy]
+    return [*unhealthy, *(f"fault: {fault}" for fault in describe_cluster_faults(snapshot.faults))]
+
+
+def event_lines(snapshot: ClusterSnapshot, zone: tzinfo | None) -> list[str]:
+    """Return a line for each cluster event, the newest first."""
+    return [
+        f"{format_time_of_day(group.event.ts, zone)[:8]} {describe_group(group)}"
+        for group in reversed(group_similar_events(snapshot.cluster_events))
+    ]
+
+
+def _describe_state(snapshot: ClusterSnapshot) -> Iterator[str]:
+    """Yield the facts that stay true until something happens: the leader, each node's role and health, the faults."""
+    yield _describe_leader(snapshot)
+    for node in snapshot.nodes:
+        health = "healthy" if node.healthy else node.why or "not healthy"
+        yield f"node {node.node}: {_describe_role(node)}, {health}"
+    faults = describe_cluster_faults((node, replace(rule, left_ms=None)) for node, rule in snapshot.faults)
+    yield from page.page_in_words(f"fault: {fault}" for fault in faults or ["none"])
+    if snapshot.idle_hint:
+        yield from page.page_in_words([snapshot.idle_hint])
+
+
+def _describe_leader(snapshot: ClusterSnapshot) -> str:
+    if snapshot.leader is None:
+        return "no leader"
+    return f"node {snapshot.leader} leads term {snapshot.term}"
+
+
+def _describe_writer(snapshot: ClusterSnapshot) -> str:
+    """Describe who may write now. Turns are so short that this is usually nobody, so the last writers are named too."""
+    turn = snapshot.turn
+    if turn is not None:
+        queue = f"next: node {_join_writers(snapshot.waiting)}" if snapshot.waiting else "no other node is waiting"
+        attempt = f", attempt {turn.attempt}" if turn.attempt else ""
+        return f"writer: node {turn.writer}, turn {turn.turn} of round {turn.round}{attempt}; {queue}"
+    reason = "idle" if snapshot.leader is not None else "no leader with a majority"
+    text = f"writer: none ({reason})"
+    last = snapshot.last_written
+    if last:
+        text += f"; round {last.round} was written by node {_join_writers(last.writers)}"
+    return text
+
+
+def _join_writers(nodes: Iterable[int]) -> str:
+    return "→".join(map(str, nodes))
+
+
+def _describe_role(node: NodeSnapshot) -> str:
+    if node.state != "running":
+        return node.state
+    if node.role == "-":
+        return "unreachable"
+    return node.shown_role
+
+
+def _describe_vote(vote: VoteView | None) -> str:
+    if vote is None:
+        return "-"
+    if vote.kind == "silent":
+        return "no answer"
+    if vote.reason:
+        return f"{vote.kind} {vote.reason}"
+    if vote.us is None:
+        return vote.kind
+    return f"{vote.kind} {format_duration(vote.us)}"
+
+
+def node_cells(snapshot: ClusterSnapshot, node: NodeSnapshot) -> dict[str, str]:
+    """Return the cells of a node's row, by column. `missed` counts the recent rounds that were decided without its vote."""
+    missed = sum(rounds for (_, voter), rounds in snapshot.missed_votes.items() if voter == node.node)
+    unreachable_peers = [
+        peer for peer, up in node.links.items() if not up or snapshot.cut_links & {(node.node, peer), (peer, node.node)}
+    ]
+    links = f"to {','.join(map(str, unreachable_peers))}" if unreachable_peers else "-"
+    return {
+        "node": str(node.node),
+        "role": _describe_role(node),
+        "term": format_count(node.term),
+        "vote": _describe_vote(node.vote),
+        "round": format_count(node.last),
+        "written": format_count(node.written),
+        "missed": str(missed),
+        "queue": format_count(node.queue),
+        "lag": format_count(node.lag),
+        "no link": links,
+    }
+
+
+def print_changes(snapshots: Iterable[ClusterSnapshot], options: GlobalOptions) -> None:
+    """Print the first snapshot as sentences, and then the changes in each of the following ones."""
+    output = create_console(sys.stdout, color=options.color, plain=options.plain)
+    previous = None
+    for snapshot in snapshots:
+        sentences = spoken(snapshot) if previous is None else describe_changes(previous, snapshot)
+        print_lines(output, (part for line in sentences for part in page.wrap_line(line, output.width)))
+        previous = snapshot
