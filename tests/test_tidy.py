@@ -1,4 +1,4 @@
-"""The form of the code: short functions and modules, and honest tests. The rules for imports are in pyproject.toml."""
+"""The form of the code: short functions and modules, and honest tests. The directions of imports are in pyproject.toml."""
 
 import ast
 import re
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
-from votesync_cli.app import COMMANDS
+from votesync_cli.commands.app import COMMANDS
 
 ROOT = Path(__file__).resolve().parent.parent
 LONGEST_FUNCTION = 60
@@ -134,14 +134,36 @@ def test_exceptions_to_lint_rules_have_reasons():
     none(bare, "say beside the exception why it is one:")
 
 
+# A library is imported only by the code that adapts it.
+IMPORTERS = {
+    "cryptography": ("votesync_cli/cluster/project/certificates",),
+    "docker": ("votesync_cli/cluster/engines/docker/", "votesync_cli/cluster/engines/swarm/"),
+    "psutil": ("votesync_cli/cluster/engines/local/", "votesync_cli/lab/live/network"),
+    "rich": ("votesync_cli/views/",),
+    "segno": ("votesync_cli/lab/live/",),
+    "starlette": ("votesync_cli/lab/live/",),
+    "textual": ("votesync_cli/views/tui/", "votesync_cli/views/top/screen", "votesync_cli/views/top/listing"),
+    "uvicorn": ("votesync_cli/lab/live/",),
+    "uvloop": ("node_runtime/daemon",),
+}
+
+
+def test_libraries_are_imported_only_by_their_adapters():
+    product = (source for source in CODE if not source.name.startswith("benchmarks/"))
+    used = {(source.name, module.partition(".")[0]) for source in product for module in source.imports()}
+    assert IMPORTERS.keys() <= {library for _, library in used}
+    misplaced = (f"{name}: {library}" for name, library in used if not name.startswith(IMPORTERS.get(library, "")))
+    none(misplaced, "only these places may import it, see IMPORTERS:")
+
+
 MAY_SPELL_COMMANDS = (
     "votesync_cli/advice",
-    "votesync_cli/analysis/report/",  # in documents that are read elsewhere
-    "votesync_cli/analysis/timeline/page",  # likewise
-    "votesync_cli/project/compose/file",  # likewise
-    "votesync_cli/project/spec",  # in the help of options
+    "votesync_cli/views/report/",  # in documents that are read elsewhere
+    "votesync_cli/views/timeline/page",  # likewise
+    "votesync_cli/cluster/project/compose/file",  # likewise
+    "votesync_cli/cluster/project/spec",  # in the help of options
     "votesync_cli/lab/demo/",  # as the script of a demo
-    "votesync_cli/engines/docker/sdk_errors",  # in a table whose hints get the options when they are used
+    "votesync_cli/cluster/engines/docker/sdk_errors",  # in a table whose hints get the options when they are used
 )
 
 
