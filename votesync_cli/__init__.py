@@ -1,7 +1,20 @@
 """votesync's command line: it writes a compose file, runs it on an engine, and verifies the result.
 
-A command (`commands/`) reads the file (`project/`), plans the changes (`deploy/`), executes them (`engines/`), and returns a
-result, which `views/` prints. Programs and tests use the same commands through `Cluster`.
+Each folder answers one question, and imports only those below it:
+
+    lab/         What can I try with a cluster?      `Cluster` and the pytest plugin, demo, grade, compare, the live page
+    commands/    What can I type?                    one module for each command; `app` lists them
+    views/       How is it shown?                    tail, top, timeline, report, explain, bench
+    operations/  How is a project changed?           start, remove, recover, send
+    chaos/       How is it broken on purpose?        faults, and random plans of them
+    evidence/    What happened?                      vote logs and recorded runs
+    verify/      Was it right?                       the checker
+    cluster/     What should run, and what does?     the compose file, the engines, and the plan that brings them together
+
+For example, `commands/up` calls `operations/start`. That reads the file with `cluster/project`, plans the changes with
+`cluster/deploy`, and has one of `cluster/engines` make them. The command returns a result, and `views/page` prints it.
+
+The modules beside the folders are the words that all of them use: `errors`, `result`, `progress`, `advice` and the like.
 """
 
 from __future__ import annotations
