@@ -18,7 +18,7 @@ import typer
 from node_runtime import platform
 from node_runtime.protocol.link_records import RECORD_START
 from node_runtime.protocol.votelog import decode
-from votesync_cli.advice import format_command_line, quote_word
+from votesync_cli.advice import format_command_line
 from votesync_cli.cluster.engines.base import Engine, LogLine, NodeStatus
 from votesync_cli.cluster.engines.context import last_lines, open_engine
 from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_reason
@@ -43,7 +43,6 @@ from votesync_cli.evidence.votelog.voters import VoterHistory
 from votesync_cli.evidence.votelog.wording import describe_group, group_similar_events
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
-from votesync_cli.result import shorten_path
 from votesync_cli.streams import stop_if_output_is_closed
 from votesync_cli.views.tail.follow import (
     Backlog,
@@ -307,11 +306,9 @@ def _select_in_run(run_evidence: RunEvidence, names: Sequence[str], events: froz
     Raises: Inconclusive if the run has no vote logs; UsageError.
     """
     assert isinstance(run_evidence.logs, LogFiles)
-    assert run_evidence.directory is not None
     nodes = run_evidence.logs.node_ids()
     if not nodes:
-        command = format_command_line(f"runs show {quote_word(shorten_path(run_evidence.directory))}")
-        raise Inconclusive(f"Run {run_evidence.title} has no vote logs.", f"See what it has: {command}")
+        raise Inconclusive(f"Run {run_evidence.title} has no vote logs.", run_evidence.advise_on_missing_file())
     end = run_evidence.run.kept.timestamp() if run_evidence.run and run_evidence.run.kept else time.time()
     project = run_evidence.run.project if run_evidence.run else ""
     node_ids = frozenset(_find_recorded_node(parse_container_name(project, name) or name, nodes) for name in names)
@@ -321,7 +318,6 @@ def _select_in_run(run_evidence: RunEvidence, names: Sequence[str], events: froz
 
 def _show_recorded_run(run_evidence: RunEvidence, display: DisplayOptions) -> int:
     assert isinstance(run_evidence.logs, LogFiles)
-    assert run_evidence.directory is not None
     pipeline = _build_pipeline(display, run_evidence.logs.node_ids(), partial(read_from_files, [run_evidence.file]))
     return print_logs_to_end(run_evidence.logs.lines_by_time(display.selection.since), pipeline)
 

@@ -210,14 +210,18 @@ class RunEvidence:
         if kept_logs:
             self.logs = LogFiles(kept_logs)
 
+    def advise_on_missing_file(self) -> str:
+        """Return the hint for a directory that was named as a recorded run, and lacks a file that the command needs."""
+        if self.run is None or self.directory is None:
+            return "Name the directory of a recorded run."
+        return "See what it has: " + format_command_line(f"runs show {quote_word(shorten_path(self.directory))}")
+
     # --- for the checker ---
 
     def require_file(self) -> None:
         """Make sure that the file exists. Raises: Inconclusive for a run that has none, OSError for any other file."""
         if self.directory is not None and not self.file.exists():
-            command = format_command_line(f"runs show {quote_word(shorten_path(self.directory))}")
-            hint = f"See what it has: {command}" if self.run else "Name the directory of a recorded run."
-            raise Inconclusive(f"Run {self.title} has no {self.file.name}.", hint)
+            raise Inconclusive(f"Run {self.title} has no {self.file.name}.", self.advise_on_missing_file())
         if self.is_live and not self.file.exists():
             hint = f"It appears with the first message: {format_command_line('send hello')}"
             raise Inconclusive(f"There is no {self.file} yet.", hint)
