@@ -14,8 +14,8 @@ import os
 import time
 
 from node_runtime import platform
-from node_runtime.disk.shared_file import MARKER_DIR, OUTPUT_NAME
 from node_runtime.disk.storage import OsStorage, make_dir
+from node_runtime.protocol.config import MARKER_DIR, OUTPUT_NAME
 
 REFUSING = "refusing"  # the role in the status of a node that did not get its lock
 

@@ -9,11 +9,11 @@ from node_runtime.core.consensus import Core
 from node_runtime.core.log import KEPT_BYTES, ORIGIN, Log
 from node_runtime.core.state import Compaction, Identity, Limits, Timing
 from node_runtime.disk.journal import Journal
-from node_runtime.disk.shared_file import MARKER_DIR, PrefixCheck, SharedFile, claim_file, find_last_message
+from node_runtime.disk.shared_file import PrefixCheck, SharedFile, claim_file, find_last_message
 from node_runtime.disk.storage import Storage, disk_errors, make_dir
 from node_runtime.errors import ConfigError, SharedFileError
 from node_runtime.protocol.checkpoint import Checkpoint
-from node_runtime.protocol.config import NodeConfig
+from node_runtime.protocol.config import MARKER_DIR, NodeConfig
 from node_runtime.protocol.messages import HardState, Round
 from node_runtime.protocol.round_codec import file_bytes_of
 

@@ -20,10 +20,9 @@ from node_runtime.disk.storage import Storage, create_durably, disk_error, disk_
 from node_runtime.errors import LOST_JOURNAL_HINT, DiskError, FileDiskError, NewerFormatError, SharedFileError
 from node_runtime.protocol.block_parser import BLOCK_START, BODY_START, ROUND_END
 from node_runtime.protocol.checkpoint import Checkpoint, HashedRange
+from node_runtime.protocol.config import OUTPUT_NAME
 from node_runtime.protocol.messages import MAX_MESSAGE
 
-OUTPUT_NAME = "output.txt"
-MARKER_DIR = ".votesync"
 REPLACED_MARKER = b"replaced\n"  # what `votesync replace` writes into the marker of a lost journal
 STARTUP_CHECK_BYTES = 256 * 1024 * 1024  # bytes before the newest checkpoint; checking all of them could take hours
 _DIFF_STEP = 64  # bytes that are compared at a time; differences closer than this are merged

@@ -206,6 +206,8 @@ class NodeConfig:
 
 
 TLS_VARIABLES = "TLS_CA", "TLS_CERT", "TLS_KEY"  # in the order of TlsFiles
+OUTPUT_NAME = "output.txt"  # in the shared directory
+MARKER_DIR = ".votesync"  # likewise
 KEPT_LOG_FILE = "votes.log"  # in the data directory of a node with LOGS=text
 
 

@@ -12,7 +12,6 @@ from typing import Annotated, Any
 import typer
 from typer.core import TyperCommand
 
-from votesync_cli.chaos.fault_parser import FAULT_KINDS
 from votesync_cli.cluster.engines.selection import ENGINES
 from votesync_cli.commands import completions
 from votesync_cli.commands.typer_adapter import CommandApp, VotesyncGroup
@@ -84,21 +83,23 @@ SYNONYMS = {
     "check": "verify",
     "help": "--help",
     "version": "--version",
-    **{name: f"fault {name}" for name in (*FAULT_KINDS, "heal")},
     **{name: f"runs {name}" for name in ("show", "keep", "pack", "prune")},
 }
 
 
 def suggest_command(word: str) -> str:
     """Return the command that `word` probably stands for, or "" if none is similar."""
+    from votesync_cli.chaos.fault_parser import FAULT_KINDS  # here, so that other commands do not load it
+
+    synonyms = SYNONYMS | {name: f"fault {name}" for name in (*FAULT_KINDS, "heal")}
     word = word.lower()
-    if word in SYNONYMS or word in COMMANDS:
-        return SYNONYMS.get(word, word)
+    if word in synonyms or word in COMMANDS:
+        return synonyms.get(word, word)
     candidates = [name for name in COMMANDS if name.startswith(word)]
-    candidates += get_close_matches(word, [*COMMANDS, *SYNONYMS], n=1)
+    candidates += get_close_matches(word, [*COMMANDS, *synonyms], n=1)
     if not candidates:
         return ""
-    return SYNONYMS.get(candidates[0], candidates[0])
+    return synonyms.get(candidates[0], candidates[0])
 
 
 class RootGroup(VotesyncGroup):

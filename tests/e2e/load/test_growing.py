@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from node_runtime.disk.shared_file import MARKER_DIR, REPLACED_MARKER
+from node_runtime.disk.shared_file import REPLACED_MARKER
 from node_runtime.net import admin_client
-from node_runtime.protocol.config import Address
+from node_runtime.protocol.config import MARKER_DIR, Address
 from tests.e2e.load.nodes import Nodes
 from tests.support.waiting import LIMIT, until
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from node_runtime.protocol.config import KEPT_LOG_FILE
-from votesync_cli.cluster.engines.local.logs import read_chunks
+from votesync_cli.cluster.engines.log_files import read_chunks
 from votesync_cli.cluster.project.services import ComposeProject
 
 _CHUNK_BYTES = 1 << 20

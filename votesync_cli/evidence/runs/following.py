@@ -13,7 +13,7 @@ from typing import Self
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, LineFilter, LogLine
 from votesync_cli.cluster.engines.context import last_lines, read_project
 from votesync_cli.cluster.engines.kept_logs import list_kept_logs
-from votesync_cli.cluster.engines.local.logs import read_last_lines
+from votesync_cli.cluster.engines.log_files import read_last_lines
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.votelog.cluster_state import ProcessState

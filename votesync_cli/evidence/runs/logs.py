@@ -9,7 +9,7 @@ from pathlib import Path
 from votesync_cli.cluster.engines.base import Engine, LogLine
 from votesync_cli.cluster.engines.context import lines_from_chunks, read_log_lines
 from votesync_cli.cluster.engines.kept_logs import read_log_file
-from votesync_cli.cluster.engines.local.logs import read_logs
+from votesync_cli.cluster.engines.log_files import read_logs
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import LINKS_SERVICE
 from votesync_cli.errors import VotesyncError

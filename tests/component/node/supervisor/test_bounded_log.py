@@ -9,7 +9,7 @@ import pytest
 from node_runtime.protocol import votelog
 from node_runtime.protocol.votelog import Event
 from node_runtime.supervisor.bounded_log import BoundedLog
-from votesync_cli.cluster.engines.local.logs import read_chunks
+from votesync_cli.cluster.engines.log_files import read_chunks
 
 MOST = 384 * 1024
 ROUNDS = 5_000

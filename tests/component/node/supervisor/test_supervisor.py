@@ -22,7 +22,7 @@ from node_runtime.tls import client_context
 from tests.support.ports import free_port, free_ports
 from tests.support.projects import generated
 from tests.support.waiting import LIMIT, until
-from votesync_cli.cluster.engines.local.logs import read_chunks
+from votesync_cli.cluster.engines.log_files import read_chunks
 from votesync_cli.cluster.engines.swarm import mirror
 from votesync_cli.cluster.engines.swarm.connection import SupervisorConnection, connect_supervisor
 from votesync_cli.cluster.engines.swarm.deployed import SwarmService

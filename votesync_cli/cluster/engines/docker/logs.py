@@ -27,7 +27,7 @@ from requests import HTTPError, Response
 
 from votesync_cli.cluster.engines.base import LineFilter, LogLine
 from votesync_cli.cluster.engines.docker.sdk_errors import GONE_STATUSES, translate_sdk_errors
-from votesync_cli.cluster.engines.local.logs import read_logs
+from votesync_cli.cluster.engines.log_files import read_logs
 from votesync_cli.cluster.project.project_files import file_error
 from votesync_cli.errors import VotesyncError
 

@@ -26,6 +26,7 @@ from pathlib import Path
 from node_runtime.net import admin_client
 from node_runtime.net.faults.store import FAULTS_FILE
 from votesync_cli.advice import format_command
+from votesync_cli.cluster.engines import log_files
 from votesync_cli.cluster.engines.base import (
     Engine,
     ExecResult,
@@ -36,7 +37,7 @@ from votesync_cli.cluster.engines.base import (
     no_response_error,
 )
 from votesync_cli.cluster.engines.kept_logs import find_kept_log, read_log_file
-from votesync_cli.cluster.engines.local import logs, services
+from votesync_cli.cluster.engines.local import services
 from votesync_cli.cluster.engines.local.lifecycle import Lifecycle, as_user
 from votesync_cli.cluster.engines.local.links import separate_links
 from votesync_cli.cluster.engines.local.ports import PortReservations, address_rewriter, check_open_file_limit
@@ -199,10 +200,10 @@ class LocalEngine(Engine):
             return any(lifecycle.inspect(name).main is not None for name in names)
 
         paths = {name: self._find_log(project, name) for name in names}
-        return logs.read_logs(paths, since, any_running if follow else None, line_filter)
+        return log_files.read_logs(paths, since, any_running if follow else None, line_filter)
 
     def last_lines(self, project: ComposeProject, name: str, count: int) -> Sequence[str]:
-        return logs.read_last_lines(_engine_dir(project) / f"{name}.log", count)
+        return log_files.read_last_lines(_engine_dir(project) / f"{name}.log", count)
 
     def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
         return read_log_file(self._find_log(project, name))

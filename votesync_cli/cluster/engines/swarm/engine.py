@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from votesync_cli.advice import format_command
+from votesync_cli.cluster.engines import log_files
 from votesync_cli.cluster.engines.base import (
     EXITED_STATES,
     Engine,
@@ -25,7 +26,6 @@ from votesync_cli.cluster.engines.base import (
     ServiceState,
     already_exists_error,
 )
-from votesync_cli.cluster.engines.local import logs
 from votesync_cli.cluster.engines.polling import query_in_parallel
 from votesync_cli.cluster.engines.swarm import labels, mirror, placement, recovery
 from votesync_cli.cluster.engines.swarm.create import (
@@ -234,7 +234,7 @@ class SwarmEngine(Engine):
         sync_logs(self.supervisors, project, names)
         paths = {name: log_copy_path(local_directory(project), name) for name in names}
         with keep_logs_in_sync(self.supervisors, project, names if follow else ()):
-            yield from logs.read_logs(paths, since, any_running if follow else None, line_filter)
+            yield from log_files.read_logs(paths, since, any_running if follow else None, line_filter)
 
     def last_lines(self, project: ComposeProject, name: str, count: int) -> Sequence[str]:
         with self.supervisors.connect(project, name) as link:
@@ -248,7 +248,7 @@ class SwarmEngine(Engine):
         """Yield a service's log. If its host cannot be reached, yield the local copy, then raise the error."""
         errors = sync_logs(self.supervisors, project, [name])
         with contextlib.suppress(FileNotFoundError), log_copy_path(local_directory(project), name).open("rb") as stream:
-            yield from logs.read_chunks(stream, 1 << 20)
+            yield from log_files.read_chunks(stream, 1 << 20)
         if errors:
             raise errors[name]
 

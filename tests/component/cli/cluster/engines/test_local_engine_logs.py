@@ -9,7 +9,7 @@ import pytest
 from node_runtime.protocol import votelog
 from tests.support.local_projects import file_of, log_of, pid_of, project, remove_all, service
 from tests.support.waiting import LIMIT, until
-from votesync_cli.cluster.engines.local import logs
+from votesync_cli.cluster.engines import log_files
 from votesync_cli.cluster.engines.local.engine import LocalEngine
 
 COUNTER = """
@@ -44,11 +44,11 @@ def _read(made, *, since=None):
 def test_only_the_end_of_a_long_log_is_read_if_that_is_enough(tmp_path):
     log = tmp_path / "long.log"
     log.write_text("".join(_event(float(second)) + "a traceback\n" * (second % 3) for second in range(1, 10_000)))
-    whole = [line for line in logs.read_logs({"a": log}, None, None) if line.ts]
+    whole = [line for line in log_files.read_logs({"a": log}, None, None) if line.ts]
     for since in (1.0, 2.5, 5000.0, 9990.0, 9999.0, 10_001.0):
-        seen = [line for line in logs.read_logs({"a": log}, since, None) if line.ts]
+        seen = [line for line in log_files.read_logs({"a": log}, since, None) if line.ts]
         assert seen == [line for line in whole if line.ts >= since]
-    assert len(list(logs.LogTail("a", log, 9990.0).read())) < 2000
+    assert len(list(log_files.LogTail("a", log, 9990.0).read())) < 2000
 
 
 def test_lines_are_chronological(written):
@@ -122,7 +122,7 @@ def test_follow_reads_a_longer_file_that_replaced_the_current_one(tmp_path):
     log = tmp_path / "a.log"
     log.write_text("old\n")
     looks = iter([True, False])
-    lines = logs.read_logs({"a": log}, None, lambda: next(looks))
+    lines = log_files.read_logs({"a": log}, None, lambda: next(looks))
     assert next(lines).line == "old"
     (tmp_path / "new").write_text("new and longer\nthan before\n")
     (tmp_path / "new").rename(log)

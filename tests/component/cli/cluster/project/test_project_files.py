@@ -9,8 +9,8 @@ import sys
 import pytest
 
 from node_runtime.disk.data_dir import LOCK_NAME
-from node_runtime.disk.shared_file import MARKER_DIR, OUTPUT_NAME, REPLACED_MARKER
-from node_runtime.protocol.config import parse_peers
+from node_runtime.disk.shared_file import REPLACED_MARKER
+from node_runtime.protocol.config import MARKER_DIR, OUTPUT_NAME, parse_peers
 from tests.support.cli import python
 from tests.support.files import find_files
 from tests.support.memory_engine import MemoryEngine

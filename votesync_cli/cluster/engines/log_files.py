@@ -1,4 +1,4 @@
-"""Reads the log files of local services: the existing lines in order of time, then new lines, across restarts.
+"""Reads logs that are files on this machine: the existing lines in order of time, then new lines, across restarts.
 
 A vote event or a record of the links contains its time. Any other line has none, and is sorted after the one before it.
 """
