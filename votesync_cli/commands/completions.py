@@ -12,7 +12,6 @@ from pathlib import Path
 
 import typer
 
-from votesync_cli.chaos.fault_parser import ROLES
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, find_sources
 from votesync_cli.cluster.project.spec import parse_node_service_name
 from votesync_cli.errors import VotesyncError
@@ -35,6 +34,8 @@ def from_choices(*choices: str) -> Completer:
 
 def nodes(ctx: typer.Context, incomplete: str) -> list[str]:
     """Complete a node's id, service name or role."""
+    from votesync_cli.chaos.fault_parser import ROLES  # here, since every command loads this module
+
     names = [name for name in _read_service_names(ctx) if not name.startswith("client_")]
     # Beside the nodes of a generated file, any other name is that of another service.
     services = [name for name in names if parse_node_service_name(name) is not None] or names
