@@ -12,7 +12,7 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.advice import ProjectFlags, advise_for
+from votesync_cli.advice import advise_for
 from votesync_cli.cluster.engines.context import is_remote
 from votesync_cli.cluster.project.compose.sources import OVERRIDES
 from votesync_cli.cluster.project.services import ComposeProject
@@ -84,7 +84,7 @@ def verify(
     other_project = find_other_project(global_options, target) if target is not None else None
     if other_project is not None:
         global_options = replace(global_options, file=other_project)
-    with advise_for(ProjectFlags(global_options.project, global_options.file, global_options.engine)):
+    with advise_for(global_options.project_flags):
         subject = find_evidence_source(global_options, run, target, needs_votes=False)
         if self_test:
             return _run_self_test(global_options, subject, overrides, target)
