@@ -187,11 +187,11 @@ class Report:
     verdicts: tuple[Verdict, ...]
     notes: tuple[str, ...] = ()
     unchecked_bytes: int = 0
-    last_round: int = 0  # the number that the nodes gave the last of the `rounds`; 0 if it is not known
     is_strict: bool = False
     repairs: tuple[FileRepair, ...] = ()
     diagnoses: tuple[Diagnosis, ...] = ()
     advice: str = ""
+    last_round: int = 0  # the number that the nodes gave the last of the `rounds`; 0 if it is not known
 
     @property
     def failed(self) -> tuple[Verdict, ...]:
