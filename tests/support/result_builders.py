@@ -186,12 +186,11 @@ def sample_results() -> dict[str, Result]:
             [ServiceState(f"client_{number + 1}", "client", number, "exited", exit_code=number) for number in (0, 1)],
             {"client_2": "no majority for 60 s"},
         ),
-        "send": send.summarize_replies(
+        "send": send.describe_replies(
             (
                 {"ok": True, "session": "2", "seq": 3, "round": 12, "offset": 4410},
                 {"session": "2", "seq": 4, "error": "no majority"},
-            ),
-            2,
+            )
         ),
         "who": _who(),
         "compare": sample_comparison(),
