@@ -9,8 +9,8 @@ from tests.support.cli import python, votesync
 COMMAND = """
 import sys
 from pathlib import Path
-from votesync_cli import app, typer_adapter
 from votesync_cli.__main__ import main
+from votesync_cli.commands import app, typer_adapter
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.result import CommandResult
 

@@ -12,6 +12,7 @@ import pytest
 
 from tests.support.cli import install_script, python, votesync
 from tests.support.waiting import LIMIT
+from votesync_cli.commands.app import COMMANDS
 
 ROLES = {"leader", "follower", "writer", "minority", "majority", "all"}
 COMPOSE = """\
@@ -155,7 +156,8 @@ def test_completion_imports_no_command(place):
     done = python("-X", "importtime", "-m", "votesync_cli", env=env)
     imported = {line.rpartition("|")[2].strip() for line in done.stderr.splitlines()}
     assert "verify" in done.stdout.split()
-    assert not {name for name in imported if name.startswith(("votesync_cli.commands", "docker", "rich", "yaml"))}
+    assert not {name for name in imported if name.startswith(("docker", "rich", "yaml"))}
+    assert imported.isdisjoint(f"votesync_cli.{module}" for module, _ in COMMANDS.values())
 
 
 def test_an_unknown_shell_is_rejected(place):

@@ -127,7 +127,8 @@ FOLLOWER = """
 import json, sys, threading
 from tests.component.cli.views.tail.test_follow import made
 from tests.support.following import follower_of
-from votesync_cli import streams, typer_adapter
+from votesync_cli import streams
+from votesync_cli.commands import typer_adapter
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.views.tail.follow import JsonOutput, Backlog, TailPipeline, follow_logs
 from votesync_cli.evidence.votelog.sampling import Sampler

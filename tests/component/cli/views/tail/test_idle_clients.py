@@ -7,6 +7,7 @@ from tests.support.following import follower_of
 from tests.support.memory_engine import MemoryEngine
 from tests.support.projects import generated
 from tests.support.waiting import LIMIT
+from votesync_cli.advice import ProjectFlags, advise_for
 from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_line, idle_clients_reason
 from votesync_cli.evidence.votelog.sampling import Sampler
 from votesync_cli.views.tail.follow import follow_logs
@@ -21,7 +22,8 @@ def test_a_cluster_is_quiet_once_all_clients_have_finished(tmp_path):
     assert idle_clients_hint(engine, project) == "", "one client still sends"
     engine.stop(project, "client_2")
     assert idle_clients_reason(engine, project) == "All 2 clients have finished."
-    assert "  votesync start clients -p demo " in idle_clients_hint(engine, project), "the command finds this cluster"
+    with advise_for(ProjectFlags("demo")):
+        assert "  votesync start clients -p demo " in idle_clients_hint(engine, project), "the command finds this cluster"
     assert idle_clients_line(engine, project) == "All 2 clients have finished. To see more: votesync start clients"
     engine.kill(project, "client_2")
     assert idle_clients_reason(engine, project) == "No client is running (1 of 2 have finished)."
