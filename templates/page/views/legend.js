@@ -18,7 +18,7 @@ import { drawChoice, drawIcon } from "./icons.js";
 const KEYS = [
   ["Space", "pause"],
   ["← →", "step"],
-  ["PageDown, PageUp", "forward and back in a lesson or an election"],
+  ["PageDown, PageUp", "forward and back, stage by stage"],
   ["End", "go to the present"],
   ["Home", "go to the start"],
   ["R", "ring"],
