@@ -43,7 +43,7 @@ class Project(Workspace):
 
         def acknowledged():
             return [
-                len(re.findall(rb'"event": ?"ok"', path.read_bytes())) for path in sorted(self.directory.glob("*/history/*"))
+                len(re.findall(rb'"event": ?"ok"', path.read_bytes())) for path in sorted(self.directory.glob("*/history/*.jsonl"))
             ]
 
         until(lambda: len(acknowledged()) == 3, "the clients start")

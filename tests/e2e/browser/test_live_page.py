@@ -108,7 +108,7 @@ def click_action(page, text):
 
 
 def expect_held_timers(page, count):
-    expect(page.locator("#ring .node", has_text="❚❚")).to_have_count(count, timeout=PATIENCE)
+    expect(page.locator("#ring .sign", has_text="❚❚")).to_have_count(count, timeout=PATIENCE)
 
 
 def heal(page, cluster):
