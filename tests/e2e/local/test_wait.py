@@ -16,7 +16,7 @@ def test_wait_lets_clients_with_the_default_rate_finish(make_cluster):
     cluster.up()
     assert "1 of 1 clients finished" in cluster.cli("wait", "--timeout", "180").stdout
     assert cluster.data().count(b"Mensagem") == 400
-    histories = find_files(cluster.directory, "shared_data/history/*.jsonl")
+    histories = find_files(cluster.directory, "shared_data/history/*")
     assert not any(path.suffix == ".full-speed" for path in histories), "the next batch can be watched again"
     (run,) = cluster.rows("runs", "show")
     assert run["settings"]["cluster"]["rate"] == 1
