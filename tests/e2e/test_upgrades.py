@@ -42,9 +42,8 @@ class Project(Workspace):
         """Wait until each client has had several more messages acknowledged."""
 
         def acknowledged():
-            return [
-                len(re.findall(rb'"event": ?"ok"', path.read_bytes())) for path in sorted(self.directory.glob("*/history/*.jsonl"))
-            ]
+            histories = sorted(self.directory.glob("*/history/*.jsonl"))
+            return [len(re.findall(rb'"event": ?"ok"', path.read_bytes())) for path in histories]
 
         until(lambda: len(acknowledged()) == 3, "the clients start")
         before = acknowledged()
