@@ -12,7 +12,7 @@ import signal
 import sys
 import time
 from collections.abc import Callable
-from typing import TextIO
+from typing import BinaryIO, TextIO
 
 # Running nodes as local processes needs POSIX: fork, UNIX sockets and SIGSTOP. Containers run on any system.
 IS_POSIX = os.name == "posix"
@@ -94,6 +94,14 @@ def remove_lock_file(path: str | os.PathLike[str], *, is_held: bool) -> None:
         ignored: list[type[OSError]] = [FileNotFoundError] if IS_POSIX else [FileNotFoundError, PermissionError]
         with contextlib.suppress(*ignored):
             os.unlink(path)
+
+
+def seek_data(file: BinaryIO, offset: int) -> None:
+    """Seek to `offset`, or to the end of the hole that contains it. Windows cannot tell where that is."""
+    try:
+        file.seek(offset, os.SEEK_DATA if IS_POSIX else os.SEEK_SET)
+    except OSError:  # there is no more data, or this file system has no holes
+        file.seek(offset)
 
 
 def disk_usage(status: os.stat_result) -> int:

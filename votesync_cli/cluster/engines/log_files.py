@@ -14,6 +14,7 @@ from operator import attrgetter
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
+from node_runtime import platform
 from node_runtime.protocol import votelog
 from node_runtime.protocol.link_records import RECORD_START
 from votesync_cli.cluster.engines.base import LineFilter, LogLine
@@ -114,15 +115,7 @@ def read_chunks(file: BinaryIO, size: int) -> Iterator[bytes]:
         if text := chunk.replace(b"\0", b""):
             yield text
         else:
-            _seek_data(file, file.tell())
-
-
-def _seek_data(file: BinaryIO, offset: int) -> None:
-    """Seek to `offset`, or to the end of the hole that contains it."""
-    try:
-        file.seek(offset, os.SEEK_DATA)
-    except OSError:  # there is no more data, or this file system has no holes
-        file.seek(offset)
+            platform.seek_data(file, file.tell())
 
 
 def _time_of(line: bytes) -> float:
@@ -142,7 +135,7 @@ def _seek_to_time(file: BinaryIO, since: float) -> None:
     high = os.fstat(file.fileno()).st_size
     while high - low > _CHUNK_BYTES:
         middle = (low + high) // 2
-        _seek_data(file, middle)
+        platform.seek_data(file, middle)
         file.readline(_MAX_LINE_BYTES)  # the rest of a line
         if _next_time(file) < since:
             low = middle
