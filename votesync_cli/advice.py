@@ -31,14 +31,14 @@ class ProjectFlags:
 
 
 _of_this_thread: ContextVar[ProjectFlags] = ContextVar("project_flags")
-_of_open_blocks = [ProjectFlags()]  # the threads that a command starts have no context, and use the last entry
+_of_open_blocks = [ProjectFlags()]  # the threads that a command starts have no context, and use the first, newest entry
 
 
 @contextlib.contextmanager
 def advise_for(flags: ProjectFlags) -> Iterator[None]:
     """Add these options to the commands that are suggested during the block."""
     token = _of_this_thread.set(flags)
-    _of_open_blocks.append(flags)
+    _of_open_blocks.insert(0, flags)  # in front, since `remove` takes the first equal entry
     try:
         yield
     finally:
@@ -48,7 +48,7 @@ def advise_for(flags: ProjectFlags) -> Iterator[None]:
 
 def get_project_flags() -> ProjectFlags:
     """Return the options that suggested commands get now."""
-    return _of_this_thread.get(_of_open_blocks[-1])
+    return _of_this_thread.get(_of_open_blocks[0])
 
 
 def format_command_line(words: str, flags: ProjectFlags | None = None) -> str:

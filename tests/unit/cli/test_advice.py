@@ -41,6 +41,8 @@ def test_a_shell_reads_any_path_back(name):
 def test_a_thread_of_a_command_uses_its_options():
     made = []
     with advise_for(LAB):
+        with advise_for(ProjectFlags()):  # equal to the default, which has to stay below LAB
+            assert format_command_line("ps") == "votesync ps"
         thread = threading.Thread(target=lambda: made.append(format_command_line("ps")))
         thread.start()
         thread.join()
