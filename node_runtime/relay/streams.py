@@ -83,9 +83,8 @@ class Stream(asyncio.Protocol):
         self._faults = links.faults[route[0]]
         self._traffic = links.meter.traffic[route]
         self._splitter = MessageSplitter()
-        self._waiting = deque[
-            tuple[Chunk, RelayedMessage | None, bool]
-        ]()  # with the message that it begins, and `_is_dialogue`
+        # Each chunk with the message that it begins, and with `_is_dialogue` at the time of its read.
+        self._waiting = deque[tuple[Chunk, RelayedMessage | None, bool]]()
         self._waiting_bytes = 0
         self._delayed = DelayQueue(self.resume)
         self._is_dialogue = True
@@ -96,9 +95,8 @@ class Stream(asyncio.Protocol):
         self._next_draw = 0  # tick
         self._latest_due = 0  # tick at which all that is delayed will have been forwarded
         self._earliest_due = 0  # tick before which nothing may be forwarded, since it would pass a chunk that keeps its place
-        self._unfinished: tuple[RelayedMessage, list[int]] | None = (
-            None  # is recorded with its delays when the rest of it has come
-        )
+        # A message that is recorded, with its delays, when the rest of it has come.
+        self._unfinished: tuple[RelayedMessage, list[int]] | None = None
         self._is_attached = False
         self._is_ending = False
 

@@ -47,16 +47,20 @@ def test_a_signal_loses_no_line_that_was_read(three, name, seed):
     stream.check_account()
 
 
-OUTAGES = [(verb, ending, seed) for verb in ("pause", "kill") for ending in ("timeout", "SIGTERM", "Ctrl-C") for seed in (0, 1)]
+OUTAGES = [
+    (fault, ending, seed) for fault in ("pause", "kill") for ending in ("timeout", "SIGTERM", "Ctrl-C") for seed in (0, 1)
+]
 
 
-@pytest.mark.parametrize(("verb", "ending", "seed"), mostly_long(OUTAGES, 1))
-def test_an_outage_is_accounted_for_and_the_advice_continues_without_duplicates(three, verb, ending, seed):
-    session = ("--session", f"named-{verb}-{ending}") if seed else ()
-    stream = begin_stream(three, f"{verb}-{ending}-{seed}", *session, *(("--timeout", "5") if ending == "timeout" else PATIENT))
+@pytest.mark.parametrize(("fault", "ending", "seed"), mostly_long(OUTAGES, 1))
+def test_an_outage_is_accounted_for_and_the_advice_continues_without_duplicates(three, fault, ending, seed):
+    session = ("--session", f"named-{fault}-{ending}") if seed else ()
+    stream = begin_stream(
+        three, f"{fault}-{ending}-{seed}", *session, *(("--timeout", "5") if ending == "timeout" else PATIENT)
+    )
     nodes = random.Random(stream.tag).sample("012", 2)
     for node in nodes:
-        three.cli(verb, node)
+        three.cli(fault, node)
     try:
         began = time.monotonic()
         if ending == "SIGTERM":
@@ -69,7 +73,7 @@ def test_an_outage_is_accounted_for_and_the_advice_continues_without_duplicates(
         assert ending != "SIGTERM" or time.monotonic() - began < 10, "`docker stop` would have killed it"
     finally:
         for node in nodes:
-            three.cli("unpause" if verb == "pause" else "start", node)
+            three.cli("unpause" if fault == "pause" else "start", node)
     three.cli("send", *PATIENT, "the cluster is back")
     assert stream.process.returncode != 0
     stream.check_account()

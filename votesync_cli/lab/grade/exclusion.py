@@ -11,7 +11,7 @@ SPLIT_DELAY = 0.2  # seconds for which a writer is held while both sides of a cu
 CALM_DELAY = 0.02  # the same in a phase that `stalls`
 NOT_SLOWED_NOTE = (
     "No node could be slowed down in its critical section, so two writers were less likely to meet. "
-    "That needs Linux, and nodes that open the file anew between ENTER and LEAVE."
+    "That needs Linux, and nodes that open the file each time, between ENTER and LEAVE."
 )
 
 
@@ -50,7 +50,7 @@ def explain_doubt(trial: Trial) -> str:
         return f"{seen}; to see whether they met: {missing}"
     sections = [section for section in trial.sections if split.began <= section.start <= split.ended]
     if not was_held(sections, SPLIT_DELAY):
-        return f"{seen}, and no node could be held in its critical section. Open the file anew between ENTER and LEAVE"
+        return f"{seen}, and no node could be held in its critical section. Open the file each time, between ENTER and LEAVE"
     if split.is_network_cut:
         return f"{seen} without meeting, although their network was cut. Coordinate by messages, not by a file lock"
     remedy = split.cut_problem or "With --engine docker, other addresses are cut too."
