@@ -166,6 +166,7 @@ def _plan_lost_majority(setup: Setup) -> list[Step]:
         events=("election",),
         event_pattern="pre-vote",
     )
+    start = Command(f"votesync start {dead}", state_check=is_healthy, events=("leader",), event_pattern="leads term")
     return [
         Step(
             f"{capitalize(setup.describe_share(setup.majority))} nodes die at once, among them the leader.",
@@ -182,8 +183,8 @@ def _plan_lost_majority(setup: Setup) -> list[Step]:
         ),
         Step(
             "The dead nodes come back, and read their journals.",
-            [Command(f"votesync start {dead}", state_check=is_healthy, events=("leader",), event_pattern="leads term")],
-            "The nodes elect a leader, and continue where they stopped.",
+            [start, Command(f'votesync send "{setup.tag_text("Are you back?")}"', _WRITTEN)],
+            "The nodes elect a leader, and write messages again.",
             Focus(dead.split()),
         ),
     ]

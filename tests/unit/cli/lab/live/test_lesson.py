@@ -36,6 +36,12 @@ def test_each_step_marks_something_that_exists(name):
 
 
 @pytest.mark.parametrize("name", LESSONS)
+def test_each_lesson_gets_a_message_written_so_that_verify_has_something_to_check(name):
+    commands = [command for step in LESSONS[name].plan(Setup("0", ["1", "2", "3", "4"])) for command in step.commands]
+    assert any(command.line.startswith("votesync send") and command.exit_code == 0 for command in commands)
+
+
+@pytest.mark.parametrize("name", LESSONS)
 def test_the_large_line_has_at_most_two_sentences(name):
     for step in LESSONS[name].plan(Setup("0", ["1", "2", "3", "4"])):
         for text in (step.intro, step.outcome):
