@@ -131,7 +131,9 @@ def test_make_demo_keeps_its_result_and_what_was_there(tmp_path):
         assert re.search(r"(?s)of 5: majority.*Killed node.*leads term.*passes \d+ rules", transcript), (
             "vote, election, verdict"
         )
-        assert transcript[transcript.index("── vote") :].count("\n") <= 66, "about two screens"
+        lines = transcript[transcript.index("── vote") :].splitlines()
+        fixed_lines = [line for line in lines if not re.match(r"── \d", line)]  # an election may take several attempts
+        assert len(fixed_lines) <= 64, "about two screens"
         expectations = re.findall("Expect: .*", transcript)
         assert len(expectations) == len(set(expectations))
         assert "removed 10 services" in transcript
@@ -179,7 +181,9 @@ def test_the_demo_leaves_a_cluster_alone_that_is_running_already(tmp_path):
     cluster.up("--messages", "0")
     cluster.cli("wait")
     before = cluster.processes()
-    assert "Run `votesync down` first." in demo("vote", "--directory", str(cluster.directory), code=1)
+    transcript = demo("vote", "--directory", str(cluster.directory), code=1)
+    assert "Run `votesync down --engine local` first." in transcript
+    assert f"To act on the demo's project, first run: cd {cluster.directory}" in transcript
     left = set(cluster.processes())
     assert left, "the node runs on"
     assert left <= set(before), "and nothing was started"

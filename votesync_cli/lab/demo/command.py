@@ -21,7 +21,7 @@ from votesync_cli.cluster.project.services import OUTPUT_FILE
 from votesync_cli.cluster.project.spec import DEFAULT_BASE_IMAGE
 from votesync_cli.commands import completions
 from votesync_cli.commands.options import check_known
-from votesync_cli.errors import Interrupted, VotesyncError
+from votesync_cli.errors import CommandFailed, Interrupted, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.demo.scenarios import SCENARIOS
 from votesync_cli.progress import print_progress
@@ -90,6 +90,10 @@ def _play(global_options: GlobalOptions, names: Sequence[str], *, auto: bool, ke
             player.play(names, engine, fresh=kept is not None)
         except KeyboardInterrupt:
             raise Interrupted("The demo was ended, and its cluster is removed.", "") from None
+        except CommandFailed as error:
+            if kept is not None and directory != Path.cwd():  # the failed command's advice is meant for its own directory
+                error.hint += f" To act on the demo's project, first run: cd {platform.shell_quote(str(directory))}"
+            raise
         finally:
             if player.is_up or kept is None:
                 player.down(show_output=kept is not None)
