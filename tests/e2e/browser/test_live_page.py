@@ -224,21 +224,31 @@ def test_the_keyboard_freezes_and_resumes_a_node_and_reaches_a_link(page, cluste
     expect(page.locator("[data-link='0-1']")).to_be_focused()
 
 
-@pytest.mark.long
-def test_the_conclusion_of_a_step_waits_for_its_animation(page, cluster):
+@pytest.fixture
+def first_lesson(page, cluster):
+    """A lesson that stayed open would hide the message form from the next tests of this server."""
     heal(page, cluster)
     page.locator("#orders >> text=Lessons").click()
     page.locator("#menu button").first.click()
+    yield
+    page.get_by_role("button", name="End", exact=True).click()
+    expect(page.locator("#lesson")).to_be_hidden(timeout=PATIENCE)
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("first_lesson")
+def test_the_conclusion_of_a_step_waits_for_its_animation(page):
     page.evaluate("captions.length = 0")
     with page.expect_response(lambda response: '"do"' in (response.request.post_data or "")):
         page.get_by_role("button", name="Do it").click()
         page.locator("#play").click()
-    expect(page.locator("#say")).to_contain_text("A client sends a line")
+    expect(page.locator("#lesson")).to_have_attribute("data-state", "paused", timeout=PATIENCE)  # the server is done
+    # The step's sentence is the smaller line if the page has paused on something else, such as a node that catches up.
+    expect(page.locator("#caption")).to_contain_text("A client sends a line")
+    expect(page.locator("#caption")).not_to_contain_text("two of three nodes have it on disk")
     page.locator("#play").click()
     expect(page.locator("#say")).to_contain_text("two of three nodes have it on disk", timeout=PATIENCE)
     assert any("is written to the file" in caption for caption in page.evaluate("captions"))
-    page.get_by_role("button", name="End", exact=True).click()
-    expect(page.locator("#lesson")).to_be_hidden(timeout=PATIENCE)
 
 
 @pytest.mark.long
