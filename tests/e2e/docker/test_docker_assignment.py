@@ -1,10 +1,14 @@
 """A cluster that only Compose starts and removes: what it shows, and what `verify` can say afterwards."""
 
+import re
 import shutil
+import signal
+import subprocess
 
 import pytest
 
-from tests.support.waiting import until
+from tests.support.cli import ROOT
+from tests.support.waiting import LIMIT, until
 
 pytestmark = [pytest.mark.long, pytest.mark.skipif(not shutil.which("docker-compose"), reason="needs docker-compose")]
 
@@ -53,3 +57,23 @@ def test_tail_follows_nodes_with_and_without_text_logs_after_compose_has_recreat
         cluster.compose("stop")
         until(lambda: tail.poll() is not None, "tail ends")
     assert all(f'"node": {node}' in shown.read_text() for node in (0, 1))
+
+
+def test_the_compose_commands_of_the_readme_let_five_clients_compete(make_cluster, tmp_path):
+    (block,) = re.findall(r"(?ms)^```bash\n(.*?)^```", (ROOT / "README.md").read_text("utf-8"))
+    commands = [line.partition("#")[0].replace("docker compose", "docker-compose").split() for line in block.splitlines()]
+    generate, up, cat, down, check = commands
+    cluster = make_cluster("readme")
+    cluster.cli(*generate[1:])
+    shown = tmp_path / "shown"
+    with shown.open("w") as file:
+        compose = subprocess.Popen(up, cwd=cluster.directory, env=cluster.environment, stdout=file, stderr=file)
+    try:
+        until(lambda: compose.poll() is not None or shown.read_text().count("exited with code 0") == 5, "the clients exit")
+    finally:
+        compose.send_signal(signal.SIGINT)
+        compose.wait(LIMIT)
+    assert re.search(r"proposed [2-5] messages", shown.read_text()), shown.read_text()
+    assert subprocess.check_output(cat, cwd=cluster.directory, text=True).count("Mensagem:") == 25
+    cluster.compose(*down[1:])
+    assert "passes 11 rules" in " ".join(cluster.cli(*check[1:]).stdout.split())
