@@ -174,6 +174,6 @@ def test_the_page_shows_what_the_nodes_had(seeds, copies):
     assert sum(checker.known_indexes for checker in checkers) > 20 * len(seeds)
 
 
-@pytest.mark.parametrize("seeds", [[3, 10], pytest.param(range(200, 215), marks=pytest.mark.long)], ids=["few", "many"])
+@pytest.mark.parametrize("seeds", [[3, 10, 202], pytest.param(range(200, 215), marks=pytest.mark.long)], ids=["few", "many"])
 def test_of_the_logs_of_a_release_it_shows_the_truth_or_unknown(seeds):
     assert sum(checker.moments for checker in run_seeds(seeds, old_logs=True)) > 100 * len(seeds)

@@ -235,6 +235,8 @@ class ClusterTracker:
 
     def _mark_running(self, event: Event) -> NodeState:
         node = self._nodes.get(event.node, NodeState())
+        if node.role == "candidate" and node.term != event.term and not node.logs_state:
+            node = replace(node, role="follower")  # it has adopted a higher term; if that is its own, the event is `election`
         return replace(node, process="running", term=event.term)
 
     def _apply_round_event(self, event: events.RoundEvent) -> bool:
