@@ -170,24 +170,26 @@ def test_journals_that_another_project_uses_are_continued_after_its_removal(proj
 
 
 @pytest.mark.long
-def test_a_number_of_nodes_that_the_journals_refuse_is_not_recorded(project):
+def test_a_lost_record_of_the_number_of_nodes_is_rebuilt_from_the_journals(project):
     messages = write_twice(project)
     record = project.data(0).parent / "members"
     record.unlink()
-    refusal = " ".join(project.up("--nodes", "4", code=1).stderr.split())
-    assert re.search(r"cluster of the nodes 0, 1, 2\..*set --nodes", refusal)
-    project.up("--nodes", "3")
-    assert record.read_text() == "3 3\n"
+    assert "Adding node 3 to the members" in project.up("--nodes", "4").stderr
+    assert record.read_text() == "4 3\n"
     check_continues(project, messages)
 
 
 @pytest.mark.long
 def test_a_changed_file_is_rebuilt_after_it_was_moved_away(project):
     messages = write_twice(project)
+    project.up()
+    until(lambda: all(row.get("synced", 0) >= 6 for row in project.rows("status")), "the first lines are fsynced")
+    project.cli("send", "last")  # with this round, the journals record how much of the file is fsynced
+    project.cli("down", "--no-keep")
     flip(project.output, b"old 0")
     assert "move the file away" in " ".join(project.up(code=1).stderr.split())
     project.output.rename(project.directory / "changed.txt")
-    check_continues(project, messages)
+    check_continues(project, f"{messages}last\n")
 
 
 @pytest.mark.long
