@@ -10,6 +10,7 @@ def test_a_cluster_grows_to_seven_and_shrinks_to_three_under_chaos(make_cluster)
     cluster = make_cluster("chaos", 3)
     cluster.up("--messages", "1000000", "--rate", "50", "--faults")
     chaos = cluster.begin("chaos", "--seed", "5", "--for", "120s")
+    until(lambda: any(cluster.directory.glob(".votesync/chaos/*/schedule.jsonl")), "chaos has read the compose file")
 
     def has(nodes):
         """A change that chaos interrupts is continued by the next `up`."""
