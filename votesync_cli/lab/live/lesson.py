@@ -18,7 +18,7 @@ from votesync_cli.advice import format_command
 from votesync_cli.chaos.fault_parser import FAULT_KINDS
 from votesync_cli.cluster.engines.context import open_project
 from votesync_cli.cluster.engines.node_status import query_node_statuses
-from votesync_cli.cluster.engines.polling import poll_for
+from votesync_cli.cluster.engines.polling import poll_for, wait_until
 from votesync_cli.errors import CommandFailed, VotesyncError
 from votesync_cli.evidence.votelog.cluster_state import ClusterState
 from votesync_cli.global_options import GlobalOptions
@@ -38,6 +38,7 @@ MAX_OUTPUT = 1500  # characters
 MAX_EVIDENCE_LINES = 3
 STEP_TIMEOUT = 30.0  # seconds within which the result of a step has to appear
 BREAKING_COMMANDS = ("votesync fault ", "votesync kill ")
+_ACKNOWLEDGED_ROUND = re.compile(r"#\d+: round (\d+), byte")  # as `send` prints it
 
 
 def plan_lesson(name: str, state: ClusterState, file: str, tag: str, *, has_clients: bool) -> list[Step]:
@@ -110,11 +111,14 @@ class LessonRunner:
         step = steps[self._number]
         self._show("running")
         self._is_round_fixed |= bool(step.focus.cells)
+        last_written = 0
         for command in step.commands:
             has_succeeded, output = self._run(command, steps)
+            last_written = max([last_written, *map(int, _ACKNOWLEDGED_ROUND.findall(output))])
             if not has_succeeded or self._steps is not steps:
                 break
         time.sleep(LOG_DELAY)
+        wait_until(lambda: self._watcher.last_published_round >= last_written, STEP_TIMEOUT)  # a busy machine takes longer
         if self._steps is not steps:
             return  # the lesson was ended meanwhile
         if has_succeeded:

@@ -37,7 +37,7 @@ from votesync_cli.lab.live.hub import EventHub
 from votesync_cli.lab.live.log_filter import LogFilter, read_state_lines
 
 UPDATE_INTERVAL = 0.25  # seconds between two updates
-LOG_DELAY = MAX_WAIT + 2 * UPDATE_INTERVAL  # seconds until what a node has logged is on the page
+LOG_DELAY = MAX_WAIT + 2 * UPDATE_INTERVAL  # seconds until what a node has logged is usually on the page
 PAST_ROUNDS = 200  # the number of earlier rounds that the page starts with
 PAST_SECONDS = 120  # the same for custom nodes that log no votes
 
@@ -71,6 +71,7 @@ class ClusterWatcher(threading.Thread):
         self._file_reader = SharedFileReader(self.project.output)
         self._actions_stamp = (0, 0)
         self._end = 0  # as published
+        self.last_published_round = 0
 
     def is_busy(self) -> bool:
         """Return whether the cluster decides so many rounds that only a sample of them is shown."""
@@ -185,6 +186,7 @@ class ClusterWatcher(threading.Thread):
             self._end = update.end
             states = update.states.to_json() if update.states else None
             self._hub.append("update", {"rows": update.rows, "states": states, **self.describe_axis()})
+            self.last_published_round = max([self.last_published_round, *(row[0] for row in update.rows)])
         if update.between is not None:
             self._hub.publish("between", {"between": update.between, **self.describe_axis()})
 
