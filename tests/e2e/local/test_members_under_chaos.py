@@ -18,8 +18,13 @@ def test_a_cluster_grows_to_seven_and_shrinks_to_three_under_chaos(make_cluster)
         up.communicate()
         return up.returncode == 0
 
-    for nodes in (7, 3):
-        until(lambda nodes=nodes: has(nodes), f"there are {nodes} members")
+    def has_acknowledgment(client):
+        history = cluster.directory / "shared_data" / "history" / f"client_{client}.jsonl"
+        return history.exists() and '"ok"' in history.read_text()
+
+    until(lambda: has(7), "there are 7 members")
+    until(lambda: all(map(has_acknowledgment, range(4, 8))), "the new clients have written")
+    until(lambda: has(3), "there are 3 members")
     _, stderr = chaos.communicate()
     assert chaos.returncode == 0, stderr
     assert cluster.status(0)["nodes"] == 3
