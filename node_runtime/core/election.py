@@ -35,6 +35,7 @@ def become_follower(core: CoreState, term: int, leader: NodeId | None, reason: s
             # Cancel a repair that was ordered in this step: only a leader may write rounds without a turn (invariant 71).
             core.out.compare.clear()
             core.file.state = FileState.UNCHECKED
+    core.election.pending_campaign = None
     is_new_term = term > core.term
     if is_new_term:
         core.term = term
@@ -49,7 +50,6 @@ def become_follower(core: CoreState, term: int, leader: NodeId | None, reason: s
         core.election.timeout = core.random_int(core.timing.election_min, core.timing.election_max)
         core.trace("follow", leader=leader, timeout_us=core.election.timeout)
         core.intake.forward_again(core.now)
-    core.election.pending_campaign = None
     role.leader = leader
     role.heard_at = core.now
     role.deadline = core.now + core.election.timeout
@@ -219,6 +219,7 @@ def _check_tally(core: CoreState, role: Candidate, tally: VoteTally) -> None:
         # The winner of an election has every decided round, unless the journals are older than the file (invariant 116).
         core.out.foreign_writes.append(core.log.last.end)
         return
+    core.election.pending_campaign = None
     core.trace("leader", votes=sorted(tally.granted), took_us=core.now - role.started_at)
     become_leader(core)
 

@@ -378,7 +378,7 @@ class ElectionTimer:
     slack: int = 0  # added to timeouts while this node's disk is slow; see `replication.on_persisted`
     is_held: bool = False  # the fault `hold`: no election begins by itself, and a leader does not check its quorum
     # Unless None, start an election at the end of this step. True if the leader has asked for it, False after a won pre-vote.
-    # Hearing from a leader in the same step cancels it.
+    # A leader's ballot, a higher term or a late victory in the same step cancels it (invariant 29).
     pending_campaign: bool | None = None
 
 

@@ -73,6 +73,32 @@ def test_invariant_29_no_pre_vote_for_the_current_term():
     assert step(peer, (1, VoteRequest(5, 9, 9, pre=True))).early == [(1, VoteReply(5, 5, True, False))]
 
 
+@pytest.mark.parametrize("order", [1, -1], ids=["pre-vote first", "pre-vote last"])
+@pytest.mark.parametrize(
+    ("message", "term", "voted_for"),
+    [(VoteRequest(5, 0, 0, pre=False), 5, 2), (VoteReply(7, 5, True, False), 7, None)],
+    ids=["a rival asks for votes", "a refusal has a higher term"],
+)
+def test_invariant_29_a_won_pre_vote_does_not_count_for_a_later_term(order, message, term, voted_for):
+    peer = single_node(term=4)
+    peer.group.now = peer.deadline
+    step(peer)
+    step(peer, *[(1, VoteReply(4, 5, True, True)), (2, message)][::order])
+    assert (type(peer.state.role), peer.state.term, peer.state.voted_for) == (Follower, term, voted_for)
+
+
+@pytest.mark.parametrize("order", [1, -1], ids=["pre-vote first", "pre-vote last"])
+def test_invariant_29_a_candidate_that_a_late_vote_elects_ignores_its_won_pre_vote(order):
+    peer = single_node(term=4)
+    peer.group.now = peer.deadline
+    step(peer)
+    step(peer, (1, VoteReply(4, 5, True, True)))
+    peer.group.now = peer.deadline
+    step(peer)
+    step(peer, *[(1, VoteReply(5, 6, True, True)), (2, VoteReply(5, 5, False, True))][::order])
+    assert (type(peer.state.role), peer.state.term) == (Leader, 5)
+
+
 # --- CheckQuorum ---
 
 
