@@ -171,7 +171,7 @@ class _Entrance:
     async def _serve(self) -> None:
         while True:
             try:
-                caller, (ip, _) = await asyncio.get_running_loop().sock_accept(self._socket)
+                caller, ip = await sockets.accept_connection(self._socket)
             except OSError:  # no file descriptor is left, or the caller is gone
                 await asyncio.sleep(POLL_S)
                 continue

@@ -41,6 +41,33 @@ def create_tcp_socket() -> socket.socket:
     return sock
 
 
+async def accept_connection(listener: socket.socket) -> tuple[socket.socket, str]:
+    """Return the next connection, as a non-blocking socket, and its caller's IP address. Raises: OSError.
+
+    This can be cancelled at any moment. If `loop.sock_accept` is cancelled just as a connection arrives, it raises
+    InvalidStateError in the event loop, which ends the process.
+    """
+    while True:
+        try:
+            caller, (ip, _) = listener.accept()
+        except BlockingIOError:
+            await _wait_until_readable(listener)
+        else:
+            caller.setblocking(False)
+            return caller, ip
+
+
+async def _wait_until_readable(sock: socket.socket) -> None:
+    loop = asyncio.get_running_loop()
+    readable = asyncio.Event()
+    descriptor = sock.fileno()
+    loop.add_reader(descriptor, readable.set)
+    try:
+        await readable.wait()
+    finally:
+        loop.remove_reader(descriptor)
+
+
 def reset_connection(sock: socket.socket) -> None:
     """Close a connection so that the other side gets an error."""
     with sock:

@@ -338,3 +338,18 @@ async def test_a_node_that_hung_up_before_delayed_data_arrives_does_not_end_the_
             link.heal()
             await eventually(lambda: not link.relay.streams)
             writer.close()
+
+
+@pytest.mark.parametrize("iterations", range(4))
+async def test_a_call_at_the_moment_when_its_link_closes_does_not_end_the_relay(iterations):
+    uncaught = []
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: uncaught.append(context))
+    async with Link() as link:
+        async with link.node():
+            await link.relay.wait_for_open_links()
+        closing = asyncio.create_task(link.relay.wait_for_open_links())
+        for _ in range(iterations):  # of the event loop
+            await asyncio.sleep(0)
+        refuses(link.begin)
+        assert await closing == []
+    assert uncaught == []
