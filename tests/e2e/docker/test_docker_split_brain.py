@@ -10,13 +10,18 @@ pytestmark = pytest.mark.long
 
 
 @pytest.mark.parametrize(
-    ("mistakes", "one_writer"),
-    [("splits bypasses-links", "broken"), ("bypasses-links", "kept"), ("only-flock", "not exercised")],
+    ("mistakes", "seed", "one_writer"),
+    [
+        ("splits bypasses-links", "1", "broken"),
+        ("splits bypasses-links", "2", "broken"),
+        ("bypasses-links", "1", "kept"),
+        ("only-flock", "1", "not exercised"),
+    ],
 )
-def test_the_network_is_cut_if_both_sides_keep_writing(base_image, tmp_path, monkeypatch, mistakes, one_writer):
+def test_the_network_is_cut_if_both_sides_keep_writing(base_image, tmp_path, monkeypatch, mistakes, seed, one_writer):
     monkeypatch.setenv("VOTESYNC_BASE_IMAGE", base_image)
     (tmp_path / "node.py").write_bytes((ROOT / "tests/e2e/local/graded_nodes/faulty_node.py").read_bytes())
-    words = ["grade", f"python node.py {mistakes}", "--scenario", "majority-cut", "--seed", "1"]
+    words = ["grade", f"python node.py {mistakes}", "--scenario", "majority-cut", "--seed", seed]
     *rows, total = map(json.loads, votesync(tmp_path, "--engine", "docker", "--json", *words, code=None).stdout.splitlines())
     grades = {row["promise"]: row["grade"] for row in rows if "means" in row}
     assert (grades["one-writer"], grades["recovery"]) == (one_writer, "kept"), total

@@ -35,7 +35,8 @@ class ClientGroup:
     """All clients of one phase, each in a thread. Client i belongs to node i.
 
     `faults_injected` is set once the phase's faults are in place, and `halt` when the clients have to stop.
-    `victims` are the nodes that the faults have separated from the others.
+    `victims` are the nodes that the faults have separated from the others. While `is_paused` is set, clients that
+    `stay` begin no new message.
     """
 
     def __init__(self, clients: Sequence[TrialClient], phase: Phase) -> None:
@@ -43,6 +44,8 @@ class ClientGroup:
         self.halt = threading.Event()
         self.victims: Collection[int] = ()
         self.sends_to_both_sides = True
+        self.is_paused = False
+        self._paused_clients: set[int] = set()
         self._clients = clients[:1] if phase.behavior == "alone" else clients
         self._phase = phase
         self._answers = [0] * len(self._clients)
@@ -109,6 +112,11 @@ class ClientGroup:
             self._others_done.set()
         return all(task.done() or self._is_excused(index) for index, task in enumerate(self._running))
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether each client has paused or ended, so that none waits for an answer."""
+        return all(task.done() or index in self._paused_clients for index, task in enumerate(self._running))
+
     def stop(self) -> list[TrialMessage]:
         """Stop the clients, and return the messages that lack an answer.
 
@@ -129,6 +137,11 @@ class ClientGroup:
         self._answers[index] += 1
         if self.faults_injected.is_set():
             self._answers_since_fault[index] += 1
+
+    def _wait_while_paused(self, index: int) -> None:
+        while self.is_paused and not self.halt.wait(FAULT_PAUSE):
+            self._paused_clients.add(index)
+        self._paused_clients.discard(index)
 
     def _messages(self, index: int, client: TrialClient) -> Iterator[TrialMessage]:
         """Yield the messages that earlier phases left without an answer, then new ones."""
@@ -180,6 +193,7 @@ class ClientGroup:
                     self._answered_at_home.append((index, message))
             if is_answered:
                 self._count_answer(index)
+            self._wait_while_paused(index)
             pause = 0 if is_busy or not self.faults_injected.is_set() else IDLE_PAUSE
             if message.is_rejected or self.halt.wait(pause):
                 return

@@ -51,13 +51,26 @@ class SplitSearch:
         if self._trial_cluster.cluster.is_local or self._stop.is_set() or self._has_overlap():
             return SplitWriting(began, now_mono())
         try:
-            self._trial_cluster.cut_network()
+            self._cut_idle_network()
         except EnvironmentFault as error:
             return SplitWriting(began, now_mono(), cut_problem=error.message)
         began = now_mono()
-        self._group.restart_counting()
         has_stopped = not self._provoke_overlap()
         return SplitWriting(began, now_mono(), is_network_cut=True, has_stopped=has_stopped)
+
+    def _cut_idle_network(self) -> None:
+        """Cut the network while no client waits for an answer. Raises: EnvironmentFault.
+
+        A cut that comes before the release of a lock stops one side for good, and then the lock cannot split.
+        """
+        group = self._group
+        group.is_paused = True
+        try:
+            self._wait(lambda: group.is_idle, self._timeout)
+            self._trial_cluster.cut_network()
+            group.restart_counting()
+        finally:
+            group.is_paused = False
 
     def _provoke_overlap(self) -> bool:
         """Slow down the writers if both sides answer. Return whether both sides of a partition have written."""

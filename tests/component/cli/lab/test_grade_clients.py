@@ -4,7 +4,7 @@ import threading
 
 from node_runtime.client.history import History
 from node_runtime.protocol.config import Address
-from tests.support.waiting import LIMIT
+from tests.support.waiting import LIMIT, until
 from votesync_cli.lab.grade.client_group import ClientGroup
 from votesync_cli.lab.grade.clients import JsonClient
 from votesync_cli.lab.grade.reader import FileWatcher
@@ -30,6 +30,36 @@ def test_twins_can_be_stopped_between_two_messages(tmp_path):
     assert [draft.seq for draft in group.stop()] == [2, 2, 2]
     assert group.answers == 3
     for client in clients:
+        client.close()
+
+
+class AnsweredOnRequest(JsonClient):
+    """Gets an answer each time that the test releases `answers`."""
+
+    answers = threading.Semaphore(0)
+
+    def deliver(self, message, halt, only=None):
+        message.sent.append((0, only))
+        until(lambda: halt.is_set() or self.answers.acquire(blocking=False), "the message is answered")
+        return not halt.is_set()
+
+
+def test_a_paused_group_is_idle_after_its_last_answer_and_continues_later(tmp_path):
+    history = History(tmp_path / "0.jsonl", "c0")
+    client = AnsweredOnRequest({0: Address("127.0.0.1", 1)}, history, FileWatcher(tmp_path / "output.txt"), None)
+    group = ClientGroup([client], Phase(behavior="stay"))
+    try:
+        until(lambda: client.messages, "the first message is sent")
+        group.is_paused = True
+        assert not group.is_idle
+        client.answers.release()
+        until(lambda: group.is_idle, "the client has paused")
+        assert len(client.messages) == group.answers == 1
+        group.is_paused = False
+        until(lambda: len(client.messages) == 2, "the next message is sent")
+        assert not group.is_idle
+    finally:
+        group.stop()
         client.close()
 
 
