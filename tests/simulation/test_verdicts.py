@@ -36,6 +36,11 @@ def test_histories_of_two_boots_in_one_file_do_not_fail_although_a_begin_is_miss
     assert check_seeds([1751]).broken == []
 
 
+def test_a_loss_stays_proved_when_two_parts_of_an_exclusive_history_complete_each_other():
+    outcome = check_seeds([778])
+    assert (outcome.broken, outcome.counts["law 3"]) == ([], 1)
+
+
 class Mutant(NamedTuple):
     """A defect of the checker that breaks a law: `old` becomes `new` in a file of `votesync_cli/verify`."""
 

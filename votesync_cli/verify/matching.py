@@ -68,6 +68,18 @@ class SessionMatcher:
         """Whether the history has every message that was sent under this name, up to its last one."""
         return self.history.is_exclusive and self.history.first == 1 and not self.history.holes
 
+    def count_required_blocks(self) -> int:
+        """Return how many blocks the highest acknowledged number proves. Call it after the last block.
+
+        A complete history may show that its client gave up a message and went on, as it has to in the text protocol.
+        """
+        history = self.history
+        if not self.has_complete_history:
+            return history.highest_acked
+        earlier = enumerate(self.seen[: history.highest_acked])
+        given_up = sum(seen == UNSEEN and not history.was_acked(index) for index, seen in earlier)
+        return history.highest_acked - given_up
+
     def can_accept_in_bulk(self, count: int) -> bool:
         """Return True if the next `count` blocks must be the next messages, all acknowledged and sent to one node."""
         history = self.history

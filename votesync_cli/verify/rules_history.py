@@ -270,7 +270,7 @@ class HistoryChecker:
             if substitute is not None and substitute.kind is MatchKind.UNKNOWN and not session.has_complete_history:
                 self._add_invention(history, index, substitute.place)
                 self._disputed[history.name] += 1
-        if self._losses.count == losses_before and session.blocks < history.highest_acked and not session.has_complete_history:
+        if self._losses.count == losses_before and session.blocks < session.count_required_blocks():
             what = f"message {history.highest_acked} of session {printable_text(history.name)} was acknowledged"
             self._losses.add(f"{what}, but the file has only {plural(session.blocks, 'message')} of that session")
 

@@ -99,6 +99,23 @@ def test_a_client_resumes_behind_the_lost_end_of_its_history_and_sends_nothing(t
     assert verdicts(tmp_path, closed_round((0, "a", 51, "x"), (0, "a", 52, "y")), [path])["no-invention"].status == status
 
 
+@pytest.mark.parametrize("exclusive", [False, True])
+@pytest.mark.parametrize("missing", [1, 2, 3], ids=["the first invoke", "the first ok", "the last invoke"])
+def test_an_acknowledgement_proves_a_loss_although_a_line_before_it_is_missing(tmp_path, exclusive, missing):
+    lines = number_history([begins("a", exclusive=exclusive), *both("a", range(1, 3))])
+    del lines[missing]
+    path = put(tmp_path / "h.jsonl", *lines)
+    first = closed_round((0, "a", 51, "1 €"))
+    assert failed_rules(verdicts(tmp_path, first, [path])) == {"no-loss"}
+    assert not failed_rules(verdicts(tmp_path, first + closed_round((0, "a", 52, "2 €")), [path]))
+
+
+def test_a_message_that_an_exclusive_client_gave_up_is_not_lost(tmp_path):
+    lines = [begins("a", exclusive=True), sent("a", 1, "x"), sent("a", 2, "y"), answer("a", 2)]
+    path = put(tmp_path / "h.jsonl", *number_history(lines))
+    assert not failed_rules(verdicts(tmp_path, closed_round((0, "a", 52, "y")), [path]))
+
+
 @pytest.mark.parametrize(
     ("sent_at", "boots", "status"),
     [(160, "xx", "FAIL"), (140, "xx", "PASS"), (160, "xy", "NOT CHECKED"), (160, "", "NOT CHECKED")],
