@@ -92,9 +92,7 @@ def wait_for_recovery(engine: Engine, project: ComposeProject, traffic: ClientTr
         return project.output.stat().st_size
 
     failures = []
-    running = {
-        service.service for service in engine.observe(project) if service.role == "client" and service.state == "running"
-    }
+    running = _list_running_clients(engine, project)
     if not wait_until(lambda: not unmet_conditions(statuses()), limit):
         missing = ", ".join(map(str, unmet_conditions(statuses())))
         failures.append(
@@ -104,8 +102,9 @@ def wait_for_recovery(engine: Engine, project: ComposeProject, traffic: ClientTr
         size = file_size()
         if running and not wait_until(lambda: file_size() > size or not traffic.is_waiting(), deadline - time.monotonic()):
             failures.append(f"no progress for {limit:g} s after the faults were healed: nothing was written")
-    _, errors = query_in_parallel(sorted(running), lambda name: engine.stop(project, name, 10.0))
-    failures += [f"{name} could not be stopped: {error.message}" for name, error in errors.items()]
+    _, errors = query_in_parallel(running, lambda name: engine.stop(project, name, 10.0))
+    still_running = _list_running_clients(engine, project)  # `up` may have removed some meanwhile
+    failures += [f"{name} could not be stopped: {errors[name].message}" for name in still_running if name in errors]
 
     def have_converged() -> bool:
         answers = [node.status for node in statuses() if node.status]
@@ -119,6 +118,11 @@ def wait_for_recovery(engine: Engine, project: ComposeProject, traffic: ClientTr
             f"the nodes did not converge on the same round and file size with empty queues ({describe_progress(statuses())})"
         )
     return failures
+
+
+def _list_running_clients(engine: Engine, project: ComposeProject) -> list[str]:
+    services = engine.observe(project)
+    return sorted(service.service for service in services if service.role == "client" and service.state == "running")
 
 
 def describe_progress(nodes: Sequence[NodeStatus]) -> str:

@@ -9,8 +9,8 @@ from dataclasses import replace
 import pytest
 
 from tests.support.memory_engine import MemoryEngine
-from tests.support.waiting import until
-from votesync_cli.chaos.evaluation import describe_progress
+from tests.support.waiting import LIMIT, until
+from votesync_cli.chaos.evaluation import ClientTraffic, describe_progress, wait_for_recovery
 from votesync_cli.chaos.plan import PlannedFault
 from votesync_cli.chaos.run import ChaosRun
 from votesync_cli.cluster.engines.base import NodeStatus
@@ -167,3 +167,17 @@ def test_the_end_of_a_delay_does_not_restart_a_killed_node(project):
     ends = {outcome.number: outcome.ended for outcome in chaos.outcomes}
     assert engine.calls == ["kill cluster_sync_5", "start cluster_sync_5"]
     assert ends[2] < ends[1]
+
+
+def test_a_failed_stop_is_a_violation_only_if_the_client_still_runs(project):
+    class ShrinkingEngine(MemoryEngine):
+        def fetch_files(self, project):
+            self.remove(project, "client_5")
+
+    engine = ShrinkingEngine(project, project.services, decided=1, written=0, queue=0)
+    engine.faults = {"stop client_1": CommandFailed("It hangs.", ""), "stop client_5": CommandFailed("It does not exist.", "")}
+    project.output.parent.mkdir()
+    project.output.touch()
+    failures = wait_for_recovery(engine, project, ClientTraffic.begin(project), LIMIT)
+    assert "stop client_5" in engine.calls
+    assert failures == ["client_1 could not be stopped: It hangs."]
