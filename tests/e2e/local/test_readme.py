@@ -53,11 +53,13 @@ def test_the_commands_of_the_readme_work_on_a_clean_clone(tmp_path, request, eng
         for command in commands():
             if command.startswith("votesync up"):
                 assert "There is no shared_data/output.txt" in shell.run("votesync verify"), "the demo has left nothing here"
-            watched = f"timeout --signal=INT 20 {command}" if command == "votesync tail" else f"{command}\necho ended with $?"
+            follows = command.startswith("votesync tail")
+            watched = f"timeout --signal=INT 20 {command}" if follows else f"{command}\necho ended with $?"
             printed[command] = shell.run(watched, seconds=5 * LIMIT)  # `make demo` also installs the packages
-            assert "ended with 0" in printed[command] or command == "votesync tail", printed[command]
+            assert "ended with 0" in printed[command] or follows, printed[command]
         assert f"5 nodes and 5 clients on the {engine_name} engine" in printed["votesync up --nodes 5"]
-        assert re.search(r"leads term", printed["votesync tail"]), "the election after the kill"
+        assert "of 5: majority" in printed["votesync tail"]
+        assert printed["votesync tail --event leader"].count("leads term") >= 2, "the elections before and after the kill"
         assert "passes 11 rules" in printed["votesync verify"]
         assert "repair" in printed["votesync verify"].lower()
         assert "Who leads now?" in (tmp_path / "lab/shared_data/output.txt").read_text("utf-8")
