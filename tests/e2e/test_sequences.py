@@ -133,6 +133,7 @@ KNOWN = {
     "copied with a link to the file": ("shared", ("link", "shared_data"), ("use_shallow_copy", "-a", "up")),
     "copied with a link to the state": ("copies", ("link", ".votesync"), ("use_shallow_copy", "-a", "down -v")),
     "copied with hard links": ("shared", ("use_shallow_copy", "-al", "up")),
+    "stopped after a copy with hard links": ("shared", ("use_shallow_copy", "-al", "status"), ("command", "stop all")),
     "linked, moved and restored": ("shared", ("link", ".votesync/data"), ("move", False), ("restore", "two journals", 0)),
     "custom node": ("shared", ("try_custom_node",)),
     "removed from a subdirectory": ("shared", ("remove_from_subdirectory",)),

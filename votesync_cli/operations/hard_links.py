@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import shutil
 import stat
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -16,7 +15,7 @@ from node_runtime.output_lock import is_locked
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, ServiceState
 from votesync_cli.cluster.project import journals
-from votesync_cli.cluster.project.project_files import HISTORY_DIR, MARKERS_DIR, chown_to_invoking_user, replace_atomically
+from votesync_cli.cluster.project.project_files import HISTORY_DIR, MARKERS_DIR, separate_file
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.evidence.runs import store
 from votesync_cli.progress import print_progress
@@ -40,7 +39,7 @@ def separate_hard_links(engine: Engine, project: ComposeProject, observed: Seque
         print_progress(f"Copying {plural(len(paths), 'hard-linked file')}, so that their other names keep their content.")
     separate_runs(project)
     for path in paths:
-        _replace_by_copy(path)
+        separate_file(path)
 
 
 def separate_runs(project: ComposeProject) -> None:
@@ -51,16 +50,7 @@ def separate_runs(project: ComposeProject) -> None:
     for run in store.all_runs(project.state_dir / store.RUNS)[-2:]:
         if any(_find_linked_files(run.path / store.RUN_FILE)):  # runs share other files with each other, but never this one
             for path in list(_find_linked_files(run.path)):
-                _replace_by_copy(path)
-
-
-def separate_output(output: Path) -> None:
-    """Replace a file by a copy if it has other names, before a command adds to it what may belong to another cluster.
-
-    Raises: EnvironmentFault.
-    """
-    for path in _find_linked_files(output):
-        _replace_by_copy(path)
+                separate_file(path)
 
 
 def has_hard_linked_journals(project: ComposeProject) -> bool:
@@ -92,11 +82,4 @@ def _find_linked_files(top: Path) -> Iterator[Path]:
         with contextlib.suppress(OSError):
             status = path.stat()
             if stat.S_ISREG(status.st_mode) and status.st_nlink > 1:
-                yield path.resolve()
-
-
-def _replace_by_copy(path: Path) -> None:
-    status = path.stat()
-    with replace_atomically(path) as draft:
-        shutil.copy2(path, draft)
-    chown_to_invoking_user(path, (status.st_uid, status.st_gid))
+                yield path

@@ -34,6 +34,7 @@ from votesync_cli.cluster.project.project_files import (
     make_directory,
     relative_to_cwd,
     replace_atomically,
+    separate_file,
     service_user,
     write_file,
 )
@@ -43,7 +44,6 @@ from votesync_cli.cluster.project.state import Intent
 from votesync_cli.errors import CheckFailed
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import draft_compose_file, save_draft
-from votesync_cli.operations.hard_links import separate_output
 from votesync_cli.operations.recover_histories import count_lost_acks, find_sent_lines, write_without_lost_acks
 from votesync_cli.operations.remains import Remains, convert_recovery_errors, data_dir_of
 from votesync_cli.operations.remove import remove_cluster
@@ -179,7 +179,7 @@ def install_recovery(
             if not file_starts_with(staging.output, output) and not (is_resumed and _continues(output, staging.output)):
                 _move_output_aside(output, plan.stamp)
         for node_id, output in project.outputs.items():
-            separate_output(output)
+            separate_file(output)
             complete_file(staging.output, output, service_user(project.find_service(str(node_id))))
         _install_histories(project, plan)
     for node in project.nodes:

@@ -14,10 +14,10 @@ from votesync_cli.cluster.project.project_files import (
     file_starts_with,
     relative_to_cwd,
     replace_atomically,
+    separate_file,
 )
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
-from votesync_cli.operations.hard_links import separate_output
 from votesync_cli.operations.remains import Remains, convert_recovery_errors, read_remains
 from votesync_cli.progress import print_progress
 from votesync_cli.result import plural
@@ -62,7 +62,7 @@ def _complete_output(project: ComposeProject, remains: Remains, size: int) -> No
     _write_log(project, remains, size, kept)
     old_size = file_size(output)
     if old_size and file_starts_with(kept, output):
-        separate_output(output)
+        separate_file(output)
         complete_file(kept, output)
         kept.unlink()
         print_progress(f"Added {plural(size - old_size, 'byte')} to {relative_to_cwd(output)} that only the journals had.")

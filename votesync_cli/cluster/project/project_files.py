@@ -141,6 +141,19 @@ def replace_atomically(path: Path) -> Iterator[Path]:
             temporary.unlink()
 
 
+def separate_file(path: Path) -> None:
+    """Replace a file by a copy if it has other names (hard links), so that a change of it does not reach them.
+
+    Raises: OSError, EnvironmentFault.
+    """
+    if not os.path.isfile(path) or (status := path.stat()).st_nlink <= 1:
+        return
+    target = path.resolve()
+    with replace_atomically(target) as draft:
+        shutil.copy2(target, draft)
+    chown_to_invoking_user(target, (status.st_uid, status.st_gid))
+
+
 def file_starts_with(path: Path, beginning: Path) -> bool:
     """Return whether the file `path` starts with the whole content of the file `beginning`.
 

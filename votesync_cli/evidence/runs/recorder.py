@@ -176,12 +176,12 @@ def record_manual_action(project: ComposeProject, command: str, target: str) -> 
     """Add a manual fault or repair to the open run."""
     if run := store.current_run(project):
         row = {"ts": round(time.time(), 3), "mono": now_mono(), "verb": command, "what": target}
-        with (
-            store.warn_on_failure("this is not recorded"),
-            (run.path / store.MANUAL_ACTIONS).open("a", encoding="utf-8") as stream,
-        ):
-            stream.write(json.dumps(row, ensure_ascii=False) + "\n")
-            project_files.chown_to_invoking_user(run.path / store.MANUAL_ACTIONS)
+        path = run.path / store.MANUAL_ACTIONS
+        with store.warn_on_failure("this is not recorded"):
+            project_files.separate_file(path)
+            with path.open("a", encoding="utf-8") as stream:
+                stream.write(json.dumps(row, ensure_ascii=False) + "\n")
+                project_files.chown_to_invoking_user(path)
 
 
 # --- gathering ---

@@ -86,6 +86,17 @@ def files(run: store.Run) -> set[str]:
     return {name for name, _ in store.walk_files(run.path) if name != store.LOCK}
 
 
+def test_a_manual_action_does_not_reach_a_hard_linked_backup(lab, tmp_path):
+    actions = recorder.open_run(lab, "memory", {"nodes": 2}, RunStart(NOON, 0)).path / store.MANUAL_ACTIONS
+    recorder.record_manual_action(lab, "kill", "cluster_sync_1")
+    before = actions.read_text()
+    backup = tmp_path / "backup.jsonl"
+    backup.hardlink_to(actions)
+    recorder.record_manual_action(lab, "stop", "cluster_sync_2")
+    assert backup.read_text() == before
+    assert [json.loads(line)["verb"] for line in actions.read_text().splitlines()] == ["kill", "stop"]
+
+
 def test_a_finished_run_has_all_evidence(lab, engine):
     opened = recorder.open_run(lab, "memory", {"nodes": 2}, RunStart(NOON, 0))
     assert opened.name == "2026-11-24T12-00-00Z"
