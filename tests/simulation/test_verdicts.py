@@ -41,6 +41,11 @@ def test_a_loss_stays_proved_when_two_parts_of_an_exclusive_history_complete_eac
     assert (outcome.broken, outcome.counts["law 3"]) == ([], 1)
 
 
+def test_changes_among_identical_messages_are_counted_from_the_right_line():
+    outcome = check_seeds([4120, 4807, 4846])
+    assert (outcome.broken, outcome.counts["law 4, complete evidence"]) == ([], 3)
+
+
 class Mutant(NamedTuple):
     """A defect of the checker that breaks a law: `old` becomes `new` in a file of `votesync_cli/verify`."""
 

@@ -231,6 +231,12 @@ def lacks_copy_of_message(data: bytes, original: bytes) -> bool:
     return any(line.startswith(b"Mensagem") and line in lines for line in Counter(original.split(b"\n")) - lines)
 
 
+def is_repeated_message(data: bytes, number: int) -> bool:
+    """Whether the line with this number is a message that was sent several times with the same time."""
+    lines = data.split(b"\n")
+    return lines[number - 1].startswith(b"Mensagem") and lines.count(lines[number - 1]) > 1
+
+
 def _is_promised(segment: Path, start: int) -> bool:
     """Whether the watermark of a journal covers the frame at this offset of a segment."""
     storage = OsStorage()

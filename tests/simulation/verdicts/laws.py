@@ -110,7 +110,11 @@ class Trial:
         causes = changes.CAUSES[corrupt] | (set() if self._recording.has_all_journals else {"different"})
         if changes.lacks_copy_of_message(run.file, self._recording.run.file):
             causes |= {"different"}  # "deleted" and "cut" mean that the text is nowhere in the file
-        is_named = len(found) == 1 and found[0].cause in causes
+        if changes.is_repeated_message(self._recording.run.file, line):
+            causes |= {"different"}  # only unique messages show which lines have kept their place
+        # A count of lines cannot say that the last one is cut, so that gets a sentence of its own.
+        sentences = 2 if found[0].cause == "different" and not run.file.endswith(b"\n") else 1
+        is_named = len(found) <= sentences and found[0].cause in causes
         # Without the last rounds, a round that was moved or removed looks like another change in the same line.
         if abs(found[0].line - line) > 1 or (evidence == "complete" and not is_named):
             self._report(4, f"{corrupt.__name__} in line {line}, {evidence} evidence: {[cause.what for cause in found]}")
