@@ -35,6 +35,9 @@ RUN for python in python3 python; do \\
       fi; \\
     done; \\
     echo "votesync: the base image has no Python 3.11 or newer" >&2; exit {NO_PYTHON_EXIT_CODE}
+# The official Python images have no bytecode, so a read-only container would compile the standard library at every start.
+RUN /opt/votesync/bin/python -m compileall -q -x '/(site-packages|dist-packages|tests?|idlelib|lib2to3|tkinter|turtledemo)/' \\
+    "$(/opt/votesync/bin/python -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')"
 COPY node_runtime /opt/votesync/node_runtime
 RUN chmod -R a+rX /opt/votesync && \\
     /opt/votesync/bin/python -m compileall -q --invalidation-mode unchecked-hash /opt/votesync/node_runtime
