@@ -14,6 +14,8 @@ import time
 from collections.abc import Callable
 from typing import BinaryIO, TextIO
 
+from node_runtime.file_system import REFUSAL_ERRORS, UNSUPPORTED_ERRORS, ignore_refusal, is_same_path
+
 # Running nodes as local processes needs POSIX: fork, UNIX sockets and SIGSTOP. Containers run on any system.
 IS_POSIX = os.name == "posix"
 O_BINARY = getattr(os, "O_BINARY", 0)  # for `os.open`: without it, Windows translates line ends
@@ -26,13 +28,6 @@ _WANTED_OPEN_FILES = 8192  # enough for all clients that a node accepts; the def
 
 DISK_FULL_ERRORS = {errno.ENOSPC, errno.EDQUOT}
 RESOURCE_ERRORS = {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}  # temporary, so worth a retry
-_UNSUPPORTED_ERRORS = {
-    errno.EINVAL,
-    errno.ENOTSUP,
-    errno.EOPNOTSUPP,
-    errno.ENOSYS,
-    errno.ENOTTY,
-}  # the file system lacks the call
 _ZERO_FILL_BYTES = 1024 * 1024
 
 # Windows locks byte ranges, which other processes then cannot read. So lock a byte far beyond the file's content.
@@ -129,11 +124,8 @@ def sync_data(handle: int) -> None:
 
 def sync_directory(handle: int) -> None:
     """Flush the entries of an open directory to disk. Mounts that do not support this persist them on their own."""
-    try:
+    with ignore_refusal():
         _full_fsync(handle)
-    except OSError as error:
-        if error.errno not in _UNSUPPORTED_ERRORS:
-            raise
 
 
 def sync_path(path: os.PathLike[str]) -> None:
@@ -142,7 +134,11 @@ def sync_path(path: os.PathLike[str]) -> None:
         return
     handle = os.open(path, os.O_RDONLY if IS_POSIX else os.O_RDWR)
     try:
-        sync_directory(handle)
+        _full_fsync(handle)
+    except OSError as error:
+        # For a file on NFS, "permission denied" means that its data was not written.
+        if error.errno not in (REFUSAL_ERRORS if os.path.isdir(path) else UNSUPPORTED_ERRORS):
+            raise
     finally:
         os.close(handle)
 
@@ -153,12 +149,8 @@ def _full_fsync(handle: int) -> None:
         import fcntl
 
         if hasattr(fcntl, "F_FULLFSYNC"):
-            try:
+            with ignore_refusal():
                 fcntl.fcntl(handle, fcntl.F_FULLFSYNC)
-            except OSError as error:
-                if error.errno not in _UNSUPPORTED_ERRORS:
-                    raise
-            else:
                 return
     os.fsync(handle)
 
@@ -166,12 +158,8 @@ def _full_fsync(handle: int) -> None:
 def preallocate(handle: int, size: int) -> None:
     """Extend a file to at least `size` bytes and allocate the space, so that a full disk is detected now."""
     if hasattr(os, "posix_fallocate"):
-        try:
+        with ignore_refusal():
             os.posix_fallocate(handle, 0, size)
-        except OSError as error:
-            if error.errno not in _UNSUPPORTED_ERRORS:
-                raise
-        else:
             return
     end = os.fstat(handle).st_size
     while end < size:  # write zeros instead; glibc has this fallback built in, but musl does not
@@ -209,8 +197,9 @@ def is_root() -> bool:
 
 
 def change_owner(path: str | os.PathLike[str], uid: int, gid: int) -> None:
-    """Change the owner of a file, without following symbolic links. Requires root."""
-    os.chown(path, uid, gid, follow_symlinks=False)
+    """Change the owner of a file if its file system allows that, without following symbolic links. Requires root."""
+    with ignore_refusal():
+        os.chown(path, uid, gid, follow_symlinks=False)
 
 
 def current_user_ids() -> tuple[int, int]:
@@ -335,7 +324,7 @@ def python_path(inherited: str = "") -> str:
     site_dirs = site.getsitepackages()
     if site.ENABLE_USER_SITE:
         site_dirs.append(site.getusersitepackages())
-    if root in map(os.path.realpath, site_dirs):
+    if any(is_same_path(root, directory) for directory in site_dirs):
         return inherited
     return os.pathsep.join(filter(None, (root, inherited)))
 

@@ -12,12 +12,11 @@ from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 
+from node_runtime.file_system import is_same_path
 from votesync_cli.cluster.engines.base import ServiceState
-from votesync_cli.cluster.project.path_text import decode_path, encode_path
+from votesync_cli.cluster.project.path_text import CLUSTER_ID_FILE, decode_path, encode_resolved_path
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
-
-_FILE = Path(".votesync", "cluster-id")
 
 
 def read_cluster_id(project: ComposeProject, observed: Sequence[ServiceState] = ()) -> str | None:
@@ -29,12 +28,14 @@ def read_cluster_id(project: ComposeProject, observed: Sequence[ServiceState] = 
     if in_use:
         return in_use.most_common(1)[0][0]
     identities = _read_identities(project.directory)
-    here = encode_path(project.directory.resolve())
-    if here in identities or not identities:
-        return identities.get(here)
+    if not identities:
+        return None
+    for directory, cluster_id in reversed(identities.items()):
+        if is_same_path(decode_path(directory), project.directory):
+            return cluster_id
     last_directory, cluster_id = identities.popitem()
     original = Path(decode_path(last_directory))
-    is_copy = cluster_id == _read_identities(original).get(last_directory) and not original.samefile(project.directory)
+    is_copy = cluster_id == _read_identities(original).get(last_directory)
     return None if is_copy else cluster_id
 
 
@@ -44,18 +45,20 @@ def record_cluster_id(project: ComposeProject, observed: Sequence[ServiceState] 
     Raises: EnvironmentFault.
     """
     cluster_id = read_cluster_id(project, observed) or secrets.token_hex(8)
-    here = encode_path(project.directory.resolve())
+    here = encode_resolved_path(project.directory)
     identities = _read_identities(project.directory)
     if list(identities.items())[-1:] == [(here, cluster_id)]:
         return  # a full disk does not stop an `up` that has nothing to do
     identities.pop(here, None)
-    write_file(project.directory / _FILE, json.dumps({"id": cluster_id, "directory": here, "earlier": identities}) + "\n")
+    write_file(
+        project.directory / CLUSTER_ID_FILE, json.dumps({"id": cluster_id, "directory": here, "earlier": identities}) + "\n"
+    )
 
 
 def _read_identities(directory: Path) -> dict[str, str]:
     """Return the identity that the project in a directory has had in each directory, the latest last."""
     try:
-        stored = json.loads((directory / _FILE).read_bytes())
+        stored = json.loads((directory / CLUSTER_ID_FILE).read_bytes())
         identities = {**stored.get("earlier", {}), stored["directory"]: stored["id"]}
         return {str(path): str(cluster_id) for path, cluster_id in identities.items()}
     except (OSError, ValueError, KeyError, TypeError, AttributeError):  # clients and nodes also work without one
