@@ -11,7 +11,7 @@ from votesync_cli.chaos.plan import draw_chaos_plan, schedule_table
 from votesync_cli.chaos.results import ChaosResult, Counts, Outcome, TimelineRow, timeline_table
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.engines.base import NodeStatus, ServiceState
-from votesync_cli.commands import doctor, ps, send, status, up, wait
+from votesync_cli.commands import doctor, ps, send, status, wait
 from votesync_cli.commands.doctor import Check
 from votesync_cli.evidence.runs.results import RunSummary, run_details, run_listing
 from votesync_cli.evidence.runs.store import Run
@@ -24,6 +24,7 @@ from votesync_cli.result import CommandResult, Result, Said
 from votesync_cli.verify.self_test import DamageTrial, trial_table
 from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict
 from votesync_cli.views.bench.figures import build_bench_result
+from votesync_cli.views.start_summary import describe_plan
 from votesync_cli.views.stats import Distribution
 from votesync_cli.views.top.snapshot import RoundMeter, build_snapshot, build_who_result
 
@@ -171,7 +172,7 @@ def sample_results() -> dict[str, Result]:
     ]
     return {
         "up": Said("up", up_text, {}),
-        "up_dry_run": up.describe_plan("lab", "local", steps),
+        "up_dry_run": describe_plan("lab", "local", steps),
         "ps": ps.service_table("lab", "local", (*nodes, *clients)),
         "status": status.status_table(
             "lab",

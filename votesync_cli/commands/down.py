@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-import contextlib
 from typing import Annotated
 
 import typer
 
 from votesync_cli.advice import format_command, format_command_line
-from votesync_cli.cluster.engines import selection
-from votesync_cli.cluster.engines.context import compose_sources, open_engine, read_project_or_empty, warn_of_project_above
+from votesync_cli.cluster.engines.context import compose_sources, read_project_or_empty, warn_of_project_above
 from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.services import describe_other_services
 from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.remove import remove_cluster
+from votesync_cli.operations.remove import remove_project
 from votesync_cli.progress import print_progress
 from votesync_cli.result import Said, plural
 from votesync_cli.views.steps import show_steps
@@ -39,9 +37,8 @@ def down(
         )
     warn_of_project_above(global_options)
     project = read_project_or_empty(global_options)
-    lock = selection.project_lock(project, 10.0) if project.state_dir.is_dir() else contextlib.nullcontext()
-    with lock, show_steps(global_options), open_engine(global_options, project) as engine:
-        result = remove_cluster(engine, project, record=keep, volumes=volumes)
+    with show_steps(global_options):
+        result = remove_project(global_options, project, record=keep, volumes=volumes)
     if project.other_services:
         print_progress(f"note: {describe_other_services(project.other_services)}")
     removed = result.services

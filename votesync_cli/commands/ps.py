@@ -5,25 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from votesync_cli.cluster.engines.base import EXITED_STATES, ServiceState
-from votesync_cli.cluster.engines.context import open_engine, read_project_or_empty
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.jsonlines import pick_attributes
+from votesync_cli.operations.inspection import list_services
+from votesync_cli.operations.rows import build_service_row, sort_services
 from votesync_cli.result import CommandResult, Table
 
 _COLUMNS = ("service", "role", "id", "state", "health", "address")
-_JSON_FIELDS = (
-    "service",
-    "role",
-    "id",
-    "state",
-    "health",
-    "exit_code",
-    "client_address",
-    "pid",
-    "container",
-    "host",
-    "problem",
-)
 _LAST_COLUMN = {"docker": "container", "swarm": "host"}  # by engine; otherwise it is the pid
 
 
@@ -33,17 +20,15 @@ def ps(global_options: GlobalOptions) -> CommandResult:
     Examples:
       votesync ps --json
     """
-    project = read_project_or_empty(global_options)
-    with open_engine(global_options, project) as engine:
-        return service_table(project.name, engine.name, engine.observe(project))
+    return service_table(*list_services(global_options))
 
 
 def service_table(project: str, engine: str, observed: Sequence[ServiceState]) -> CommandResult:
     """Return a table with a row for each service, nodes first."""
-    services = sorted(observed, key=lambda service: (service.role != "node", service.id))
+    services = sort_services(observed)
     columns = (*_COLUMNS, _LAST_COLUMN.get(engine, "pid"))
     table = Table(columns, tuple(map(_cells, services)), right=frozenset({"id"}))
-    rows = [{"project": project, "engine": engine, **pick_attributes(service, *_JSON_FIELDS)} for service in services]
+    rows = [build_service_row(project, engine, service) for service in services]
     if not rows:
         return CommandResult((f"Project {project} has no services on the {engine} engine.",), rows)
     return CommandResult((table,), rows)

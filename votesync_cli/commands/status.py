@@ -2,27 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from collections.abc import Iterator, Sequence
 
 from node_runtime.errors import RECOVER_HINT
 from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.cluster.engines.base import EXITED_STATES, NodeStatus
-from votesync_cli.cluster.engines.context import open_project
-from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.project.kept_files import describe_kept_files
 from votesync_cli.cluster.project.state import ORDINARY_STATES, Intent
 from votesync_cli.commands.options import TimeoutOption
 from votesync_cli.evidence.votelog.text import describe_damaged_part, describe_role, format_nodes
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.survey import diagnose_project
+from votesync_cli.operations.inspection import STATUS_TIMEOUT, query_cluster
+from votesync_cli.operations.rows import build_status_row
 from votesync_cli.result import CommandResult, Table
 
 _NUMBERS = ("term", "leader", "decided", "written", "lag", "queue")
 _UNITS = "DECIDED and LAG count rounds, WRITTEN counts bytes, and QUEUE counts messages."
 
 
-def status(global_options: GlobalOptions, timeout: TimeoutOption = 2.0) -> CommandResult:
+def status(global_options: GlobalOptions, timeout: TimeoutOption = STATUS_TIMEOUT) -> CommandResult:
     """Show what each node reports. The exit code is 1 unless a majority of nodes is healthy.
 
     A node is healthy if a message sent to it would be written.
@@ -30,12 +28,7 @@ def status(global_options: GlobalOptions, timeout: TimeoutOption = 2.0) -> Comma
     Examples:
       votesync status
     """
-    with open_project(global_options) as (engine, project):
-        observed = engine.observe(project)
-        if not observed:
-            diagnose_project(engine, project, observed=observed).require(Intent.WAIT)
-        nodes = query_node_statuses(engine, project, timeout)
-        diagnosis = diagnose_project(engine, project, observed=observed, statuses=nodes)
+    project, nodes, diagnosis = query_cluster(global_options, timeout)
     warnings = [describe_kept_files(project), project.insecure_warning]
     problem = ""
     if diagnosis.prevents(Intent.WAIT):
@@ -68,7 +61,7 @@ def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "", p
         notes.append(f"Start the nodes with {format_command('up')}." if stopped else add_project_flags(RECOVER_HINT))
     if warning:
         notes.append(warning)
-    rows = [_to_json(project, node) for node in nodes]
+    rows = [build_status_row(project, node) for node in nodes]
     return CommandResult((table, *notes), rows, exit_code=0 if has_majority else 1)
 
 
@@ -101,8 +94,3 @@ def _node_problems(node: NodeStatus) -> Iterator[str]:
         yield f"journals are not compacted until {format_nodes(waited_for)} can follow"
     if kinds := sorted({str(fault.get("kind")) for fault in node.faults}):
         yield f"faults: {', '.join(kinds)}"
-
-
-def _to_json(project: str, node: NodeStatus) -> Mapping[str, Any]:
-    head = {"project": project, "service": node.service, "node": node.node, "state": node.state}
-    return {**head, "reachable": node.status is not None, **(node.status or {"problem": node.problem})}

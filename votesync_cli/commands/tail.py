@@ -2,63 +2,30 @@
 
 from __future__ import annotations
 
-import contextlib
-import json
-import sys
 import time
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
-from functools import partial
-from itertools import chain
+from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated
 
 import typer
 
-from node_runtime import platform
-from node_runtime.protocol.link_records import RECORD_START
-from node_runtime.protocol.votelog import decode
 from votesync_cli.advice import format_command_line
-from votesync_cli.cluster.engines.base import Engine, LogLine, NodeStatus
-from votesync_cli.cluster.engines.context import last_lines, open_engine
-from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_reason
-from votesync_cli.cluster.engines.kept_logs import list_kept_logs
-from votesync_cli.cluster.engines.node_status import ask_node, query_node_statuses
-from votesync_cli.cluster.engines.polling import poll_for
+from votesync_cli.cluster.engines.context import open_engine
 from votesync_cli.cluster.project.services import ComposeProject, parse_container_name
 from votesync_cli.cluster.project.spec import parse_node_id
 from votesync_cli.commands import completions
 from votesync_cli.commands.options import RunOption, parse_point_in_time
-from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
+from votesync_cli.errors import Inconclusive, UsageError
 from votesync_cli.evidence.runs.evidence import RunEvidence
-from votesync_cli.evidence.runs.following import ClusterFollower, start_of_last_rounds
 from votesync_cli.evidence.runs.locate import find_evidence_source
 from votesync_cli.evidence.runs.logs import LogFiles
-from votesync_cli.evidence.runs.round_messages import ByteReader, read_from_files, read_from_project, read_messages
-from votesync_cli.evidence.votelog.events import CLUSTER_EVENT_KINDS, ClusterEvent, LogReader
-from votesync_cli.evidence.votelog.rounds import ROUND, RoundView
-from votesync_cli.evidence.votelog.sampling import Sampler
-from votesync_cli.evidence.votelog.stream import Selection, VoteStream
-from votesync_cli.evidence.votelog.voters import VoterHistory
-from votesync_cli.evidence.votelog.wording import describe_group, group_similar_events
+from votesync_cli.evidence.votelog.events import CLUSTER_EVENT_KINDS
+from votesync_cli.evidence.votelog.rounds import ROUND
+from votesync_cli.evidence.votelog.stream import Selection
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.progress import print_progress
-from votesync_cli.streams import stop_if_output_is_closed
-from votesync_cli.views.tail.follow import (
-    Backlog,
-    JsonOutput,
-    TailOutput,
-    TailPipeline,
-    follow_logs,
-    print_logs_to_end,
-    take_batches,
-)
-
-if TYPE_CHECKING:
-    from votesync_cli.views.tail.status_line import StatusLine
+from votesync_cli.views.tail.show import DisplayOptions, find_kept_logs, show_cluster, show_recorded_run
 
 DEFAULT_LAST_ROUNDS = 20  # earlier rounds that are shown before following
-WRITE_TIMEOUT = 1.0  # seconds; a healthy cluster writes a round within this time
 
 FollowOption = Annotated[bool, typer.Option("--follow/--no-follow", "-f", help="Wait for new votes.")]
 LastOption = Annotated[
@@ -86,21 +53,6 @@ DenseOption = Annotated[
     bool | None,
     typer.Option("--dense/--no-dense", help="One line per round, without messages; default: on for many nodes or rounds."),
 ]
-
-
-@dataclass(frozen=True, slots=True)
-class DisplayOptions:
-    """Which votes to print, and how.
-
-    `keep` is the number of earlier rounds to show (None: all). If `dense` is None, the layout is chosen
-    automatically.
-    """
-
-    global_options: GlobalOptions
-    selection: Selection
-    keep: int | None
-    follow: bool
-    dense: bool | None
 
 
 def tail(
@@ -131,173 +83,19 @@ def tail(
     def show_files(run_evidence: RunEvidence) -> int:
         selection = _select_in_run(run_evidence, node or (), events, since)
         display = DisplayOptions(global_options, selection, keep=_parse_last(last, follow=False), follow=False, dense=dense)
-        return _show_recorded_run(run_evidence, display)
+        return show_recorded_run(run_evidence, display)
 
     if isinstance(subject, Path):
         return show_files(RunEvidence.from_recorded_run(subject))
     assert isinstance(subject, ComposeProject)
     keep = _parse_last(last, follow=follow)
     with open_engine(global_options, subject) as engine:
-        if list_kept_logs(subject) and not any(service.role == "node" for service in engine.observe(subject)):
-            print_progress(f"The {engine.name} engine has no nodes of this project. Reading the vote logs that they kept.")
-            return show_files(RunEvidence.from_project(subject, None))
+        if kept := find_kept_logs(engine, subject):
+            return show_files(kept)
         node_ids = frozenset(subject.find_node(name).id for name in node or ())
         start = parse_point_in_time(since, time.time()) if since else None
         selection = Selection(node_ids, events, start)
-        return _show_cluster(engine, subject, DisplayOptions(global_options, selection, keep, follow, dense))
-
-
-def _show_cluster(engine: Engine, project: ComposeProject, display: DisplayOptions) -> int:
-    """Print the last rounds of a cluster and, with --follow, new ones as they come. Return the exit code."""
-    nodes = query_node_statuses(engine, project, 1.0)
-    global_options = display.global_options
-    if project.has_custom_nodes and not _have_vote_logs(engine, project, nodes):
-        return _print_raw_logs(engine, project, display)
-    start = _find_start(engine, project, display)
-    sampler = Sampler()
-    if display.keep is not None:
-        sampler.skip_up_to = max(0, _last_written_round(nodes) - _rounds_to_read(display.keep))
-    follower = ClusterFollower(global_options, engine, project, start, sampler.prefilter, sampler.wants_line)
-
-    def read_file(offset: int, length: int) -> bytes:
-        return read_from_project(engine, follower.project, offset, length)
-
-    pipeline = _build_pipeline(display, [node.node for node in nodes], read_file)
-    if not global_options.json:
-        _add_current_voters(pipeline.voters, engine, project, nodes)
-    if not display.follow:
-        lines = engine.logs(project, project.vote_loggers, follow=False, since=start)
-        return print_logs_to_end(lines, pipeline, lambda last: _wait_for_written_round(engine, project, last))
-    for node in nodes:
-        if node.state != "running":
-            pipeline.stream.mark_silent(node.node)
-    if global_options.json:
-        return follow_logs(follower, pipeline, sampler, sample=False)
-    if reason := idle_clients_reason(engine, project):
-        print_progress(f"{reason} These were the last rounds:")
-    with _open_display(global_options, pipeline, engine, follower, nodes) as status_line:
-        follow_logs(
-            follower,
-            pipeline,
-            sampler,
-            sample=True,
-            why_quiet=lambda: idle_clients_hint(engine, follower.project),
-            status_line=status_line,
-        )
-    _explain_end()
-    return 0
-
-
-@contextlib.contextmanager
-def _open_display(
-    global_options: GlobalOptions,
-    pipeline: TailPipeline,
-    engine: Engine,
-    follower: ClusterFollower,
-    nodes: Sequence[NodeStatus],
-) -> Iterator[StatusLine | None]:
-    """Add a status line to the output of the pipeline if it goes to a terminal, and complete the output when the block ends."""
-    from votesync_cli.views import terminal  # imported late: --json does not need rich
-    from votesync_cli.views.tail.status_line import StatusLine
-
-    console = terminal.create_console(sys.stdout, color=global_options.color, plain=global_options.plain)
-    try:
-        if global_options.can_redraw and console.is_interactive and platform.enable_ansi_escapes(sys.stdout):
-            pipeline.output = status_line = StatusLine(pipeline.output, console, engine, follower, nodes)
-            with terminal.restore_on_signals(sys.stdout, status_line.clear):
-                yield status_line
-        else:
-            yield None
-    except KeyboardInterrupt:
-        if sys.stdout.isatty():
-            sys.stdout.write("\r")  # so that the table's border overwrites the "^C" that the terminal has echoed
-        raise
-    finally:
-        pipeline.output.finish()
-
-
-def _explain_end() -> None:
-    print_progress(f"All nodes have stopped, so this view ends. To start them: {format_command_line('up')}")
-
-
-def _have_vote_logs(engine: Engine, project: ComposeProject, nodes: Sequence[NodeStatus]) -> bool:
-    """Return whether any node has printed a vote-log event. Custom nodes are not required to."""
-    return any(decode(line) for node in nodes for line in last_lines(engine, project, node.service))
-
-
-def _find_start(engine: Engine, project: ComposeProject, display: DisplayOptions) -> float | None:
-    """Return the Unix time from which the logs have to be read, or None for all of them."""
-    selection = display.selection
-    start = selection.since or 0.0
-    if display.keep is not None and not selection.nodes and _wants_rounds(selection):
-        start = max(start, start_of_last_rounds(engine, project, _rounds_to_read(display.keep)))
-    return start or None
-
-
-def _wants_rounds(selection: Selection) -> bool:
-    return not selection.events or ROUND in selection.events
-
-
-def _add_current_voters(voters: VoterHistory, engine: Engine, project: ComposeProject, nodes: Sequence[NodeStatus]) -> None:
-    """Ask the node with the longest log who votes, since the part of the logs that is read may not contain that."""
-    if project.has_custom_nodes:  # the members of a cluster of custom nodes never change
-        voters.add(0, (node.id for node in project.nodes))
-        return
-    most_advanced = max(nodes, key=lambda node: int(node.get("decided") or -1))
-    try:
-        answer: dict[str, Any] = ask_node(engine, project, most_advanced.service, {"op": "members"}, 1.0)
-    except VotesyncError:  # no node runs: the table then counts votes without naming a total
-        return
-    if "members" in answer:
-        voters.add(answer["round"], (member["node"] for member in answer["members"] if member["voter"]))
-
-
-def _print_raw_logs(engine: Engine, project: ComposeProject, display: DisplayOptions) -> int:
-    """Print the output of custom nodes unchanged, and events about their links as sentences. Return the exit code."""
-    global_options = display.global_options
-    since = display.selection.since
-    lines: Iterable[LogLine]
-    if display.follow:
-        lines = chain.from_iterable(take_batches(ClusterFollower(global_options, engine, project, since)))
-    else:
-        lines = engine.logs(project, project.vote_loggers, follow=False, since=since)
-    reader = LogReader()
-    print_progress("These nodes print no vote-log events (docs/reference/vote-log.md). This is what they print:")
-    with contextlib.suppress(KeyboardInterrupt):
-        for line in lines:
-            if RECORD_START.match(line.line):  # `timeline` shows these
-                continue
-            if global_options.json:
-                text = json.dumps({"service": line.service, "line": line.line}, ensure_ascii=False)
-            else:
-                event = reader.read(line.line)
-                message = describe_group(*group_similar_events([event])) if isinstance(event, ClusterEvent) else line.line
-                text = f"{line.service} | {message}"
-            sys.stdout.write(f"{text}\n")
-            sys.stdout.flush()
-            stop_if_output_is_closed()
-        if display.follow and not global_options.json:
-            _explain_end()
-    return 0
-
-
-def _last_written_round(nodes: Iterable[NodeStatus]) -> int:
-    """Return the last round that is in the file, as far as these nodes know."""
-    return max((int(node.get("written_round") or 0) for node in nodes), default=0)
-
-
-def _wait_for_written_round(engine: Engine, project: ComposeProject, last: int) -> int:
-    """Return the last round that the cluster has written. Wait briefly for round `last`, unless no node is running."""
-    for _ in poll_for(WRITE_TIMEOUT):
-        nodes = query_node_statuses(engine, project, 1.0)
-        if _last_written_round(nodes) >= last or not any(node.status for node in nodes):
-            break
-    return _last_written_round(nodes)
-
-
-def _rounds_to_read(keep: int) -> int:
-    """Return how many rounds to read so that the last `keep` are complete, even if some rounds are not shown."""
-    return 2 * keep + 64
+        return show_cluster(engine, subject, DisplayOptions(global_options, selection, keep, follow, dense))
 
 
 def _select_in_run(run_evidence: RunEvidence, names: Sequence[str], events: frozenset[str], since: str | None) -> Selection:
@@ -316,12 +114,6 @@ def _select_in_run(run_evidence: RunEvidence, names: Sequence[str], events: froz
     return Selection(node_ids, events, start)
 
 
-def _show_recorded_run(run_evidence: RunEvidence, display: DisplayOptions) -> int:
-    assert isinstance(run_evidence.logs, LogFiles)
-    pipeline = _build_pipeline(display, run_evidence.logs.node_ids(), partial(read_from_files, [run_evidence.file]))
-    return print_logs_to_end(run_evidence.logs.lines_by_time(display.selection.since), pipeline)
-
-
 def _find_recorded_node(text: str, nodes: Sequence[int]) -> int:
     """Find a node of a recorded run by its id or service name.
 
@@ -331,33 +123,6 @@ def _find_recorded_node(text: str, nodes: Sequence[int]) -> int:
     if node is None or node not in nodes:
         raise UsageError(f"There is no node {text!r} in this run.", f"Its nodes are {', '.join(map(str, nodes))}.")
     return node
-
-
-def _build_pipeline(display: DisplayOptions, nodes: Sequence[int], read_file: ByteReader) -> TailPipeline:
-    """Return the pipeline that turns log lines into output. If no rounds are selected, `keep` counts the other events."""
-    last_rounds = Backlog(display.keep, RoundView if _wants_rounds(display.selection) else ClusterEvent)
-    voters = VoterHistory()
-    output = JsonOutput() if display.global_options.json else _build_output(display, nodes, voters, read_file)
-    return TailPipeline(VoteStream(nodes), display.selection, output, last_rounds, voters)
-
-
-def _build_output(display: DisplayOptions, nodes: Sequence[int], voters: VoterHistory, read_file: ByteReader) -> TailOutput:
-    from votesync_cli.views import terminal
-    from votesync_cli.views.tail import printer as tail
-    from votesync_cli.views.tail import round_table
-
-    global_options = display.global_options
-    console = terminal.create_console(sys.stdout, color=global_options.color, plain=global_options.plain)
-    has_many_nodes = len(nodes) > tail.MAX_TABLE_NODES
-    if global_options.plain or display.dense or (display.dense is None and has_many_nodes):
-        return tail.TailPrinter(console, nodes, display.selection.events, plain=global_options.plain, voters=voters)
-    table = round_table.MessageTable(console, voters, partial(read_messages, read_file))
-    output = tail.TailPrinter(console, nodes, display.selection.events, table=table, voters=voters)
-    if display.dense is False:
-        return output
-    if display.follow:
-        return tail.DenseWhenFast(output)
-    return tail.DenseWhenLong(output)
 
 
 def _parse_events(names: Iterable[str]) -> frozenset[str]:

@@ -7,15 +7,13 @@ import inspect
 import sys
 from collections.abc import Callable, Iterator
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from votesync_cli.advice import advise_for
-from votesync_cli.cluster.engines.context import is_remote
-from votesync_cli.cluster.project.compose.sources import OVERRIDES
-from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.errors import UsageError
 from votesync_cli.evidence.runs.checking import check_with_own_votes, read_for_checker
@@ -23,16 +21,13 @@ from votesync_cli.evidence.runs.evidence import (
     ROUND_END_WAIT_SECONDS,
     EvidenceOverrides,
     EvidenceSource,
-    RunEvidence,
     open_run_evidence,
 )
 from votesync_cli.evidence.runs.locate import find_evidence_source, find_other_project
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.verification import verify_run
 from votesync_cli.result import CommandResult
 from votesync_cli.verify import self_test as selftest
-from votesync_cli.verify.check import Evidence
-from votesync_cli.verify.diagnosis import diagnose
-from votesync_cli.verify.normalize import normalized_file
 from votesync_cli.verify.promises import rules_help
 from votesync_cli.verify.verdict import Report
 
@@ -88,15 +83,10 @@ def verify(
         subject = find_evidence_source(global_options, run, target, needs_votes=False)
         if self_test:
             return _run_self_test(global_options, subject, overrides, target)
-        # --file selects that file alone, so a command with it would start the project without its override file.
-        can_advise = other_project is None or not any((other_project.parent / name).exists() for name in OVERRIDES)
-        state_before = _stat_outputs(subject)
-        run_evidence, report = _check_run(global_options, subject, overrides, target, can_advise=can_advise)
-        if report.failed and _stat_outputs(subject) != state_before:
-            # The nodes may have repaired the file meanwhile, so that the check has seen parts of both versions.
-            run_evidence, report = _check_run(global_options, subject, overrides, target, can_advise=can_advise)
-    if other_project is None:  # a project that was not asked for, such as a backup, stays as it is
-        run_evidence.save_verdict("verify", report.to_json())
+        show_progress = partial(_show_progress, global_options)
+        report = verify_run(
+            global_options, subject, overrides, target, other_project=other_project, show_progress=show_progress
+        )
     return replace(report, is_strict=strict)
 
 
@@ -104,40 +94,6 @@ def verify(
 verify.__doc__ = "\n".join(
     [inspect.cleandoc(verify.__doc__ or ""), "", "\b", "Promises, and the rules that check them:", *rules_help()]
 )
-
-
-def _stat_outputs(subject: EvidenceSource) -> list[tuple[int, int]]:
-    """Return the size and the time of the last change of each file that the nodes of a project write."""
-    paths = subject.outputs.values() if isinstance(subject, ComposeProject) else ()
-    stats = [path.stat() for path in paths if path.exists()]
-    return [(stat.st_size, stat.st_mtime_ns) for stat in stats]
-
-
-def _check_run(
-    global_options: GlobalOptions,
-    subject: EvidenceSource,
-    overrides: EvidenceOverrides,
-    target: Path | None,
-    *,
-    can_advise: bool,
-) -> tuple[RunEvidence, Report]:
-    """Gather the evidence, check the file, and find the causes if it fails."""
-    with open_run_evidence(global_options, subject, overrides, target, ROUND_END_WAIT_SECONDS) as run_evidence:
-        if not (run_evidence.is_live or run_evidence.directory):
-            run_evidence.require_file()
-        evidence = read_for_checker(run_evidence)
-        evidence = replace(evidence, is_project=evidence.is_project and can_advise)
-        if target is not None and not run_evidence.is_live:  # no project's nodes write to this path
-            return run_evidence, _check_copy(global_options, run_evidence, evidence)
-        with _show_progress(global_options, run_evidence.size) as progress:
-            report, evidence = check_with_own_votes(run_evidence, evidence, progress)
-    if run_evidence.file.exists() and not run_evidence.file.is_file():
-        return run_evidence, report  # a pipe cannot be read again
-    can_restore = isinstance(subject, ComposeProject) and evidence.is_project and not is_remote(global_options, subject)
-    report = diagnose(report, run_evidence.file, evidence, can_restore=can_restore)
-    if report.failed and not can_advise:
-        report = replace(report, notes=(*report.notes, "For advice on a repair, repeat this in the project's directory."))
-    return run_evidence, report
 
 
 def _run_self_test(
@@ -149,18 +105,6 @@ def _run_self_test(
             raise UsageError("--self-test has to read the file more than once, which a pipe does not allow.", "Name a file.")
         _, evidence = check_with_own_votes(run_evidence, read_for_checker(run_evidence))
     return selftest.self_test(run_evidence.file, evidence, run_evidence.size)
-
-
-def _check_copy(global_options: GlobalOptions, run_evidence: RunEvidence, evidence: Evidence) -> Report:
-    """Check a copy of the file, ignoring changes of encoding and line endings by Windows, an editor or a mail program."""
-    with normalized_file(run_evidence.file) as (text, differences):
-        if differences:
-            note = f"This copy has {' and '.join(differences)}; only its text is checked."
-            evidence = replace(evidence, notes=(*evidence.notes, note))
-        size = text.stat().st_size
-        with _show_progress(global_options, size) as progress:
-            report, evidence = check_with_own_votes(replace(run_evidence, file=text, size=size), evidence, progress)
-        return diagnose(replace(report, file=str(run_evidence.file)), text, evidence)
 
 
 @contextlib.contextmanager

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Sequence
 from dataclasses import dataclass
 
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine, ServiceState
+from votesync_cli.cluster.engines.context import open_engine
 from votesync_cli.cluster.engines.polling import query_in_parallel
 from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.ownership import require_own_data
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.state import Intent
 from votesync_cli.evidence.runs import recorder, store
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.hard_links import separate_runs
 from votesync_cli.operations.survey import can_read_journals, diagnose_project
 from votesync_cli.progress import Phase, Step, print_progress, report_activity, report_step
@@ -25,6 +28,18 @@ class RemovalResult:
     services: Sequence[str]
     others: Sequence[str]
     run: store.Run | None
+
+
+def remove_project(
+    global_options: GlobalOptions, project: ComposeProject, *, record: bool, volumes: bool = False
+) -> RemovalResult:
+    """Take the project's lock, connect to its engine, and remove its cluster.
+
+    Raises: VotesyncError.
+    """
+    lock = selection.project_lock(project, 10.0) if project.state_dir.is_dir() else contextlib.nullcontext()
+    with lock, open_engine(global_options, project) as engine:
+        return remove_cluster(engine, project, record=record, volumes=volumes)
 
 
 def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = True, volumes: bool = False) -> RemovalResult:

@@ -6,11 +6,12 @@ import pytest
 
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.engines.base import NodeStatus, ServiceState
-from votesync_cli.commands import doctor, ps, send, status, up, wait
+from votesync_cli.commands import doctor, ps, send, status, wait
 from votesync_cli.commands.doctor import Check
 from votesync_cli.progress import redirect_progress, track_progress
 from votesync_cli.result import CommandResult, Said, Table
 from votesync_cli.views.page import render_page_text
+from votesync_cli.views.start_summary import describe_plan
 
 
 def test_ps_shows_how_a_service_ended():
@@ -118,7 +119,7 @@ def test_a_dry_run_shows_each_step_and_its_reason():
         Operation("create", "cluster_sync_1", "node", "not created yet"),
         Operation("nothing", "client_1", "client", "it runs"),
     ]
-    shown = up.describe_plan("p", "local", steps)
+    shown = describe_plan("p", "local", steps)
     assert shown.rows[0] == {"kind": "create", "service": "cluster_sync_1", "reason": "not created yet"}
     assert shown.page[-1] == "1 change to project p on the local engine."
 

@@ -295,7 +295,7 @@ def test_a_full_disk_behind_stdout_is_reported_in_a_sentence(tmp_path, words):
 def test_an_internal_error_saves_its_traceback_to_a_file(tmp_path):
     program = (
         "import sys; sys.argv[1:] = ['ps']; import votesync_cli.commands.ps as m;"
-        "m.read_project_or_empty = lambda common: 1 / 0;"
+        "m.list_services = lambda common: 1 / 0;"
         "from votesync_cli.commands.app import main; main()"
     )
     done = python("-c", program, code=1, cwd=tmp_path, env={"TMPDIR": str(tmp_path)})

@@ -1,0 +1,56 @@
+"""Asks the engine for the services of a project, and the nodes for their status."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from votesync_cli.cluster.engines.base import NodeStatus, ServiceState
+from votesync_cli.cluster.engines.context import open_engine, open_project, read_project_or_empty
+from votesync_cli.cluster.engines.node_status import query_node_statuses
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.state import Intent, ProjectDiagnosis
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.survey import diagnose_project
+
+STATUS_TIMEOUT = 2.0  # seconds
+
+
+class ServiceList(NamedTuple):
+    """The names of a project and of its engine, and the services that exist there."""
+
+    project: str
+    engine: str
+    services: Sequence[ServiceState]
+
+
+class ClusterStatus(NamedTuple):
+    """A project, what each of its nodes reports, and the state of the project that follows from these reports."""
+
+    project: ComposeProject
+    nodes: Sequence[NodeStatus]
+    diagnosis: ProjectDiagnosis
+
+
+def list_services(global_options: GlobalOptions) -> ServiceList:
+    """Return the project's services, including those that the compose file no longer names.
+
+    Raises: VotesyncError.
+    """
+    project = read_project_or_empty(global_options)
+    with open_engine(global_options, project) as engine:
+        return ServiceList(project.name, engine.name, engine.observe(project))
+
+
+def query_cluster(global_options: GlobalOptions, timeout: float = STATUS_TIMEOUT) -> ClusterStatus:
+    """Ask each node for its status, and wait at most `timeout` seconds for the answers.
+
+    Raises: VotesyncError.
+    """
+    with open_project(global_options) as (engine, project):
+        observed = engine.observe(project)
+        if not observed:
+            diagnose_project(engine, project, observed=observed).require(Intent.WAIT)
+        nodes = query_node_statuses(engine, project, timeout)
+        diagnosis = diagnose_project(engine, project, observed=observed, statuses=nodes)
+    return ClusterStatus(project, nodes, diagnosis)

@@ -1,0 +1,93 @@
+"""What `up` says at its end: what is running and what to try next, or the plan of a dry run."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from votesync_cli.advice import format_command_list, get_project_flags
+from votesync_cli.cluster.deploy.plan import Operation, effective_operations
+from votesync_cli.cluster.deploy.readiness import agreed_leader
+from votesync_cli.cluster.engines.base import NodeStatus
+from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
+from votesync_cli.operations.start import StartResult
+from votesync_cli.result import CommandResult, Said, Table, plural
+
+# Suggested after a cluster was created: a command and its description.
+NEXT_STEPS = (
+    ("tail", "watch the votes; Ctrl-C ends only the view"),
+    ("live", "watch them in the browser"),
+    ("kill {node}", "break something, in another terminal"),
+    ("verify", "check {file}"),
+    ("wait", "wait until all clients have finished{duration}"),
+    ("down", "stop and remove the cluster"),
+)
+
+
+def describe_plan(project: str, engine: str, steps: Sequence[Operation]) -> CommandResult:
+    """Return the output of `--dry-run`: a row for each step."""
+    table = Table(("step", "service", "reason"), tuple((step.kind, step.service, step.reason) for step in steps))
+    summary = f"{plural(len(effective_operations(steps)), 'change')} to project {project} on the {engine} engine."
+    return CommandResult((table, summary), _steps_to_json(steps))
+
+
+def _steps_to_json(steps: Sequence[Operation]) -> list[dict[str, str]]:
+    return [{"kind": step.kind, "service": step.service, "reason": step.reason} for step in steps]
+
+
+def summarize_start(started: StartResult) -> Said:
+    """Return the output of `up`: what is running, and what to try next with a new cluster."""
+    project = started.project
+    facts: dict[str, object] = {
+        "project": project.name,
+        "engine": started.engine,
+        "nodes": len(project.nodes),
+        "clients": len(project.clients),
+        "operations": _steps_to_json(started.changes),
+        "formed": started.nodes is not None,
+        "secured": project.is_secured,
+        "insecure": bool(project.insecure_warning),
+        "leader": agreed_leader(started.nodes) if started.nodes else None,
+        "output": str(project.output),
+    }
+    services = f"{plural(len(project.nodes), 'node')} and {plural(len(project.clients), 'client')}"
+    headline = f"{project.name}: {services} on the {started.engine} engine, {_describe_readiness(started.nodes)}"
+    if not started.changes:
+        headline += " Everything is up to date."
+    lines = [headline]
+    if project.insecure_warning:
+        lines.append(project.insecure_warning)
+    if started.is_new:
+        lines += ["Next:", *_format_next_steps(project)]
+    return Said("up", "\n".join(lines), facts)
+
+
+def _format_next_steps(project: ComposeProject) -> list[str]:
+    """Return `NEXT_STEPS` as aligned lines that can be pasted for this project."""
+    output_name = f"*/{OUTPUT_FILE}" if project.has_copies else OUTPUT_FILE
+    # Custom nodes need not report which of them is the leader, so suggest an id for them.
+    node = len(project.nodes) - 1 if project.has_custom_nodes else "leader"
+    values = {"node": node, "file": f"{project.shared_dir.name}/{output_name}", "duration": _describe_duration(project)}
+    steps = [(command.format(**values), description.format(**values)) for command, description in NEXT_STEPS]
+    return format_command_list(steps, replace(get_project_flags(), engine=None))  # `up` has recorded the engine
+
+
+def _describe_duration(project: ComposeProject) -> str:
+    """Return a clause that says how long the clients will send, or "" if they have no rate."""
+    seconds = 0.0
+    for client in project.clients:
+        try:
+            messages = int(client.environment["MESSAGES"])
+            rate = float(client.environment.get("RATE") or 0)
+        except (KeyError, ValueError):  # a hand-written compose file; the client itself reports the mistake
+            return ""
+        if rate:
+            seconds = max(seconds, messages / rate)
+    return f", in about {seconds:,.0f} s" if seconds >= 1 else ""
+
+
+def _describe_readiness(nodes: Sequence[NodeStatus] | None) -> str:
+    if not nodes:
+        return "started without waiting."
+    leader_id = agreed_leader(nodes)
+    return "ready." if leader_id is None else f"led by node {leader_id}."
