@@ -14,7 +14,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any, Literal, get_args
 
-from votesync_cli.cluster.project.path_text import encode_path
+from votesync_cli.cluster.project.path_text import encode_resolved_path
 from votesync_cli.errors import UsageError
 
 Role = Literal["links", "node", "client"]
@@ -28,7 +28,7 @@ LOG_OPTIONS = {"max-size": "100m", "max-file": "5"}
 # Fields that released versions did not have. While they are empty they stay out of the hash, so that no service is recreated.
 _NEWER_FIELDS = frozenset(
     {"working_dir", "logging", "userns_mode", "disables_healthcheck", "published_up_to", "dockerfile", "stage", "network"}
-    | {"aliases", "extra_hosts"}
+    | {"aliases", "extra_hosts", "cap_add", "source_hash"}
 )
 
 
@@ -124,6 +124,8 @@ class Service:
     disables_healthcheck: bool = False
     aliases: tuple[str, ...] = ()  # its other names in the default network
     extra_hosts: tuple[str, ...] = ()  # name:address
+    cap_add: tuple[str, ...] = ()
+    source_hash: str = ""  # of the node's source in a standalone project, so that an edit makes the service outdated
 
     @property
     def display_name(self) -> str:
@@ -153,7 +155,7 @@ class Service:
                 name: value for name, value in self.environment.items() if name not in ("NODES", "CLIENTS")
             }
         # Paths are resolved, so that a directory has the same hash through any symlink.
-        return hashlib.sha256(json.dumps(configuration, sort_keys=True, default=_resolve_path).encode()).hexdigest()
+        return hashlib.sha256(json.dumps(configuration, sort_keys=True, default=encode_resolved_path).encode()).hexdigest()
 
     def host_path(self, target: str) -> Path | None:
         """Return the directory of the host that this service sees at `target`, or None if nothing is mounted there."""
@@ -271,6 +273,13 @@ class ComposeProject:
         return self.build.args.get("BASE_IMAGE", "") if self.build is not None else ""
 
     @property
+    def source_dir(self) -> Path | None:
+        """The directory with the Dockerfile and the `node_runtime` of a standalone project. None for any other project."""
+        if not self.settings.get("standalone") or self.build is None:
+            return None
+        return self.build.context
+
+    @property
     def members_changed(self) -> bool:
         """Whether the cluster's members differ, or are about to differ, from its initial members."""
         return "first" in self.settings
@@ -367,10 +376,6 @@ def describe_other_services(names: Sequence[str]) -> str:
 
 def _without_empty_newer_fields(fields: list[tuple[str, Any]]) -> dict[str, Any]:
     return {name: value for name, value in fields if value or name not in _NEWER_FIELDS}
-
-
-def _resolve_path(path: Path) -> str:
-    return encode_path(path.resolve())
 
 
 def _file_size(path: Path) -> int:

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 import node_runtime
+from node_runtime.file_system import ignore_refusal
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, make_directory, translate_os_errors
 
 REPOSITORY = "votesync-node"
@@ -100,7 +101,8 @@ def write_context(directory: Path) -> None:
             if file.is_file() and file.relative_to(directory).as_posix() not in files:
                 file.unlink()
             else:
-                file.chmod(0o755 if file.is_dir() else 0o644)
+                with ignore_refusal():
+                    file.chmod(0o755 if file.is_dir() else 0o644)
 
 
 def read_context(directory: Path) -> dict[str, bytes]:
