@@ -9,7 +9,7 @@ from pathlib import Path
 from votesync_cli.errors import Interrupted
 from votesync_cli.lab.grade.failure_report import FailureReport
 from votesync_cli.lab.grade.judge import Grade, PromiseGrade
-from votesync_cli.lab.grade.promises import PROMISES
+from votesync_cli.lab.grade.promises import PROMISES, REPORT_ORDER
 from votesync_cli.lab.grade.scenarios import SCENARIOS
 from votesync_cli.lab.grade.setup import GradeSetup
 
@@ -46,8 +46,9 @@ class ScenarioResult:
 
     @property
     def broken(self) -> dict[str, FailureReport]:
-        """The promises that it broke, each with its counterexample."""
-        return {finding.promise: finding.counterexample for finding in self.findings if finding.counterexample is not None}
+        """The promises that it broke, each with its counterexample, in `REPORT_ORDER`."""
+        findings = sorted(self.findings, key=lambda finding: REPORT_ORDER.index(finding.promise))
+        return {finding.promise: finding.counterexample for finding in findings if finding.counterexample is not None}
 
     @property
     def outcome(self) -> str:

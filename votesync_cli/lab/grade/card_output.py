@@ -11,7 +11,7 @@ from votesync_cli.advice import format_command_line, quote_word
 from votesync_cli.lab.grade.card import CONTRACT, CardRow, ScenarioResult, ScoreCard, build_row
 from votesync_cli.lab.grade.failure_report import FailureReport
 from votesync_cli.lab.grade.judge import Grade
-from votesync_cli.lab.grade.promises import PROMISES, SUITE_NAMES
+from votesync_cli.lab.grade.promises import PROMISES, REPORT_ORDER, SUITE_NAMES
 from votesync_cli.lab.grade.scenarios import SCENARIOS
 from votesync_cli.lab.grade.setup import DEFAULT_NODES, DEFAULT_TIMEOUT, GradeSetup
 from votesync_cli.result import FileContent, PagePart, Quote, Table, plural
@@ -35,16 +35,14 @@ class CardOutput:
 
     @property
     def page(self) -> tuple[PagePart, ...]:
-        """The table, the breaches of the contract, the smallest counterexample of each broken promise, and the summary."""
+        """The table, the smallest counterexample of each broken promise, the breaches of the contract, and the summary."""
         contract = [part for breach in self.card.contract_breaches for part in _failure_parts(CONTRACT_TITLE, breach)]
         if self.card.is_unplayable:
             return (*contract, *_describe_recorded_check(self.card.played[0], self.card.breaches[0]), "", self.sentence)
-        cells = tuple((PROMISES[row.promise], str(row.grade), self._detail(row)) for row in self.card.rows)
-        broken: list[PagePart] = []
-        for row in self.card.rows:
-            if row.broken:
-                broken += self._counterexample(row)
-        return (Table(("promise", "grade", "where"), cells), *contract, *broken, "", *self.card.all_notes, self.sentence)
+        rows = sorted(self.card.rows, key=lambda row: REPORT_ORDER.index(row.promise) if row.broken else len(REPORT_ORDER))
+        cells = tuple((PROMISES[row.promise], str(row.grade), self._detail(row)) for row in rows)
+        broken = [part for row in rows if row.broken for part in self._counterexample(row)]
+        return (Table(("promise", "grade", "where"), cells), *broken, *contract, "", *self.card.all_notes, self.sentence)
 
     def _detail(self, row: CardRow) -> str:
         """Say where a promise was kept or broken, or what would exercise it."""

@@ -7,7 +7,7 @@ from __future__ import annotations
 import contextlib
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -15,7 +15,6 @@ from node_runtime.client.history import History, now_mono
 from node_runtime.protocol.blocks import SEPARATOR, native_body
 from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.protocol.text_lines import COMMITTED, SLEEP, split_reply, text_request
-from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.lab.grade import contract_rules as rules
 from votesync_cli.lab.grade.connection import NodeConnection, split_line
@@ -25,7 +24,7 @@ from votesync_cli.lab.grade.run_store import RunStore
 from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.trial import TrialMessage, WrongLastSeq
 from votesync_cli.lab.grade.trial_cluster import TrialCluster
-from votesync_cli.lab.grade.waiting import Deadline, await_clients
+from votesync_cli.lab.grade.waiting import Deadline, Waiter, await_clients
 from votesync_cli.progress import print_progress
 
 STEP = 0.3  # seconds to wait for one node before looking at the others
@@ -116,6 +115,7 @@ class _Probe:
         self._trial_cluster = trial_cluster
         self._started = time.monotonic()
         self._never_set = threading.Event()
+        self._waiter = Waiter(trial_cluster.lag, self._never_set)
         self._reader = FileWatcher(trial_cluster.output)
         split = split_reply if setup.protocol == "text" else split_line
         # Each node has a client, which has its number. After a redirect, the client is connected to another node.
@@ -221,7 +221,7 @@ class _Probe:
 
     def wait_briefly(self, exchange: Exchange) -> None:
         """Wait for the first bytes of an answer, about as long as a node that speaks this protocol would need."""
-        self._wait(lambda: self._read(exchange, STEP) or bool(exchange.fragment), self.setup.timeout / 5)
+        self._waiter.wait_until(lambda: self._read(exchange, STEP) or bool(exchange.fragment), self.setup.timeout / 5)
 
     def require_answers(self, exchanges: list[Exchange]) -> None:
         """Wait for the expected answer to each request."""
@@ -273,7 +273,7 @@ class _Probe:
         if exchange not in self._appends:
             return True
         greeting = self._send(Exchange(client, "`hello`", hello_request(self._messages[client].session), {}))
-        self._wait(lambda: self._read(greeting, STEP), self.setup.timeout)
+        self._waiter.wait_until(lambda: self._read(greeting, STEP), self.setup.timeout)
         return greeting.reply is not None and rules.last_seq_of(greeting.reply) is not None
 
     def _reconnect(self, client: int, node: int) -> None:
@@ -301,7 +301,7 @@ class _Probe:
         self.require_answers(appends)
         self._require_blocks()
         startup = time.monotonic() - self._started
-        self._wait(lambda: self._reader.read().endswith(SEPARATOR), self.setup.timeout / 5)
+        self._waiter.wait_until(lambda: self._reader.read().endswith(SEPARATOR), self.setup.timeout / 5)
         breaches = [rules.judge_framing(self._reader.read())]
         notes = [] if self._trial_cluster.cluster.has_whole_copies else [LARGE_FOLDER_NOTE]
         if self.setup.protocol == "json":
@@ -338,13 +338,7 @@ class _Probe:
 
     def _check_unknown_request(self) -> list[str]:
         exchange = self._send(Exchange(0, "`status`", b'{"op":"status"}\n', {"ok": False}))
-        self._wait(lambda: self._read(exchange, STEP), self.setup.timeout / 10)
+        self._waiter.wait_until(lambda: self._read(exchange, STEP), self.setup.timeout / 10)
         if exchange.reply is not None:
             return []
         return ['The node did not answer {"op":"status"}, which `up` sends. Answer unknown requests with {"ok":false}.']
-
-    def _wait(self, condition: Callable[[], bool], seconds: float) -> None:
-        deadline = Deadline(seconds, self._trial_cluster.lag)
-        for _ in poll_for(float("inf"), 0.02):
-            if condition() or deadline.has_passed():
-                return

@@ -27,6 +27,7 @@ from votesync_cli.lab.grade.trial import PhaseOutcome, Trial, TrialMessage
 from votesync_cli.verify.verdict import Report, Status, Verdict
 
 _TEXT_PROTOCOL_REASON = "the text protocol cannot show it"
+_ACCEPTED_MESSAGE_RULE = "`committed` counts as an answer once the message is in the file"
 
 
 class Grade(StrEnum):
@@ -70,6 +71,8 @@ def _judge(trial: Trial, promise: str) -> PromiseGrade:
         return PromiseGrade(promise, Grade.BROKEN, broken)
     if promise == named.ONE_WRITER and (doubt := explain_doubt(trial)):
         return PromiseGrade(promise, Grade.NOT_EXERCISED, reason=doubt, is_in_doubt=True)
+    if promise != named.ANSWERED and any(awaited.proves == promise and awaited.late for awaited in trial.phase_outcomes):
+        return PromiseGrade(promise, Grade.NOT_EXERCISED, reason="a lost message ended its scenario", is_in_doubt=True)
     if _is_exercised(trial, promise):
         return PromiseGrade(promise, Grade.KEPT)
     return PromiseGrade(promise, Grade.NOT_EXERCISED, reason=_explain_not_exercised(trial, promise))
@@ -93,7 +96,7 @@ def _violations(trial: Trial, promise: str) -> Iterator[FailureReport]:
         if overlaps:
             yield describe_overlap(trial, overlaps[0], len(overlaps))
     for awaited in trial.phase_outcomes:
-        if awaited.proves == promise:
+        if awaited.proves == promise and not _is_loss(trial, awaited):
             yield from _unanswered(trial, awaited)
     yield from _foreign_blocks(trial, promise)
     for verdict in _verdicts(trial, promise):
@@ -122,12 +125,10 @@ def _unanswered(trial: Trial, awaited: PhaseOutcome) -> Iterator[FailureReport]:
     if not late:
         return
     message = max(late, key=lambda message: (len(message.replies) > 0, -message.began))
-    what = f"message {message.seq} of client {message.session} {_describe_outcome(trial, message, awaited.patience)}"
-    is_unwritten = message.answered is not None and not _is_written(trial, message)
-    expected = named.EXPECTED[named.NO_LOSS] if is_unwritten else expected_answer(trial, message)
+    what = f"message {message.seq} of client {message.session} {_describe_outcome(message, awaited)}"
+    expected = _ACCEPTED_MESSAGE_RULE if awaited.has_all_answers else expected_answer(trial, message)
     failure_report = describe_violation(trial, what, [message], expected=expected, until=awaited.until)
-    was_overwritten = is_unwritten and any(violation.promise == named.PREFIX for violation in trial.reader_violations)
-    if message.is_rejected or was_overwritten:
+    if message.is_rejected:
         yield failure_report
         return
     if describe_failure(trial.outputs, ()):
@@ -137,17 +138,19 @@ def _unanswered(trial: Trial, awaited: PhaseOutcome) -> Iterator[FailureReport]:
     yield replace(failure_report, hint=f"{hint} If the nodes only need more time, use --timeout.")
 
 
-def _is_written(trial: Trial, message: TrialMessage) -> bool:
-    return any(place.text.endswith(message.line) for place in trial.blocks)
+def _is_loss(trial: Trial, awaited: PhaseOutcome) -> bool:
+    """Return whether the late messages of a phase are lost. After `committed`, a node may still be waiting to write them."""
+    was_overwritten = any(violation.promise == named.PREFIX for violation in trial.reader_violations)
+    return bool(awaited.late) and awaited.has_all_answers and (trial.protocol == "json" or was_overwritten)
 
 
-def _describe_outcome(trial: Trial, message: TrialMessage, seconds: float) -> str:
-    if message.answered is not None and not _is_written(trial, message):
-        return f"was answered, but not written within {seconds:.0f} s"
+def _describe_outcome(message: TrialMessage, awaited: PhaseOutcome) -> str:
+    if awaited.has_all_answers:
+        return f"was accepted, but not written within {awaited.patience:.0f} s"
     if message.replies:
         return "was not acknowledged"
     again = " when it was sent again" if message.answered is not None else ""
-    return f"got no answer within {seconds:.0f} s{again}"
+    return f"got no answer within {awaited.patience:.0f} s{again}"
 
 
 def _foreign_blocks(trial: Trial, promise: str) -> Iterator[FailureReport]:
@@ -198,7 +201,7 @@ def _is_exercised(trial: Trial, promise: str) -> bool:
         return False  # the partition may not have separated them
     if promise in (named.MINORITY, named.RECOVERY) and not any(fault.had_effect for fault in trial.faults):
         return False
-    return any(awaited.proves == promise and awaited.messages and not awaited.late for awaited in trial.phase_outcomes)
+    return any(awaited.proves == promise and awaited.messages for awaited in trial.phase_outcomes)
 
 
 def _explain_not_exercised(trial: Trial, promise: str) -> str:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Callable
 from dataclasses import replace
 from threading import Event
 
@@ -27,7 +26,7 @@ from votesync_cli.lab.grade.split_brain import SplitSearch
 from votesync_cli.lab.grade.steering import NoLeader, Steering
 from votesync_cli.lab.grade.trial import PhaseOutcome, SplitWriting, Trial, TrialMessage, read_all_blocks
 from votesync_cli.lab.grade.trial_cluster import REUSE_ADVICE, TrialCluster
-from votesync_cli.lab.grade.waiting import Deadline, await_clients
+from votesync_cli.lab.grade.waiting import Waiter, await_clients, stall_file_until
 
 NO_ANSWER_WAIT = 1.0  # seconds that clients keep trying in a phase that requires no answers
 SLOW_DISK_SECONDS = 1.0  # seconds for which the disk is slow in a phase that `stalls`
@@ -38,7 +37,6 @@ ENTER_LEAVE_NOTE = 'ENTER and LEAVE count only if the Unix time follows: print(f
 CONNECT_NOTE = "On this system, connect() succeeds across a partition. Use --engine docker if the nodes rely on its timeout."
 JOINED_NOTE = "A node read two JSON messages at once. TCP allows that, and the links make it likelier: end each with a newline."
 NO_LEADER = "no single node keeps sending to all the others, as a leader does"
-_POLL = 0.01
 
 
 class TrialPlayer:
@@ -50,6 +48,7 @@ class TrialPlayer:
         self._seed = seed
         self._trial_cluster = trial_cluster
         self._stop = stop
+        self._waiter = Waiter(trial_cluster.lag, stop)
         self._reader = FileWatcher(trial_cluster.output)
         self._log = FaultLog(trial_cluster)
         self._lacks_leader = False
@@ -86,7 +85,7 @@ class TrialPlayer:
                 if self._stop.is_set() or (self._awaited and self._awaited[-1].late):
                     break
             else:  # the last writer of a round may still be about to close it
-                self._wait(lambda: self._reader.read().endswith(SEPARATOR), lambda: 0, self._setup.timeout / 5)
+                self._waiter.wait_until(lambda: self._reader.read().endswith(SEPARATOR), self._setup.timeout / 5)
             outputs = self._trial_cluster.outputs()  # before the clients leave, which many nodes answer with a traceback
         finally:
             for client in self._clients.values():
@@ -128,18 +127,19 @@ class TrialPlayer:
         try:
             if phase.has_faults and not phase.faults_first:  # inject under load; the seed decides after how many answers
                 wanted = ((self._seed - 1) % 10 + 1) * len(self._clients)
-                self._wait(lambda: group.answers >= wanted or group.is_done, lambda: group.answers, timeout)
+                self._waiter.wait_until(lambda: group.answers >= wanted or group.is_done, timeout, lambda: group.answers)
                 self._inject_faults(phase)
             timeout += self._log.measure_connect_delay()
             group.start_counting(self._log.victims)
             self._await_client_group(group, phase, timeout)
         finally:
             late = group.stop()
-        if phase.proves:  # an answer counts only once its message is in the file
+        if phase.proves:
             if not late:
-                self._wait(lambda: not self._unwritten(), lambda: len(self._unwritten()), timeout)
+                self._waiter.wait_until(lambda: not self._unwritten(), timeout, lambda: len(self._unwritten()))
             keys = tuple((message.session, message.seq) for message in late or self._unwritten())
-            self._awaited.append(PhaseOutcome(phase.proves, group.answers + len(late), now_mono(), timeout, keys))
+            count = group.answers + len(late)
+            self._awaited.append(PhaseOutcome(phase.proves, count, now_mono(), timeout, keys, has_all_answers=not late))
         self._reader.check_prefix()
 
     def _await_client_group(self, group: ClientGroup, phase: Phase, timeout: float) -> None:
@@ -149,8 +149,8 @@ class TrialPlayer:
                 self._splits.append(split)
             return
         if phase.stalls:
-            self._stall_disk(group)
-        self._wait(lambda: group.is_done, lambda: group.answers, timeout if phase.proves else NO_ANSWER_WAIT)
+            stall_file_until(self._trial_cluster, CALM_DELAY, lambda: group.is_done, SLOW_DISK_SECONDS, self._stop)
+        self._waiter.wait_until(lambda: group.is_done, timeout if phase.proves else NO_ANSWER_WAIT, lambda: group.answers)
 
     def _await_idle_links(self) -> None:
         """Wait until the nodes stop talking, or give up on those that always do.
@@ -162,12 +162,6 @@ class TrialPlayer:
             if before is None or self._stop.wait(IDLE_SECONDS) or self._trial_cluster.peer_messages() == before:
                 return
 
-    def _stall_disk(self, group: ClientGroup) -> None:
-        """Keep the disk slow for a while, or until the clients are done."""
-        until = time.monotonic() + SLOW_DISK_SECONDS
-        while time.monotonic() < until and not group.is_done and not self._stop.wait(_POLL / 5):
-            self._trial_cluster.stall_file(CALM_DELAY)
-
     def _unwritten(self) -> list[TrialMessage]:
         """Return the acknowledged messages that are not in the file."""
         excused = self._log.victims if self._setup.protocol == "text" else set()  # they may still hold a message
@@ -176,19 +170,6 @@ class TrialPlayer:
             if node not in excused:
                 answered += [message for message in client.messages if message.answered is not None]
         return self._reader.missing(answered)
-
-    def _wait(self, is_done: Callable[[], bool], progress: Callable[[], int], seconds: float) -> None:
-        """Wait until `is_done()`, or until `progress()` has not changed for `seconds`. A busy machine extends that time."""
-        lag = self._trial_cluster.lag
-        before = progress()
-        deadline = Deadline(seconds, lag)
-        while not is_done() and not self._stop.wait(_POLL):
-            current = progress()
-            if current != before:
-                before = current
-                deadline = Deadline(seconds, lag)
-            elif deadline.has_passed():
-                return
 
     def _inject_faults(self, phase: Phase) -> None:
         for words in phase.faults:

@@ -22,6 +22,9 @@ PROMISES = {
     RECOVERY: "The cluster recovers after a fault",
 }
 
+# Broken promises are shown in this order: safety before liveness, and a cause before the damage that it does.
+REPORT_ORDER = (ONE_WRITER, PREFIX, NO_INVENTION, NO_LOSS, NO_DUPLICATE, ORDER, REAL_TIME, ANSWERED, MINORITY, CLOCKS, RECOVERY)
+
 # Programs find the suites of a JUnit file by these names, so they stay as they were released.
 SUITE_NAMES = PROMISES | {
     NO_LOSS: "What was answered stands in the file",

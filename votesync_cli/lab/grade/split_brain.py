@@ -20,8 +20,7 @@ from votesync_cli.lab.grade.fault_log import FaultLog
 from votesync_cli.lab.grade.reader import FileWatcher
 from votesync_cli.lab.grade.trial import SplitWriting
 from votesync_cli.lab.grade.trial_cluster import TrialCluster
-
-_POLL = 0.002
+from votesync_cli.lab.grade.waiting import FAST_POLL, Waiter, stall_file_until
 
 
 class SplitSearch:
@@ -42,6 +41,7 @@ class SplitSearch:
         self._reader = reader
         self._timeout = timeout
         self._stop = stop
+        self._waiter = Waiter(trial_cluster.lag, stop)
 
     def run(self) -> SplitWriting | None:
         """Return what was seen if both sides of a partition wrote, or else None. Raises: VotesyncError."""
@@ -66,7 +66,7 @@ class SplitSearch:
         group = self._group
         group.is_paused = True
         try:
-            self._wait(lambda: group.is_idle, self._timeout)
+            self._waiter.wait_until(lambda: group.is_idle, self._timeout)
             self._trial_cluster.cut_network()
             group.restart_counting()
         finally:
@@ -86,13 +86,13 @@ class SplitSearch:
         """Wait until both sides answer, then keep the file slow until each has had time to enter again."""
         group = self._group
         began = time.monotonic()
-        if not self._wait(lambda: group.both_sides_have_answered, self._timeout):
+        if not self._waiter.wait_until(lambda: group.both_sides_have_answered, self._timeout):
             return
         next_entries = began + 2.5 * (time.monotonic() - began)  # a node that waited for a timeout will do so again
 
         def stall_until(is_done: Callable[[], bool], deadline: float) -> None:
-            while time.monotonic() < max(deadline, next_entries) and not is_done() and not self._stop.wait(_POLL):
-                self._trial_cluster.stall_file(SPLIT_DELAY)
+            seconds = max(deadline, next_entries) - time.monotonic()
+            stall_file_until(self._trial_cluster, SPLIT_DELAY, is_done, seconds, self._stop)
 
         stall_until(lambda: group.both_sides_answer, began + self._timeout)
         if group.both_sides_answer:
@@ -114,10 +114,9 @@ class SplitSearch:
         if not group.are_on_both_sides(section.node for section in self._trial_cluster.read_sections()):
             return
         group.sends_to_both_sides = False  # or else the other clients would wait for the paused node
-        deadline = time.monotonic() + self._timeout
         held = 0.0
         with self._trial_cluster.cluster.open_node_control() as control:
-            while held < self._timeout / 2 and time.monotonic() < deadline and not self._stop.wait(_POLL):
+            for _ in Waiter(self._trial_cluster.lag, self._stop, FAST_POLL).poll_for(self._timeout):
                 node, seconds = self._choose_pause()
                 began = now_mono()
                 with control.pause(node):
@@ -126,7 +125,7 @@ class SplitSearch:
                     self._stop.wait(seconds)
                 held += seconds
                 self._faults.add_past_fault("hold", f"node {node} is paused in its critical section", began)
-                if self._has_overlap():
+                if held >= self._timeout / 2 or self._has_overlap():
                     break
         group.sends_to_both_sides = True
 
@@ -144,10 +143,3 @@ class SplitSearch:
 
     def _has_overlap(self) -> bool:
         return bool(find_overlaps(self._trial_cluster.read_sections()))
-
-    def _wait(self, condition: Callable[[], bool], seconds: float) -> bool:
-        deadline = time.monotonic() + seconds
-        while not condition():
-            if self._stop.wait(5 * _POLL) or time.monotonic() > deadline:
-                return False
-        return True

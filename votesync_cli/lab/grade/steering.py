@@ -9,16 +9,15 @@ from __future__ import annotations
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
-from votesync_cli.cluster.engines.polling import wait_until
 from votesync_cli.lab.grade.clients import JsonClient
 from votesync_cli.lab.grade.fault_log import FaultLog
 from votesync_cli.lab.grade.reader import FileWatcher
 from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.traffic import LEADER_MESSAGES, Link, Traffic, find_broadcasters
 from votesync_cli.lab.grade.trial_cluster import TrialCluster
-from votesync_cli.lab.grade.waiting import Deadline
+from votesync_cli.lab.grade.waiting import Waiter
 from votesync_cli.lab.testbed import LinksRequest
 
 LEADER_CHANGES = 5
@@ -54,6 +53,7 @@ class Steering:
         self._clients = clients
         self._reader = reader
         self._stop = stop
+        self._waiter = Waiter(trial_cluster.lag, stop, POLL)
         self._nodes = sorted(clients)
 
     def change_leaders(self) -> None:
@@ -155,7 +155,8 @@ class Steering:
         began = time.monotonic()
         self._stop.wait(POLL)  # for the reply to the last heartbeat
         before = count_messages()
-        wait_until(lambda: self._stop.is_set() or count_messages() > before, self._setup.timeout / 2, FAST_POLL)
+        waiter = Waiter(self._trial_cluster.lag, self._stop, FAST_POLL)
+        waiter.wait_until(lambda: count_messages() > before, self._setup.timeout / 2)
         self._stop.wait(FAST_POLL)  # the request may have several parts
         return time.monotonic() - began
 
@@ -173,7 +174,7 @@ class Steering:
                 return False
             return bool(leaders)
 
-        if not self._wait(has_leader, self._setup.timeout / 2):
+        if not self._waiter.wait_until(has_leader, self._setup.timeout / 2):
             raise NoLeader
         position = self._nodes.index(leaders[0])
         return self._nodes[position:] + self._nodes[:position]
@@ -197,7 +198,7 @@ class Steering:
             totals.add(sum(messages[link] for link in links))
             return len(totals) > count
 
-        return self._wait(is_steady, self._setup.timeout_after_start)
+        return self._waiter.wait_until(is_steady, self._setup.timeout_after_start)
 
     def _connect_only(self, group: Sequence[int]) -> None:
         """Cut every link but those within the group."""
@@ -218,13 +219,6 @@ class Steering:
     def _count_messages(self) -> Counter[Link]:
         traffic = self._trial_cluster.read_traffic()
         return Counter() if traffic is None else traffic.messages
-
-    def _wait(self, condition: Callable[[], bool], seconds: float) -> bool:
-        deadline = Deadline(seconds, self._trial_cluster.lag)
-        while not condition():
-            if self._stop.wait(POLL) or deadline.has_passed():
-                return False
-        return True
 
 
 def _join(nodes: Iterable[int]) -> str:

@@ -96,7 +96,7 @@ class PhaseOutcome:
     """The outcome of a phase in which `messages` messages had to be answered to keep the promise `proves`.
 
     `late` has the session and number of those that were not. `until` is the moment when the clients gave up,
-    `patience` seconds after the faults.
+    `patience` seconds after the faults. With `has_all_answers`, the `late` ones were acknowledged, but are not in the file.
     """
 
     proves: str
@@ -104,6 +104,7 @@ class PhaseOutcome:
     until: int
     patience: float
     late: tuple[tuple[str, int], ...] = ()
+    has_all_answers: bool = False
 
 
 @dataclass(frozen=True, slots=True)

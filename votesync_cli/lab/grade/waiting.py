@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from votesync_cli.lab.grade.contract_rules import Breach, judge_start
 from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.trial_cluster import TrialCluster
 
+POLL = 0.01  # seconds between two checks of a condition
+FAST_POLL = 0.002  # the same where a critical section must not be missed
 MAX_LAG = 60.0  # seconds by which a deadline is extended at most
 INSPECT_EVERY = 0.5  # seconds between two checks of nodes that accept no clients yet
 
@@ -30,6 +32,43 @@ class Deadline:
     def shorten(self, seconds: float) -> None:
         """Move the deadline to at most `seconds` from now."""
         self._end = min(self._end, time.monotonic() + seconds)
+
+
+class Waiter:
+    """Waits for the nodes of one cluster. `lag` is as for `Deadline`, and setting `stop` ends every wait."""
+
+    def __init__(self, lag: Callable[[], float], stop: threading.Event, interval: float = POLL) -> None:
+        self._lag = lag
+        self._stop = stop
+        self._interval = interval
+
+    def poll_for(self, seconds: float, progress: Callable[[], int] = lambda: 0) -> Iterator[None]:
+        """Yield at once, and then after each interval, until `progress()` has not changed for `seconds`."""
+        before = progress()
+        deadline = Deadline(seconds, self._lag)
+        yield
+        while not self._stop.wait(self._interval):
+            yield
+            current = progress()
+            if current != before:
+                before = current
+                deadline = Deadline(seconds, self._lag)
+            elif deadline.has_passed():
+                return
+
+    def wait_until(self, condition: Callable[[], bool], seconds: float, progress: Callable[[], int] = lambda: 0) -> bool:
+        """Return whether a condition comes true before `poll_for` ends."""
+        return any(condition() for _ in self.poll_for(seconds, progress))
+
+
+def stall_file_until(
+    trial_cluster: TrialCluster, delay: float, is_done: Callable[[], bool], seconds: float, stop: threading.Event
+) -> None:
+    """Delay each node that opens the shared file, until `is_done()` or for `seconds`."""
+    for _ in Waiter(trial_cluster.lag, stop, FAST_POLL).poll_for(seconds):
+        if is_done():
+            return
+        trial_cluster.stall_file(delay)
 
 
 def await_clients(

@@ -15,7 +15,7 @@ from votesync_cli.lab.grade.card_output import CardOutput
 from votesync_cli.lab.grade.command import plan_runs
 from votesync_cli.lab.grade.failure_report import FailureReport
 from votesync_cli.lab.grade.judge import Grade, PromiseGrade
-from votesync_cli.lab.grade.promises import MINORITY, NO_DUPLICATE, NO_LOSS, PROMISES
+from votesync_cli.lab.grade.promises import MINORITY, NO_DUPLICATE, NO_LOSS, PROMISES, REPORT_ORDER
 from votesync_cli.lab.grade.scenarios import BEHAVIORS, LEVELS, SCENARIOS, scenarios_up_to
 from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.views.page import render_page_text
@@ -53,6 +53,18 @@ def test_the_page_shows_the_simplest_scenario_that_breaks_a_promise_and_how_to_r
     assert page.count("message 1 of client c0 is gone") == 1
     assert "votesync grade 'python my node.py' --scenario dead-node --seed 2" in page
     assert page.splitlines()[-1] == "`python my node.py` keeps 1 promise and breaks 1; 9 not exercised (3 runs)."
+
+
+def test_the_broken_safety_promises_come_first_and_an_overlap_before_its_damage():
+    run = played("twins", 1, answered=Grade.BROKEN, no_loss=Grade.BROKEN, one_writer=Grade.BROKEN)
+    output = CardOutput(ScoreCard(GradeSetup(), (run,)))
+    titles = ["One node writes at a time", "No acknowledged message is lost", "Every message is answered"]
+    page = render_page_text(output.page)
+    assert re.findall("|".join(PROMISES.values()), page)[:3] == titles
+    assert re.findall(r"(.*)\? No:", page) == titles
+    assert run.outcome == "breaks one-writer, no-loss, answered"
+    assert [row["promise"] for row in output.to_json() if "means" in row] == list(PROMISES)
+    assert sorted(REPORT_ORDER) == sorted(PROMISES)
 
 
 def test_json_has_a_line_for_each_run_and_promise_and_ends_with_the_sum():

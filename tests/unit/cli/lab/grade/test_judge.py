@@ -99,12 +99,26 @@ def test_a_missing_answer_breaks_the_promise_that_it_would_have_proven(tmp_path)
     assert grades(run)[named.ANSWERED] is Grade.NOT_EXERCISED
 
 
-def test_an_answer_without_a_message_in_the_file_is_no_answer(tmp_path):
-    run = replace(
-        make_trial(tmp_path, round_bytes(SECOND_ONE, node=1), FIRST, SECOND_ONE),
-        phase_outcomes=(PhaseOutcome(named.ANSWERED, 2, 10 * SECOND, 10.0, (("c0", 1),)),),
-    )
-    assert broken(run, named.ANSWERED).what == "message 1 of client c0 was answered, but not written within 10 s"
+def lose_first_message(directory, proves, **changes):
+    awaited = PhaseOutcome(proves, 2, 10 * SECOND, 10.0, (("c0", 1),), has_all_answers=True)
+    run = make_trial(directory, round_bytes(SECOND_ONE, node=1), FIRST, SECOND_ONE)
+    return replace(run, phase_outcomes=(awaited,), **changes)
+
+
+@pytest.mark.parametrize("proves", named.WAITING_HINTS)
+def test_a_lost_message_is_reported_only_as_a_loss(tmp_path, proves):
+    findings = {finding.promise: finding for finding in judge_trial(lose_first_message(tmp_path, proves))}
+    assert [promise for promise in findings if findings[promise].grade is Grade.BROKEN] == [named.NO_LOSS]
+    assert findings[named.NO_LOSS].counterexample.hint == ""
+    expected = (Grade.KEPT, False) if proves == named.ANSWERED else (Grade.NOT_EXERCISED, True)
+    assert (findings[proves].grade, findings[proves].is_in_doubt) == expected
+
+
+def test_a_node_that_said_committed_may_still_be_waiting_unless_the_file_was_overwritten(tmp_path):
+    run = lose_first_message(tmp_path, named.ANSWERED, protocol="text")
+    assert broken(run, named.ANSWERED).what == "message 1 of client c0 was accepted, but not written within 10 s"
+    overwritten = replace(run, reader_violations=(ReaderViolation(named.PREFIX, "3 bytes are gone"),))
+    assert grades(overwritten)[named.ANSWERED] is Grade.KEPT
 
 
 def test_what_a_node_answered_instead_is_shown(tmp_path):
