@@ -101,8 +101,8 @@ def compute_report(run_evidence: RunEvidence) -> RunReport:
 
 
 def _report_notes(run_evidence: RunEvidence, recording: Recording, client_stats: ClientSummary | None) -> Iterator[str]:
-    if names := " and ".join(run.name for run in run_evidence.earlier_runs):
-        yield f"The file was started in run {names}. The rounds, votes and elections below are only those of this run."
+    if names := run_evidence.name_earlier_runs():
+        yield f"The file was started in {names}. The rounds, votes and elections below are only those of this run."
     if run_evidence.directory is not None:
         yield from run_evidence.notes
     yield from recording.clock_notes

@@ -13,6 +13,7 @@ from typing import Any, BinaryIO
 from votesync_cli.advice import format_command
 from votesync_cli.verify.findings import EarlierBlockQuery, RuleResult, Violations, locate_block
 from votesync_cli.verify.history import Histories
+from votesync_cli.verify.paths import is_same_entry
 from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.reader import BlockBatch, FileEnd, Malformed, read_blocks
 from votesync_cli.verify.rules_copies import check_copies
@@ -164,7 +165,7 @@ class _Checker:
     def _read_journals(self, checked_size: int) -> JournalChecker:
         """Return the checker of the rule `agreement` for the first `checked_size` bytes of the file."""
         evidence = self._evidence
-        owners = [node for node, copy in evidence.copies.items() if copy.resolve() == self._path.resolve()]
+        owners = [node for node, copy in evidence.copies.items() if is_same_entry(copy, self._path)]
         written = 0
         if evidence.votes and evidence.is_original:
             written = evidence.votes.written_size

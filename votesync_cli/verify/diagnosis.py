@@ -22,6 +22,7 @@ from votesync_cli.verify.changes import Cause, FileChange, count_differences, fi
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.line_index import ComparedFiles, TooManyLinesError
 from votesync_cli.verify.normalize import decode_text
+from votesync_cli.verify.paths import is_same_entry
 from votesync_cli.verify.rules_journal import DecidedFile, FileFacts, JournalChecker
 from votesync_cli.verify.verdict import MAX_SHOWN, Diagnosis, Report, Status, diagnose_violations
 from votesync_cli.verify.wording import NEEDS_INTACT_FILE
@@ -101,7 +102,7 @@ def _open_or_empty(path: Path) -> BinaryIO:
 
 def _diagnose_files(report: Report, path: Path, evidence: Evidence, decided: DecidedFile) -> list[_Finding]:
     """Return the changes in the checked file, and in the other nodes' copies if those have failed."""
-    owners = [node for node, copy in evidence.copies.items() if copy.resolve() == path.resolve()]
+    owners = [node for node, copy in evidence.copies.items() if is_same_entry(copy, path)]
     written = max((decided.synced_sizes.get(node, 0) for node in owners or decided.synced_sizes), default=0)
     if evidence.votes and evidence.is_original:
         written = max(written, evidence.votes.written_size)

@@ -37,7 +37,7 @@ def test_verify_says_that_compose_has_removed_the_vote_logs(make_cluster):
     cluster.cli("send", "one")
     cluster.compose("down")
     said = verify(cluster)
-    assert "The vote logs are gone: `docker compose down` removes them" in said
+    assert "The vote logs are gone: Docker or Compose has removed the containers" in said
     assert "--logs text" in said
     assert "--votes .votesync" not in said, "the open run has no vote logs to name"
     cluster.compose("up", "-d")

@@ -72,7 +72,10 @@ def _check_once(
         if report.failed:
             return report
     run_evidence.require_file()
-    return check(file, evidence, run_evidence.size if file.is_file() else None, progress, observers)
+    report = check(file, evidence, run_evidence.size if file.is_file() else None, progress, observers)
+    if any(verdict.rule == "majority" for verdict in report.unchecked) and not (report.failed and evidence.votes):
+        return replace(report, notes=(*report.notes, *run_evidence.lost_vote_notes))
+    return report  # the logs cover the file, or its damage may be the reason why they do not
 
 
 def _count_vote_violations(report: Report) -> int:

@@ -22,6 +22,7 @@ from votesync_cli.cluster.project.project_files import HISTORY_DIR, relative_to_
 from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject
 from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
 from votesync_cli.evidence.runs import store
+from votesync_cli.evidence.runs.earlier_runs import find_project_history, find_runs_before, read_vote_logs
 from votesync_cli.evidence.runs.extent import file_size, files_in, measure_extent
 from votesync_cli.evidence.runs.logs import LINKS_LOG, ClusterLogs, LogFiles, read_file_lines
 from votesync_cli.evidence.runs.lost_votes import explain_lost_votes
@@ -110,7 +111,7 @@ class RunEvidence:
     overrides: EvidenceOverrides
     logs: LogFiles | ClusterLogs = field(default_factory=LogFiles)
     data_dirs: Sequence[Path] = ()  # of a project's nodes, if any of them has a journal
-    earlier_runs: Sequence[store.Run] = ()  # the runs whose vote logs cover the beginning of the file
+    earlier_runs: Sequence[store.Run] = ()  # the runs whose vote logs cover earlier parts of the file
     copies: Mapping[int, Path] = field(default_factory=dict)
     copy_sizes: Mapping[int, int] = field(default_factory=dict)
     run: store.Run | None = None
@@ -119,6 +120,7 @@ class RunEvidence:
     is_original: bool = False  # the file is the one that all nodes write, and not a copy of it
     notes: list[str] = field(default_factory=list)  # where evidence comes from, and what was not recorded
     problems: list[str] = field(default_factory=list)  # what the engine could not deliver
+    lost_vote_notes: list[str] = field(default_factory=list)  # shown only if the vote logs do not cover the file
 
     # --- finding the evidence ---
 
@@ -139,10 +141,10 @@ class RunEvidence:
         """Find the evidence in a recorded run, or in another directory with the same layout."""
         run = store.read_run(directory)
         run = unshare_files(run) if run else None
-        earlier = store.continued_runs(run) if run else ()
         shared = _subdirectory_or_self(directory, "shared_data")
         votes = _subdirectory_or_self(directory, store.VOTES)
         file = shared / OUTPUT_FILE
+        earlier = find_runs_before(run, file) if run else ()
         history = overrides.history or shared / HISTORY_DIR
         logs = LogFiles(LogFiles.from_paths(votes).paths, files_in(directory / store.CLIENTS / LINKS_LOG))
         found = cls(directory.resolve().name, file, file_size(file), history, None, overrides, logs, earlier_runs=earlier)
@@ -182,33 +184,33 @@ class RunEvidence:
         found.run = store.current_run(project)
         found.problems = list(extent.problems)
         found.copies = project.outputs if project.has_copies else {}
-        if engine is not None and not overrides.votes:
-            found._find_cluster_logs(project, engine)
-        elif not overrides.votes:
-            found.logs = LogFiles(list_kept_logs(project))
+        if not overrides.votes:
+            found._find_vote_logs(project, engine)
         return found
 
-    def _find_cluster_logs(self, project: ComposeProject, engine: Engine) -> None:
+    def _find_vote_logs(self, project: ComposeProject, engine: Engine | None) -> None:
+        """Find the logs that the cluster has or that its nodes have kept, and those of the earlier runs of the file."""
+        cluster = None
         try:
-            self.logs = ClusterLogs(engine, project)
+            cluster = ClusterLogs(engine, project) if engine is not None else None
         except VotesyncError as error:
             self.problems.append(f"No vote logs: {error.message}")
-            return
-        cluster_exists = bool(self.logs.nodes)
+        cluster_exists = cluster is not None and bool(cluster.nodes)
         kept_logs = [] if cluster_exists else list_kept_logs(project)
-        if self.run:
-            self.earlier_runs = store.continued_runs(self.run)
-        elif cluster_exists:
-            self.earlier_runs = ()
-        else:
-            self.earlier_runs = store.runs_of_removed_cluster(project)
-        if names := ", ".join(run.name for run in self.earlier_runs):
-            label = "Vote logs of earlier rounds:" if cluster_exists else "Vote logs: recorded"
-            self.notes.append(f"{label} run {names}.")
-        elif not kept_logs:
-            self.notes += explain_lost_votes(project, engine.name, self.logs, self.size)
-        if kept_logs:
-            self.logs = LogFiles(kept_logs)
+        self.logs = LogFiles(kept_logs) if kept_logs or cluster is None else cluster
+        self.earlier_runs = find_project_history(project, self.file, cluster_exists=cluster_exists)
+        if self.earlier_runs:
+            label = "Vote logs of earlier rounds:" if cluster_exists or kept_logs else "Vote logs: recorded"
+            self.notes.append(f"{label} {self.name_earlier_runs()}.")
+        if cluster is not None and self.size:
+            self.lost_vote_notes = list(explain_lost_votes(project, cluster, self.earlier_runs))
+
+    def name_earlier_runs(self) -> str:
+        """Return the names of the earlier runs for a sentence. If there are many, name only the first and the last."""
+        names = [run.name for run in self.earlier_runs]
+        if len(names) > 2:
+            return f"runs {names[0]} to {names[-1]} ({len(names):,} runs)"
+        return " and ".join(f"run {name}" for name in names)
 
     def advise_on_missing_file(self) -> str:
         """Return the hint for a directory that was named as a recorded run, and lacks a file that the command needs."""
@@ -229,7 +231,7 @@ class RunEvidence:
 
     def earlier_lines(self) -> Iterable[bytes]:
         """Return the vote logs of the earlier runs, one node after the other."""
-        return LogFiles.from_paths(*(run.path / store.VOTES for run in self.earlier_runs)).lines_by_node()
+        return read_vote_logs(self.earlier_runs)
 
     def save_verdict(self, command: str, rows: Iterable[dict[str, Any]]) -> None:
         """Store the verdict of `verify` or `chaos` with the run, unless it rests on other evidence or this is an archive."""

@@ -7,17 +7,18 @@ import os
 from pathlib import Path
 
 from node_runtime import platform
-from votesync_cli.advice import format_command
+from votesync_cli.advice import format_command, format_command_line, quote_word
 from votesync_cli.cluster.engines.context import compose_sources
 from votesync_cli.cluster.project.compose.file import load, read_project_name
 from votesync_cli.cluster.project.compose.sources import FILE_NAMES, ComposeSources, find_sources
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
-from votesync_cli.errors import Inconclusive, VotesyncError
+from votesync_cli.errors import EnvironmentFault, Inconclusive, VotesyncError
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.evidence import EvidenceSource, StandaloneFile
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
+from votesync_cli.verify.paths import is_same_entry
 
 
 def find_evidence_source(
@@ -38,7 +39,10 @@ def find_evidence_source(
     if file == Path("-"):
         return StandaloneFile("-", Path(platform.stdin_path()))
     if file is not None:
-        return _project_with(file, sources, global_options.project) or StandaloneFile(file.name, file)
+        if project := _project_with(file, sources, global_options.project):
+            return project
+        _reject_mistaken_file(file, sources, global_options.project)
+        return StandaloneFile(file.name, file)
     if not needs_votes and not sources.main.exists():
         return StandaloneFile(
             read_project_name(sources, global_options.project), relative_to_cwd(sources.directory / "shared_data" / OUTPUT_FILE)
@@ -48,6 +52,29 @@ def find_evidence_source(
         print_progress(f"The cluster no longer exists. Reading its recorded run {runs[-1].name}.")
         return relative_to_cwd(runs[-1].path)
     return project
+
+
+def _reject_mistaken_file(file: Path, sources: ComposeSources, name: str | None) -> None:
+    """If the argument of `verify` is no file, say what was probably meant: a recorded run, or the project's file.
+
+    Raises: EnvironmentFault.
+    """
+    if file.exists() and not file.is_dir():
+        return
+    problem = f"{file} is a directory." if file.is_dir() else f"There is no {file}."
+    is_run_name = str(file) == store.LATEST or store.is_run_name(str(file))
+    if store.read_run(file) or (is_run_name and store.all_runs(find_runs_directory(sources))):
+        command = format_command_line(f"verify --run {quote_word(str(file))}")
+        raise EnvironmentFault(problem, f"To check that recorded run: {command}")
+    if (file / OUTPUT_FILE).is_file():
+        command = format_command_line(f"verify {quote_word(str(file / OUTPUT_FILE))}")
+        raise EnvironmentFault(problem, f"To check the file in it: {command}")
+    try:
+        output = load(sources, name).output
+    except VotesyncError:  # without a compose file, `verify` looks in the default place
+        output = sources.directory / "shared_data" / OUTPUT_FILE
+    if output.is_file():
+        raise EnvironmentFault(problem, f"Did you mean {relative_to_cwd(output)}? To check it: {format_command_line('verify')}")
 
 
 def find_other_project(global_options: GlobalOptions, file: Path) -> Path | None:
@@ -73,8 +100,7 @@ def _project_with(file: Path, sources: ComposeSources, name: str | None) -> Comp
         project = load(sources, name)
     except VotesyncError:
         return None
-    project_files = {path.resolve() for path in project.outputs.values()}
-    return project if file.resolve() in project_files else None
+    return project if any(is_same_entry(file, path) for path in project.outputs.values()) else None
 
 
 def _is_recorded(run: store.Run, sources: ComposeSources, name: str | None) -> bool:

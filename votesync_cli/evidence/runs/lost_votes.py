@@ -1,6 +1,8 @@
-"""Says why a project has no vote logs for its file, or for the beginning of it, and how to keep them next time."""
+"""Says what is known about why the vote logs do not cover a project's file, and how to keep them next time."""
 
 from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
 
 from votesync_cli.advice import format_command, quote_word
 from votesync_cli.cluster.project.services import ComposeProject
@@ -9,22 +11,37 @@ from votesync_cli.evidence.runs.logs import ClusterLogs
 from votesync_cli.result import shorten_path
 
 
-def explain_lost_votes(project: ComposeProject, engine: str, logs: ClusterLogs, file_size: int) -> list[str]:
-    """Return notes for a project whose earlier rounds are in no recorded run."""
+def explain_lost_votes(project: ComposeProject, logs: ClusterLogs, used_runs: Sequence[store.Run]) -> Iterator[str]:
+    """Yield notes for a project whose file has rounds that neither `logs` nor the `used_runs` cover."""
     runs = store.project_runs(project)
-    notes = []
-    if not logs.nodes and runs and any((runs[-1].path / store.VOTES).glob("*.log")):
+    if not logs.nodes and runs and runs[-1] not in used_runs and any((runs[-1].path / store.VOTES).glob("*.log")):
         path = quote_word(shorten_path(runs[-1].path / store.VOTES))
-        notes.append(f"The vote logs of run {runs[-1].name} do not cover this file. To use them anyway: --votes {path}")
-    is_dropped = any(run.dropped for run in runs[-2:])  # `votesync down --no-keep`, before the current run or as the last one
-    if engine != "docker" or not file_size or is_dropped or project.has_custom_nodes:
-        return notes
-    if not logs.nodes:
-        lost = "The vote logs are gone"
-    elif last := logs.find_last_earlier_round():
-        lost = f"The vote logs up to round {last:,} are gone"
-    else:
-        return notes
-    cause = f"{lost}: `docker compose down` removes them with the containers."
+        yield f"The vote logs of run {runs[-1].name} do not cover this file. To use them anyway: --votes {path}"
+    elif project.has_custom_nodes:
+        return
+    elif cause := _find_cause(runs, logs, has_used_runs=bool(used_runs)):
+        yield cause
+
+
+def _find_cause(runs: Sequence[store.Run], logs: ClusterLogs, *, has_used_runs: bool) -> str:
+    """Return what the records say about the latest loss of logs since the file began, or else only which logs are missing."""
     remedy = f"To keep them next time, add --logs text to {format_command('generate')}, or stop with {format_command('down')}."
-    return [*notes, cause, remedy]
+    names = {run.name for run in runs}
+    for run in reversed(runs):
+        if run.generation != runs[-1].generation:
+            return "The vote logs from before the recovery are not used, since terms and rounds are counted again after it."
+        if run.dropped:
+            return f"The vote logs of run {run.name} were not recorded when its cluster was removed."
+        if run.state == "lost" or (run.state == "open" and not logs.nodes):
+            if run.engine == "docker":
+                return f"The vote logs are gone: Docker or Compose has removed the containers of run {run.name}. {remedy}"
+            return f"The vote logs are gone: the cluster of run {run.name} has disappeared. {remedy}"
+        if run.continues and run.continues not in names:
+            return f"The vote logs of earlier rounds were in run {run.continues}, which has been removed."
+        if run.began_empty:
+            break
+    if not logs.nodes:
+        return f"The missing vote logs are in no recorded run. {remedy}"
+    if not has_used_runs and (last := logs.find_last_earlier_round()):
+        return f"The vote logs up to round {last:,} are in no recorded run of this file. {remedy}"
+    return ""

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from pathlib import Path
 
+from node_runtime.file_system import remove_tree
 from votesync_cli.durations import parse_duration
 from votesync_cli.errors import EnvironmentFault, UsageError
 from votesync_cli.evidence.runs import store
@@ -89,7 +90,7 @@ def remove_runs(candidates: Sequence[PruneCandidate], directory: Path) -> None:
                 continue  # it has changed since it was chosen
             renamed = path.with_name(_REMOVING_PREFIX + path.name)
             path.rename(renamed)
-            shutil.rmtree(renamed)
+            remove_tree(renamed)
         except OSError as error:
             raise EnvironmentFault(f"{path} cannot be removed: {error.strerror}.", "Check its permissions.") from None
     store.update_latest_link(directory)

@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from node_runtime.client.history import now_mono
+from node_runtime.file_system import remove_tree
 from node_runtime.platform import sync_path
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.engines.base import Engine, ServiceState
@@ -64,7 +65,7 @@ def open_run(project: ComposeProject, engine: str, up_options: Mapping[str, Any]
             store.write_run(replace(old, ended=start.time))  # its cluster disappeared without `down`
     # Even if the file is still empty, the nodes of a run that ends now write their first rounds into that run's logs.
     has_earlier_rounds = bool(start.size) or start.ended_run is not None
-    run = store.write_run(
+    run = store.add_run(
         store.Run(
             path=store.create_run_directory(directory, start.time),
             project=project.name,
@@ -75,13 +76,13 @@ def open_run(project: ComposeProject, engine: str, up_options: Mapping[str, Any]
             continues=earlier_runs[-1].name if earlier_runs and has_earlier_rounds else "",
             begins_at=start.size or 0,
             generation=current_generation(project),
+            began_empty=start.size == 0 and not has_earlier_rounds,
         )
     )
     if project.file.exists():
         project_files.write_file(run.path / store.COMPOSE, project.file.read_text(encoding="utf-8"))
     settings = {"asked": dict(up_options), "cluster": dict(project.settings), "engine": engine, "project": project.name}
     project_files.write_file(run.path / store.SETTINGS, json.dumps(settings | _versions(), indent=1, default=str) + "\n")
-    store.update_latest_link(directory)
     return run
 
 
@@ -218,9 +219,9 @@ def record_run(engine: Engine, project: ComposeProject, *, end: bool = False, bu
     with project_files.hold_lock(run.path / store.LOCK, LOCK_WAIT, f"Run {run.name} is being recorded"):
         run = store.read_run(run.path) or run  # another program may have changed it
         for leftover in run.path.glob(f"{store.STAGING_PREFIX}*"):
-            shutil.rmtree(leftover)  # from an interrupted gathering
+            remove_tree(leftover)  # from an interrupted gathering
         stage = run.path / f"{store.STAGING_PREFIX}{os.getpid()}"
-        stage.mkdir()
+        stage.mkdir(exist_ok=True)
         try:
             gathered = gather_evidence(engine, project, run, stage, budget if budget is not None else CopyBudget.default(stage))
             _keep_longer_logs(run.path, stage)
@@ -273,7 +274,7 @@ def _move_into_run(run: store.Run, stage: Path) -> None:
         old = run.path / name
         new = stage / name
         if old.is_dir():
-            shutil.rmtree(old)
+            old.rename(stage / f"old-{name}")  # on NFS, it cannot be removed while a reader has one of its files open
         elif old.exists():
             old.unlink()
         if new.exists():

@@ -19,6 +19,7 @@ LARGE_TOTAL_BYTES = 2 * 1024**3  # if all runs together are larger, a note sugge
 # The keys of `run.json` that `runs --json` leaves out.
 _INTERNAL_KEYS = frozenset(
     {"votesync", "format", "gathering", "histories", "size", "begins_at", "final", "dropped", "cut_logs", "copies", "lengths"}
+    | {"began_empty", "position"}
 )
 
 
@@ -136,7 +137,8 @@ def _run_facts(run: Run) -> Iterator[tuple[str, str]]:
     yield "state", _STATE_DESCRIPTIONS[run.state]
     for name, moment in (("started", run.started), ("recorded", run.kept), ("ended", run.ended)):
         if moment is not None:
-            yield name, str(store.iso_time(moment))
+            remark = " (the clock was set back)" if moment < run.started else ""
+            yield name, f"{store.iso_time(moment)}{remark}"
     if run.continues:
         yield "continues", f"the output.txt of run {run.continues}"
     if run.messages is not None:

@@ -2,6 +2,8 @@
 
 A run is a directory with `run.json`, its summary; other directories are ignored. `up` opens a run, `down` fills and
 ends it. `latest` is a relative link to the newest one.
+
+Runs are ordered by their `position` and not by their names, because the clock may have been set back between two of them.
 """
 
 from __future__ import annotations
@@ -13,7 +15,7 @@ import json
 import os
 import re
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field, fields, replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, BinaryIO
@@ -48,7 +50,7 @@ KNOWN_ENTRIES = frozenset({RUN_FILE, COMPOSE, SETTINGS, VERDICT, MANUAL_ACTIONS,
 
 _FORMAT = 1
 _SHARING_FORMAT = 2  # for a run with `lengths`, in which older versions would read the bytes of later runs too
-_NAME = re.compile(r"(\d{4}-\d\d-\d\dT\d\d-\d\d-\d\dZ)(?:-(\d{1,6}))?\Z")
+_NAME = re.compile(r"\d{4}-\d\d-\d\dT\d\d-\d\d-\d\dZ(-\d{1,6})?\Z")
 _PARSERS: dict[str, Callable[[Any], object]] = {  # for `run.json`; importing msgspec would slow down `up` and `kill`
     **dict.fromkeys(("started", "kept", "ended"), lambda text: datetime.fromisoformat(text).astimezone(UTC)),
     **dict.fromkeys(("missing", "chaos", "cut_logs"), lambda names: tuple(map(str, names))),
@@ -85,6 +87,8 @@ class Run:
     copies: Mapping[int, int] = field(default_factory=dict)  # how much of the file each node's copy had
     generation: int = 0  # how often the cluster had been recovered
     lengths: Mapping[str, int] = field(default_factory=dict)  # its part of the files that it shares with later runs
+    began_empty: bool = False  # it is known that no round was written before this run
+    position: int | None = None  # higher than that of every run before it; versions before 0.7.0 did not record it
 
     @property
     def name(self) -> str:
@@ -187,6 +191,18 @@ def write_run(run: Run) -> Run:
     return run
 
 
+def add_run(run: Run) -> Run:
+    """Write `run.json` of a new run, and make it the newest run of its directory, whatever the clock says.
+
+    Raises: EnvironmentFault.
+    """
+    runs = run.path.parent
+    after_others = [_read_position(runs / name) + 1 for name in _list_run_names(runs) if name != run.name]
+    run = write_run(replace(run, position=max([_position_of_name(run.name), *after_others])))
+    update_latest_link(runs)
+    return run
+
+
 def all_runs(runs: Path) -> list[Run]:
     """Return all runs in a directory that this version can read, oldest first; links are not followed."""
     records = (read_run(runs / name) for name in _list_run_names(runs))
@@ -199,7 +215,7 @@ def _list_run_names(runs: Path) -> list[str]:
             names = [entry.name for entry in entries if is_run_name(entry.name) and entry.is_dir(follow_symlinks=False)]
     except OSError:
         return []
-    return sorted(names, key=_name_sort_key)
+    return sorted(names, key=lambda name: (_read_position(runs / name), len(name), name))
 
 
 def project_runs(project: ComposeProject) -> list[Run]:
@@ -286,20 +302,21 @@ def find_run(text: str, runs: Path) -> Run:
 
 
 def continued_runs(run: Run) -> list[Run]:
-    """Return the earlier runs whose file this one continues, oldest first, as far back as their vote logs are complete.
+    """Return the earlier runs that lead up to this one without a gap in the file or in their vote logs, oldest first.
 
-    If a log is missing, or the file has grown between two runs, the absence of an event would prove nothing. After a
-    recovery, terms and rounds are used again, so the older logs would seem to contradict the newer ones.
+    After a recovery, terms and rounds are used again, so the older logs would seem to contradict the newer ones.
     """
-    chain = [run]
-    while is_run_name(chain[0].continues):
-        earlier = read_run(run.path.parent / chain[0].continues)
-        if earlier is None or not has_all_votes(earlier) or earlier.size != chain[0].begins_at or earlier in chain:
+    chain: dict[str, Run] = {}
+    later = run
+    while is_run_name(later.continues) and later.continues not in chain and later.continues != run.name:
+        earlier = read_run(run.path.parent / later.continues)
+        if earlier is None or not has_all_votes(earlier) or earlier.size != later.begins_at:
             break
         if earlier.generation != run.generation:
             break
-        chain.insert(0, earlier)
-    return chain[:-1]
+        chain[earlier.name] = earlier
+        later = earlier
+    return list(reversed(chain.values()))
 
 
 def has_all_votes(run: Run) -> bool:
@@ -382,6 +399,12 @@ def disk_size(path: Path) -> int:
     return sum(platform.disk_usage(status) // max(1, status.st_nlink) for _, status in walk_files(path))
 
 
-def _name_sort_key(name: str) -> tuple[str, int]:
-    match = _NAME.match(name)
-    return (match[1], int(match[2] or 1)) if match else (name, 0)
+def _read_position(path: Path) -> int:
+    """Return the position of a run. A run that has none, because an older version wrote it, is placed by its name."""
+    position = read_json(path / RUN_FILE).get("position")
+    return position if isinstance(position, int) else _position_of_name(path.name)
+
+
+def _position_of_name(name: str) -> int:
+    """Return the time in the name of a run as a number, such as 20261124023107."""
+    return int(re.sub(r"\D", "", name.partition("Z")[0]))

@@ -50,7 +50,6 @@ class RunStore:
             for source in _paths(row.smallest for row in card.rows if row.broken):
                 project_files.ensure_state_dir(runs.parent)
                 kept[source] = project_files.relative_to_cwd(_move_run(source, runs))
-                store.update_latest_link(runs)
         return replace(card, played=tuple(replace(played, run=kept.get(played.run)) for played in card.played))
 
 
@@ -64,7 +63,7 @@ def _move_run(source: Path, runs: Path) -> Path:
     shutil.copytree(source, target, copy_function=copy_file, dirs_exist_ok=True)
     run = store.read_run(target)
     if run is not None:
-        store.write_run(run)  # run.json repeats the name of its directory
+        store.add_run(run)
     for path in target.rglob("*"):
         project_files.chown_to_invoking_user(path)
     return target

@@ -43,6 +43,21 @@ def test_runs_are_listed_by_time_and_number_and_read_back_as_they_were_written(t
     assert store.all_runs(tmp_path) == [earlier, *written]
 
 
+@pytest.mark.parametrize("hours", [(0, -1, -2, -3), (0, 500_000, 1, 2), (0, 0, -1, 0), (0, -400_000, 1, -1)])
+def test_the_order_of_runs_does_not_depend_on_the_clock(tmp_path, hours):
+    of_older_version = made(tmp_path, NOON)
+    runs = [of_older_version, *(store.add_run(made(tmp_path, NOON + count * HOUR)) for count in hours)]
+    assert store.all_runs(tmp_path) == runs
+    remove_runs(find_prune_candidates(tmp_path, NOON, keep=2, older_than=None, even_latest=True), tmp_path)
+    assert store.all_runs(tmp_path) == runs[-2:]
+    assert store.find_run("latest", tmp_path) == runs[-1]
+
+
+def test_a_run_that_an_older_version_adds_later_is_the_newest(tmp_path):
+    runs = [store.add_run(made(tmp_path, NOON)), made(tmp_path, NOON + HOUR)]
+    assert store.all_runs(tmp_path) == runs
+
+
 NO_TIME = {"votesync": "run", "format": 1, "project": "x", "engine": "l", "nodes": 1, "clients": 1, "started": "yesterday"}
 NO_MARKERS = ["", "{", "[]", "null", '{"votesync": "run"}', '{"votesync": "ruin", "format": 1}', "[" * 100_000]
 
