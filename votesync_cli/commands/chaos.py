@@ -203,7 +203,7 @@ def _run_chaos(
 
 def _verify(run_evidence: RunEvidence) -> Report:
     report = check_file(run_evidence, read_for_checker(run_evidence, keep_logs=True))
-    run_evidence.save_verdict("verify", report.to_json())
+    run_evidence.save_verdict(run_evidence.merge_verdict("verify", report.to_json()))
     return report
 
 
@@ -219,7 +219,7 @@ def _save_verdict(run_evidence: RunEvidence, result: ChaosResult) -> None:
     """Save the verdict as text and as JSON."""
     project_files.write_file(result.record / "verdict.txt", _render_text(result.page))
     _write_json_lines(result.record / "verdict.jsonl", list(result.to_json()))
-    run_evidence.save_verdict("chaos", result.to_json())
+    run_evidence.save_verdict(run_evidence.merge_verdict("chaos", result.to_json()))
 
 
 def _render_text(page: Sequence[PagePart]) -> str:

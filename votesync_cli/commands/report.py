@@ -16,7 +16,7 @@ from votesync_cli.cluster.project.compose.file import template_file
 from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.runs import store
-from votesync_cli.evidence.runs.checking import check_file, read_for_checker
+from votesync_cli.evidence.runs.checking import add_earlier_failures, check_file, read_for_checker
 from votesync_cli.evidence.runs.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, RunEvidence, open_run_evidence
 from votesync_cli.evidence.runs.locate import find_evidence_source
 from votesync_cli.evidence.votelog.recording import Recording
@@ -90,6 +90,11 @@ def compute_report(run_evidence: RunEvidence) -> RunReport:
     verdict = None
     with contextlib.suppress(Inconclusive, FileNotFoundError):  # there is no file, and no proof that there was one
         verdict = check_file(replace(run_evidence, file=file), evidence, observers=[order.feed])
+    if verdict is not None:
+        run_verdict = run_evidence.merge_verdict("verify", verdict.to_json())
+        if run_evidence.read_verdict().word not in ("", run_verdict.word):  # `runs` must not contradict the report
+            run_evidence.save_verdict(run_verdict)
+        verdict = add_earlier_failures(verdict, run_verdict)
     del evidence  # the checker's copy of the votes is large, and no longer needed
     scan = scan_rounds(recording, read_windows(index))
     verdict_rows = verdict.to_json() if verdict else ()

@@ -85,7 +85,13 @@ def verify(
             return _run_self_test(global_options, subject, overrides, target)
         show_progress = partial(_show_progress, global_options)
         report = verify_run(
-            global_options, subject, overrides, target, other_project=other_project, show_progress=show_progress
+            global_options,
+            subject,
+            overrides,
+            target,
+            other_project=other_project,
+            is_about_run=run is not None,
+            show_progress=show_progress,
         )
     return replace(report, is_strict=strict)
 

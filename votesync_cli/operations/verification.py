@@ -7,10 +7,11 @@ from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
+from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.context import is_remote
 from votesync_cli.cluster.project.compose.sources import OVERRIDES
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.evidence.runs.checking import check_with_own_votes, read_for_checker
+from votesync_cli.evidence.runs.checking import add_earlier_failures, check_with_own_votes, read_for_checker
 from votesync_cli.evidence.runs.evidence import (
     ROUND_END_WAIT_SECONDS,
     EvidenceOverrides,
@@ -35,11 +36,14 @@ def verify_run(
     target: Path | None = None,
     *,
     other_project: Path | None = None,
+    is_about_run: bool = False,
     show_progress: ProgressDisplay = lambda _: contextlib.nullcontext(),
 ) -> Report:
     """Check `target`, or else the file of `subject`, and return the report.
 
     `other_project` is the compose file of a project that the user did not name, and that was found because it writes `target`.
+    With `is_about_run`, the user has named a run, so the report includes the failures that earlier checks of it have found.
+    Otherwise it is about the file as it is now, and only a note mentions them.
 
     Raises: VotesyncError.
     """
@@ -50,8 +54,15 @@ def verify_run(
     if report.failed and _stat_outputs(subject) != state_before:
         # The nodes may have repaired the file meanwhile, so that the check has seen parts of both versions.
         run_evidence, report = _check_run(global_options, subject, overrides, target, show_progress, can_advise=can_advise)
+    run_verdict = run_evidence.merge_verdict("verify", report.to_json())
     if other_project is None:  # a project that was not asked for, such as a backup, stays as it is
-        run_evidence.save_verdict("verify", report.to_json())
+        run_evidence.save_verdict(run_verdict)
+    if is_about_run:
+        return add_earlier_failures(report, run_verdict)
+    if run_evidence.run is not None and run_verdict.word == "FAIL" and not report.failed:
+        command = format_command(f"verify --run {run_evidence.run.name}")
+        note = f"The verdict of the run is still FAIL, because an earlier check knew more: see {command}."
+        return replace(report, notes=(*report.notes, note))
     return report
 
 

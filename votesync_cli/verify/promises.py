@@ -72,8 +72,8 @@ RULES = {
 
 
 def promise_of(rule: str) -> str:
-    """Return the promise that a rule checks, as a sentence."""
-    return PROMISES[RULES[rule].promise]
+    """Return the promise that a rule checks, as a sentence. It may be empty for a failure that `grade` or `chaos` found."""
+    return PROMISES.get(RULES[rule].promise if rule in RULES else rule, "")
 
 
 def rules_help() -> list[str]:

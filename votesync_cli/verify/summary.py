@@ -56,6 +56,8 @@ def _describe_failure(failed: Sequence[Row], file: str) -> str:
     if all(row.get("damaged") for row in failed):
         damaged = " and ".join(row["damaged"] for row in failed)
         return f"Damage in {damaged} violates {names}; nothing is wrong with {file} itself"
+    if names == "chaos":
+        return "The cluster failed under the faults of chaos"
     if not any(row["rule"] in RULES for row in failed):  # `grade` adds rows for promises that the file cannot show
         return f"The nodes break {plural(len(failed), 'promise')}: {names}"
     return f"{file} violates {names}"

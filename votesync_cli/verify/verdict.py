@@ -118,6 +118,7 @@ class Verdict:
     coverage: Coverage | None = None
     damaged: str = ""
     remark: str = ""  # something that proves nothing, but is worth a look
+    found_by: str = ""  # the command that found the failure earlier, if this check could not see it
 
     @property
     def is_partly_checked(self) -> bool:
@@ -136,11 +137,13 @@ class Verdict:
             parts.append(self.detail)
         if self.needs:
             parts.append(f"needs {self.needs}")
+        if self.found_by:
+            parts.append(f"found earlier by {self.found_by}")
         return "; ".join(parts)
 
     def to_json(self) -> dict[str, Any]:
         """Return the object for `--json`, without empty optional fields."""
-        optional = pick_attributes(self, "needs", "violations", "damaged")
+        optional = pick_attributes(self, "needs", "violations", "damaged", "found_by")
         optional["counterexample"] = self.counterexample and self.counterexample.to_json()
         optional["coverage"] = self.coverage and pick_attributes(self.coverage, "checked", "total", "unit")
         row = {"rule": self.rule, "status": str(self.status), "detail": self.detail}
@@ -308,7 +311,16 @@ def diagnose_violations(failed: Iterable[Verdict]) -> tuple[Diagnosis, ...]:
 
 def _make_row(verdict: Verdict) -> RuleRow:
     part = str(verdict.coverage) if verdict.is_partly_checked else ""
-    return RuleRow(verdict.rule, str(verdict.status), verdict.summary, verdict.needs, part, verdict.damaged, verdict.remark)
+    return RuleRow(
+        verdict.rule,
+        str(verdict.status),
+        verdict.summary,
+        verdict.needs,
+        part,
+        verdict.damaged,
+        verdict.remark,
+        verdict.found_by,
+    )
 
 
 def _describe_causes(report: Report) -> Iterator[PagePart]:

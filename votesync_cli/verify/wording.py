@@ -24,6 +24,7 @@ class RuleRow(NamedTuple):
     checked_part: str
     damaged: str
     remark: str
+    found_by: str
 
 
 def describe_success(rows: Sequence[RuleRow]) -> Iterator[PagePart]:
@@ -45,6 +46,8 @@ def describe_success(rows: Sequence[RuleRow]) -> Iterator[PagePart]:
 
 def _describe_rule(row: RuleRow) -> str:
     """Return the last column of a rule's row."""
+    if row.found_by:
+        return f"found earlier by {row.found_by}, with more evidence"
     rule = RULES.get(row.rule)
     if rule is None:  # `grade` adds rows for promises that the file cannot show
         return row.summary

@@ -9,6 +9,8 @@ from dataclasses import replace
 from itertools import chain
 from pathlib import Path
 
+import msgspec
+
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL
 from votesync_cli.cluster.project.recovery import recovery_notes
 from votesync_cli.errors import VotesyncError
@@ -16,13 +18,14 @@ from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.evidence import ROUND_END_WAIT_SECONDS, RunEvidence
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.logs import ClusterLogs
+from votesync_cli.evidence.runs.verdicts import Row, RunVerdict
 from votesync_cli.result import plural
 from votesync_cli.verify.check import Evidence, check, check_missing
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.own_votes import select_own_votes
 from votesync_cli.verify.reader import BlockBatch
 from votesync_cli.verify.rules_journal import FileFacts, JournalChecker, find_journal_dirs
-from votesync_cli.verify.verdict import Report
+from votesync_cli.verify.verdict import Report, Status, Verdict, diagnose_violations
 from votesync_cli.verify.vote_evidence import VoteIndex, load_votes
 
 _VOTE_RULES = ("one-writer", "majority")
@@ -71,11 +74,34 @@ def _check_once(
         report = check_missing(file, evidence)
         if report.failed:
             return report
+    if run_evidence.directory and not file.exists() and run_evidence.read_verdict().word == "FAIL":
+        # Nothing can be checked, but the caller still has the earlier failure to show.
+        return Report(str(file), size=0, blocks=0, rounds=0, sessions=0, seconds=0.0, verdicts=())
     run_evidence.require_file()
     report = check(file, evidence, run_evidence.size if file.is_file() else None, progress, observers)
     if any(verdict.rule == "majority" for verdict in report.unchecked) and not (report.failed and evidence.votes):
         return replace(report, notes=(*report.notes, *run_evidence.lost_vote_notes))
     return report  # the logs cover the file, or its damage may be the reason why they do not
+
+
+def add_earlier_failures(report: Report, run_verdict: RunVerdict) -> Report:
+    """Return the report with the failures of the run's verdict that this check could not see.
+
+    A stored PASS is never added, because anybody can write one into an archive.
+    """
+    own = {verdict.rule for verdict in report.failed}
+    stored = [_parse_failure(row) for row in run_verdict.rows if "rule" in row and row.get("status") == "FAIL"]
+    earlier = [verdict for verdict in stored if verdict.rule not in own]
+    verdicts = {verdict.rule: verdict for verdict in (*report.verdicts, *earlier)}
+    diagnoses = (*report.diagnoses, *diagnose_violations(earlier)) if report.diagnoses else ()
+    return replace(report, verdicts=tuple(verdicts.values()), diagnoses=diagnoses)
+
+
+def _parse_failure(row: Row) -> Verdict:
+    try:
+        return msgspec.convert(row, Verdict)
+    except msgspec.ValidationError:
+        return Verdict(str(row["rule"]), Status.FAIL, f"its details in {store.VERDICT} are damaged", found_by="verify")
 
 
 def _count_vote_violations(report: Report) -> int:

@@ -27,6 +27,7 @@ from votesync_cli.evidence.runs.extent import file_size, files_in, measure_exten
 from votesync_cli.evidence.runs.logs import LINKS_LOG, ClusterLogs, LogFiles, read_file_lines
 from votesync_cli.evidence.runs.lost_votes import explain_lost_votes
 from votesync_cli.evidence.runs.sharing import unshare_files
+from votesync_cli.evidence.runs.verdicts import RunVerdict, hash_checked_bytes, read_verdict, write_verdict
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.recording import ManualAction, find_downtimes, parse_manual_actions
 from votesync_cli.global_options import GlobalOptions
@@ -233,12 +234,23 @@ class RunEvidence:
         """Return the vote logs of the earlier runs, one node after the other."""
         return read_vote_logs(self.earlier_runs)
 
-    def save_verdict(self, command: str, rows: Iterable[dict[str, Any]]) -> None:
-        """Store the verdict of `verify` or `chaos` with the run, unless it rests on other evidence or this is an archive."""
+    def read_verdict(self) -> RunVerdict:
+        """Return what earlier checks of the run have found."""
+        directory = self.run.path if self.run else self.directory
+        return read_verdict(directory) if directory else RunVerdict()
+
+    def merge_verdict(self, command: str, rows: Iterable[dict[str, Any]]) -> RunVerdict:
+        """Return the verdict of the run after a check by `verify` or `chaos`, which prints these rows with --json."""
+        if self.run is None and self.directory is None:
+            return RunVerdict()
+        return self.read_verdict().with_check(command, rows, store.now(), hash_checked_bytes(self.file, self.size))
+
+    def save_verdict(self, verdict: RunVerdict) -> None:
+        """Store the verdict with the run, unless it rests on other evidence or this is an archive."""
         run = self.run
         if run is not None and self.overrides == NO_OVERRIDES and run.path.parent.name == store.RUNS:
             with store.warn_on_failure("the verdict is not recorded"):
-                store.write_verdict(run, command, list(rows), store.now())
+                write_verdict(run.path, verdict)
 
     # --- for display ---
 
@@ -277,6 +289,6 @@ class RunEvidence:
         return []
 
     def saved_verdict(self) -> list[dict[str, Any]]:
-        """Return the rows of the last `verify` of a recorded run; none if it was never verified."""
-        rows = store.read_verdict(self.directory).get("verify") if self.directory else None
-        return rows if isinstance(rows, list) else []
+        """Return the verdict in the form of `verify --json`. While the file may still change, return only a failure."""
+        verdict = self.read_verdict()
+        return verdict.rows if self.directory or verdict.word == "FAIL" else []

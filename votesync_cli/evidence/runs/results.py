@@ -12,6 +12,7 @@ from votesync_cli.cluster.project.services import OUTPUT_FILE
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.prune import PruneCandidate
 from votesync_cli.evidence.runs.store import Run
+from votesync_cli.evidence.runs.verdicts import read_verdict
 from votesync_cli.result import CommandResult, PagePart, Table
 
 LARGE_TOTAL_BYTES = 2 * 1024**3  # if all runs together are larger, a note suggests pruning
@@ -46,7 +47,7 @@ class RunSummary:
     @classmethod
     def from_run(cls, run: Run, newest: Run | None) -> RunSummary:
         """Read the verdict and the size of a run from its directory."""
-        verdict = str(store.read_verdict(run.path).get("verdict") or "")
+        verdict = read_verdict(run.path).word
         return cls(run, verdict, store.disk_size(run.path), newest is not None and run.name == newest.name)
 
     def cells(self) -> tuple[str, ...]:

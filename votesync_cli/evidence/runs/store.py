@@ -345,33 +345,6 @@ def node_copy_path(run: Path, node: int) -> Path:
     return run / COPIES / f"node_{node}.txt"
 
 
-def read_verdict(path: Path) -> Mapping[str, Any]:
-    """Return the last results of `verify` and `chaos` from `verdict.json`; empty if neither has run."""
-    return read_json(path / VERDICT)
-
-
-def write_verdict(run: Run, command: str, rows: list[dict[str, Any]], moment: datetime) -> None:
-    """Record the result of `verify` or `chaos`; `rows` is what it prints with --json. The other one's verdict stays.
-
-    Raises: EnvironmentFault.
-    """
-    previous = {key: value for key, value in read_verdict(run.path).items() if key in {"verify", "chaos"}}
-    verdict = next((row["verdict"] for row in reversed(rows) if "verdict" in row), "INCONCLUSIVE")
-    data = {
-        "verdict": verdict,
-        "by": command,
-        "at": iso_time(moment),
-        **previous,
-        command: [_strip_directories(row) for row in rows],
-    }
-    write_file(run.path / VERDICT, json.dumps(data, indent=1, ensure_ascii=False, default=str) + "\n")
-
-
-def _strip_directories(row: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a row without directories of this machine, since a packed run is for others."""
-    return {key: os.path.basename(value) if key in {"file", "record"} else value for key, value in row.items()}
-
-
 def open_no_follow(path: Path) -> BinaryIO:
     """Open a file for reading, and fail if it is a symbolic link.
 

@@ -11,6 +11,7 @@ from typing import Any
 
 from votesync_cli.cluster.project import project_files
 from votesync_cli.evidence.runs import store
+from votesync_cli.evidence.runs.verdicts import RunVerdict, make_failure_row, write_verdict
 from votesync_cli.lab.grade.card import ScenarioResult, ScoreCard
 from votesync_cli.lab.grade.failure_report import FailureReport
 from votesync_cli.lab.grade.promises import RULES
@@ -39,7 +40,7 @@ class RunStore:
                 rows = _verdict_rows(report, broken)
                 if origin:
                     rows[-1]["origin_mono"] = origin
-                store.write_verdict(run, "verify", rows, store.now())
+                write_verdict(run.path, RunVerdict().with_check("grade", rows, store.now()))
                 return Path(shutil.move(run.path, tempfile.mkdtemp(dir=self._scratch), copy_function=copy_file))
         return None
 
@@ -60,7 +61,9 @@ def _paths(runs: Iterable[ScenarioResult]) -> list[Path]:
 def _move_run(source: Path, runs: Path) -> Path:
     """Copy a run into `runs` under an unused name, and return its directory. Raises: EnvironmentFault, OSError."""
     target = store.create_run_directory(runs, store.now())
-    shutil.copytree(source, target, copy_function=copy_file, dirs_exist_ok=True)
+    for name, _ in store.walk_files(source):  # `shutil.copytree` fails where `chmod` is refused
+        (target / name).parent.mkdir(parents=True, exist_ok=True)
+        copy_file(str(source / name), str(target / name))
     run = store.read_run(target)
     if run is not None:
         store.add_run(run)
@@ -76,15 +79,8 @@ def _verdict_rows(report: Report | None, broken: Mapping[str, FailureReport]) ->
     failed = [row["rule"] for row in rows if row["status"] == "FAIL"]
     for promise, failure_report in broken.items():
         if set(RULES.get(promise, ())).isdisjoint(failed):
-            example = {
-                "what": failure_report.what,
-                "places": [],
-                "votes": [{"mono": failure_report.moment}] if failure_report.moment else [],
-            }
             rows = [row for row in rows if row["rule"] != promise]
-            rows.append(
-                {"rule": promise, "status": "FAIL", "detail": failure_report.what, "violations": 1, "counterexample": example}
-            )
-            failed.append(promise)
-    unchecked = [rule for rule in summary.get("not_checked", ()) if rule not in failed]
-    return [*rows, summary | {"verdict": "FAIL", "failed": failed, "not_checked": unchecked}]
+            rows.append(make_failure_row(promise, failure_report.what, "grade", failure_report.moment))
+    # The nodes may have written more before the run was recorded, so a later check need not find these failures again.
+    rows = [row | {"found_by": "grade"} if row["status"] == "FAIL" else row for row in rows]
+    return [*rows, summary | {"verdict": "FAIL"}]

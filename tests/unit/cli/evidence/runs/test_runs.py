@@ -144,19 +144,6 @@ def test_a_prefix_selects_one_run_or_is_rejected_with_the_candidates(tmp_path):
         store.find_run("latest", tmp_path / "nowhere")
 
 
-def test_verify_and_chaos_keep_each_others_verdicts_and_store_no_paths(tmp_path):
-    run = made(tmp_path, NOON)
-    assert store.read_verdict(run.path) == {}
-    store.write_verdict(
-        run, "verify", [{"rule": "order", "status": "PASS"}, {"verdict": "PASS", "file": "/home/me/output.txt"}], NOON
-    )
-    store.write_verdict(run, "chaos", [{"verdict": "FAIL", "seed": 3, "record": "/home/me/x"}], NOON + HOUR)
-    verdict = store.read_verdict(run.path)
-    assert (verdict["verdict"], verdict["by"], verdict["at"]) == ("FAIL", "chaos", "2026-11-24T13:00:00Z")
-    assert verdict["verify"][0]["rule"] == "order"
-    assert "/home" not in (run.path / store.VERDICT).read_text()
-
-
 def chain(place: Path, **last: Any) -> tuple[list[Run], Run]:
     """Three runs that go on with one another's file, and the one that is open."""
     earlier: list[Run] = []

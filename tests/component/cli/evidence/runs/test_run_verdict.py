@@ -1,0 +1,102 @@
+"""A run has one verdict, which all commands show. A check that knows less never overrules one that knew more."""
+
+import json
+import re
+import shutil
+
+import pytest
+
+from tests.component.cli.evidence.runs.test_earlier_runs import NOON, Lab
+from tests.support.cli import votesync
+from tests.support.verify_builders import write_histories
+from votesync_cli.evidence.runs import store
+from votesync_cli.evidence.runs.evidence import RunEvidence
+from votesync_cli.evidence.runs.verdicts import make_failure_row, read_verdict, write_verdict
+from votesync_cli.views.timeline.page import describe_verdict
+
+
+@pytest.fixture
+def run(tmp_path):
+    """The directory of a correct run with vote logs and histories."""
+    lab = Lab(tmp_path)
+    path = lab.run().path
+    (path / store.HISTORY).mkdir()
+    write_histories(path / store.HISTORY, lab.rounds)
+    return path
+
+
+def add_check(run, command, *rows):
+    write_verdict(run, read_verdict(run).with_check(command, rows, NOON))
+
+
+def collect_verdicts(run):
+    """Return the verdicts that report, verify, runs and the page show, one after the other."""
+    directory = run.parents[2]
+    votesync(directory, "report", "--run", "latest", "--markdown", "report.md", "--html", "report.html")
+    return {
+        re.search(r"(?m)^\*\*([A-Z]+)", (directory / "report.md").read_text("utf-8"))[1],
+        {0: "PASS", 1: "FAIL"}[votesync(directory, "verify", "--run", "latest", code=None).returncode],
+        json.loads(votesync(directory, "runs", "--json").stdout)["verdict"],
+        json.loads(votesync(directory, "runs", "show", "--json").stdout)["verdicts"]["verdict"],
+        describe_verdict(RunEvidence.from_recorded_run(run).saved_verdict())["verdict"],
+    }
+
+
+def replace_text(run, old, new):
+    file = run / "output.txt"
+    file.write_bytes(file.read_bytes().replace(old, new))
+
+
+@pytest.mark.parametrize("promise", ["one-writer", "no-loss", "answered"])
+@pytest.mark.parametrize("is_of_older_version", [False, True])
+def test_what_grade_saw_stands_although_the_evidence_passes(tmp_path, run, promise, is_of_older_version):
+    row = make_failure_row(promise, "a node misbehaved", "grade")
+    if is_of_older_version:
+        del row["found_by"]
+    add_check(run, "verify" if is_of_older_version else "grade", row, {"verdict": "FAIL", "origin_mono": 7})
+    assert collect_verdicts(run) == {"FAIL"}
+    assert read_verdict(run).rows[-1]["origin_mono"] == 7, "the timeline counts seconds from it, as grade did"
+    votesync(tmp_path, "runs", "pack", "-o", "run.tar.gz")
+    said = votesync(tmp_path, "verify", "--run", "run.tar.gz", code=1).stdout
+    assert "found earlier by grade" in said
+    assert "A node misbehaved." in said
+
+
+def test_a_failed_run_whose_nodes_wrote_no_file_fails(run):
+    (run / "output.txt").unlink()
+    add_check(run, "grade", make_failure_row("answered", "no answer", "grade"), {"verdict": "FAIL"})
+    assert collect_verdicts(run) == {"FAIL"}
+
+
+@pytest.mark.parametrize(("results", "verdict"), [(["FAIL"], "FAIL"), (["FAIL", "PASS"], "FAIL"), (["INCONCLUSIVE"], "PASS")])
+def test_only_a_failure_of_chaos_overrules_verify(run, results, verdict):
+    assert collect_verdicts(run) == {"PASS"}
+    for result in results:
+        add_check(run, "chaos", {"verdict": result, "seed": 3, "wrong": ["node 1 exited"], "record": "/home/me/x"})
+    assert collect_verdicts(run) == {verdict}
+    assert read_verdict(run).by == ("chaos" if verdict == "FAIL" else "verify")
+    assert "/home" not in (run / store.VERDICT).read_text("utf-8")
+
+
+def test_a_failure_outlasts_its_evidence_but_not_a_repair_of_the_file(run):
+    replace_text(run, b"message: 1", b"message: 7")
+    assert collect_verdicts(run) == {"FAIL"}
+    shutil.rmtree(run / store.HISTORY)
+    assert collect_verdicts(run) == {"FAIL"}
+    replace_text(run, b"message: 7", b"message: 1")
+    assert collect_verdicts(run) == {"PASS"}
+
+
+def test_a_failure_that_report_finds_replaces_a_stored_pass(tmp_path, run):
+    votesync(tmp_path, "verify", "--run", "latest")
+    replace_text(run, b"message: 1", b"message: 7")
+    votesync(tmp_path, "report", "--run", "latest")
+    assert read_verdict(run).word == "FAIL"
+
+
+def test_a_stored_pass_is_kept_but_is_no_evidence(tmp_path, run):
+    votesync(tmp_path, "verify", "--run", "latest")
+    shutil.rmtree(run / store.VOTES)
+    totals = json.loads(votesync(tmp_path, "verify", "--run", "latest", "--json").stdout.splitlines()[-1])
+    assert "majority" in totals["not_checked"]
+    assert "majority" not in read_verdict(run).rows[-1]["not_checked"]
