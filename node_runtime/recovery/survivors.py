@@ -20,6 +20,7 @@ from node_runtime.errors import JournalError, NewerFormatError
 from node_runtime.protocol.messages import ANY_JOURNAL, Member, Round
 from node_runtime.protocol.round_codec import unpack_rounds
 from node_runtime.recovery.old_file import OldFile
+from node_runtime.recovery.quorum import Quorum
 
 LOCAL_DISK: Storage = OsStorage()
 
@@ -238,19 +239,6 @@ def most_up_to_date(survivors: Iterable[Survivor]) -> Survivor | None:
     decided_end = max((survivor.last_decided.end for survivor in readable), default=0)
     complete = [survivor for survivor in readable if survivor.last.end >= decided_end]
     return max(complete, key=lambda survivor: survivor.rank, default=None)
-
-
-@dataclass(frozen=True, slots=True)
-class Quorum:
-    """The voters of the old cluster, and those of them that can still vote."""
-
-    voters: tuple[int, ...]
-    able_to_vote: tuple[int, ...]
-
-    @property
-    def is_reached(self) -> bool:
-        """Whether the old cluster can still decide, so that it must not be recovered (invariant 112)."""
-        return len(self.able_to_vote) >= majority(len(self.voters))
 
 
 def count_voters(survivors: Sequence[Survivor], initial_members: Collection[int]) -> Quorum:

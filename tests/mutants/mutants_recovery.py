@@ -70,7 +70,7 @@ MUTANTS = (
     Mutant(
         "a bare majority is recovered",
         "112",
-        SURVIVORS,
+        "recovery/quorum.py",
         "len(self.able_to_vote) >= majority(",
         "len(self.able_to_vote) > majority(",
         TESTS,

@@ -11,9 +11,9 @@ from pathlib import Path
 from node_runtime.errors import ConfigError, NodeError
 from node_runtime.protocol.config import NodeConfig
 from node_runtime.recovery.old_file import OldFile
+from node_runtime.recovery.quorum import Quorum
 from node_runtime.recovery.survivors import (
     LOCAL_DISK,
-    Quorum,
     Survivor,
     count_voters,
     find_newer_data,

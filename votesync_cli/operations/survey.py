@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from node_runtime.output_lock import REFUSING
+from node_runtime.recovery.quorum import Quorum
 from votesync_cli.advice import format_command
 from votesync_cli.chaos.inject import read_stored_faults
 from votesync_cli.cluster.deploy.plan import is_outdated
@@ -86,6 +87,8 @@ def _survey_files(project: ComposeProject, observed: Sequence[ServiceState]) -> 
     if generation_hint and is_saved and authorship(read_text(project.file)) == "ours":
         generation_hint = f"Run {format_command('up')}, which updates it."
     lost = journals.find_lost_journals(project)
+    voters = tuple(node.id for node in project.nodes)
+    quorum = Quorum(voters, tuple(voter for voter in voters if voter not in lost))
     foreign = ownership.find_foreign_data(project)
     return Survey(
         foreign_data=foreign and (foreign.explanation, foreign.next_step),
@@ -105,7 +108,7 @@ def _survey_files(project: ComposeProject, observed: Sequence[ServiceState]) -> 
         file_size=file_size(longest),
         has_journals=not all(map(journals.is_fresh, project.nodes)),
         members=journals.count_members(project),
-        has_majority=2 * len(lost) < len(project.nodes),
+        has_majority=quorum.is_reached,
         lost=lost,
         is_compacted=not project.has_custom_nodes and journals.is_compacted(project.state_dir),
     )
@@ -205,13 +208,14 @@ def _survey_journals(
     if not remains.has_messages:  # then a node that has never started can still vote
         able |= {node.id for node in project.nodes if journals.is_fresh(node) and node.id not in survey.lost}
     voters = remains.quorum.voters
+    quorum = Quorum(voters, tuple(voter for voter in voters if voter in able))
     # Otherwise only the nodes that are known not to start count as lost, since the leader repairs damaged journals.
     suspects = {node.id for node in project.nodes} if thorough else {*survey.lost, *refused}
     lost = [node.id for node in project.nodes if node.id in suspects - able and (node.id in voters or not survey.is_resized)]
     return replace(
         survey,
         has_journals=survey.has_journals or remains.most_advanced is not None,
-        has_majority=2 * len(able.intersection(voters)) > len(voters),
+        has_majority=quorum.is_reached,
         lost=tuple(lost),
         newer=remains.newer and str(relative_to_cwd(Path(remains.newer))),
     )
