@@ -1,9 +1,9 @@
-"""The end of a process: gives each log and handler a last chance to send its messages, or to report them.
+"""Lets each log and handler send its waiting messages when the process ends, or report that they may be lost.
 
-Strategy: whatever holds messages adds itself to `exit_hooks`, which calls its `finish` on the way out of the process. Python
-has two ways out:
+Each object that holds messages adds itself to `exit_hooks`, which calls the object's `finish` method before the process ends.
+A Python process ends in one of two ways:
 
-1. The main process ends through `atexit`, where the hooks are registered. Nothing is replaced in it.
+1. The main process ends through `atexit`, where the hooks are registered. Its `os._exit` is left as it is.
 2. A forked child ends with `os._exit`, which skips `atexit`. There, `os._exit` is replaced by a function that runs the hooks
    first.
 
@@ -19,7 +19,8 @@ For example:
         os._exit(work())    # the replacement calls the driver's `finish`, and then the real `os._exit`
 
 The last line looks up `os._exit` before it calls `work`, so the replacement has to be in place when `fork` returns. If the
-child opens the first log itself, or was forked by C code, its first waiting message does the replacing (`cover_forked_child`).
+child opens the first log itself, or was forked by C code, `cover_forked_child` replaces `os._exit` when the child queues its
+first message.
 
 The hooks may run several times, so `finish` reports each message only once. After their last run, `have_run` tells the drivers
 to wait for each further message themselves.
@@ -44,17 +45,18 @@ class Finishable(Protocol):
     """Something that may hold messages when its process ends."""
 
     def finish(self) -> None:
-        """Wait for the messages, and report on stderr those that are left."""
+        """Wait for the acknowledgements of the messages, and report on stderr how many messages have none."""
 
 
 class ExitHooks:
-    """Calls `finish` on the objects that this process has added, after its threads have ended; see the module."""
+    """Calls `finish` on the objects that this process has added, after the threads of the process have ended."""
 
     def __init__(self) -> None:
-        self.have_run = False  # nothing waits for later messages
+        self.have_run = False  # True after the last run of the hooks; they do not wait for messages that are queued later
         self._added: weakref.WeakKeyDictionary[Finishable, tuple[int, int]] = weakref.WeakKeyDictionary()
         self._main_pid = None if _is_child_that_skips_atexit() else os.getpid()  # every other process is a forked one
-        self._logs: weakref.WeakSet[object] = weakref.WeakSet()  # and handlers; closed ones too, since they reopen
+        # All logs and handlers. A closed one stays in this set, because its next message opens it again.
+        self._logs: weakref.WeakSet[object] = weakref.WeakSet()
         atexit.register(_AtExit(self))
         if hasattr(os, "register_at_fork"):  # Windows cannot fork
             os.register_at_fork(after_in_child=self._cover_new_child)
@@ -65,19 +67,25 @@ class ExitHooks:
         return not self.have_run and not threading.main_thread().is_alive()
 
     def add(self, unfinished: Finishable, order: int) -> None:
-        """Register an object to be finished when the current process exits. Lower `order` comes first."""
+        """Register an object whose `finish` is called when this process exits. Objects with a lower `order` finish first."""
         self._added[unfinished] = (os.getpid(), order)
-        # Celery terminates a pool process as soon as that has sent this signal.
+        # Celery terminates a pool process as soon as the process has sent this signal.
         signal = getattr(sys.modules.get("celery.signals"), "worker_process_shutdown", None)
         if signal is not None:
             signal.connect(self._run, weak=False, dispatch_uid="votesync")
 
     def cover_forks_of(self, log: object) -> None:
-        """Cover each forked child from its start, for as long as this log or handler exists."""
+        """Make every child that is forked from now on send its waiting messages before `os._exit`.
+
+        This applies for as long as `log`, which is a log or a handler, exists.
+        """
         self._logs.add(log)
 
     def cover_forked_child(self) -> None:
-        """Make `os._exit` run the hooks, unless this is the main process. Call this for each message that nobody waits for."""
+        """In a forked child, replace `os._exit` by a function that runs the hooks first. In the main process, do nothing.
+
+        Call this method whenever a message is queued whose sender does not wait for the acknowledgement.
+        """
         if os.getpid() != self._main_pid and not isinstance(os._exit, _ExitAfterHooks):
             os._exit = _ExitAfterHooks(os._exit)  # type: ignore[assignment]  # it returns only if the wrapped function does
 
@@ -87,20 +95,22 @@ class ExitHooks:
 
     def _run(self, **_: object) -> None:
         added = sorted(self._added.copy().items(), key=lambda item: item[1])
-        with contextlib.ExitStack() as stack:  # Ctrl-C ends one wait, and the later objects still get their turn
+        with contextlib.ExitStack() as stack:  # if Ctrl-C interrupts one `finish`, the other objects are still finished
             for unfinished, (pid, _order) in reversed(added):
                 if pid == os.getpid():
                     stack.callback(unfinished.finish)
 
     def _run_last(self) -> None:
-        self.have_run = True  # first, because daemon threads may go on posting
+        self.have_run = True  # set before the run, because daemon threads may post further messages during the run
         self._run()
 
 
 class _AtExit:
-    """Runs the hooks as an `atexit` function, and again when `atexit` releases it, which is after all its functions.
+    """Runs the hooks twice: when `atexit` calls this object, and when `atexit` drops its reference to this object.
 
-    The second run is for what later functions send, and it is the only one if such a function imports this module.
+    `atexit` drops its references after it has called all registered functions. So the second run sends the messages that
+    later `atexit` functions have queued. If an `atexit` function is the first to import this module, this object is
+    registered too late to be called, and only the second run happens.
     """
 
     def __init__(self, hooks: ExitHooks) -> None:
@@ -125,13 +135,16 @@ class _ExitAfterHooks:
         try:
             exit_hooks._run_last()
         finally:
-            exit_hooks.have_run = False  # the process continues if the function is a mock
+            exit_hooks.have_run = False  # the process continues if a test has replaced the real `os._exit` by a mock
             result = self.__wrapped__(status)
         return result
 
 
 def _is_child_that_skips_atexit() -> bool:
-    """Return whether this process was forked before it imported this module, or is known to end like a forked one."""
+    """Return whether this process is expected to end with `os._exit`, which skips `atexit`.
+
+    That is true of a process that was forked before it imported this module, and of the workers of some task queues.
+    """
     # RQ's `SpawnWorker` and billiard's "spawn" start a new interpreter, and still end it with `os._exit`. Every version of
     # RQ sets RQ_WORKER_ID for a job, but only some set RQ_JOB_ID.
     if "--billiard-fork" in sys.orig_argv or ("-c" in sys.orig_argv and "RQ_WORKER_ID" in os.environ):
@@ -145,7 +158,10 @@ def _is_child_that_skips_atexit() -> bool:
 
 
 def _has_forking_caller() -> bool:
-    """Return whether a running function calls both `fork` and `_exit`, as the one at the base of a forked child does."""
+    """Return whether the code of any function on the call stack names both `fork` and `_exit`.
+
+    A forked child usually has such a function on its stack: the function that has forked the child, and that will end it.
+    """
     frames = (frame for top in sys._current_frames().values() for frame, _ in traceback.walk_stack(top))
     return any({"fork", "_exit"} <= set(frame.f_code.co_names) for frame in frames)
 

@@ -18,6 +18,7 @@ from node_runtime.core.answers import Answer
 from node_runtime.core.intake import Intake
 from node_runtime.core.log import Log
 from node_runtime.core.state import (
+    CampaignReason,
     CoreState,
     FileHealth,
     FileState,
@@ -316,7 +317,7 @@ def _on_file_short(core: CoreState, item: FileShort) -> None:
 def _on_timeout_now(core: CoreState, sender: NodeId, _: TimeoutNow) -> None:
     """Start an election at the leader's request. Skip the pre-vote, which would fail while that leader is heard."""
     if core.role.leader == sender and members.may_campaign(core) and not core.recovering:
-        core.election.pending_campaign = True
+        core.election.pending_campaign = CampaignReason.HANDOVER
 
 
 def _on_link_busy(core: CoreState, item: LinkBusy) -> None:
@@ -329,7 +330,7 @@ def _on_link_busy(core: CoreState, item: LinkBusy) -> None:
 def _run_deferred_work(core: CoreState) -> None:
     """Do what had to wait until all inputs of this step were processed."""
     if core.election.pending_campaign is not None:
-        election.campaign(core, pre=False, handover=core.election.pending_campaign)
+        election.campaign(core, pre=False, handover=core.election.pending_campaign is CampaignReason.HANDOVER)
     if core.writer.early_grant is not None:
         turns.retry_early_grant(core)
 

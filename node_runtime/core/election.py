@@ -17,7 +17,7 @@ from typing import Any
 from node_runtime.core import members
 from node_runtime.core.quorum import VoteTally
 from node_runtime.core.replication import become_leader
-from node_runtime.core.state import Candidate, CoreState, FileState, Follower, Leader
+from node_runtime.core.state import CampaignReason, Candidate, CoreState, FileState, Follower, Leader
 from node_runtime.core.steps import ForceTimeout, HoldTimer
 from node_runtime.protocol.messages import NodeId, VoteReply, VoteRequest
 
@@ -213,7 +213,7 @@ def _check_tally(core: CoreState, role: Candidate, tally: VoteTally) -> None:
         return
     if tally is role.pre_votes:
         # Wait for the end of the step: a leader's ballot may be among the remaining inputs (invariant 49).
-        core.election.pending_campaign = False
+        core.election.pending_campaign = CampaignReason.WON_PRE_VOTE
         return
     if core.is_behind_file:
         # The winner of an election has every decided round, unless the journals are older than the file (invariant 116).

@@ -1,10 +1,12 @@
-"""Finds messages in the log that a client has sent again, to tell it their position and whether the text is the same.
+"""Finds messages that a client has sent again, although they are already in the log.
 
-The session table gives the round of a recent message, so most searches read one round. For an old message it may give a later
-round. The log is then scanned backwards from there, in segments of `SEGMENT` rounds:
+The client is told the position of each message, or that the log has a different text under the message's number.
 
-- A summary of each scanned segment is cached, so that later searches can skip it.
-- Each round that is read is checked for all running searches.
+The session table gives the round of a recent message, so most searches read one round. For an old message, the table may give a
+round that is too late. The log is then scanned backwards from that round, in segments of `SEGMENT` rounds:
+
+- A summary of each scanned segment is cached, so that later searches can skip a segment that lacks their messages.
+- Each round that is read is checked for the messages of all running searches.
 - The oldest search chooses the segment to read, so every search ends.
 
 A search that reaches the base of a compacted log continues in the file (`checkpoints/lookup`).
@@ -43,7 +45,8 @@ class _RoundIndex:
         self.index = round_.index
         self._round = round_
         self._offsets = list(accumulate(round_.lengths, initial=round_.offset))  # where each message starts in the file
-        self._sessions: dict[str, tuple[int, range]] = {}  # by name: the session's index in the round, and its numbers
+        # For the name of each session: its index in the round, and the sequence numbers of its messages in the round.
+        self._sessions: dict[str, tuple[int, range]] = {}
         for session_index, (session, first_seq, count) in enumerate(round_.sessions):
             self._sessions[session] = (session_index, range(first_seq, first_seq + count))
 
@@ -64,7 +67,10 @@ class _RoundIndex:
 
 
 class Search:
-    """A search for messages that `client` has sent again. They are consecutive messages of one session, all in the log."""
+    """A search for messages that `client` has sent again.
+
+    The messages belong to one session and have consecutive sequence numbers. The log has a message under each of the numbers.
+    """
 
     def __init__(self, messages: Sequence[RoundMessage], client: Any, index: int) -> None:
         self.messages = messages
@@ -74,7 +80,7 @@ class Search:
         self.rows: dict[int, MessagePosition] = {}  # the positions found so far, by sequence number
         self.conflicts: set[int] = set()  # the numbers under which the log has a different text
         self.missing_seq = messages[-1].seq  # the highest number that has not been found yet
-        self.index = index  # the last round that may hold that number
+        self.index = index  # the last round that may hold the message with the number `missing_seq`
         self.is_unreadable = False  # the search was ended by damaged data
 
     @property
@@ -100,8 +106,10 @@ class _SegmentScan:
     def __init__(self, segment: int, searches: Sequence[Search]) -> None:
         self.segment = segment
         self.next_round = segment * SEGMENT + 1
-        self.first_seqs: dict[int, int] = {}  # the first number of each session so far, by the hash of its name
-        self.searches = searches  # those that were running when the scan began, and so see all of the segment
+        # The lowest sequence number of each session in the rounds that were read. The key is the hash of the session's name.
+        self.first_seqs: dict[int, int] = {}
+        # The searches that were running when the scan began. A search that joins later has missed some rounds of the segment.
+        self.searches = searches
 
 
 class _SegmentSummary(NamedTuple):
@@ -112,15 +120,15 @@ class _SegmentSummary(NamedTuple):
 
     @property
     def size(self) -> int:
-        """Its approximate memory use in bytes."""
+        """Roughly how many bytes of memory this summary uses."""
         return 16 * len(self.hashes) + 256
 
 
 class Searches:
     """All searches of a node.
 
-    A search first tries the round that the session table gives. If that fails, it moves on to scanning the log, and from there
-    possibly to the file.
+    A search first tries the round that the session table gives. If messages are still missing, the search scans the log
+    backwards. If it reaches the rounds that compaction has deleted, it continues in the shared file.
     """
 
     def __init__(self, log: Log) -> None:
@@ -128,7 +136,7 @@ class Searches:
         self._new: deque[Search] = deque()
         self._scanning: list[Search] = []  # the oldest first
         self._in_file: list[Search] = []
-        self.new_file_searches: list[Search] = []  # those of `_in_file` that the driver has not been given yet
+        self.new_file_searches: list[Search] = []  # the searches in `_in_file` that the driver has not been given yet
         self.due_at = NEVER  # when to call `run`
         self._paused_until = 0
         self._bytes = 0  # the memory that the messages of all searches use
@@ -145,7 +153,10 @@ class Searches:
         return chain(self._in_file, self._scanning, self._new)
 
     def begin(self, messages: Sequence[RoundMessage], client: Any) -> bool:
-        """Start a search for consecutive messages of one session, all in the log. Return False if too many are running."""
+        """Start a search for `messages`, which have to be as `Search` describes them.
+
+        Return False, and start no search, if the messages of all searches would then use too much memory.
+        """
         size = memory_of_messages(messages)
         if len(self) > 0 and self._bytes + size > SEARCH_MESSAGES:
             return False
@@ -159,7 +170,7 @@ class Searches:
         self._spent = 0
         done: list[Search] = []
         if self._scanning:
-            done += self._continue_scan()  # always do some scanning, so that new searches cannot starve it
+            done += self._continue_scan()  # scan first, or else new searches could use up the budget of every step
         while self._new and self._spent < _BUDGET:
             search = self._new.popleft()
             while not search.is_done and self._try_expected_round(search):
@@ -186,7 +197,11 @@ class Searches:
         return searches
 
     def finish_from_file(self, search: Search, conflicts: frozenset[int], *, is_unreadable: bool = False) -> None:
-        """Finish a search with the result from the file, which tells whether the texts match, but not their rounds."""
+        """Finish a search that the driver has continued in the shared file.
+
+        `conflicts` are the sequence numbers under which the file has a different text. The file does not contain the numbers
+        of rounds, so the messages that were found there get no position.
+        """
         for seq in range(search.first, search.missing_seq + 1):
             if seq not in search.rows:
                 search.rows[seq] = (seq, None, None)
@@ -195,7 +210,7 @@ class Searches:
         search.missing_seq = search.first - 1
         search.is_unreadable = is_unreadable
         self._in_file.remove(search)
-        self._new.append(search)  # the next `run` finds it done, and returns it
+        self._new.append(search)  # the next `run` sees that the search is done, and returns it
         self.due_at = min(self.due_at, self._paused_until)
 
     def _last_possible_round(self, message: RoundMessage) -> int:
@@ -247,14 +262,14 @@ class Searches:
         summary = self._summaries.pop(segment, None)
         if summary is None:
             return True
-        self._summaries[segment] = summary  # inserting it again makes it the most recently used
+        self._summaries[segment] = summary  # inserting the summary again marks it as the most recently used one
         key = hash(search.session)
         found = bisect_left(summary.hashes, key)
         has_session = found < len(summary.hashes) and summary.hashes[found] == key
         return has_session and summary.first_seqs[found] <= search.missing_seq
 
     def _read_next_rounds(self, scan: _SegmentScan) -> None:
-        """Read the next rounds of a segment, and check them for all scanning searches."""
+        """Read the next rounds of a segment, and look in them for the messages of every search that is scanning the log."""
         last_round = min((scan.segment + 1) * SEGMENT, self._log.decided)
         scan.next_round = max(scan.next_round, self._log.base.index + 1)
         batch = self._log.batch_if_intact(scan.next_round, _READ_BYTES)
@@ -289,7 +304,10 @@ class Searches:
                 search.is_unreadable = True
 
     def _finish_scan(self, scan: _SegmentScan) -> None:
-        """Move the searches on to the previous segment, and keep a summary of this one if it is complete."""
+        """Move the searches on to the previous segment.
+
+        A summary of the scanned segment is cached only if all of its rounds are decided. The newest segment may still grow.
+        """
         self._scan = None
         start = scan.segment * SEGMENT
         for search in scan.searches:

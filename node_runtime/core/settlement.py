@@ -1,9 +1,9 @@
-"""Settling a round: once its messages are in the file, remove them from the intake and answer the clients that wait for them.
+"""Settles a round whose messages are in the file: removes them from the intake, and answers the clients that wait for them.
 
 A pending message is accepted only if the round has the same text under its number. Otherwise another client has used that
 number, and the message is refused as a conflict (invariant 58).
 
-These functions see every message, so they use `map` and `itertools`, which loop in C, where they can.
+Every message passes through these functions. For speed, they prefer `map` and `itertools`, whose loops run in C.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from node_runtime.protocol.messages import Round
 def settle_round(intake: Intake, round_: Round, count: int, now: int) -> None:
     """Answer the clients that wait for the first `count` messages of a decided round, which are in the file now.
 
-    This may be called after each turn, with a growing `count`. Each message is looked at only once.
+    This function may be called after each turn, with a growing `count`. Each message is looked at only once.
     """
     intake.settled_at = now
     cursor = intake.cursor
@@ -89,9 +89,10 @@ def _advance_cursor(cursor: RoundCursor, stop: int) -> dict[int, list[int]]:
 
 
 def _try_settle_single(intake: Intake, queue: SessionQueue, seq: int, round_: Round, offset: int) -> bool:
-    """Accept the only message of a queue, and return True. This is the fast path of `_settle_session`.
+    """Acknowledge the only message of a queue, and return whether that was possible.
 
-    Do nothing and return False unless the round has exactly this message at `offset`, and no client waits for a duplicate.
+    This is the fast path of `_settle_session`. It needs the round to have exactly this message at `offset`, and it cannot be
+    used while any client waits for the answer to a duplicate. If the result is False, nothing was changed.
     """
     message, client = queue[0]
     _, _, session, pending_seq, block = message
@@ -109,13 +110,16 @@ def _try_settle_single(intake: Intake, queue: SessionQueue, seq: int, round_: Ro
 
 
 def _settle_session(intake: Intake, queue: SessionQueue, seq: int, round_: Round, offsets: list[int]) -> None:
-    """Answer a queue, given that the messages `seq`, `seq + 1`, … of its session are in the file at `offsets`."""
+    """Remove the written messages of one session from its queue, and answer the clients that wait for them.
+
+    The message with the number `seq` is in the file at `offsets[0]`, the message `seq + 1` at `offsets[1]`, and so on.
+    """
     if queue.first_seq < seq:
         _look_up_before(intake, queue, seq)
     if not queue:
         return
     first_seq = queue.first_seq
-    skipped = first_seq - seq  # messages of the round that no client waits for here
+    skipped = first_seq - seq  # how many of the session's messages in this round come before the first one in the queue
     taken = intake.dequeue(queue, len(offsets) - skipped)
     if not taken:
         return
@@ -139,12 +143,15 @@ def _settle_session(intake: Intake, queue: SessionQueue, seq: int, round_: Round
 
 
 def _look_up_before(intake: Intake, queue: SessionQueue, seq: int) -> None:
-    """Remove the messages with numbers below `seq`, which are already in the file, and look them up in the log."""
+    """Remove the messages with numbers below `seq` from a queue, and start a search for them in the log.
+
+    These messages are already in the file. Their clients are answered when the search has found the positions.
+    """
     intake.answers.look_up(intake.dequeue(queue, seq - queue.first_seq))
 
 
 def _block_at(round_: Round, offset: int) -> bytes:
-    """Return the block, two lines, that a round has at a file offset."""
+    """Return the two lines of the block that begins at `offset` of the file. The block has to belong to this round."""
     start = offset - round_.offset + round_.blocks_start
     first_newline = round_.encoded.index(b"\n", start)
     second_newline = round_.encoded.index(b"\n", first_newline + 1)

@@ -369,6 +369,13 @@ class ClusterProgress:
     unheard_since: int = 0  # since when it has kept doing so
 
 
+class CampaignReason(Enum):
+    """Why a node starts an election at the end of a step."""
+
+    WON_PRE_VOTE = "won pre-vote"
+    HANDOVER = "handover"  # the leader has asked this node to take over
+
+
 @dataclass(slots=True)
 class ElectionTimer:
     """The part of the election timer that outlives a role. The deadline itself belongs to the role."""
@@ -377,9 +384,9 @@ class ElectionTimer:
     timeout: int = 0  # the randomized election timeout, drawn once for each leader
     slack: int = 0  # added to timeouts while this node's disk is slow; see `replication.on_persisted`
     is_held: bool = False  # the fault `hold`: no election begins by itself, and a leader does not check its quorum
-    # Unless None, start an election at the end of this step. True if the leader has asked for it, False after a won pre-vote.
-    # A leader's ballot, a higher term or a late victory in the same step cancels it (invariant 29).
-    pending_campaign: bool | None = None
+    # The reason for an election that starts at the end of this step, or None if no election is pending.
+    # A leader's ballot, a higher term or a late victory in the same step cancels the election (invariant 29).
+    pending_campaign: CampaignReason | None = None
 
 
 @dataclass(slots=True)

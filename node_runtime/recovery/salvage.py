@@ -1,8 +1,12 @@
 """Assembles the longest log that the surviving journals and copies of the file support (invariant 110).
 
-The log consists of the decided rounds of the most up-to-date journal, then its undecided rounds as far as the file does not
-contradict them, then the blocks that only the file or other journals have. The file's blocks were decided, since nothing is
-written before it is decided. `evidence` chooses between sources that disagree.
+The log has three parts:
+
+1. The decided rounds of the most up-to-date journal.
+2. The undecided rounds of that journal, up to the first round that the file contradicts.
+3. The blocks that only the file or other journals have. A block in the file was decided, because nodes write nothing else.
+
+Where the journals and the copies of the file disagree, the module `evidence` chooses between them.
 """
 
 from __future__ import annotations
@@ -25,7 +29,7 @@ from node_runtime.recovery.survivors import Survivor, most_up_to_date
 
 
 class LogSink(Protocol):
-    """Receives the salvaged log. These defaults discard it, for a report that changes nothing."""
+    """Receives the salvaged log. The default methods discard the log, which is enough to report what could be recovered."""
 
     def write_file(self, offset: int, data: bytes) -> None:
         """Receive the next bytes of the file."""
@@ -45,7 +49,7 @@ class DiscardingSink(LogSink):
 
 
 class Salvage:
-    """The salvaged log, and where its messages come from. Only its newest rounds are in memory."""
+    """Builds the salvaged log, and counts where its messages come from. Only the newest rounds of the log are in memory."""
 
     def __init__(
         self, survivors: Sequence[Survivor], files: Sequence[OldFile], sink: LogSink, find_sent: FindSent | None = None
@@ -57,9 +61,10 @@ class Salvage:
         self.evidence = FileSources(files, [survivor.journal for survivor in newest_first], find_sent)
         self.log = Log(lambda _first, _size: ())
         self.undecided = 0  # messages that are kept although it is unknown whether they were decided
-        self.overruled = 0  # undecided messages that are dropped because the file has others at their offset
+        self.overruled = 0  # undecided messages that are dropped because the file has other messages at their offset
         self.from_file = 0  # messages that the most up-to-date journal lacks
-        self.damaged: list[range] = []  # bytes that no journal has, and that match their hash in no copy
+        # The ranges of the file that no journal contains, and for which no copy of the file matches the checkpoint's hash.
+        self.damaged: list[range] = []
 
     def run(self, policy: Policy) -> None:
         """Read the most up-to-date journal, if there is one, and then the rest of the file.
@@ -75,7 +80,11 @@ class Salvage:
         self._add_from_file(policy)
 
     def add(self, round_: Round, chosen: Version | None = None) -> None:
-        """Append a round, which counts as decided from now on. `chosen` is what it was made from, unless it is a journal's."""
+        """Append a round to the salvaged log. The round counts as decided from now on.
+
+        For a round that was rebuilt from blocks, `chosen` has the bytes that were used and the reason to trust them. For a
+        round that was read from the most up-to-date journal, `chosen` is None, because the journal's checksum proves its bytes.
+        """
         data = file_bytes_of(round_)
         if data:
             self.evidence.compare(round_.offset, chosen or Version(data, Basis.CHECKSUM))
@@ -84,6 +93,7 @@ class Salvage:
         self._sink.add_round(round_)
 
     def _start_at(self, checkpoints: CheckpointFiles, base: CheckpointFile) -> None:
+        """Begin the log at the checkpoint of a compacted journal. The bytes before it come from the copies of the file."""
         for file_range in base.checkpoint.hashed_ranges():
             data, is_intact = read_verified_range(self._files, file_range)
             if len(data) < file_range.end - file_range.start:
@@ -99,7 +109,10 @@ class Salvage:
         self._sink.start_at(base.checkpoint, checkpoints.read_sessions(base))
 
     def _add_undecided(self, rounds: Sequence[Round]) -> None:
-        """Keep undecided rounds unless the file contradicts them: the lost nodes may have acknowledged them."""
+        """Append undecided rounds, up to the first round that the file contradicts.
+
+        They are kept because the lost nodes may have decided them, and may have acknowledged their messages to clients.
+        """
         for position, round_ in enumerate(rounds):
             if round_.size and self.evidence.contradicts(round_.offset, file_bytes_of(round_)):
                 self.overruled = sum(later.count for later in rounds[position:])
@@ -109,6 +122,7 @@ class Salvage:
             self.add(round_)
 
     def _add_from_file(self, policy: Policy) -> None:
+        """Rebuild rounds from the blocks that follow the end of the log, until no further valid block is found."""
         log = self.log
         while True:
             chosen = self.evidence.read_round(log.last.end)
