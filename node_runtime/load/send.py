@@ -87,7 +87,7 @@ def _send_input(sender: Sender, first_time: int | None) -> int:
         for reply in sender.send(data, time.time_ns() // 1000 if first_time is None else first_time + written):
             if "line" in reply:
                 reply["line"] += line_count
-            print_json(reply)
+            print_json(dict(reply))
             if reply.get("retry"):
                 return 1
             written += reply["ok"]

@@ -25,14 +25,15 @@ from node_runtime.client.places import ClusterLocation, Locator
 from node_runtime.client.session import Message, Session
 from node_runtime.client.sockets import Sockets, wait
 from node_runtime.client.writer import WINDOW, LogSettings, Writer, prune_histories
-from node_runtime.load.bad_lines import describe_bad_line
+from node_runtime.load.bad_lines import LineProblem, describe_bad_line
+from node_runtime.load.replies import Reply, SendFailure, describe_ack, describe_refusal
 from node_runtime.protocol.blocks import SEND_SESSION_PREFIX, find_text_problem
 
 _LONG_HISTORY = 256 * 1024  # bytes
 _PATIENCE_S = 3.0  # how long the first node gets to start
 _SIGNAL_POLL_S = 0.2  # Windows notices Ctrl-C only between two waits
 
-Replies = list[dict[str, Any]]
+Replies = list[Reply]
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,20 +68,20 @@ class LineBatch:
         self.line_count = data.count(b"\n")
         self.messages: list[Message] = []
         self.message_lines: list[int] = []  # the line of each message
-        self._refusals: Replies = []
+        self._problems: dict[int, LineProblem] = {}  # by the number of the invalid line
         for number, line in enumerate(data.decode(errors="surrogateescape").split("\n")[:-1], 1):
             text = line.rstrip("\r")
             if find_text_problem(text) is None:
                 self.messages.append(Message(text, first_time + len(self.messages)))
                 self.message_lines.append(number)
             else:
-                self._refusals.append({"line": number, "code": "bad_text", "retry": False, **describe_bad_line(text)})
+                self._problems[number] = describe_bad_line(text)
 
-    def list_replies(self, session: str, failure: dict[str, Any] | None) -> Replies:
+    def list_replies(self, session: str, failure: SendFailure | None) -> Replies:
         """Return a reply for each line that is invalid or written, and then the `failure`, if there is one."""
-        replies = [{"ok": False, "session": session, **refusal} for refusal in self._refusals]
-        replies += (_describe_ack(message) for message in self.messages if message.node is not None)
-        return replies if failure is None else [*replies, failure]
+        replies = [describe_refusal(session, line, problem) for line, problem in self._problems.items()]
+        replies += (describe_ack(message) for message in self.messages if message.node is not None)
+        return replies if failure is None else [*replies, failure.to_reply()]
 
 
 class _SendSession(Session):
@@ -162,8 +163,8 @@ class Sender:
         batch = LineBatch(data, first_time)
         return batch.list_replies(session_name, self.deliver(batch))
 
-    def deliver(self, batch: LineBatch) -> dict[str, Any] | None:
-        """Append the messages of a batch. If some are not acknowledged, return a reply that says why.
+    def deliver(self, batch: LineBatch) -> SendFailure | None:
+        """Append the messages of a batch. Return None if all of them are acknowledged, and otherwise the reason.
 
         Nothing more may be sent then, or after a KeyboardInterrupt: it could overtake a message whose outcome is unknown.
         """
@@ -217,15 +218,10 @@ class Sender:
             if level >= logging.WARNING:
                 print(f"votesync: {text}", file=sys.stderr)  # noqa: T201 - not for the stream of replies
 
-    def _describe_failure(self, session: Session) -> dict[str, Any]:
+    def _describe_failure(self, session: Session) -> SendFailure:
         question = "is a majority of the nodes running? If it is gone for good, see `votesync recover`"
         code, why = session.last_rejection or ("unknown", f"no ack in {self._timeout:g} s; {question}")
         if session.error is not None:
             code, why = "unknown", str(session.error)
         pending = sum(1 for message in session.pending if not message.is_refused)
-        return {"ok": False, "session": session.name, "code": code, "error": why, "retry": True, "pending": pending}
-
-
-def _describe_ack(message: Message) -> dict[str, Any]:
-    position = {"round": message.round, "offset": message.offset, "node": message.node}
-    return {"ok": True, "session": message.session, "seq": message.seq, **position}
+        return SendFailure(session.name, code, why, pending)

@@ -11,7 +11,7 @@ from votesync_cli.chaos.plan import draw_chaos_plan, schedule_table
 from votesync_cli.chaos.results import ChaosResult, Counts, Outcome, TimelineRow, timeline_table
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.engines.base import NodeStatus, ServiceState
-from votesync_cli.commands import doctor, ps, send, status, wait
+from votesync_cli.commands import doctor, ps, status, wait
 from votesync_cli.commands.doctor import Check
 from votesync_cli.evidence.runs.results import RunSummary, run_details, run_listing
 from votesync_cli.evidence.runs.store import Run
@@ -20,6 +20,7 @@ from votesync_cli.lab.grade.card import ScenarioResult
 from votesync_cli.lab.grade.failure_report import FailureReport as Story
 from votesync_cli.lab.grade.judge import Grade, PromiseGrade
 from votesync_cli.lab.grade.promises import PROMISES
+from votesync_cli.operations.send_lines import describe_replies
 from votesync_cli.result import CommandResult, Result, Said
 from votesync_cli.verify.self_test import DamageTrial, trial_table
 from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict
@@ -187,7 +188,7 @@ def sample_results() -> dict[str, Result]:
             [ServiceState(f"client_{number + 1}", "client", number, "exited", exit_code=number) for number in (0, 1)],
             {"client_2": "no majority for 60 s"},
         ),
-        "send": send.describe_replies(
+        "send": describe_replies(
             (
                 {"ok": True, "session": "2", "seq": 3, "round": 12, "offset": 4410},
                 {"session": "2", "seq": 4, "error": "no majority"},

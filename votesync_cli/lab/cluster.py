@@ -1,4 +1,4 @@
-"""`Cluster`: a cluster in a `with` block, for programs and tests. Its methods are the commands of the command line.
+"""`Cluster`: a cluster in a `with` block, for programs and tests. Its methods do what the commands of the same names do.
 
 with Cluster(nodes=5) as cluster:
     with cluster.load(clients=5, messages=200):
@@ -19,41 +19,55 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable
 from itertools import count, islice
 from pathlib import Path
 from types import TracebackType
-from typing import Any
+from typing import Any, Literal, Unpack
 
 from node_runtime import platform
 from node_runtime.protocol.config import Address, LoadConfig, order_nodes_for_client, parse_peers
 from votesync_cli.advice import ProjectFlags, advise_for, format_command_line, quote_word
 from votesync_cli.chaos.inject import FaultDone
-from votesync_cli.cluster.engines.context import read_project
+from votesync_cli.cluster.engines.context import read_project, read_project_or_empty
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
 from votesync_cli.cluster.project.spec import project_name
-from votesync_cli.commands.down import down
 from votesync_cli.commands.options import ClusterOptions
-from votesync_cli.commands.ps import ps
-from votesync_cli.commands.send import send
-from votesync_cli.commands.status import status
-from votesync_cli.commands.tail import tail
-from votesync_cli.commands.up import up
-from votesync_cli.commands.verify import verify
-from votesync_cli.errors import CommandFailed, VotesyncError
+from votesync_cli.errors import VotesyncError, check_range
+from votesync_cli.evidence.runs.evidence import EvidenceOverrides
+from votesync_cli.evidence.runs.locate import find_evidence_source
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.lab.cluster_settings import ClusterSettings
 from votesync_cli.lab.load import Load
 from votesync_cli.operations.faults import heal_faults, start_fault
+from votesync_cli.operations.inspection import list_services, query_cluster
+from votesync_cli.operations.remove import remove_project
+from votesync_cli.operations.rows import (
+    Acknowledgement,
+    ServiceRow,
+    StatusRow,
+    build_service_row,
+    build_status_row,
+    sort_services,
+)
+from votesync_cli.operations.send_lines import send_text
 from votesync_cli.operations.services import apply_action
+from votesync_cli.operations.start import start_cluster
+from votesync_cli.operations.verification import verify_run
 from votesync_cli.progress import redirect_progress
 from votesync_cli.result import Said
 from votesync_cli.verify.verdict import Report
+from votesync_cli.views.start_summary import summarize_start
+from votesync_cli.views.tail.show import show_last_rounds
 
-Node = int | str  # an id, a service, or a role such as leader, follower, writer, minority, majority, all
+Node = int | str
+"""The id of a node, the name of its service, or a role: `leader`, `follower`, `writer`, `minority`, `majority` or `all`."""
 
 __tracebackhide__ = True  # pytest shows the line of the test, not of this module
-PROGRESS = logging.getLogger("votesync")  # what the command line prints on stderr
+PROGRESS = logging.getLogger("votesync")
+"""The logger that gets, at the level INFO, the progress that the command line prints on stderr."""
+_MAX_ROUNDS = 10**12
 
 
 class _TerminalBuffer(io.StringIO):
@@ -63,12 +77,47 @@ class _TerminalBuffer(io.StringIO):
         return True
 
 
-class Cluster:
-    """A cluster that starts with the `with` block and is removed at its end. Errors are those of `votesync_cli.errors`.
+class _OperationScope:
+    """Adapts the operations of a `with` block to a program: progress is logged, and an error shows its hint as a note.
 
-    `node` is the command of a custom node (docs/reference/node-contract.md). `options` are other options of `votesync up`, such
-    as `writer="winner"` or `election_min_ms=200`. The shared file and the evidence are kept in `directory`. Without one, they
-    are in a temporary directory, which is kept only if the block raises an exception.
+    This is a class because `contextlib.contextmanager` would restore the traceback that `__exit__` removes.
+    """
+
+    def __init__(self, global_options: GlobalOptions) -> None:
+        self._global_options = global_options
+        self._stack = contextlib.ExitStack()
+
+    def __enter__(self) -> GlobalOptions:
+        self._stack.enter_context(redirect_progress(PROGRESS.info))
+        self._stack.enter_context(advise_for(self._global_options.project_flags))
+        return self._global_options
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+        self._stack.close()
+        if isinstance(error, VotesyncError):
+            error.add_note(error.hint)
+            raise error.with_traceback(None) from None  # the message explains the error, so hide the frames of votesync
+
+
+class Cluster:
+    """A cluster that starts with the `with` block and is removed at its end.
+
+    Besides the errors that it lists, each method raises `EnvironmentFault` for a problem of the machine, such as a Docker
+    Engine that does not answer. The errors of `votesync_cli.errors` all derive from `VotesyncError`.
+
+    Args:
+        nodes: The number of nodes, from 1 to 64.
+        node: The command of a custom node (docs/reference/node-contract.md). By default, votesync's own node runs.
+        engine: What runs the nodes: `local` for processes, `docker` for containers, or another value of `--engine`.
+        directory: Where the shared file and the evidence are kept. The default is a temporary directory, which is kept only if
+            the block raises an exception.
+        options: Further settings, such as `writer="winner"` or `election_min_ms=200`. `ClusterSettings` lists them.
+
+    Attributes:
+        directory: The absolute path of the project's directory.
+
+    Raises:
+        TypeError: A keyword is unknown. The values of the settings are checked when the cluster starts.
     """
 
     def __init__(
@@ -78,7 +127,7 @@ class Cluster:
         *,
         engine: str = "local",
         directory: Path | str | None = None,
-        **options: Any,
+        **options: Unpack[ClusterSettings],
     ) -> None:
         self._guard: subprocess.Popen[bytes] | None = None
         self._loads: list[Load] = []
@@ -89,7 +138,7 @@ class Cluster:
         defaults: dict[str, Any] = {"clients": 0}
         if not compose_file.exists():
             defaults["rate"] = 0.0  # full speed: the default rate is slowed down for people who watch
-        self._options = ClusterOptions(nodes=nodes, node=node, **(defaults | options))
+        self._options = ClusterOptions(nodes=nodes, node=node, **{**defaults, **options})
 
     def __enter__(self) -> Cluster:
         self.up()
@@ -103,53 +152,75 @@ class Cluster:
             error.add_note(f"The run is kept: cd {quote_word(self.directory)} && {verify_line}")
 
     def up(self) -> Said:
-        """Start the cluster, or the parts of it that are down, and wait until it is ready."""
+        """Start the cluster, or the parts of it that are down, and wait until it is ready. The `with` block calls this method.
+
+        Returns:
+            The summary of `votesync up`. Its `facts` include `leader`, `nodes` and `output`.
+
+        Raises:
+            UsageError: A setting has an invalid value.
+            CommandFailed: A service could not be started.
+            TimedOut: The cluster did not become ready in time.
+        """
         return self._start_cluster()
 
     def _prepare_directory(self) -> None:
         self.directory.mkdir(parents=True, exist_ok=True)
 
-    def _start_cluster(self, **arguments: Any) -> Said:
+    def _start_cluster(self, *, wait: bool = True) -> Said:
         is_new = self._guard is None
         try:
             self._prepare_directory()
             self._guard = self._guard or self._start_guard()
-            started: Said = self._call(up, self._options, **arguments)
+            with _OperationScope(self._global_options) as options:
+                return summarize_start(start_cluster(options, self._options, wait=wait))
         except BaseException:
-            if is_new:  # `up` has rolled its changes back
+            if is_new:  # `start_cluster` has rolled its changes back
                 self._remove_temporary_directory()
                 self._release_guard()
             raise
-        return started
 
     def close(self, *, keep: bool | None = None) -> None:
-        """Remove the cluster.
+        """Stop all loads, and remove the cluster. The end of the `with` block calls this method.
 
-        With `keep`, the run is recorded (`votesync runs`). Without it, a temporary directory is removed too. The
-        default is to keep the run if a directory was given.
+        Args:
+            keep: Whether to record the run for `votesync runs`. If it is False, a temporary directory is removed too. By
+                default, the run is kept if the cluster was given a `directory`.
         """
         if keep is None:
             keep = not self._is_temporary
         for load in self._loads:  # or else its clients would find the next cluster that gets these ports
             load.stop()
-        self._call(down, keep=keep)
+        with _OperationScope(self._global_options) as options:
+            remove_project(options, read_project_or_empty(options), record=keep)
         if not keep:
             self._remove_temporary_directory()
         self._release_guard()
 
     # --- messages ---
 
-    def send(self, text: str, node: Node | None = None, *, failover: bool = True, timeout: float = 30.0) -> Mapping[str, Any]:
-        """Append a line, through `node` if given. Return the acknowledgement: `session`, `seq`, `round`, `offset`.
+    def send(self, text: str, node: Node | None = None, *, failover: bool = True, timeout: float = 30.0) -> Acknowledgement:
+        """Append a message in a new session, and wait until it is in the file.
 
-        Raises: CommandFailed if there is none within `timeout` seconds.
+        Args:
+            text: The message. If the text has several lines, each line becomes a message.
+            node: The id, service name or role of the node to send through. If several nodes have the role, or if no node is
+                given, the first one that runs is used.
+            failover: Whether to try the other nodes if that node does not answer.
+            timeout: How many seconds to wait for an acknowledgement.
+
+        Returns:
+            The acknowledgement of the first line.
+
+        Raises:
+            UsageError: There is no such node.
+            CommandFailed: No suitable node is running, a line is invalid, or a line was not acknowledged in time. In the last
+                case, the line may still be written.
+            Interrupted: The user pressed Ctrl-C while the message was being sent.
         """
         name = None if node is None else str(node)
-        (answer,) = self._call(send, [text], node=name, failover=failover, timeout=timeout)
-        if answer.exit_code:
-            raise CommandFailed(answer.errors[0], "See `status()`.")
-        acknowledgement: Mapping[str, Any] = answer.rows[0]
-        return acknowledgement
+        with _OperationScope(self._global_options) as options:
+            return send_text(options, text, name, failover=failover, timeout=timeout)
 
     def load(
         self,
@@ -161,11 +232,18 @@ class Cluster:
         text: str = "{seq}",
         timeout: float = 60.0,
     ) -> Load:
-        """Return clients for a `with` block. Each sends `messages` messages, or with None until the block ends.
+        """Prepare clients that send during a `with` block. Each starts at a different node, and fails over to the others.
 
-        `rate` is in messages per second and client (0: no limit), and `in_flight` is how many may be
-        unacknowledged. Each client starts at a different node and fails over to the others. `timeout` is how many
-        seconds to wait for the last acknowledgements after the block.
+        Args:
+            clients: The number of clients.
+            messages: How many messages each client sends. With None, the clients send until the block ends.
+            in_flight: How many messages of a client may be unacknowledged at a time.
+            rate: How many messages each client sends per second; 0 means no limit.
+            text: The text of each message. `{seq}` is replaced by the number of the message.
+            timeout: How many seconds to wait for the last acknowledgements at the end of the block.
+
+        Returns:
+            The clients, which start when their `with` block is entered.
         """
         project = read_project(self._global_options)
         peers = self.peers
@@ -190,47 +268,133 @@ class Cluster:
     # --- faults ---
 
     def kill(self, *which: Node) -> list[int]:
-        """Kill nodes with SIGKILL. Return their ids, as the methods below do."""
+        """Kill nodes with SIGKILL.
+
+        Args:
+            which: The ids, service names or roles of the nodes, such as `0` or `"leader"`.
+
+        Returns:
+            The ids of the nodes that were killed.
+
+        Raises:
+            UsageError: There is no such node.
+            CommandFailed: No node has the role, or the node is already down.
+        """
         return self._apply_action("kill", which)
 
     def stop(self, *which: Node) -> list[int]:
-        """Stop nodes with SIGTERM."""
+        """Stop nodes with SIGTERM. A leader first hands its leadership over.
+
+        Args:
+            which: The ids, service names or roles of the nodes, such as `0` or `"leader"`.
+
+        Returns:
+            The ids of the nodes, including those that were already down.
+
+        Raises:
+            UsageError: There is no such node.
+            CommandFailed: No node has the role.
+        """
         return self._apply_action("stop", which)
 
     def start(self, *which: Node) -> list[int]:
-        """Start nodes that were stopped or killed."""
+        """Start nodes that were stopped or killed.
+
+        Args:
+            which: The ids, service names or roles of the nodes, such as `0` or `"leader"`.
+
+        Returns:
+            The ids of the nodes, including those that were already running.
+
+        Raises:
+            UsageError: There is no such node.
+            CommandFailed: No node has the role, the node is paused, or it exits at once.
+        """
         return self._apply_action("start", which)
 
     def restart(self, *which: Node) -> list[int]:
-        """Stop nodes and start them again."""
+        """Stop nodes and start them again.
+
+        Args:
+            which: The ids, service names or roles of the nodes, such as `0` or `"leader"`.
+
+        Returns:
+            The ids of the nodes that were restarted.
+
+        Raises:
+            UsageError: There is no such node.
+            CommandFailed: No node has the role, the node is paused, or it exits at once.
+        """
         return self._apply_action("restart", which)
 
     def pause(self, *which: Node) -> list[int]:
-        """Suspend nodes."""
+        """Suspend nodes. Their connections stay open, but they answer nothing.
+
+        Args:
+            which: The ids, service names or roles of the nodes, such as `0` or `"leader"`.
+
+        Returns:
+            The ids of the nodes, including those that were already paused.
+
+        Raises:
+            UsageError: There is no such node.
+            CommandFailed: No node has the role, or the node is down.
+        """
         return self._apply_action("pause", which)
 
     def unpause(self, *which: Node) -> list[int]:
-        """Resume paused nodes."""
+        """Resume paused nodes.
+
+        Args:
+            which: The ids, service names or roles of the nodes, such as `0` or `"leader"`.
+
+        Returns:
+            The ids of the nodes, including those that were not paused.
+
+        Raises:
+            UsageError: There is no such node.
+            CommandFailed: No node has the role, or the node is down.
+        """
         return self._apply_action("unpause", which)
 
     def fault(self, words: str, *, seconds: float | None = None, seed: int | None = None) -> FaultDone:
-        """Inject a fault in the syntax of `votesync fault`: `partition 0,1/2,3,4`, `delay leader 80ms`, `drop 10%`.
+        """Inject a fault, and return without waiting for its end.
 
-        It is healed after `seconds`; `seed` repeats the same random choices.
+        Args:
+            words: The arguments of `votesync fault`, such as `partition 0,1/2,3,4`, `delay leader 80ms` or `drop 10%`.
+            seconds: After how many seconds the fault heals. By default, it lasts until `heal` is called.
+            seed: A number that makes the fault's random choices repeatable.
+
+        Returns:
+            Which nodes have the fault, and which nodes were not reached.
+
+        Raises:
+            UsageError: The words describe no fault.
+            CommandFailed: The cluster allows no faults, or a node refuses this one.
         """
-        done: FaultDone = self._call(start_fault, shlex.split(words), seconds, seed)
-        return done
+        with _OperationScope(self._global_options) as options:
+            return start_fault(options, shlex.split(words), seconds, seed)
 
     def heal(self, *kinds: str) -> FaultDone:
-        """Heal all faults, or only some kinds of them."""
-        done: FaultDone = self._call(heal_faults, kinds)
-        return done
+        """Heal faults. It is not an error if there are none.
+
+        Args:
+            kinds: The kinds of faults to heal, such as `partition` or `delay`. By default, all faults are healed.
+
+        Returns:
+            Which nodes were reached, and whether there was anything to heal.
+
+        Raises:
+            UsageError: A kind is unknown.
+        """
+        with _OperationScope(self._global_options) as options:
+            return heal_faults(options, kinds)
 
     # --- inspection ---
 
     @property
     def addresses(self) -> dict[int, str]:
-        """Where each node accepts clients: its id -> `host:port`."""
+        """The `host:port` at which each node accepts clients, by the id of the node."""
         return {row["id"]: row["client_address"] for row in self.ps() if row["role"] == "node" and row["client_address"]}
 
     @property
@@ -238,9 +402,15 @@ class Cluster:
         """Like `addresses`, but as `Address` objects for votesync's own clients."""
         return parse_peers("NODES", ",".join(f"{node}={address}" for node, address in self.addresses.items()))
 
-    def ps(self) -> list[Mapping[str, Any]]:
-        """Return the services: their `role`, `id`, `state`, `client_address`, `pid`, …"""
-        return list(self._call(ps).rows)
+    def ps(self) -> list[ServiceRow]:
+        """Ask the engine which services exist.
+
+        Returns:
+            A row for each service. The nodes come first, in the order of their ids.
+        """
+        with _OperationScope(self._global_options) as options:
+            found = list_services(options)
+        return [build_service_row(found.project, found.engine, service) for service in sort_services(found.services)]
 
     @property
     def output(self) -> Path:
@@ -252,35 +422,55 @@ class Cluster:
         """The directory for the histories of clients (docs/reference/file-formats.md), which `verify` reads."""
         return read_project(self._global_options).shared_dir / HISTORY_DIR
 
-    def status(self) -> list[Mapping[str, Any]]:
-        """Return what each node reports: its `role`, `term`, `leader`, `decided` rounds, …"""
-        return list(self._call(status).rows)
+    def status(self) -> list[StatusRow]:
+        """Ask each node for its role, its term and its progress.
 
-    def tail(self, last: int = 20) -> str:
-        """Return the votes on the last rounds, as `votesync tail` prints them on this terminal."""
-        with contextlib.redirect_stdout(_TerminalBuffer()) as printed:
-            self._call(tail, follow=False, last=str(last))
+        Returns:
+            A row for each node. In the row of a node that does not answer, `reachable` is False.
+
+        Raises:
+            UsageError: The directory has no project, because the cluster was never started.
+        """
+        with _OperationScope(self._global_options) as options:
+            found = query_cluster(options)
+        return [build_status_row(found.project.name, node) for node in found.nodes]
+
+    def tail(self, last: int | Literal["all"] = 20) -> str:
+        """Describe the votes on the last rounds.
+
+        Args:
+            last: How many rounds to show, or `all`.
+
+        Returns:
+            The text that `votesync tail --no-follow` prints on this terminal, without colors.
+
+        Raises:
+            UsageError: The number of rounds is negative.
+        """
+        rounds = None if last == "all" else int(last)
+        with _OperationScope(self._global_options) as options, contextlib.redirect_stdout(_TerminalBuffer()) as printed:
+            check_range("last", rounds or 0, 0, _MAX_ROUNDS)
+            show_last_rounds(options, rounds)
         return printed.getvalue()
 
     def verify(self) -> Report:
-        """Check the shared file against all evidence."""
-        report: Report = self._call(verify)
-        return report
+        """Check the shared file against all evidence: the histories, the vote logs and the journals.
 
-    # --- running commands ---
+        Returns:
+            The verdict on each rule. A broken rule raises no error: it is listed in the report's `failed`.
 
-    def _call(self, command: Callable[..., Any], *args: Any, **options: Any) -> Any:
-        """Call a command's function and return its result. An iterator of results becomes a list."""
-        try:
-            with redirect_progress(PROGRESS.info), advise_for(self._global_options.project_flags):
-                outcome = command(self._global_options, *args, **options)
-                return list(outcome) if isinstance(outcome, Iterator) else outcome
-        except VotesyncError as error:
-            error.add_note(error.hint)
-            raise error.with_traceback(None) from None  # the message says it all; hide our frames
+        Raises:
+            Inconclusive: There is no file to check.
+        """
+        with _OperationScope(self._global_options) as options:
+            return verify_run(options, find_evidence_source(options, None, needs_votes=False), EvidenceOverrides())
 
-    def _apply_action(self, command: str, which: Iterable[Node]) -> list[int]:
-        return [int(result.facts["id"]) for result in self._call(apply_action, command, [str(node) for node in which])]
+    # --- helpers ---
+
+    def _apply_action(self, action: str, which: Iterable[Node], *, check: bool = True) -> list[int]:
+        with _OperationScope(self._global_options) as options:
+            results = apply_action(options, action, [str(node) for node in which], check=check)
+            return [int(result.facts["id"]) for result in results]
 
     def _start_guard(self) -> subprocess.Popen[bytes]:
         """Start a process that removes the cluster if this process dies without doing so.

@@ -25,7 +25,6 @@ from votesync_cli.evidence.votelog.activity import ActivityReader, PrintedLine
 from votesync_cli.evidence.votelog.sections import read_sections
 from votesync_cli.lab.cluster import Cluster, Node
 from votesync_cli.lab.work_dirs import copy_folder, link_surroundings
-from votesync_cli.operations.services import apply_action
 
 _MAX_LINE = 1 << 20  # bytes
 _TAIL_BYTES = 4096
@@ -151,8 +150,7 @@ class TemporaryCluster(Cluster):
 
     def start(self, *which: Node) -> list[int]:
         """Start nodes without waiting for them. If one exits at once, that is for the caller to notice and to judge."""
-        results = self._call(apply_action, "start", [str(node) for node in which], check=False)
-        return [int(result.facts["id"]) for result in results]
+        return self._apply_action("start", which, check=False)
 
     def start_paused(self, node: int) -> None:
         """Start a node, and pause it before its program has got far. Raises: VotesyncError."""

@@ -1,4 +1,7 @@
-"""Counts what became of each line that `send` has read, and says so when it ends early. No I/O."""
+"""Counts which of the lines that `send` has read are written, and words the summary for a `send` that ends early.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ from votesync_cli.result import plural
 
 @dataclass(frozen=True, slots=True)
 class RepeatedOptions:
-    """The options that a `send` needs to continue this one, apart from the session and the number."""
+    """The options that the user has to repeat to continue an interrupted `send`, apart from --session and --number."""
 
     access: Path | None = None
     encoding: str | None = None
@@ -22,32 +25,33 @@ class RepeatedOptions:
 
 
 class SendAccount:
-    """The lines of one run of `send`. They are counted from 1, including those that are refused."""
+    """Tracks the outcome of each line in one run of `send`. Line numbers start at 1, and refused lines have a number too."""
 
     def __init__(self, job: SendJob, options: RepeatedOptions) -> None:
-        self.line_count = 0  # that were read
+        self.line_count = 0  # how many lines were read
         self._job = job
         self._options = options
         self._session = job.session
-        self._written = 0  # messages before `_open`
+        self._written = 0  # how many messages were acknowledged before the first message of `_open`
         self._last_written_line = 0
-        self._open: Sequence[tuple[int, Message]] = ()  # the messages from the first one that is not acknowledged, with lines
+        # The first message that is not acknowledged and all later messages, each with its line number.
+        self._open: Sequence[tuple[int, Message]] = ()
 
     @property
     def written(self) -> int:
-        """How many lines are written, up to the first one whose outcome is open."""
+        """How many lines are written. The count stops at the first message that is not acknowledged."""
         self._settle()
         return self._written
 
     @property
     def session(self) -> str:
-        """The session of the last line that is written. It changes if another writer has the name."""
+        """The session of the last written line. The sender moves to a new session if another writer uses the same name."""
         self._settle()
         return self._session
 
     @property
     def next_time(self) -> int | None:
-        """The time of the first line that is not written, if the user has set that of the very first."""
+        """The timestamp for the first line that is not written yet, or None if the user has not given --time."""
         return None if self._options.time is None else self._options.time + self.written
 
     @property
@@ -56,7 +60,7 @@ class SendAccount:
         return bool(self.written or self._list_uncertain())
 
     def add(self, batch: LineBatch) -> None:
-        """Count a batch, before it is sent. The account follows what happens to its messages."""
+        """Add a batch before it is sent. The sender updates the batch's messages, and the account reads their state later."""
         self._settle()
         lines = (self.line_count + line for line in batch.message_lines)
         self._open = [*self._open, *zip(lines, batch.messages, strict=True)]
@@ -70,9 +74,9 @@ class SendAccount:
         return f"{plural(self._written, 'line')} {verb} written, up to line {self._last_written_line}"
 
     def describe_rest(self, *, has_ended: bool, has_partial_line: bool) -> list[str]:
-        """Return sentences on the lines that may be written, those that are not, and how to continue.
+        """Return sentences that say which lines may be written, which lines were not sent, and how to continue.
 
-        The arguments say whether the input was read to its end, and whether a line was read only in part.
+        `has_ended` says whether the input was read to its end, and `has_partial_line` whether a line was read only in part.
         """
         self._settle()
         uncertain = self._list_uncertain()
@@ -93,6 +97,7 @@ class SendAccount:
         return [" ".join(sentences), self._advise(next_line, is_uncertain=bool(uncertain))]
 
     def _settle(self) -> None:
+        """Remove the acknowledged messages from the start of `_open`, and count them as written."""
         count = next((index for index, (_, message) in enumerate(self._open) if message.node is None), len(self._open))
         if count:
             self._last_written_line, last = self._open[count - 1]
@@ -101,6 +106,7 @@ class SendAccount:
             self._open = self._open[count:]
 
     def _list_uncertain(self) -> list[int]:
+        """Return the line numbers of the messages in `_open` that were sent and not refused, so that they may be written."""
         return [line for line, message in self._open if message.seq and not message.is_refused]
 
     def _advise(self, next_line: int, *, is_uncertain: bool) -> str:
@@ -125,7 +131,11 @@ class SendAccount:
         return f"To continue without duplicates, pass the input from line {next_line} on to {format_command(words)}."
 
     def _can_repeat(self, sent: Sequence[Message]) -> bool:
-        """Return whether the open messages that were sent are the first ones, with known numbers that no other writer took."""
+        """Return whether `send --number` would give each message in `sent` the sequence number that it already has.
+
+        For that, the messages have to be the first unacknowledged ones, and their numbers have to be known and consecutive.
+        None of the messages may be refused, because another writer may then have taken its number.
+        """
         for index, message in enumerate(sent):
             is_in_place = message is self._open[index][1] and message.seq == sent[0].seq + index
             if not is_in_place or message.is_refused or message.seq < 1:

@@ -9,19 +9,23 @@ from __future__ import annotations
 import contextlib
 import socket
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Protocol
 
 from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials, read_access
 from node_runtime.client.places import ClusterLocation, locate
 from node_runtime.client.queries import IdentityQuery
 from node_runtime.client.sockets import TunnelAddress, run_query
 from node_runtime.errors import NodeError
+from node_runtime.load.replies import SendFailure
 from node_runtime.load.sender import LineBatch, Replies, Sender, SendJob
 from node_runtime.protocol.config import parse_peers
 from node_runtime.tls import TlsError, client_context
 from votesync_cli.advice import format_command
+from votesync_cli.chaos.fault_parser import ROLES
+from votesync_cli.chaos.inject import resolve_role
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.engines.cluster_id import read_cluster_id
 from votesync_cli.cluster.engines.context import running_nodes
@@ -40,10 +44,13 @@ ProjectOpener = Callable[[], contextlib.AbstractContextManager[tuple[Engine, Com
 
 
 class Route(Protocol):
-    """Sends the batches of one job; see `Sender`."""
+    """A way to the nodes, over which one run of `send` delivers all of its batches."""
 
-    def deliver(self, batch: LineBatch) -> dict[str, Any] | None: ...
-    def close(self) -> None: ...
+    def deliver(self, batch: LineBatch) -> SendFailure | None:
+        """Append the messages of a batch. Return None if all of them are acknowledged, and otherwise the reason."""
+
+    def close(self) -> None:
+        """End the session, and close the connections."""
 
 
 def open_access_route(file: Path, node: str | None, job: SendJob, *, failover: bool) -> Route:
@@ -74,10 +81,23 @@ def _open_listed_route(
     return Sender(job, choose_nodes(location), lambda: choose_nodes(find()))
 
 
-class ProjectRoute:
-    """The route to a project's nodes, beginning with `node` or else the first running one. Its first batch looks for them.
+def _find_node(engine: Engine, project: ComposeProject, text: str) -> Service:
+    """Return the node that an id, a name or a role selects. Of several nodes with the role, return the first one that runs.
 
-    While no node answers, it calls `reopen`, because the compose file, the keys and the engine may have changed.
+    Raises: UsageError for an unknown node; CommandFailed if no node has the role.
+    """
+    if text not in ROLES:
+        return project.find_node(text)
+    matching = [project.find_node(str(node)) for node in resolve_role(engine, project, text)]
+    running = running_nodes(engine, project)
+    return next((node for node in matching if node in running), matching[0])
+
+
+class ProjectRoute:
+    """The route to the nodes of a project. It looks for their addresses when the first batch is delivered.
+
+    The route begins with `node`, which is an id, a name or a role, or else with the first running node. While no node answers,
+    the route calls `reopen` to read the project again, because the compose file, the keys and the engine may have changed.
     """
 
     def __init__(
@@ -92,21 +112,24 @@ class ProjectRoute:
     ) -> None:
         self._engine = engine
         self._project = project
-        self._preferred = project.find_node(node) if node is not None else None
+        self._preferred = _find_node(engine, project, node) if node is not None else None
         self._job = job
         self._failover = failover
         self._reopen = reopen
         self._reopened = contextlib.ExitStack()
         self._route: Route | None = None
-        self._problem = ""  # why the last search or the last connection through the engine failed
+        self._problem = ""  # why the last search for the nodes or the last connection through the engine failed
 
-    def deliver(self, batch: LineBatch) -> dict[str, Any] | None:
-        """See `Sender`. Raises: CommandFailed if no node is running when the first batch comes, EnvironmentFault."""
+    def deliver(self, batch: LineBatch) -> SendFailure | None:
+        """Append the messages of a batch, as `Route.deliver` describes.
+
+        Raises: CommandFailed if no node is running when the first batch comes; EnvironmentFault if the keys cannot be read.
+        """
         self._route = self._route or self._open_route()
         self._problem = ""
         failure = self._route.deliver(batch)
-        if failure is not None and failure["code"] == "unknown" and self._problem:
-            failure["hint"] = self._problem
+        if failure is not None and failure.code == "unknown" and self._problem:
+            return replace(failure, hint=self._problem)
         return failure
 
     def send(self, data: bytes, first_time: int) -> Replies:
@@ -125,18 +148,23 @@ class ProjectRoute:
             return CommandRoute(self._engine, self._project, self._choose_nodes, self._job)
         job = self._job
         if self._project.has_custom_nodes and job.is_new:
-            job = SendJob(job.session, 1, job.timeout)  # a node that reports a wrong last number must not cause new numbers
+            # Fix the sequence numbers. Otherwise a custom node that reports a wrong last number for the session would make the
+            # sender renumber its messages.
+            job = SendJob(job.session, 1, job.timeout)
         return Sender(job, self._locate_nodes(nodes), self._find_again)
 
     def _has_tunnels(self, nodes: Sequence[Service]) -> bool:
         try:
             self._engine.connect_to_node(self._project, nodes[0]).close()
-        except VotesyncError as error:  # the sender tries again, and tries the other nodes
+        except VotesyncError as error:  # after any error but NoTunnel, the sender tries this node and the others again
             return not isinstance(error, NoTunnel)
         return True
 
     def _find_again(self) -> ClusterLocation:
-        """Look for the nodes from the start. Raises: NodeError, upon which the sender keeps the location that it has."""
+        """Read the project again, and return where its nodes are now.
+
+        Raises: NodeError if the nodes cannot be found. The sender then keeps using the addresses that it has.
+        """
         try:
             if self._reopen is not None:
                 with contextlib.ExitStack() as stack:
@@ -176,7 +204,8 @@ class ProjectRoute:
             tunnels = tuple((node.id, TunnelAddress(node.name, 0, partial(self._open_tunnel, node))) for node in nodes)
             access = Access(project.cluster, tunnels, credentials._replace(cluster_id=first.cluster_id if first else None))
             if first is not None and first.is_misplaced:
-                return ClusterLocation(access)  # a history here may be about another file than the one beside it
+                # Keep no history. The node may write another file than the project's, and `verify` would miss the messages.
+                return ClusterLocation(access)
         history = self._engine.find_history_dir(project)
         with contextlib.suppress(EnvironmentFault):  # the writer warns that it cannot keep a history
             make_directory(history)
@@ -185,9 +214,10 @@ class ProjectRoute:
     def _find_direct_access(
         self, nodes: Sequence[Service], states: Mapping[str, ServiceState], credentials: Credentials
     ) -> Access | None:
-        """Return the nodes' addresses, if that of the first one leads to this cluster.
+        """Return the addresses at which this machine reaches the nodes without a tunnel, or None if there are none.
 
-        The ports of a remote Docker, for example, are not on this machine, where another cluster may have the same ones.
+        The first address is asked which cluster it belongs to. A remote Docker Engine, for example, publishes its ports on
+        another machine, and on this machine a different cluster may listen on the same port numbers.
         """
         cluster_id = read_cluster_id(self._project)
         addresses = {node.id: states[node.name].client_address if node.name in states else None for node in nodes}
@@ -195,7 +225,7 @@ class ProjectRoute:
             return None
         listed = tuple((node, parse_peers("nodes", f"0={address}")[0]) for node, address in addresses.items())
         access = Access(self._project.cluster, listed, credentials._replace(cluster_id=cluster_id))
-        with contextlib.suppress(NodeError):  # no answer
+        with contextlib.suppress(NodeError):  # no node answers at that address
             if run_query(IdentityQuery(), access._replace(nodes=listed[:1]), _PROBE_SECONDS):
                 return access
         return None
@@ -209,7 +239,7 @@ class ProjectRoute:
         return tunnel
 
     def _read_credentials(self, node: Service) -> Credentials:
-        """Return what a client of this node needs. Raises: EnvironmentFault, CommandFailed."""
+        """Return the TLS context and the token that a client of this node needs. Raises: EnvironmentFault, CommandFailed."""
         try:
             if self._engine.name in REMOTE_ENGINES:
                 from votesync_cli.cluster.project.certificates import authority_of
@@ -228,7 +258,10 @@ class ProjectRoute:
         return credentials
 
     def _read_node_file(self, node: Service, path: str) -> str:
-        """Return a file as the node sees it. If it is not mounted, or is another user's, a command beside the node reads it."""
+        """Return the content of the file that a node sees at `path`.
+
+        If the file is not mounted from this machine, or this user may not read it, `cat` reads it in the node's container.
+        """
         host_path = node.host_path(path)
         if host_path is not None:
             with contextlib.suppress(OSError):

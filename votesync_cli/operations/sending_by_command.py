@@ -1,4 +1,7 @@
-"""Sends to a swarm whose supervisors are of 0.5.0 or older. They cannot pass a connection on, only run a command to its end."""
+"""Sends lines to a swarm whose supervisors run votesync 0.5.0 or older.
+
+Such a supervisor cannot forward a connection to its node. It can only run a command, and return the output afterwards.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +10,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from node_runtime.client.session import Message
+from node_runtime.load.replies import SendFailure
 from node_runtime.load.sender import LineBatch, SendJob
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.base import Engine
@@ -14,13 +18,13 @@ from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import CommandFailed, EnvironmentFault, VotesyncError
 from votesync_cli.progress import print_progress
 
-UNKNOWN_NUMBER = -1  # of a message that a client has got, and numbers itself
-_MIN_LINES_PER_SECOND = 50  # a slower client counts as lost
+UNKNOWN_NUMBER = -1  # the sequence number of a message for which the remote client chooses the number
+_MIN_LINES_PER_SECOND = 50  # a remote client that sends more slowly is given up
 _STARTUP_SECONDS = 10.0
 
 
 class CommandRoute:
-    """Runs `client send` next to a node for each batch."""
+    """Sends each batch by running `client send` in the container of a node."""
 
     def __init__(
         self, engine: Engine, project: ComposeProject, choose_nodes: Callable[[], list[Service]], job: SendJob
@@ -30,12 +34,16 @@ class CommandRoute:
         self._choose_nodes = choose_nodes
         self._timeout = job.timeout
         self._session = job.session
-        self._first = 1 if job.is_new else job.first  # None if other writers may use the name, so the client has to choose
+        # The sequence number of the next message. It is None if other writers may use the session: the client then chooses it.
+        self._first = 1 if job.is_new else job.first
 
-    def deliver(self, batch: LineBatch) -> dict[str, Any] | None:
-        """See `Sender`. A client that is lost is run again next to another node, if the numbers of its lines are known.
+    def deliver(self, batch: LineBatch) -> SendFailure | None:
+        """Append the messages of a batch, as `Route.deliver` describes.
 
-        Raises: EnvironmentFault if the client's disk is full; CommandFailed or TimedOut if the last client is lost.
+        If the remote client fails, another client sends the batch from the container of the next node. That happens only if the
+        sequence numbers of the messages are known, because otherwise the messages could be written twice.
+
+        Raises: EnvironmentFault if the client's disk is full; CommandFailed or TimedOut if the last client fails too.
         """
         messages = batch.messages
         if not messages:
@@ -53,9 +61,9 @@ class CommandRoute:
         return self._run_client(last, nodes, messages)
 
     def close(self) -> None:
-        """Do nothing: each client has ended."""
+        """Do nothing, because the client of each batch has already exited."""
 
-    def _run_client(self, node: Service, nodes: Sequence[Service], messages: Sequence[Message]) -> dict[str, Any] | None:
+    def _run_client(self, node: Service, nodes: Sequence[Service], messages: Sequence[Message]) -> SendFailure | None:
         command = ["python", "-m", "node_runtime", "client", "send", f"--session={self._session}", f"--timeout={self._timeout}"]
         command += [f"--time={messages[0].time}", *(f"--node={other.id}={other.client_address}" for other in nodes)]
         if self._first is not None:
@@ -81,11 +89,11 @@ class CommandRoute:
         return None
 
 
-def _read_failure(reply: dict[str, Any]) -> dict[str, Any]:
+def _read_failure(reply: dict[str, Any]) -> SendFailure:
     """Return why a line was not acknowledged. Raises: EnvironmentFault or CommandFailed if the client itself has failed."""
     match reply:
         case {"event": "failed", "error": reason, "file": str(file)}:
             raise EnvironmentFault(f"Cannot write {file}: {reason}.", "Free some disk space and try again.")
         case {"event": "failed", "error": reason}:
             raise CommandFailed(f"Cannot send: {reason}.", f"See {format_command('status')}.")
-    return reply
+    return SendFailure(reply["session"], reply["code"], reply["error"], reply.get("pending"), reply["retry"])

@@ -1,14 +1,17 @@
 """`Cluster`, which programs and tests use: a cluster in a `with` block."""
 
 import signal
+import traceback
 
 import pytest
 
+import votesync
 from tests.e2e.local.cluster import processes_of
 from tests.support.cli import ROOT, python
 from tests.support.waiting import LIMIT, until
 from votesync_cli import Cluster
-from votesync_cli.errors import CommandFailed, TimedOut
+from votesync_cli.errors import CommandFailed, TimedOut, UsageError
+from votesync_cli.operations.rows import Acknowledgement, ServiceRow, StatusRow
 
 
 @pytest.mark.smoke
@@ -29,6 +32,37 @@ def test_a_cluster_is_loaded_broken_healed_and_verified(tmp_path):
     assert processes_of(tmp_path) == []
     assert (tmp_path / "shared_data" / "output.txt").stat().st_size == report.size
     assert "  rate: 0.0\n" in (tmp_path / "compose.yml").read_text("utf-8"), "clients of a program need not be watched"
+
+
+def test_a_dash_is_a_message_and_a_role_selects_the_node_to_send_through():
+    with Cluster(nodes=3) as cluster:
+        cluster.fault("hold")  # no election changes the roles on a busy machine
+        [leader] = [row["node"] for row in cluster.status() if row["role"] == "leader"]
+        assert cluster.send("-", node="leader", failover=False)["node"] == leader
+        assert cluster.send("--help", node="follower", failover=False)["node"] != leader
+        with votesync.open(cluster.directory) as log:
+            assert [entry.text for entry in log.read()] == ["-", "--help"]
+        [dead] = cluster.kill("minority")
+        assert cluster.send("hello", node="all", failover=False)["node"] != dead
+        with pytest.raises(CommandFailed, match="is not running"):
+            cluster.send("hello", node="minority", failover=False)
+
+
+def test_results_have_the_keys_that_their_types_declare():
+    with Cluster(nodes=1) as cluster:
+        assert cluster.send("hello").keys() == Acknowledgement.__required_keys__
+        assert cluster.ps()[0].keys() == ServiceRow.__required_keys__
+        assert cluster.status()[0].keys() == StatusRow.__annotations__.keys() - {"problem"}
+        assert "hello" in cluster.tail(1)
+        cluster.kill(0)
+        assert cluster.status()[0].keys() == StatusRow.__required_keys__ | {"problem"}
+
+
+def test_an_error_shows_its_hint_and_no_frames_of_the_operations(tmp_path):
+    with pytest.raises(UsageError) as raised:
+        Cluster(directory=tmp_path).status()
+    assert raised.value.__notes__ == [raised.value.hint]
+    assert all(frame.filename.endswith("cluster.py") for frame in traceback.extract_tb(raised.tb))
 
 
 def test_what_nobody_acknowledges_is_an_error():

@@ -6,8 +6,9 @@ import pytest
 
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.engines.base import NodeStatus, ServiceState
-from votesync_cli.commands import doctor, ps, send, status, wait
+from votesync_cli.commands import doctor, ps, status, wait
 from votesync_cli.commands.doctor import Check
+from votesync_cli.operations.send_lines import describe_replies
 from votesync_cli.progress import redirect_progress, track_progress
 from votesync_cli.result import CommandResult, Said, Table
 from votesync_cli.views.page import render_page_text
@@ -99,8 +100,8 @@ def test_send_fails_if_a_line_is_not_acknowledged():
     good = {"ok": True, "session": "s", "seq": 1, "round": 3, "offset": 77}
     old = {"ok": True, "session": "s", "seq": 2, "round": None, "offset": None}
     bad = {"ok": False, "session": "s", "error": "no majority"}
-    assert send.describe_replies([good, old]) == CommandResult(["s #1: round 3, byte 77", "s #2: written"], [good, old])
-    failed = send.describe_replies([good, bad])
+    assert describe_replies([good, old]) == CommandResult(["s #1: round 3, byte 77", "s #2: written"], [good, old])
+    failed = describe_replies([good, bad])
     assert failed.exit_code == 1
     assert failed.page == ["s #1: round 3, byte 77"]
     assert failed.errors == ("s: not acknowledged: no majority",)

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import chain
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from node_runtime import platform
@@ -16,7 +17,7 @@ from node_runtime.protocol.link_records import RECORD_START
 from node_runtime.protocol.votelog import decode
 from votesync_cli.advice import format_command_line
 from votesync_cli.cluster.engines.base import Engine, LogLine, NodeStatus
-from votesync_cli.cluster.engines.context import last_lines
+from votesync_cli.cluster.engines.context import last_lines, open_engine
 from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_reason
 from votesync_cli.cluster.engines.kept_logs import list_kept_logs
 from votesync_cli.cluster.engines.node_status import ask_node, query_node_statuses
@@ -25,6 +26,7 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.runs.evidence import RunEvidence
 from votesync_cli.evidence.runs.following import ClusterFollower, start_of_last_rounds
+from votesync_cli.evidence.runs.locate import find_evidence_source
 from votesync_cli.evidence.runs.logs import LogFiles
 from votesync_cli.evidence.runs.round_messages import ByteReader, read_from_files, read_from_project, read_messages
 from votesync_cli.evidence.votelog.events import ClusterEvent, LogReader
@@ -65,6 +67,18 @@ class DisplayOptions:
     keep: int | None
     follow: bool
     dense: bool | None
+
+
+def show_last_rounds(global_options: GlobalOptions, count: int | None) -> int:
+    """Print the project's last `count` rounds, or all of them for None, without waiting for new ones. Return the exit code."""
+    display = DisplayOptions(global_options, Selection(), count, follow=False, dense=None)
+    subject = find_evidence_source(global_options, None)
+    if isinstance(subject, Path):
+        return show_recorded_run(RunEvidence.from_recorded_run(subject), display)
+    assert isinstance(subject, ComposeProject)
+    with open_engine(global_options, subject) as engine:
+        kept = find_kept_logs(engine, subject)
+        return show_cluster(engine, subject, display) if kept is None else show_recorded_run(kept, display)
 
 
 def find_kept_logs(engine: Engine, project: ComposeProject) -> RunEvidence | None:

@@ -9,16 +9,17 @@ from hypothesis import strategies as st
 
 from node_runtime.errors import RECOVER_HINT
 from node_runtime.load.lines import LineSplitter
+from node_runtime.load.replies import SendFailure
 from node_runtime.load.sender import LineBatch, SendJob
-from votesync_cli.commands.send import describe_replies, send_lines
 from votesync_cli.errors import CommandFailed, Interrupted
 from votesync_cli.operations.input_lines import Transcoder
 from votesync_cli.operations.send_account import RepeatedOptions, SendAccount
+from votesync_cli.operations.send_lines import describe_replies, send_lines
 from votesync_cli.operations.stop_signals import StopRequest
 from votesync_cli.progress import redirect_progress
 
 NEW = SendJob("s", is_new=True)
-NO_ACK = {"ok": False, "session": "s", "code": "unknown", "error": "no ack", "retry": True}
+NO_ACK = SendFailure("s", "unknown", "no ack")
 
 
 def test_the_hint_of_a_node_without_a_majority_is_printed_once():
