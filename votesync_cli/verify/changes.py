@@ -1,8 +1,10 @@
-"""Finds a short list of changes that turns the decided file into another one, and checks that list before it is used.
+"""Finds a short list of changes that turns the decided file into the checked file, and tests that list before it is used.
 
-The longest sequence of messages that are in the decided order counts as unchanged, and what lies between them is a change.
-That is a guess: other edits may have the same result. So a list is returned only if it passes `_is_correct`. If there is
-none, `count_differences` has what is certain.
+The longest sequence of messages that are in the decided order counts as unchanged. A place between two of these messages where
+the files differ is called a gap, and each gap is explained as one or more changes.
+
+That explanation is a guess, because other edits may have the same result. So a list is returned only if it passes
+`_is_correct`. If no list passes, `count_differences` still says how many lines are missing and how many are surplus.
 """
 
 from __future__ import annotations
@@ -10,6 +12,7 @@ from __future__ import annotations
 from array import array
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from enum import StrEnum
 from itertools import chain, islice, pairwise
 from typing import NamedTuple
@@ -17,12 +20,12 @@ from typing import NamedTuple
 from votesync_cli.verify.findings import ZERO_BYTES
 from votesync_cli.verify.line_index import FOREIGN, MESSAGE_START, ComparedFiles, IndexedLines
 
-MAX_CHANGES = 10  # in one file
-_MAX_GAPS = 200  # between unchanged lines; many of them may be one change of the order
-_MAX_PAIRS = 20_000  # of lines that are compared to split a gap
-_MAX_SEARCHED_BYTES = 2_000_000_000  # the lost messages times the size of the foreign lines
-_COMPARED_BYTES = 200  # at each end of a line
-_MAX_JOINING_BYTES = 2  # that differ if lines were joined or split
+MAX_CHANGES = 10  # if a file has more changes, they are counted instead of listed
+_MAX_GAPS = 200  # this is higher than MAX_CHANGES, because one change of the order can leave many gaps
+_MAX_PAIRS = 20_000  # a gap is not split if that would compare more pairs of lines
+_MAX_SEARCHED_BYTES = 2_000_000_000  # limits the number of removed lines times the size of the text in which they are sought
+_COMPARED_BYTES = 200  # the similarity of two lines depends only on this many bytes at each of their ends
+_MAX_JOINING_BYTES = 2  # joining or splitting lines changes at most this many bytes
 
 
 class Cause(StrEnum):
@@ -34,17 +37,18 @@ class Cause(StrEnum):
     REPEATED = "repeated"
     SWAPPED = "swapped"
     MOVED = "moved"
-    WHITESPACE = "whitespace"  # at the ends of lines
+    WHITESPACE = "whitespace"  # only the whitespace at the ends of lines differs
     ENCODING = "encoding"
     TOO_SHORT = "too-short"
     TOO_LONG = "too-long"
-    DIFFERENT = "different"  # too much to say more
+    DIFFERENT = "different"  # the files differ, but the kind of change is not known
 
 
 class FileChange(NamedTuple):
-    """The file has the lines `now` where the lines `decided` should be. Both are indexes, which count from 0.
+    """The checked file has the lines `now` where it should have the lines `decided` of the decided file.
 
-    `original` is the index at which the file has repeated lines once more.
+    Both are ranges of line indexes, which count from 0. If the lines `now` repeat other lines of the checked file, `original`
+    is the index at which those other lines begin.
     """
 
     cause: Cause
@@ -54,9 +58,10 @@ class FileChange(NamedTuple):
 
 
 class Differences(NamedTuple):
-    """What is certain about a file that differs from line `first` on, an index.
+    """How many lines differ between the files. `first` is the index of the first line that differs.
 
-    `missing`, `foreign` and `repeated` count messages, and `other_missing` and `other_surplus` all other lines.
+    Of the `total` decided messages, the checked file lacks `missing`. It has `foreign` messages that were never decided, and
+    `repeated` extra copies of decided messages. `other_missing` and `other_surplus` count the lines that are not messages.
     """
 
     first: int
@@ -70,10 +75,19 @@ class Differences(NamedTuple):
     has_foreign_lines: bool
 
 
+@dataclass(slots=True)
+class _LineCounts:
+    """How many lines of one kind the checked file lacks, has too often, and has although they were never decided."""
+
+    missing: int = 0
+    repeated: int = 0
+    foreign: int = 0
+
+
 def find_changes(files: ComparedFiles, *, may_continue: bool) -> list[FileChange] | None:
     """Return all changes from the first line to the last, or None if no short list is correct.
 
-    With `may_continue`, more may have been decided than the decided file has. Raises: OSError.
+    With `may_continue`, the nodes may have decided further rounds after the end of the decided file. Raises: OSError.
     """
     gaps = list(islice(_find_gaps(files), _MAX_GAPS + 1))
     if len(gaps) > _MAX_GAPS:
@@ -90,28 +104,30 @@ def find_changes(files: ComparedFiles, *, may_continue: bool) -> list[FileChange
 
 
 def count_differences(files: ComparedFiles) -> Differences:
-    """Count what the file lacks and what it has too much, wherever it is."""
+    """Count the lines that the checked file lacks and the lines that it should not have, regardless of their positions."""
     now = files.now
     decided = files.decided
-    missing = [0, 0]  # other lines, and messages
-    surplus = [0, 0]
+    messages = _LineCounts()
+    other_lines = _LineCounts()
     for count, decided_count, is_message in zip(files.counts, files.decided_counts, decided.is_message, strict=True):
-        missing[is_message] += max(0, decided_count - count)
-        surplus[is_message] += max(0, count - decided_count)
-    foreign = [0, 0]
+        counts = messages if is_message else other_lines
+        counts.missing += max(0, decided_count - count)
+        counts.repeated += max(0, count - decided_count)
     for number, is_message in zip(now.numbers, now.is_message, strict=True):
-        foreign[is_message] += number == FOREIGN
+        if number == FOREIGN:
+            counts = messages if is_message else other_lines
+            counts.foreign += 1
     single = (number for number in now.numbers if files.is_unique_message(number) and files.counts[number] == 1)
     return Differences(
         first=_count_equal(now.numbers, decided.numbers),
         total=sum(decided.is_message),
-        missing=missing[True],
-        foreign=foreign[True],
-        repeated=surplus[True],
-        other_missing=missing[False],
-        other_surplus=surplus[False] + foreign[False],
+        missing=messages.missing,
+        foreign=messages.foreign,
+        repeated=messages.repeated,
+        other_missing=other_lines.missing,
+        other_surplus=other_lines.repeated + other_lines.foreign,
         is_reordered=any(left > right for left, right in pairwise(single)),
-        has_foreign_lines=any(foreign),
+        has_foreign_lines=messages.foreign + other_lines.foreign > 0,
     )
 
 
@@ -119,7 +135,7 @@ def count_differences(files: ComparedFiles) -> Differences:
 
 
 def _is_correct(files: ComparedFiles, changes: Sequence[FileChange]) -> bool:
-    """Return whether the changes turn the decided file into the other, and nothing that they remove is still in it."""
+    """Return whether the changes turn the decided file into the checked file, and the lines that they remove are gone."""
     result = array("i")
     position = 0
     for change in changes:
@@ -136,14 +152,18 @@ def _is_correct(files: ComparedFiles, changes: Sequence[FileChange]) -> bool:
         is_removal = change.cause in (Cause.DELETED, Cause.TOO_SHORT)
         removed = messages or (change.decided if is_removal else ())
         if any(files.decided.numbers[index] in new_numbers for index in removed):
-            return False  # it was moved
+            return False  # the line was moved, not removed
         if is_removal:
             lost += removed
     return _are_nowhere(files, lost, edits)
 
 
 def _are_nowhere(files: ComparedFiles, lines: Sequence[int], changes: Sequence[FileChange]) -> bool:
-    """Return whether these decided lines are known to be no part of a changed line, and the messages in no other line."""
+    """Return whether these decided lines are really gone from the checked file.
+
+    A line is not gone if its text is part of a changed line, as after two lines were joined. A message is not gone either if
+    the file has an identical one elsewhere. If the search would take too long, the result is False.
+    """
     if any(files.decided.is_message[index] and files.counts[files.decided.numbers[index]] for index in lines):
         return False
     new_text = b"".join(files.now.read(change.now) for change in changes) if lines else b""
@@ -157,7 +177,11 @@ def _are_nowhere(files: ComparedFiles, lines: Sequence[int], changes: Sequence[F
 
 
 def _find_gaps(files: ComparedFiles) -> Iterator[FileChange]:
-    """Yield the places where the files differ, between the messages that are in order. Only the last one may end alike."""
+    """Yield the gaps: the places where the files differ, between the messages that are in the decided order.
+
+    A gap does not include the equal lines with which its two sides end, unless it reaches the end of the files. For example,
+    both sides of that last gap may end with a round separator, and `_split_gap` decides whether it is the same separator.
+    """
     now = files.now.numbers
     decided = files.decided.numbers
     anchors = iter(_find_ordered_messages(files))
@@ -179,7 +203,7 @@ def _find_gaps(files: ComparedFiles) -> Iterator[FileChange]:
 
 def _find_ordered_messages(files: ComparedFiles) -> array[int]:
     """Return the indexes of a longest sequence of the file's messages that is in the decided order."""
-    ends = array("i")  # for each length, the lowest number with which such a sequence ends
+    ends = array("i")  # for each length, the lowest decided index with which an ordered sequence of that length ends
     end_indexes = array("i")
     previous = array("i", [-1]) * len(files.now)
     for index, number in enumerate(files.now.numbers):
@@ -204,13 +228,13 @@ def _slice(lines: IndexedLines, indexes: range) -> array[int]:
 
 
 def _count_equal(left: Sequence[int], right: Sequence[int]) -> int:
-    """Count the items at the start that are equal."""
+    """Return the length of the common prefix of two sequences."""
     different = (index for index, pair in enumerate(zip(left, right, strict=False)) if pair[0] != pair[1])
     return next(different, min(len(left), len(right)))
 
 
 def _trim_end(files: ComparedFiles, gap: FileChange) -> FileChange:
-    """Return a gap without the lines with which both sides end."""
+    """Return a gap without the lines at its end that are equal in both files."""
     same = _count_equal(_slice(files.now, gap.now)[::-1], _slice(files.decided, gap.decided)[::-1])
     return gap._replace(now=gap.now[: len(gap.now) - same], decided=gap.decided[: len(gap.decided) - same])
 
@@ -219,7 +243,10 @@ def _trim_end(files: ComparedFiles, gap: FileChange) -> FileChange:
 
 
 def _count_reordered_gaps(files: ComparedFiles, gaps: Sequence[FileChange]) -> int:
-    """Return how many of the first gaps together have the decided lines in another order; 0 if none do."""
+    """Return how many of the first gaps one change of the order explains, or 0 if the first gap has another cause.
+
+    For example, a block that was moved leaves two gaps: one where it is missing, and one where it is now.
+    """
     first = gaps[0]
     for count, last in enumerate(gaps, 1):
         if FOREIGN in _slice(files.now, last.now):
@@ -234,7 +261,7 @@ def _count_reordered_gaps(files: ComparedFiles, gaps: Sequence[FileChange]) -> i
 
 
 def _name_reordering(files: ComparedFiles, first: FileChange, last: FileChange) -> FileChange:
-    """Return the change for the lines from one gap to another, which are the decided ones in another order."""
+    """Return a swap or a move for the gaps from `first` to `last`, which together have the decided lines in another order."""
     shift = first.decided.start - first.now.start
     is_message = files.now.is_message
     lines = range(first.now.start, last.now.stop)
@@ -250,7 +277,10 @@ def _name_reordering(files: ComparedFiles, first: FileChange, last: FileChange) 
 
 
 def _split_gap(files: ComparedFiles, gap: FileChange, *, may_continue: bool) -> Iterator[FileChange]:
-    """Yield the parts of a gap: lines that resemble decided ones, and what was added, deleted or replaced between them."""
+    """Split a gap into separate changes.
+
+    Lines that resemble decided lines count as edited. The lines between them were added, deleted or replaced.
+    """
     if not gap.now or not gap.decided:
         yield gap
         return
@@ -270,7 +300,10 @@ def _split_gap(files: ComparedFiles, gap: FileChange, *, may_continue: bool) -> 
 
 
 def _is_one_edit(files: ComparedFiles, gap: FileChange) -> bool:
-    """Return whether a gap has lines that were joined or split, lost some bytes across them, or became zero bytes."""
+    """Return whether one edit explains a gap, although it may span several lines.
+
+    That is so if two lines were joined, a line was split, bytes around a line break were removed, or bytes became zeros.
+    """
     now = files.now.read(gap.now)
     if ZERO_BYTES.search(now):
         return True
@@ -282,7 +315,10 @@ def _is_one_edit(files: ComparedFiles, gap: FileChange) -> bool:
 
 
 def _split_at_pairs(files: ComparedFiles, gap: FileChange) -> Iterator[FileChange]:
-    """Yield what lies between the pairs of similar lines, and each run of pairs that are not equal."""
+    """Pair the lines of a gap with similar decided lines, and yield the changes that follow from those pairs.
+
+    Consecutive lines that differ from their partners are one change. So are consecutive lines that have no partner.
+    """
     line = gap.now.start
     decided_line = gap.decided.start
     run = 0  # the number of changed lines right before `line`
@@ -304,10 +340,14 @@ def _split_at_pairs(files: ComparedFiles, gap: FileChange) -> Iterator[FileChang
 
 
 def _pair_lines(files: ComparedFiles, gap: FileChange) -> Iterator[tuple[int, int]]:
-    """Yield the indexes of the pairs of lines, in order, that have the most bytes in common. Prefer early lines."""
+    """Yield pairs of a line's index and the index of the decided line that it resembles.
+
+    The pairs keep the order of both files, and together have as many bytes in common as possible. In a tie, earlier lines win.
+    """
     now = [files.now.read_line(index) for index in gap.now]
     decided = [files.decided.read_line(index) for index in gap.decided]
-    best = [[0] * (len(decided) + 1) for _ in range(len(now) + 1)]  # for the lines from these on
+    # best[row][column] is the highest total similarity of the lines now[row:] and decided[column:].
+    best = [[0] * (len(decided) + 1) for _ in range(len(now) + 1)]
     for row in reversed(range(len(now))):
         for column in reversed(range(len(decided))):
             paired = _measure_similarity(now[row], decided[column]) + best[row + 1][column + 1]
@@ -327,7 +367,7 @@ def _pair_lines(files: ComparedFiles, gap: FileChange) -> Iterator[tuple[int, in
 
 
 def _measure_similarity(left: bytes, right: bytes) -> int:
-    """Return how many bytes two lines share at their start and end; 0 if that is less than half of the shorter one."""
+    """Return how many bytes two lines share at their start and end; 0 if that is less than half of the shorter line."""
     shorter = min(len(left), len(right), 2 * _COMPARED_BYTES)
     start = _count_equal(left[:_COMPARED_BYTES], right[:_COMPARED_BYTES])
     end = _count_equal(left[-_COMPARED_BYTES:][::-1], right[-_COMPARED_BYTES:][::-1])
@@ -336,7 +376,7 @@ def _measure_similarity(left: bytes, right: bytes) -> int:
 
 
 def _name_change(files: ComparedFiles, change: FileChange, previous: FileChange | None) -> FileChange:
-    """Return the change with its cause."""
+    """Give a change that only adds lines or only removes lines its cause. Return any other change as it is."""
     if change.now and change.decided:
         return change
     follows_change = previous is not None and previous.now.stop == change.now.start
@@ -355,7 +395,11 @@ def _name_change(files: ComparedFiles, change: FileChange, previous: FileChange 
 
 
 def _move_to_block_start(files: ComparedFiles, change: FileChange) -> FileChange:
-    """Let added or deleted lines begin with the `Container` line before them instead of ending with an equal one."""
+    """Move added or deleted lines up by one line if they are whole blocks then.
+
+    If the first of two blocks of node 0 is deleted, the files first differ in its message. So that message and the second
+    `Container 0` line seem to be missing. The first `Container 0` line and the message are the same change, and a whole block.
+    """
     lines, indexes = (files.now, change.now) if change.now else (files.decided, change.decided)
     start = indexes.start
     if not (change.now.start and change.decided.start and lines.is_message[start]):
@@ -367,7 +411,7 @@ def _move_to_block_start(files: ComparedFiles, change: FileChange) -> FileChange
 
 
 def _find_original(files: ComparedFiles, added: range) -> int | None:
-    """Return the index at which the file has the added lines once more, if they include a message."""
+    """Return the index of another copy of the added lines; None if there is none, or they have no message."""
     wanted = _slice(files.now, added)
     message = next(files.now.find_messages(added), None)
     if message is None or FOREIGN in wanted:

@@ -63,7 +63,7 @@ def _move_run(source: Path, runs: Path) -> Path:
     target = store.create_run_directory(runs, store.now())
     for name, _ in store.walk_files(source):  # `shutil.copytree` fails where `chmod` is refused
         (target / name).parent.mkdir(parents=True, exist_ok=True)
-        copy_file(str(source / name), str(target / name))
+        copy_file(source / name, target / name)
     run = store.read_run(target)
     if run is not None:
         store.add_run(run)
