@@ -24,6 +24,7 @@ def test_the_laws_hold(first):
         )
         >= 5
     )
+    assert outcome.counts["law 4, exact"] >= 0.8 * outcome.counts["law 4, complete evidence"], "the floor for so few runs"
 
 
 def test_a_changed_last_round_fails_although_one_voter_has_no_journal():
@@ -77,11 +78,14 @@ MUTANTS = {
         "            newest.on_start(event)\n",
         "            evidence = VoteIndex() if event['node'] in newest.first_round_times else evidence\n",
     ),
+    "a single change gets no diagnosis": Mutant(4, "diagnosis.py", "is None or not found:", "is None or len(found) < 2:"),
+    "changes are only counted": Mutant(4, "changes.py", "if len(gaps) > _MAX_GAPS:", "if gaps:"),
 }
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("name", MUTANTS)
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=() if mutant.law == 4 else pytest.mark.long) for name, mutant in MUTANTS.items()]
+)
 def test_a_defect_of_the_checker_breaks_a_law(tmp_path, name):
     mutant = MUTANTS[name]
     shutil.copytree(ROOT / "votesync_cli", tmp_path / "votesync_cli", ignore=shutil.ignore_patterns("__pycache__"))

@@ -36,6 +36,10 @@ def main(arguments: list[str]) -> int:
                 print(line, flush=True)
             if any(f"breaks law {options.until}:" in line for line in outcome.broken):
                 break
+    printed = len(total.broken)
+    total.check_exact_share()
+    for line in total.broken[printed:]:
+        print(line)
     for name, count in sorted(total.counts.items()):
         print(f"{count:8,}  {name}")
     print(f"{len(total.broken)} broken laws; {time.monotonic() - started:.0f} s on {options.jobs} processes")

@@ -26,6 +26,7 @@ from tests.simulation.verdicts.recording import Recording, Run
 
 BLOCK = re.compile(rb"(?m)^Container \d+ \nMensagem: .*\n")
 _NUMBER = re.compile(rb',"line":\d+')
+_WALL_TIME = re.compile(rb'"ts":(\d+)')
 
 # --- incomplete evidence ---
 
@@ -106,6 +107,20 @@ def without_line_numbers(run: Run) -> Run:
 
     histories = tuple(log if _session_of(log) in rebooted else strip(log) for log in run.histories)
     return replace(run, histories=histories, votes=tuple(map(strip, run.votes)))
+
+
+def with_set_clock(run: Run, rng: Random) -> Run:
+    """Return the evidence as if the wall clocks had been set forward or back by hours, between any two lines."""
+
+    def set_clock(log, probability):
+        hours = 0
+        for line in log:
+            if rng.random() < probability:
+                hours = rng.randrange(24)
+            yield _WALL_TIME.sub(lambda match, hours=hours: b'"ts":%d' % (int(match[1]) + 3600 * hours), line)
+
+    histories = tuple(list(set_clock(log, 0.5)) for log in run.histories)
+    return replace(run, histories=histories, votes=tuple(list(set_clock(log, 0.05)) for log in run.votes))
 
 
 def _session_of(history: list[bytes]) -> str:
@@ -220,21 +235,26 @@ CAUSES = {
 FILE_CORRUPTIONS = tuple(CAUSES)
 
 
-def first_different_line(data: bytes, other: bytes) -> int:
-    pairs = zip_longest(data.split(b"\n"), other.split(b"\n"))
-    return next(number for number, (left, right) in enumerate(pairs, 1) if left != right)
+def find_first_difference(data: bytes, original: bytes) -> int:
+    """Return the offset of the first byte that differs, or that only one of the files has."""
+    return next(offset for offset, (left, right) in enumerate(zip_longest(data, original)) if left != right)
 
 
-def lacks_copy_of_message(data: bytes, original: bytes) -> bool:
-    """Whether a message that was sent several times with the same time is still there, but less often."""
-    lines = Counter(data.split(b"\n"))
-    return any(line.startswith(b"Mensagem") and line in lines for line in Counter(original.split(b"\n")) - lines)
+def list_first_lines(data: bytes, original: bytes) -> set[int]:
+    """Return the number of the first line that differs. If that line is a message, add the `Container` line of its block."""
+    lines = original.split(b"\n")
+    index = next(index for index, (left, right) in enumerate(zip_longest(data.split(b"\n"), lines)) if left != right)
+    is_message = lines[index].startswith(b"Mensagem")
+    return {index, index + 1} if is_message else {index + 1}
 
 
-def is_repeated_message(data: bytes, number: int) -> bool:
-    """Whether the line with this number is a message that was sent several times with the same time."""
-    lines = data.split(b"\n")
-    return lines[number - 1].startswith(b"Mensagem") and lines.count(lines[number - 1]) > 1
+def touches_identical_messages(data: bytes, original: bytes) -> bool:
+    """Whether a message that was decided several times is the first that differs, or has lost some of its copies."""
+    lines = original.split(b"\n")
+    counts = Counter(data.split(b"\n"))
+    first = lines[max(list_first_lines(data, original)) - 1]
+    identical = {line: count for line, count in Counter(lines).items() if line.startswith(b"Mensagem") and count > 1}
+    return first in identical or any(0 < counts[line] < count for line, count in identical.items())
 
 
 def _is_promised(segment: Path, start: int) -> bool:

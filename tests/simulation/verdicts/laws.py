@@ -1,9 +1,10 @@
 """Four laws that hold for every verdict, checked on one simulated run.
 
-1. An honest run never fails, whatever evidence is missing or given twice.
+1. An honest run never fails, whatever evidence is missing or given twice, and however the wall clocks were set.
 2. A corrupted run fails if its evidence is complete.
 3. More evidence never turns FAIL into PASS.
-4. A diagnosis names the line that was really changed, and with complete evidence also the kind of change.
+4. A diagnosis names the first line that was changed. With complete evidence, one change gets one diagnosis, which names its
+   kind. docs/internals/verdicts.md has the two exceptions, and `MIN_EXACT_SHARE` limits how often they may be needed.
 """
 
 from __future__ import annotations
@@ -24,6 +25,9 @@ from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.verdict import Report, Status
 from votesync_cli.verify.vote_evidence import load_votes
 
+MIN_EXACT_SHARE = 0.9  # of the diagnoses with complete evidence
+MIN_SAMPLE = 1000  # in fewer diagnoses, the share of exceptions depends too much on the seeds
+
 
 @dataclass
 class Outcome:
@@ -35,6 +39,13 @@ class Outcome:
     def add(self, other: Outcome) -> None:
         self.broken += other.broken
         self.counts += other.counts
+
+    def check_exact_share(self) -> None:
+        """Check the floor of law 4. Call this once, after all outcomes were added."""
+        total = self.counts["law 4, complete evidence"]
+        exact = self.counts["law 4, exact"]
+        if total >= MIN_SAMPLE and exact < MIN_EXACT_SHARE * total:
+            self.broken.append(f"the set of seeds breaks law 4: only {exact} of {total} diagnoses are exact")
 
 
 def check_seeds(seeds) -> Outcome:
@@ -82,6 +93,11 @@ class Trial:
         if rng.random() < 0.5:
             other = changes.without_line_numbers(other)
         self._expect_no_failure(changes.reduce_evidence(other, rng), "incomplete evidence of other programs")
+        clock_rng = Random(f"clock {self._seed}")
+        with_set_clock = changes.with_set_clock(run, clock_rng)
+        if self._seed % 5 < 2:
+            with_set_clock = changes.reduce_evidence(with_set_clock, clock_rng)
+        self._expect_no_failure(with_set_clock, "a clock that was set")
 
     def _check_corrupted_file(self) -> None:
         recording = self._recording
@@ -91,33 +107,41 @@ class Trial:
         if run.file == recording.run.file:
             return
         if self._is_provable(run):
-            self._check_diagnosis(self._expect_failure(run, corrupt.__name__), run, corrupt, "complete")
+            report = self._expect_failure(run, corrupt.__name__)
+            self._check_line(report, run, corrupt)
+            self._check_kind(report, run, corrupt)
         less = changes.reduce_evidence(run, rng)
         before = self._verify(less)
-        self._check_diagnosis(before, run, corrupt, "incomplete")
+        self._check_line(before, run, corrupt)
         if before.failed:
             self._outcome.counts["law 3"] += 1
             after = self._verify(less + replace(changes.reduce_evidence(run, rng), journals=()))
             if not after.failed:
                 self._report(3, f"{corrupt.__name__}: {_describe(before)}; but with more evidence: {after.summary.text}")
 
-    def _check_diagnosis(self, report: Report, run: Run, corrupt, evidence: str) -> None:
-        found = [diagnosis for diagnosis in report.diagnoses if diagnosis.file]
-        self._outcome.counts[f"law 4, {evidence} evidence" if found else f"no diagnosis, {evidence} evidence"] += 1
-        line = changes.first_different_line(run.file, self._recording.run.file)
-        if not found:
-            return
-        causes = changes.CAUSES[corrupt] | (set() if self._recording.has_all_journals else {"different"})
-        if changes.lacks_copy_of_message(run.file, self._recording.run.file):
-            causes |= {"different"}  # "deleted" and "cut" mean that the text is nowhere in the file
-        if changes.is_repeated_message(self._recording.run.file, line):
-            causes |= {"different"}  # only unique messages show which lines have kept their place
-        # A count of lines cannot say that the last one is cut, so that gets a sentence of its own.
-        sentences = 2 if found[0].cause == "different" and not run.file.endswith(b"\n") else 1
-        is_named = len(found) <= sentences and found[0].cause in causes
-        # Without the last rounds, a round that was moved or removed looks like another change in the same line.
-        if abs(found[0].line - line) > 1 or (evidence == "complete" and not is_named):
-            self._report(4, f"{corrupt.__name__} in line {line}, {evidence} evidence: {[cause.what for cause in found]}")
+    def _check_line(self, report: Report, run: Run, corrupt) -> None:
+        """With any evidence, the first diagnosis names the first line that was changed."""
+        found = next((diagnosis for diagnosis in report.diagnoses if diagnosis.file), None)
+        lines = changes.list_first_lines(run.file, self._recording.run.file)
+        if found is not None and found.line not in lines:
+            self._report(4, f"{corrupt.__name__} in line {max(lines)} is placed in line {found.line}: {found.what}")
+
+    def _check_kind(self, report: Report, run: Run, corrupt) -> None:
+        """With complete evidence, one diagnosis names the kind of change. What the run is like decides on the exceptions."""
+        truth = self._recording.run.file
+        causes = [diagnosis.cause for diagnosis in report.diagnoses if diagnosis.file]
+        # A count of lines cannot say that the last newline is missing, so that gets a sentence of its own.
+        is_count = causes == ["different"] or (causes == ["different", "too-short"] and not run.file.endswith(b"\n"))
+        counts = self._outcome.counts
+        counts["law 4, complete evidence"] += 1
+        if len(causes) == 1 and causes[0] in changes.CAUSES[corrupt]:
+            counts["law 4, exact"] += 1
+        elif is_count and changes.touches_identical_messages(run.file, truth):
+            counts["law 4, a count among identical messages"] += 1
+        elif not causes and changes.find_first_difference(run.file, truth) < self._recording.compacted_size:
+            counts["law 4, no diagnosis in compacted rounds"] += 1
+        else:
+            self._report(4, f"{corrupt.__name__} is diagnosed as {[diagnosis.what for diagnosis in report.diagnoses]}")
 
     def _is_provable(self, run: Run) -> bool:
         """Whether the run has left enough evidence. Only the journals of all voters prove that a round was never decided.

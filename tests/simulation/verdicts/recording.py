@@ -175,6 +175,7 @@ class Recording:
     clients: list[RecordingClient]
     has_all_histories: bool
     has_all_journals: bool
+    compacted_size: int  # some journal has only hashes of the file's bytes before this offset
 
 
 def record(plan: Plan, directory: Path) -> Recording:
@@ -204,7 +205,9 @@ def record(plan: Plan, directory: Path) -> Recording:
         plan.copies,
     )
     voters = world.truth.voters(world, len(world.truth.rounds))
-    return Recording(run, world.clients, faithful, all(world.nodes[node].is_member for node in voters))
+    bases = [int(base.stem) for path in run.journals for base in path.glob("journal/*.base")]
+    compacted_size = max((world.truth.rounds[index - 1].end for index in bases), default=0)
+    return Recording(run, world.clients, faithful, all(world.nodes[node].is_member for node in voters), compacted_size)
 
 
 def _export(disk, target: Path) -> Path:
