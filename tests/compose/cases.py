@@ -177,6 +177,10 @@ VARIABLES = {
 
 FILES = {
     "an override": over("environment: [T=1]"),
+    "extra_hosts as a mapping over a list": over("extra_hosts: {b: 10.0.0.2}", base="extra_hosts: ['a:10.0.0.1']"),
+    "extra_hosts as a list over a mapping": over("extra_hosts: [b=10.0.0.2]", base="extra_hosts: {a: 10.0.0.1}"),
+    "another address in extra_hosts": over("extra_hosts: {a: 10.0.0.2}", base="extra_hosts: {a: 10.0.0.1}"),
+    "two syntaxes of an ignored key": over("deploy: {labels: {c: d}}", base="deploy: {labels: [a=b]}").noted("`deploy`"),
     "docker-compose.override.yml": over("user: '7'", name="docker-compose.override.yml"),
     "an override with only a comment": override("# services:\n#   a:\n"),
     "an empty override": override(""),

@@ -5,6 +5,7 @@ Scalars, variables and further files are read as docker compose reads them. Unli
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Collection, Mapping
 from typing import Any, NoReturn
 
@@ -12,7 +13,16 @@ import yaml
 
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.compose.limits import MAX_CHARACTERS, SIMPLIFY_HINT, TOO_MUCH_TEXT
-from votesync_cli.cluster.project.compose.merging import KeyPath, MergeConflict, Tagged, merge_values, strip_tags
+from votesync_cli.cluster.project.compose.merging import (
+    KeyPath,
+    MergeConflict,
+    Selection,
+    Tagged,
+    keep_path,
+    merge_values,
+    select_parts,
+    strip_tags,
+)
 from votesync_cli.cluster.project.compose.scalars import parse_scalar
 from votesync_cli.cluster.project.compose.variables import ExpansionTooLarge, UnsetVariable, substitute_variables
 from votesync_cli.cluster.project.compose.yaml_nodes import (
@@ -30,6 +40,7 @@ FLATTEN_HINT = "Write everything into one file: `docker compose config > all.yml
 _NO_COMPOSE_FILE = "this is not a compose file: it has no `services:`."
 _IS_RESET_BY_TAG = {"!reset": True, "!override": False}
 _STANDARD_TAGS = frozenset({"tag:yaml.org,2002:" + kind for kind in ("int", "float", "bool", "null")})
+_OUTLINE: Selection = {"name": True, "x-votesync": True, "services": {}, "networks": {"default": True}}
 _BINARY_TAG = "tag:yaml.org,2002:binary"
 
 
@@ -39,7 +50,10 @@ def fix_line_hint() -> str:
 
 
 class ComposeDocument:
-    """The merged `data` of compose files, given as (name, text). Later files override earlier ones.
+    """Compose files, given as (name, text). Later files override earlier ones.
+
+    Only what votesync reads is merged. `data` has the project's own settings, and the names of all services and other top-level
+    keys. `merge_service` returns the content of a service.
 
     Without an `environment`, variables are not substituted.
 
@@ -48,17 +62,26 @@ class ComposeDocument:
 
     def __init__(self, *files: tuple[str, str], environment: Mapping[str, str] | None = None) -> None:
         self._parts: list[_YamlDocument] = []
-        raw = None
         for name, text in files:
-            for part in _read_documents(name, text, environment):
-                self._parts.append(part)
-                try:
-                    raw = merge_values(raw, part.data)
-                except MergeConflict as conflict:
-                    self.fail(conflict.path, f"`{conflict}` has a different type than in {self._parts[0].name}.")
+            self._parts += _read_documents(name, text, environment)
             if not self._parts:  # only override files may be empty
                 raise ComposeFileError(name, 1, _NO_COMPOSE_FILE, fix_line_hint())
-        self.data: dict[str, Any] = strip_tags(raw)
+        self.data: dict[str, Any] = self.merge(_OUTLINE)
+
+    def merge(self, selection: Selection) -> Any:
+        """Merge the selected parts of the files."""
+        return self._merge_documents([select_parts(part.data, selection) for part in self._parts])
+
+    def merge_service(self, name: str, selection: Selection) -> Any:
+        """Merge the selected parts of one of the services in `data`."""
+        documents = [keep_path(part.data, ("services", name), selection) for part in self._parts]
+        return self._merge_documents(documents)["services"][name]
+
+    def _merge_documents(self, documents: list[Any]) -> Any:
+        try:
+            return strip_tags(functools.reduce(merge_values, documents))
+        except MergeConflict as conflict:
+            self.fail(conflict.path, f"`{conflict}` has a different type than in {self._parts[0].name}.")
 
     def find_unset_variables(self, ignored_services: Collection[str]) -> dict[str, tuple[str, int]]:
         """Return the variables that are used without a default and are not set, each with a file and a line that use it."""
@@ -70,11 +93,11 @@ class ComposeDocument:
                     locations[name] = part.name, line
         return locations
 
-    def require_variables(self, service: str) -> None:
-        """Raise ComposeFileError if a service requires a variable that is not set, as in `${NAME:?}`."""
+    def require_valid_values(self, service: str) -> None:
+        """Raise ComposeFileError if a value of a service cannot be read, such as `${NAME:?}` without that variable."""
         for part in self._parts:
-            if service in part.variable_errors:
-                raise part.variable_errors[service]
+            if service in part.value_errors:
+                raise part.value_errors[service]
 
     @property
     def settings(self) -> Mapping[str, Any]:
@@ -132,7 +155,7 @@ class _YamlDocument:
         self.name = name
         self.characters = characters
         self.unset: list[tuple[str, KeyPath]] = []
-        self.variable_errors: dict[str, ComposeFileError] = {}  # by service; they count only for those of the cluster
+        self.value_errors: dict[str, ComposeFileError] = {}  # by service; they count only for those of the cluster
         self._root = root
         self._environment = environment
         self._keys: dict[int, dict[str, tuple[int, yaml.Node]]] = {}  # by the id of a mapping's node
@@ -163,13 +186,26 @@ class _YamlDocument:
         elif isinstance(node, yaml.SequenceNode):
             value = [self._convert(item, (*path, index)) for index, item in enumerate(node.value)]
         else:
-            value = self._convert_scalar(node, path)
+            value = self._convert_or_defer(node, path)
             self.characters += max(len(node.value), len(str(value)))
         if self.characters > MAX_CHARACTERS:
             self._fail(self.find(path)[1], f"{TOO_MUCH_TEXT}.", SIMPLIFY_HINT)
         if node.tag in _IS_RESET_BY_TAG:
             return Tagged(value, _IS_RESET_BY_TAG[node.tag])
         return value
+
+    def _convert_or_defer(self, node: yaml.Node, path: KeyPath) -> Any:
+        """Convert a scalar. An error inside a service is only stored, because that service may not belong to the cluster."""
+        try:
+            return self._convert_scalar(node, path)
+        except ExpansionTooLarge as error:
+            self._fail(self.find(path)[1], f"{error}.", SIMPLIFY_HINT)
+        except ComposeFileError as error:
+            service = _service_at(path)
+            if service is None:
+                raise
+            self.value_errors.setdefault(service, error)
+            return node.value
 
     def _convert_scalar(self, node: yaml.Node, path: KeyPath) -> Any:
         if node.tag == _BINARY_TAG:
@@ -183,15 +219,11 @@ class _YamlDocument:
         try:
             return substitute_variables(value, self._environment.get, lambda name: self.unset.append((name, path)))
         except UnsetVariable as error:
-            failure = ComposeFileError(self.name, self.find(path)[1], f"{error}.", f"Set {error.name} and try again.")
-            service = _service_at(path)
-            if service is None:
-                raise failure from None
-            self.variable_errors.setdefault(service, failure)
-            return value
+            self._fail(self.find(path)[1], f"{error}.", f"Set {error.name} and try again.")
+        except ExpansionTooLarge:
+            raise
         except ValueError as error:
-            hint = SIMPLIFY_HINT if isinstance(error, ExpansionTooLarge) else "Use `$$` for a literal `$`."
-            self._fail(self.find(path)[1], f"{error}.", hint)
+            self._fail(self.find(path)[1], f"{error}.", "Use `$$` for a literal `$`.")
 
     def _entries(self, node: yaml.MappingNode) -> dict[str, tuple[int, yaml.Node]]:
         """Return the line and the value of each key.

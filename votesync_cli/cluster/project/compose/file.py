@@ -258,7 +258,7 @@ def _notes_on_services(source: ComposeDocument, services: Iterable[Service], oth
     """Yield a note for each part of a service that votesync ignores; one for a line that several services share."""
     services_by_note: dict[tuple[str, int, str], list[str]] = {}
     for service in services:
-        notes = list(notes_on_service(source.data["services"][service.name], service))
+        notes = list(notes_on_service(source, service))
         notes += [(("environment", key), f"the variable {key} has no effect.") for key in unknown_variables(service)]
         awaited = [name for name in service.depends_on if name in others]
         notes += [(("depends_on", name), f"votesync does not wait for {name}.") for name in awaited]

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.merging import KeyPath
-from votesync_cli.cluster.project.compose.parser import SERVICE_KEYS, shell_operator
+from votesync_cli.cluster.project.compose.parser import BUILD_KEYS, CLUSTER_SERVICE, SERVICE_KEYS, shell_operator
 from votesync_cli.cluster.project.services import LOG_DRIVER, Service
 
 # The nested keys that votesync reads. For `ports`, keys that only describe a port are accepted too.
 _INNER_KEYS: Mapping[str, frozenset[str]] = {
-    "build": frozenset({"context", "args", "dockerfile", "target", "network"}),
+    "build": BUILD_KEYS,
     "healthcheck": frozenset({"test", "disable", "interval", "timeout", "start_period", "retries"}),
     "logging": frozenset({"driver", "options"}),
     "networks": frozenset({"default"}),
@@ -20,14 +21,16 @@ _INNER_KEYS: Mapping[str, frozenset[str]] = {
     "volumes": frozenset({"type", "source", "target", "read_only", "bind"}),
     "volumes.bind": frozenset({"create_host_path"}),
 }
+_USUAL_SETTINGS = (("networks", ["default"]), ("pull_policy", "never"))  # votesync has no need to read these
 
 
-def notes_on_service(raw: Mapping[str, Any], service: Service) -> Iterator[tuple[KeyPath, str]]:
+def notes_on_service(source: ComposeDocument, service: Service) -> Iterator[tuple[KeyPath, str]]:
     """Yield a path within the service and a sentence for each thing that does not work as the file suggests."""
+    raw = source.merge_service(service.name, CLUSTER_SERVICE)
     for key, value in raw.items():
         if key in SERVICE_KEYS or (key == "networks" and isinstance(value, dict)):
             yield from _ignored_inside(value, (key,))
-        elif not key.startswith("x-") and not (key == "networks" and value == ["default"]):
+        elif not key.startswith("x-") and (key, value) not in _USUAL_SETTINGS:
             yield (key,), f"votesync ignores `{key}`."
     yield from _ignored_mount_options(raw.get("volumes") or ())
     yield from _ignored_restarts(raw.get("depends_on"))

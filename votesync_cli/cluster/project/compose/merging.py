@@ -1,6 +1,7 @@
 """Merges an override file into a compose file as docker compose does.
 
-Mappings are merged, lists are concatenated, and other values are replaced. The exceptions are listed below.
+Mappings are merged, lists are concatenated, and other values are replaced. The exceptions are listed below, for the keys
+that votesync reads. `select_parts` leaves out the values of all other keys first, so their syntax does not matter.
 """
 
 from __future__ import annotations
@@ -9,6 +10,11 @@ from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
 KeyPath = tuple[str | int, ...]  # keys and list indexes; in a list of NAME=value, the name selects an entry
+
+
+# Which parts of a value are read: all of it (True), only that it exists (False), or a selection for each key of a mapping.
+# Of the keys that such a mapping does not list, only the names are read.
+Selection = bool | Mapping[str, "Selection"]
 
 
 class Tagged(NamedTuple):
@@ -49,6 +55,16 @@ def _as_mapping(value: Any) -> Any:
     return {name: {} for name in value} if _is_list_of_strings(value) else value
 
 
+def _as_host_list(value: Any) -> Any:
+    """Convert a mapping of names to one or more addresses to a list of name=address."""
+    if not isinstance(value, dict):
+        return value
+    hosts = []
+    for name, addresses in strip_tags(value).items():
+        hosts += [f"{name}={address}" for address in (addresses if isinstance(addresses, list) else [addresses])]
+    return hosts
+
+
 def _as_build_section(value: Any) -> Any:
     return {"context": value} if isinstance(value, str) else value
 
@@ -61,17 +77,37 @@ def _has_other_driver(base: Any, override: Any) -> bool:
 
 
 # Paths within a service: those whose value is always replaced, and those with several syntaxes, which are normalized first.
-_REPLACED_PATHS = frozenset({("command",), ("entrypoint",), ("healthcheck", "test")})
-_PAIR_PATHS: frozenset[KeyPath] = frozenset(
-    {("annotations",), ("environment",), ("labels",), ("sysctls",), ("build", "args"), ("build", "labels")}
-)
+_REPLACED_PATHS = frozenset({("command",), ("healthcheck", "test")})
+_PAIR_PATHS: frozenset[KeyPath] = frozenset({("environment",), ("labels",), ("build", "args")})
 _NORMALIZERS: Mapping[KeyPath, Callable[[Any], Any]] = {
     ("build",): _as_build_section,
     ("depends_on",): _as_mapping,
+    ("extra_hosts",): _as_host_list,
     ("networks",): _as_mapping,
     **dict.fromkeys(_PAIR_PATHS, pairs_to_mapping),
-    **{(name,): _as_list for name in ("dns", "dns_search", "env_file", "label_file", "tmpfs")},
+    **{(name,): _as_list for name in ("env_file", "tmpfs")},
 }
+
+
+def select_parts(value: Any, selection: Selection) -> Any:
+    """Return a value in which every part that is not selected is replaced by None, which merges with anything."""
+    if isinstance(value, Tagged):
+        return value._replace(value=select_parts(value.value, selection))
+    if selection is False:
+        return None
+    if selection is True or not isinstance(value, dict):
+        return value
+    return {key: select_parts(item, selection.get(key, False)) for key, item in value.items()}
+
+
+def keep_path(value: Any, path: KeyPath, selection: Selection) -> Any:
+    """Return a value with only the selected parts of what is at `path`, and the mappings and tags that lead there."""
+    if not path:
+        return select_parts(value, selection)
+    if isinstance(value, Tagged):
+        return value._replace(value=keep_path(value.value, path, selection))
+    key = path[0]
+    return {key: keep_path(value[key], path[1:], selection)} if isinstance(value, dict) and key in value else {}
 
 
 def merge_values(base: Any, override: Any, path: KeyPath = ()) -> Any:

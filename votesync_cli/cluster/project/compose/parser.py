@@ -1,7 +1,7 @@
 """Converts the services of a compose file from YAML to `Service`; each error names its line.
 
 Only what votesync acts on is read. `ignored_keys` finds the rest, so that no edit is silently dropped. Of a service that is
-neither a node nor a client, only enough is read to know that.
+neither a node nor a client, only enough is merged and read to know that.
 """
 
 from __future__ import annotations
@@ -140,6 +140,7 @@ _SIMPLE_KEYS: dict[str, Callable[[Any], Any]] = {
     "command": _parse_command,
     "image": _parse_string,
     "user": _parse_string,
+    "cap_add": _parse_unique_names,
     "cap_drop": _parse_unique_names,
     "security_opt": _parse_distinct,
     "tmpfs": _parse_unique_names,
@@ -168,6 +169,14 @@ SERVICE_KEYS = frozenset(
         "volumes",
     }
 )
+BUILD_KEYS = frozenset({"context", "args", "dockerfile", "target", "network"})
+CLUSTER_SERVICE: merging.Selection = {
+    **dict.fromkeys(SERVICE_KEYS, True),
+    "build": dict.fromkeys(BUILD_KEYS, True),
+    "networks": True,
+    "pull_policy": True,
+}
+_ROLE_KEYS: merging.Selection = dict.fromkeys(("command", "environment", "env_file"), True)
 
 
 # --- one service ---
@@ -226,10 +235,8 @@ def read_service(source: ComposeDocument, name: str, directory: Path, environmen
 
     Raises: ComposeFileError.
     """
-    raw = source.data["services"][name]
+    raw = source.merge_service(name, _ROLE_KEYS)
     path = ("services", name)
-    if not _NAME.match(name):
-        source.fail(path, f"{name!r} is not a valid service name.", "Use letters, digits, _ . and -.")
     if not isinstance(raw, dict):
         source.fail(path, f"{name} is {_describe_value(raw)}, but a service has to be a mapping.")
     fields = _Fields(source, name, path, raw)
@@ -238,7 +245,10 @@ def read_service(source: ComposeDocument, name: str, directory: Path, environmen
         if raw.keys().isdisjoint({"image", "build", "extends", "provider"}):  # such as an override for a node that is gone
             fields.fail(_NO_IMAGE)
         return None
-    source.require_variables(name)
+    if not _NAME.match(name):
+        source.fail(path, f"{name!r} is not a valid service name.", "Use letters, digits, _ . and -.")
+    source.require_valid_values(name)
+    fields = _Fields(source, name, path, source.merge_service(name, CLUSTER_SERVICE))
     if "extends" in raw:
         fields.fail("votesync does not read `extends`", "extends", hint=FLATTEN_HINT)
     simple = {key: fields.get(key, convert) for key, convert in _SIMPLE_KEYS.items()}
@@ -270,7 +280,7 @@ def read_service(source: ComposeDocument, name: str, directory: Path, environmen
 
 def is_active(source: ComposeDocument, name: str, environment: Mapping[str, str]) -> bool:
     """Return whether a service is part of the project: it has no profiles, or COMPOSE_PROFILES names one of them."""
-    raw = source.data["services"][name]
+    raw = source.merge_service(name, {"profiles": True})
     if not isinstance(raw, dict) or not raw.get("profiles"):
         return True
     enabled = {profile.strip() for profile in environment.get("COMPOSE_PROFILES", "").split(",")}
@@ -318,13 +328,13 @@ def _env_files(fields: _Fields, directory: Path, environment: Mapping[str, str])
 
 def _read_role(fields: _Fields, directory: Path, environment: Mapping[str, str]) -> Role | None:
     """Return the role of votesync's program that a service runs, "node" for any program with ID and PEERS, or else None."""
-    if role := role_of_command(fields.get("command", _parse_command) or ()):
+    names_votesync = "node_runtime" in str(fields.raw.get("command"))  # the syntax of other commands is not checked
+    if names_votesync and (role := role_of_command(fields.get("command", _parse_command) or ())):
         return role
     variables = set(fields.pairs("environment"))
     with contextlib.suppress(VotesyncError):  # reported later, if the service is a node
         variables.update(_read_environment(fields, directory, environment))
-    may_have_peers = "PEERS" in variables or "extends" in fields.raw
-    return "node" if "ID" in variables and may_have_peers else None
+    return "node" if {"ID", "PEERS"} <= variables else None
 
 
 def _read_id(fields: _Fields, variables: Mapping[str, str]) -> int:

@@ -6,12 +6,12 @@ Of the parent directories, it considers only those where votesync was used, sinc
 from __future__ import annotations
 
 import codecs
-import contextlib
 import os
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from node_runtime.file_system import is_same_path
 from votesync_cli.cluster.project.compose.limits import MAX_FILE_BYTES, SIMPLIFY_HINT
 from votesync_cli.cluster.project.compose.variables import parse_env_file
 from votesync_cli.errors import ComposeFileError, EnvironmentFault
@@ -97,9 +97,8 @@ def _existing(directory: Path, names: Iterable[str]) -> list[Path]:
 def _current_directory(environment: Mapping[str, str]) -> Path:
     """Return the current directory as the shell names it, which may contain symlinks."""
     pwd = environment.get("PWD", "")
-    with contextlib.suppress(OSError):
-        if os.path.isabs(pwd) and os.path.samefile(pwd, "."):
-            return Path(os.path.normpath(pwd))
+    if os.path.isabs(pwd) and is_same_path(pwd, "."):
+        return Path(os.path.normpath(pwd))
     return Path.cwd()
 
 

@@ -6,9 +6,11 @@ Settings are checked with the node's own parser (`NodeConfig.from_env`), so the 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
 from typing import NoReturn, TypeVar
 
 from node_runtime.errors import ConfigError
+from node_runtime.file_system import identify_path
 from node_runtime.protocol.config import TUNABLES, Address, LinksConfig, LoadConfig, NodeConfig, format_peers
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.services import Service
@@ -153,16 +155,20 @@ def _check_directories(source: ComposeDocument, nodes: Sequence[Service], config
         if has_copy != configs[nodes[0].name].has_copy:
             hint = "Either all nodes have copies of the file or none has."
             _fail(source, node, "FILE", f"its FILE differs from that of {nodes[0].name}", hint)
-        if has_copy and (other := seen.setdefault(node.shared_dir, node)) is not node:
+        if has_copy and (other := seen.setdefault(_identify(node.shared_dir), node)) is not node:
             hint = "With copies of the file, give each node its own SHARED_DIR."
             _fail(source, node, "SHARED_DIR", f"it has the same SHARED_DIR as {other.name}", hint)
-        if not has_copy and node.shared_dir != nodes[0].shared_dir:
+        if not has_copy and _identify(node.shared_dir) != _identify(nodes[0].shared_dir):
             problem = f"its shared directory differs from that of {nodes[0].name}"
             _fail(source, node, "SHARED_DIR", problem, "Mount the same directory for every node.")
-        other = seen.setdefault(node.data_dir, node)
+        other = seen.setdefault(_identify(node.data_dir), node)
         if other is not node:
             problem = f"it has the same data directory as {other.name}"
             _fail(source, node, "DATA_DIR", problem, "Mount a separate directory for each node's DATA_DIR.")
+
+
+def _identify(directory: Path | None) -> object:
+    return None if directory is None else identify_path(directory)
 
 
 def _check_client(source: ComposeDocument, client: Service, configs: Mapping[str, NodeConfig], *, has_changed: bool) -> None:

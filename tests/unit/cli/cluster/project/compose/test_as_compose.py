@@ -63,6 +63,7 @@ def expected_service(answer):
         "name": "a",
         "role": "node",
         "id": 0,
+        "source_hash": "",
         "image": answer.get("image", f"{answer['name']}-a"),
         "command": answer["command"] or [],
         "environment": {name: value for name, value in answer["environment"].items() if value is not None},
@@ -76,13 +77,14 @@ def expected_service(answer):
         "healthcheck": expected_health(health) if health and not has_no_health else None,
         "disables_healthcheck": has_no_health,
         "depends_on": {name: how["condition"] for name, how in answer.get("depends_on", {}).items() if how["required"]},
+        "extra_hosts": [host.replace("=", ":") for host in answer.get("extra_hosts", ())],
         "pids_limit": answer.get("pids_limit"),
         "mem_limit": max(int(answer["mem_limit"]), 0) if "mem_limit" in answer else None,
         "stop_grace_period": parse_duration(answer.get("stop_grace_period", "10s")),
         "restart": answer.get("restart", "no"),
         "logging": {"driver": "", "options": {}} | logging if logging else None,
         **{key: answer.get(key, "") for key in ("user", "working_dir", "userns_mode")},
-        **{key: answer.get(key, []) for key in ("cap_drop", "security_opt", "tmpfs", "extra_hosts", "aliases")},
+        **{key: answer.get(key, []) for key in ("cap_add", "cap_drop", "security_opt", "tmpfs", "aliases")},
         **{key: answer.get(key, False) for key in ("read_only", "init")},
     }
 

@@ -269,7 +269,7 @@ def test_an_invalid_file_is_reported_with_its_line(old, new, where, says):
         ("- 1\n", "not a compose file"),
         ("", "not a compose file"),
         ("services:\n  a:\n    image: x\n\0", "is not allowed"),
-        ('services: {a: {build: "\\0"}}', "is not allowed"),
+        ('services: {a: {command: [node_runtime, node], build: "\\0"}}', "is not allowed"),
         ("services: {}\n", "no services"),
         ("services:\n  a:\n    image: x\n    command: python -m node_runtime 'node\n", "words separated by blanks"),
         ("services:\n  a: &a\n    environment: *a\n", "contains itself"),

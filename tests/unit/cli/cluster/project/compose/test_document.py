@@ -18,7 +18,7 @@ PLAIN = st.recursive(
 @given(st.dictionaries(st.text("abc", min_size=1, max_size=3), PLAIN, max_size=4))
 def test_it_reads_the_same_data_as_plain_yaml(value):
     text = yaml.safe_dump(value, allow_unicode=True)
-    assert ComposeDocument(("f", text)).data == yaml.safe_load(text)
+    assert ComposeDocument(("f", text)).merge(True) == yaml.safe_load(text)
 
 
 def test_every_key_and_item_has_a_line_number():
@@ -30,9 +30,9 @@ def test_every_key_and_item_has_a_line_number():
 
 def test_merged_keys_keep_their_line_and_can_be_overridden():
     source = ComposeDocument(("f", "x: &x\n  a: 1\n  b: 2\ny:\n  <<: *x\n  b: 3\nz:\n  <<: *x\n"))
-    assert source.data["y"] == {"a": 1, "b": 3}
+    assert source.merge(True)["y"] == {"a": 1, "b": 3}
     assert [source.line(("y", key)) for key in "ab"] == [2, 6]
-    assert source.data["z"] == source.data["x"]
+    assert source.merge(True)["z"] == source.merge(True)["x"]
 
 
 @pytest.mark.parametrize("text", ["a: 1\nb: 2\na: 3\n", "x: 1\ny: {a: 1, b: 2, a: 3}\n"])

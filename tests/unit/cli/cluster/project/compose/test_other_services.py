@@ -1,10 +1,14 @@
 """Services that are neither nodes nor clients change nothing about the cluster, and containers' names stand for services."""
 
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 import yaml
+from hypothesis import given
+from hypothesis import strategies as st
 
+from tests.compose.cases import NODE
 from tests.support.projects import generated
 from votesync_cli.cluster.engines.docker import labels
 from votesync_cli.cluster.project.compose.file import load, render
@@ -22,6 +26,8 @@ OTHERS = {
     "build from a repository": {"build": "https://example.org/app.git"},
     "inline Dockerfile": {"build": {"dockerfile_inline": "FROM x"}},
     "extends": {"extends": {"file": "base.yml", "service": "web"}},
+    "extends with an ID": {"extends": {"file": "base.yml", "service": "web"}, "environment": {"ID": "worker"}},
+    "binary value": {"image": "x", "labels": {"key": b"\x01"}},
     "provider": {"provider": {"type": "model"}},
     "missing env_file": {"image": "x", "env_file": "secret.env"},
     "raw env_file": {"image": "x", "env_file": [{"path": "a.env", "format": "raw"}]},
@@ -45,6 +51,31 @@ def test_another_service_adds_one_note_and_changes_nothing_else(tmp_path, app):
     assert project == replace(read(tmp_path), other_services=("app",), notes=(LEFT,))
 
 
+VALUES = st.recursive(
+    st.none() | st.integers() | st.text("a=:${", max_size=4),
+    lambda inner: st.lists(inner, max_size=2) | st.dictionaries(st.sampled_from(["labels", "a"]), inner, max_size=2),
+    max_leaves=4,
+)
+KEYS = st.sampled_from(["build", "command", "deploy", "extends", "extra_hosts", "networks", "ports", "ulimits", "x-mine"])
+
+
+def parse_overrides(*overrides):
+    text = "\n---\n".join([NODE, *map(yaml.safe_dump, overrides)])
+    return load(ComposeSources((Path("/lab/compose.yml"),), {}), "lab", text)
+
+
+@given(KEYS, VALUES, VALUES)
+def test_no_two_values_of_another_service_are_in_conflict(key, first, second):
+    project = parse_overrides(*({"services": {"_app": {"image": "x", key: value}}} for value in (first, second)))
+    assert (project.services, project.other_services) == (parse_overrides().services, ("_app",))
+
+
+@pytest.mark.parametrize("section", ["volumes", "networks", "secrets", "x-mine"])
+def test_the_resources_of_other_services_are_not_merged(section):
+    project = parse_overrides({section: {"db": {"labels": ["a=b"]}}}, {section: {"db": {"labels": {"c": "d"}}}})
+    assert project.services == parse_overrides().services
+
+
 def test_what_concerns_the_cluster_still_gets_its_note(tmp_path):
     variable = {"environment": {"SEED": "1${DIGIT}"}}
     services = {"app": {"image": "x", **variable}, "cluster_sync_1": {"depends_on": ["app"], **variable}}
@@ -61,7 +92,7 @@ def test_what_concerns_the_cluster_still_gets_its_note(tmp_path):
     ("services", "says"),
     [
         ({"cluster_sync_4": {"environment": {"SEED": "1"}}}, "cluster_sync_4: has no `image` and no `build`"),
-        ({"client_9": {"extends": "client_1", "environment": {"ID": "8"}}}, "does not read `extends`"),
+        ({"client_2": {"extends": "client_1"}}, "does not read `extends`"),
         ({"client_1": {"environment": {"TEXT": "${WORDS:?say what}"}}}, "WORDS is not set: say what"),
         ({"mine": {"image": "x", "env_file": "gone.env", "environment": {"ID": "3", "PEERS": "x"}}}, "no file gone.env"),
     ],
