@@ -25,6 +25,8 @@ def identify_path(path: AnyPath) -> tuple[int | str, ...]:
     That is the device and the inode. If the file does not exist, or its file system has no inode numbers, it is the identity
     of its directory, followed by its name.
     """
+    if "\0" in os.fspath(path):  # a path from a damaged record, which no file can have
+        return (os.fspath(path),)
     with contextlib.suppress(OSError):
         status = os.stat(path)
         if status.st_ino:

@@ -9,6 +9,7 @@ import contextlib
 import errno
 import os
 import signal
+import struct
 import sys
 import time
 from collections.abc import Callable
@@ -32,10 +33,29 @@ _ZERO_FILL_BYTES = 1024 * 1024
 
 # Windows locks byte ranges, which other processes then cannot read. So lock a byte far beyond the file's content.
 _LOCK_OFFSET = 1 << 30
+_F_OFD_GETLK = 36  # a Python that was built with old headers lacks these two constants of Linux
+_F_OFD_SETLK = 37
+_FLOCK = struct.Struct("hhqqi0q")  # `struct flock` of Linux: type, whence, start, length and pid
 _ENABLE_VIRTUAL_TERMINAL_PROCESSING = 4
 
 
 # --- files ---
+
+
+def open_lock_file(path: str | os.PathLike[str]) -> int:
+    """Open or create a file for `try_lock`, and return its descriptor.
+
+    NFS grants an exclusive lock only on a file that is open for writing. A file of another user, such as one that `sudo` has
+    left, is opened for reading, which is enough on a local disk.
+
+    Raises: OSError.
+    """
+    try:
+        return os.open(path, os.O_RDWR | os.O_CREAT, 0o644)
+    except PermissionError:
+        if not os.path.exists(path):
+            raise
+        return os.open(path, os.O_RDONLY)
 
 
 def try_lock(handle: int, *, shared: bool = False) -> bool:
@@ -62,6 +82,37 @@ def try_lock(handle: int, *, shared: bool = False) -> bool:
     except BlockingIOError:
         return False
     return True
+
+
+def lock_byte(handle: int, offset: int) -> None:
+    """Take a shared lock on one byte of an open file, until this descriptor is closed. The byte may lie beyond the file's end.
+
+    This works only on Linux, and does nothing elsewhere. The portable kind of lock would end as soon as the process closes any
+    descriptor of the file.
+
+    Raises: OSError.
+    """
+    if sys.platform == "linux":
+        import fcntl
+
+        fcntl.fcntl(handle, _F_OFD_SETLK, _FLOCK.pack(fcntl.F_RDLCK, os.SEEK_SET, offset, 1, 0))
+
+
+def list_locked_bytes(handle: int, start: int, end: int) -> list[int]:
+    """Return the offsets in [start, end) that `lock_byte` has locked through other descriptors of a file.
+
+    A lock on a longer range is another program's, and may hide them.
+
+    Raises: OSError.
+    """
+    if sys.platform == "linux" and start < end:
+        import fcntl
+
+        question = _FLOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, start, end - start, 0)
+        kind, _, offset, length, _ = _FLOCK.unpack(fcntl.fcntl(handle, _F_OFD_GETLK, question))
+        if kind != fcntl.F_UNLCK and length == 1 and start <= offset < end:  # the answer is any one of the locks
+            return [*list_locked_bytes(handle, start, offset), offset, *list_locked_bytes(handle, offset + 1, end)]
+    return []
 
 
 def _read_at(handle: int, size: int, offset: int) -> bytes:

@@ -13,7 +13,8 @@ from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 
 from node_runtime import platform
-from node_runtime.output_lock import find_lock_holders, is_locked
+from node_runtime.file_system import find_relative_path, identify_path, is_deleted_file, is_inside, remove_tree
+from node_runtime.output_lock import has_other_writer, is_locked
 from votesync_cli.cluster.project.project_files import (
     HISTORY_DIR,
     MARKERS_DIR,
@@ -70,9 +71,8 @@ def find_other_user(project: ComposeProject, running: Collection[str]) -> str | 
 
 def find_other_writer(project: ComposeProject, running: Collection[int]) -> Path | None:
     """Return a file of the project that a node writes which is not one of its `running` ones, or None."""
-    own = {(node, project.cluster) for node in running}
-    outputs = project.outputs.values()
-    return next((output for output in outputs if find_lock_holders(str(output.parent)) - own), None)
+    outputs = dict.fromkeys(project.outputs.values())
+    return next((output for output in outputs if has_other_writer(str(output.parent), project.cluster, running)), None)
 
 
 def count_members(project: ComposeProject) -> int:
@@ -133,7 +133,8 @@ def stale_outputs(project: ComposeProject) -> list[Path]:
     shared = project.shared_dir
     copies = sorted(shared.glob(f"node_*/{OUTPUT_FILE}"))
     candidates = [shared / OUTPUT_FILE] if project.has_copies else copies
-    return [path for path in candidates if path.is_file() and path not in project.outputs.values()]
+    written = set(map(identify_path, project.outputs.values()))
+    return [path for path in candidates if path.is_file() and identify_path(path) not in written]
 
 
 def timestamp() -> str:
@@ -149,7 +150,7 @@ def move_aside(project: ComposeProject, stamp: str) -> tuple[str, ...]:
     notes = []
     for old, new in _planned_moves(project, stamp):
         try:
-            if old.is_file() or (old.is_dir() and set(os.listdir(old)) - {OWNER_FILE}):
+            if old.is_file() or (old.is_dir() and _list_entries(old)):
                 make_directory(new.parent)
                 old.rename(new)
                 notes.append(f"Moved {_display_path(old, project)} to {_display_path(new, project)}.")
@@ -163,9 +164,8 @@ def remove_journals(project: ComposeProject) -> list[str]:
 
     Raises: EnvironmentFault.
     """
-    state_dir = project.state_dir.resolve()
     directories = [*_data_dirs(project).values(), RecoveryDir(project).path]
-    removed = [path for path in directories if path.exists() and state_dir in path.resolve().parents]
+    removed = [path for path in directories if path.exists() and is_inside(path.resolve().parent, project.state_dir)]
     if removed:
         # A killed node has not synced the file, and without the journals nothing could restore it.
         for output in filter(Path.is_file, {project.output, *project.outputs.values()}):
@@ -173,7 +173,7 @@ def remove_journals(project: ComposeProject) -> list[str]:
                 platform.sync_path(output)
     for path in removed:
         with translate_os_errors(path):
-            shutil.rmtree(path)
+            remove_tree(path)
     return list(map(str, removed))
 
 
@@ -265,14 +265,19 @@ def is_fresh(node: Service) -> bool:
     if node.data_dir is None:
         return True
     try:
-        names = os.listdir(node.data_dir)
+        names = _list_entries(node.data_dir)
+        if node.is_custom_node:
+            return not names
+        return "state" not in names and not (JOURNAL_DIR in names and _list_entries(node.data_dir / JOURNAL_DIR))
     except FileNotFoundError:
         return True
     except OSError:
         return False
-    if node.is_custom_node:
-        return not set(names) - {OWNER_FILE}
-    return "state" not in names and "journal" not in names
+
+
+def _list_entries(directory: Path) -> list[str]:
+    """Return the names in a directory, without the record of its owner and without deleted files that are still open."""
+    return [name for name in os.listdir(directory) if name != OWNER_FILE and not is_deleted_file(name)]
 
 
 def _is_locked(directory: Path | None) -> bool:
@@ -304,9 +309,7 @@ def _list_journals(state_dir: Path) -> set[str]:
 
 
 def _display_path(path: Path, project: ComposeProject) -> str:
-    if path.is_relative_to(project.directory):
-        return str(path.relative_to(project.directory))
-    return str(path)
+    return find_relative_path(path, project.directory) or str(path)
 
 
 def remove_markers(project: ComposeProject) -> None:
