@@ -22,7 +22,7 @@ class NameLock:
         """
         path.parent.mkdir(parents=True, exist_ok=True)
         while self._held is None:
-            descriptor = os.open(path, os.O_RDONLY | os.O_CREAT, 0o644)
+            descriptor = platform.open_lock_file(path)
             with contextlib.ExitStack() as cleanup, contextlib.suppress(FileNotFoundError):
                 cleanup.callback(os.close, descriptor)
                 if not platform.try_lock(descriptor):

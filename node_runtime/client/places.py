@@ -16,6 +16,7 @@ from node_runtime import platform
 from node_runtime.client.credentials import NO_CREDENTIALS, Access, parse_access, read_access
 from node_runtime.client.history import shared_dir
 from node_runtime.errors import ClientError, ConfigError, NodeError
+from node_runtime.file_system import is_same_path
 from node_runtime.protocol.config import HISTORY_DIR, parse_peers
 
 CLUSTER_ENV_VAR = "VOTESYNC"
@@ -123,7 +124,7 @@ def _read_local_engine_state(path: Path) -> ClusterLocation | None:
         if len(shared_dirs) != 1 or any("TLS_CA" in node for node in nodes):
             return None
         data_dir = Path(nodes[0]["DATA_DIR"])
-        if not data_dir.parent.samefile(path / ".votesync" / "data") or not data_dir.parents[2].samefile(path):
+        if not is_same_path(data_dir.parent, path / ".votesync" / "data") or not is_same_path(data_dir.parents[2], path):
             return None  # the directory may be a copy, which has the state file of the original, or a link to it
         identity = {"cluster": nodes[0]["CLUSTER"], "cluster_id": nodes[0].get("CLUSTER_ID")}
         access = parse_access({**identity, "nodes": addresses, "authority": None})

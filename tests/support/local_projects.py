@@ -9,7 +9,7 @@ from dataclasses import replace
 import psutil
 
 from tests.support.ports import RESERVED
-from votesync_cli.cluster.engines.local.processes import find_marked_processes
+from votesync_cli.cluster.engines.local.processes import inspect_process
 from votesync_cli.cluster.project.project_files import make_directory, service_user
 from votesync_cli.cluster.project.services import ComposeProject, Healthcheck, Mount, Service
 
@@ -89,7 +89,8 @@ def is_alive(pid):
 
 def sweep(directory):
     """Stop everything that a test left running under a directory, and report it."""
-    left = find_marked_processes(f"{directory}/")
+    marked = filter(None, map(inspect_process, psutil.pids()))
+    left = [process for process in marked if process.marker.startswith(f"{directory}/")]
     for process in left:
         os.kill(process.pid, signal.SIGKILL)
     assert left == [], "nothing may be left running"

@@ -15,6 +15,7 @@ from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.context import compose_file_path, read_project
 from votesync_cli.cluster.engines.local.ports import has_wildcard_server, is_port_free
 from votesync_cli.cluster.project import project_files
+from votesync_cli.cluster.project.needed_calls import find_refused_call
 from votesync_cli.cluster.project.spec import CLIENT_PORT, DEFAULT_BASE_IMAGE, PEER_PORT
 from votesync_cli.errors import VotesyncError, importing
 from votesync_cli.global_options import GlobalOptions
@@ -126,11 +127,16 @@ def _check_directory(directory: Path) -> Check:
             return Check("directory", False, f"{path} is not writable", fix)
         if path.exists() and path.stat().st_uid != uid and not platform.is_root():
             return Check("directory", False, f"{path} belongs to user {path.stat().st_uid}", fix)
+    if refused := find_refused_call(directory):
+        return Check("directory", False, refused.message, refused.hint)
     return Check("directory", True, f"{directory} is writable")
 
 
 def _check_disk(directory: Path) -> Check:
-    free = shutil.disk_usage(directory).free
+    try:
+        free = shutil.disk_usage(directory).free
+    except OSError as error:
+        return Check("disk", False, f"the free space is unknown: {error.strerror}", needed=False)
     return Check("disk", free >= MIN_FREE_BYTES, f"{free / 1024**3:.1f} GiB free", "Free some space, or use another disk.")
 
 

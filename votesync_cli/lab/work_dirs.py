@@ -13,7 +13,8 @@ from itertools import islice
 from pathlib import Path, PurePath
 
 from node_runtime import platform
-from votesync_cli.cluster.project.project_files import chown_to_invoking_user, make_directory
+from node_runtime.file_system import is_inside
+from votesync_cli.cluster.project.project_files import chown_to_invoking_user, copy_file, make_directory
 
 MAX_FILES = 1000
 MAX_BYTES = 32 * 1024 * 1024
@@ -34,7 +35,7 @@ def copy_folder(source: Path, target: Path, source_for_node: PurePath) -> bool:
     is_within_limits = True
     while waiting:
         entry = waiting.popleft()
-        if entry.name in _SKIPPED_NAMES or target.is_relative_to(entry):
+        if entry.name in _SKIPPED_NAMES or (not entry.is_symlink() and is_inside(target, entry)):
             continue
         relative = entry.relative_to(source)
         # What cannot be read is linked too, so that the node gets the error if it needs it.
@@ -69,12 +70,6 @@ def _copy_entry(entry: Path, copy: Path) -> None:
         chown_to_invoking_user(copy)
     else:
         raise shutil.SpecialFileError(entry)
-
-
-def copy_file(source: str | Path, target: str | Path) -> None:
-    """Copy a file with its mode and times. `shutil.copy2` needs a call of Windows that Wine lacks. Raises: OSError."""
-    shutil.copyfile(source, target)
-    shutil.copystat(source, target)
 
 
 def link_surroundings(source: Path, root: Path) -> Path:

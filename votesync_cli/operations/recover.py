@@ -16,6 +16,7 @@ from functools import partial
 from pathlib import Path
 
 from node_runtime import platform
+from node_runtime.file_system import identify_path, is_inside, is_same_path, remove_tree
 from node_runtime.protocol.codec import MAX_FRAME
 from node_runtime.recovery.old_file import parse_messages
 from node_runtime.recovery.rebuild import NewNode, rebuild
@@ -103,7 +104,7 @@ def prepare_recovery(engine: Engine, project: ComposeProject, remains: Remains) 
         for node in project.nodes:
             if is_remote:  # this machine has copies of the journals, as after any `verify`
                 journal = staging.uploads / node.name / JOURNAL_DIR
-                shutil.copytree(journal, _staged_dir(project, node) / JOURNAL_DIR, copy_function=os.link)
+                _link_or_copy_files(journal, _staged_dir(project, node) / JOURNAL_DIR)
             _chown_tree(_staged_dir(project, node), service_user(node))
         lost_acks = _stage_histories(project, rebuilt.salvage)
     identities = {node.name: rebuilt.identities[node.id].hex() for node in project.nodes}
@@ -113,13 +114,23 @@ def prepare_recovery(engine: Engine, project: ComposeProject, remains: Remains) 
     return plan, rebuilt.salvage
 
 
+def _link_or_copy_files(source: Path, target: Path) -> None:
+    """Put the files of one directory into a new one as hard links, or as copies if the file system has no hard links."""
+    target.mkdir(parents=True)
+    for file in source.iterdir():
+        try:
+            os.link(file, target / file.name)
+        except OSError:
+            shutil.copyfile(file, target / file.name)
+
+
 def _clear_staging(project: ComposeProject) -> None:
     """Remove what an earlier attempt had prepared."""
     staging = RecoveryDir(project)
     recovery.discard_plan(project)
     for path in (staging.path, *(_staged_dir(project, node) for node in project.nodes)):
         if path.exists():
-            shutil.rmtree(path)
+            remove_tree(path)
     make_directory(staging.histories)
 
 
@@ -142,9 +153,9 @@ def _staged_dir(project: ComposeProject, node: Service) -> Path:
 def _path_on_same_disk(project: ComposeProject, node: Service, usual: Path, suffix: str) -> Path:
     """Return a path to or from which a data directory can be renamed: below `usual`, unless it may be on another disk."""
     data_dir = data_dir_of(node).resolve()
-    if data_dir.is_relative_to(project.state_dir.resolve()):
+    if is_inside(data_dir, project.state_dir):
         return usual / node.name
-    if data_dir.parent == (project.state_dir / "data").resolve():  # beside the journals, it would be taken for one
+    if is_same_path(data_dir.parent, project.state_dir / "data"):  # beside the journals, it would be taken for one
         return data_dir.parent / suffix / node.name
     return data_dir.with_name(f"{data_dir.name}-{suffix}")
 
@@ -194,7 +205,7 @@ def install_recovery(
         staging.plan.unlink()
         platform.sync_path(staging.path)
         if not staging.uploads.exists():
-            shutil.rmtree(staging.path)
+            remove_tree(staging.path)
     return draft.project
 
 
@@ -206,9 +217,9 @@ def old_generation_dir(project: ComposeProject, plan: RecoveryPlan) -> Path:
 def _install_journals(project: ComposeProject, plan: RecoveryPlan) -> None:
     old = old_generation_dir(project, plan)
     make_directory(old)
-    wanted = {data_dir_of(node).resolve() for node in project.nodes}
+    wanted = {identify_path(data_dir_of(node)) for node in project.nodes}
     for former in (project.state_dir / "data").glob("cluster_sync_*"):
-        if former.resolve() not in wanted:
+        if identify_path(former) not in wanted:
             _rename(former, old / former.name)
     for node in project.nodes:
         staged = _staged_dir(project, node)

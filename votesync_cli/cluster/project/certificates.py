@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from node_runtime import platform
+from node_runtime.file_system import ignore_refusal
 from node_runtime.protocol.config import TlsFiles
 from node_runtime.tls import NODE_NAME, READ_TOKEN_FILE, identity_uri, monitoring_token, public_key_digest
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, file_error, make_directory, translate_os_errors
@@ -161,7 +162,7 @@ def _restrict_permissions(directory: Path) -> None:
         for name in (*folders, *files):
             path = Path(parent, name)
             # Another `up` may have renamed the file, and some mounts have one fixed mode for all files.
-            with contextlib.suppress(FileNotFoundError, PermissionError):
+            with contextlib.suppress(FileNotFoundError), ignore_refusal():
                 if path.stat().st_mode & 0o077:
                     path.chmod(0o700 if path.is_dir() else 0o600)
 

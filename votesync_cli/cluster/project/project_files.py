@@ -11,6 +11,8 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from node_runtime import platform
+from node_runtime.file_system import find_relative_path, ignore_refusal
+from votesync_cli.cluster.project.needed_calls import explain_refusal
 from votesync_cli.cluster.project.services import Service
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.programs import command_output
@@ -97,7 +99,7 @@ def ensure_state_dir(directory: Path) -> str:
 
 def relative_to_cwd(path: Path) -> Path:
     """Return a path relative to the current directory if it is below it, else unchanged."""
-    return path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path
+    return Path(find_relative_path(path, Path.cwd()) or path) if path.is_absolute() else path
 
 
 def file_size(path: Path) -> int:
@@ -107,6 +109,8 @@ def file_size(path: Path) -> int:
 
 def file_error(path: Path, error: OSError) -> EnvironmentFault:
     """Return the error for a file or directory that cannot be read or written."""
+    if refused := explain_refusal(path, error):
+        return refused
     hint = "Make it writable (it may belong to root), free some disk space, or use another directory."
     return EnvironmentFault(f"Cannot use {path}: {error.strerror or error}.", hint)
 
@@ -141,6 +145,17 @@ def replace_atomically(path: Path) -> Iterator[Path]:
             temporary.unlink()
 
 
+def copy_file(source: str | Path, target: str | Path) -> None:
+    """Copy a file, with its mode and times where the file system allows that.
+
+    Raises: OSError.
+    """
+    shutil.copyfile(source, target)
+    for copy_metadata in (shutil.copymode, shutil.copystat):  # `copystat` sets no mode if the times are refused
+        with ignore_refusal():
+            copy_metadata(source, target)
+
+
 def separate_file(path: Path) -> None:
     """Replace a file by a copy if it has other names (hard links), so that a change of it does not reach them.
 
@@ -150,7 +165,7 @@ def separate_file(path: Path) -> None:
         return
     target = path.resolve()
     with replace_atomically(target) as draft:
-        shutil.copy2(target, draft)
+        copy_file(target, draft)
     chown_to_invoking_user(target, (status.st_uid, status.st_gid))
 
 
@@ -211,7 +226,9 @@ def hold_lock(path: Path, wait: float, busy_message: str) -> Iterator[None]:
     deadline = time.monotonic() + wait
     while True:
         with translate_os_errors(path.parent):
-            fd = _open_lock(path)
+            fd = platform.open_lock_file(path)
+            with contextlib.suppress(FileNotFoundError):  # its last holder has just removed it
+                chown_to_invoking_user(path)
         try:
             if _take_lock(fd, path):
                 yield
@@ -224,25 +241,14 @@ def hold_lock(path: Path, wait: float, busy_message: str) -> Iterator[None]:
         time.sleep(0.02)
 
 
-def _open_lock(path: Path) -> int:
-    """Open a lock file. If `sudo` left it owned by root, open it read-only, which is enough to lock it.
-
-    Raises: OSError.
-    """
-    try:
-        fd = os.open(path, os.O_RDWR | os.O_CREAT, 0o644)
-    except PermissionError:
-        return os.open(path, os.O_RDONLY)
-    chown_to_invoking_user(path)
-    return fd
-
-
 def _take_lock(fd: int, path: Path) -> bool:
     try:
         if not platform.try_lock(fd) or not os.path.samestat(os.fstat(fd), path.stat()):
             return False
     except FileNotFoundError:
         return False
+    except OSError as error:
+        raise file_error(path, error) from None
     with contextlib.suppress(OSError):  # a full disk: then the holder's pid is unknown
         if os.fstat(fd).st_nlink == 1:  # otherwise the file is in a copy of the project too
             os.truncate(fd, 0)

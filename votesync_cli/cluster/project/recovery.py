@@ -5,11 +5,11 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-import shutil
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from node_runtime.file_system import remove_tree
 from votesync_cli.cluster.project.project_files import translate_os_errors, write_file
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject, Service
 from votesync_cli.result import plural
@@ -87,7 +87,7 @@ def discard_plan(project: ComposeProject) -> None:
     if staging.plan.exists() and not is_installation_begun(project):
         with translate_os_errors(staging.path):
             staging.plan.unlink()  # first, so that no plan is left without its files
-            shutil.rmtree(staging.path)
+            remove_tree(staging.path)
 
 
 def read_recoveries(history: Path) -> list[dict[str, Any]]:

@@ -276,7 +276,10 @@ def _find_obstacles(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosi
             ProjectState.ELECTIONS_HELD, "No leader can be elected: `fault hold` holds every election timer.", heal
         )
     if survey.misplaced:
-        explanation = f"{survey.misplaced[0]} was created before the project was moved or restored, and has other directories."
+        explanation = (
+            f"{survey.misplaced[0]} uses other directories than the project's, which were moved, restored or deleted after it"
+            " was created."
+        )
         yield ProjectDiagnosis(ProjectState.MISPLACED, explanation, f"Run {advice.up()}, which recreates it.")
     if survey.outdated:
         explanation = f"{survey.outdated[0]} runs with older settings than the compose file, which other commands go by."

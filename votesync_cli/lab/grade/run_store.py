@@ -10,13 +10,13 @@ from pathlib import Path
 from typing import Any
 
 from votesync_cli.cluster.project import project_files
+from votesync_cli.cluster.project.project_files import copy_file
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.verdicts import RunVerdict, make_failure_row, write_verdict
 from votesync_cli.lab.grade.card import ScenarioResult, ScoreCard
 from votesync_cli.lab.grade.failure_report import FailureReport
 from votesync_cli.lab.grade.promises import RULES
 from votesync_cli.lab.testbed import TemporaryCluster
-from votesync_cli.lab.work_dirs import copy_file
 from votesync_cli.verify.verdict import Report
 
 

@@ -96,9 +96,12 @@ def adapt_pipe(pipe: Any) -> socket.socket:
     pipe.settimeout(None)
 
     def copy(source: Any, target: Any) -> None:
+        buffer = bytearray(_CHUNK)
         with contextlib.suppress(VotesyncError), translate_sdk_errors("copy"):  # the other side sees the connection end
-            while data := source.recv(_CHUNK):
-                target.sendall(data)
+            # The SDK opens the pipe for overlapped I/O. Its `recv_into` uses that, but its `recv` does not, and so cannot
+            # reliably wait while another thread writes.
+            while size := source.recv_into(buffer):
+                target.sendall(bytes(buffer[:size]))
         shut_down(near)
         near.close()
 

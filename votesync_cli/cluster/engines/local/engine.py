@@ -23,6 +23,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
+from node_runtime.file_system import is_inside, is_same_path, remove_tree
 from node_runtime.net import admin_client
 from node_runtime.net.faults.store import FAULTS_FILE
 from votesync_cli.advice import format_command
@@ -172,10 +173,12 @@ class LocalEngine(Engine):
             with self._hold_state_lock(project):
                 for name in removed:
                     self._load_lifecycle(project).stop(name)
-                shutil.rmtree(directory)
+                remove_tree(directory)
             removed.append(str(directory))
-            with contextlib.suppress(OSError):  # it may still contain other projects
-                directory.parent.rmdir()
+            # On NFS, the open lock file has kept the directory until now. Its parent may still contain other projects.
+            for emptied in (directory, directory.parent):
+                with contextlib.suppress(OSError):
+                    emptied.rmdir()
         self.close()
         return removed
 
@@ -310,7 +313,7 @@ class LocalEngine(Engine):
         """
         with self._hold_state_lock(project):
             lifecycle = self._load_lifecycle(project, strict=True)
-            was_moved = lifecycle.state.directory != str(_engine_dir(project))
+            was_moved = not is_same_path(lifecycle.state.directory, _engine_dir(project))
             if was_moved and not any(lifecycle.inspect(name).main for name in lifecycle.service_names()):
                 lifecycle.state.directory = str(_engine_dir(project))  # running processes have the old path in their markers
             yield lifecycle
@@ -360,8 +363,8 @@ def _observe_service(project: ComposeProject, lifecycle: Lifecycle, name: str) -
 def _is_misplaced(project: ComposeProject, record: ServiceRecord) -> bool:
     """Return whether a service has none of the directories that the compose file mounts for it now."""
     mounts = [mount for service in project.services if service.name == record.service for mount in service.volumes]
-    paths = [Path(record.environment[name]).resolve() for name in ("DATA_DIR", "SHARED_DIR") if name in record.environment]
-    return bool(mounts and paths) and not any(path.is_relative_to(mount.source.resolve()) for path in paths for mount in mounts)
+    paths = [record.environment[name] for name in ("DATA_DIR", "SHARED_DIR") if name in record.environment]
+    return bool(mounts and paths) and not any(is_inside(path, mount.source) for path in paths for mount in mounts)
 
 
 def _observe_unrecorded(project: ComposeProject, lifecycle: Lifecycle, name: str) -> ServiceState:

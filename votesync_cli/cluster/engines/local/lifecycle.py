@@ -25,6 +25,7 @@ from typing import Any, NamedTuple
 
 import psutil
 
+from node_runtime.file_system import ignore_refusal
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.local.processes import (
     MAIN_PROCESS_VARIABLE,
@@ -93,8 +94,8 @@ class Lifecycle:
         """Return the recorded services. Without a usable record, return those that still have a process."""
         if self.state.records:
             return list(self.state.records)
-        marker_prefix = f"{self.state.directory}|"  # see `make_marker`
-        return sorted({service_of(process) for process in find_marked_processes(marker_prefix)})
+        any_service = make_marker(self.state.directory, "", "")
+        return sorted({service_of(process) for process in find_marked_processes(any_service)})
 
     def get_record(self, name: str) -> ServiceRecord:
         """Return the record of a service.
@@ -267,7 +268,8 @@ class Lifecycle:
         try:
             with (self._log_directory / f"{record.service}.log").open("ab", buffering=0) as log:
                 if record.user is not None:
-                    os.fchown(log.fileno(), *record.user)
+                    with ignore_refusal():
+                        os.fchown(log.fileno(), *record.user)
                 result = subprocess.run(
                     [*supervisor, *record.command],
                     env={**record.environment, **self._log_variables(record), MARKER_VARIABLE: marker},

@@ -17,6 +17,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from node_runtime import platform
+from node_runtime.file_system import is_same_path
 from votesync_cli.cluster.engines.local.state import PortMap, load_state
 from votesync_cli.cluster.engines.polling import wait_until
 from votesync_cli.cluster.project.spec import LOOPBACK
@@ -60,13 +61,14 @@ class PortReservations:
 
     def _take(self, owner: str, port: int, is_published: bool, *, reuse: bool) -> bool:
         fd = _open_lock_file(str(port))
-        if not platform.try_lock(fd):
-            reserved = platform.read_at(fd, _MAX_OWNER_BYTES, 0) == os.fsencode(owner)  # by running services of this project
-            os.close(fd)
-            return reserved and is_port_free(port)
+        has_lock = platform.try_lock(fd)
         previous_owner = os.fsdecode(platform.read_at(fd, _MAX_OWNER_BYTES, 0))
+        was_ours = bool(previous_owner) and is_same_path(previous_owner, owner)
+        if not has_lock:  # running services have reserved the port
+            os.close(fd)
+            return was_ours and is_port_free(port)
         is_usable = is_port_free(port, reuse=reuse)
-        if is_usable and not is_published and previous_owner not in ("", owner):
+        if is_usable and not is_published and previous_owner and not was_ours:
             is_usable = not _is_port_of(Path(previous_owner), port)
         if not is_usable:
             os.close(fd)

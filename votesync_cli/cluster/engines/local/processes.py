@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 import psutil
 
+from node_runtime.file_system import is_same_path
 from node_runtime.platform import RESOURCE_ERRORS
 from votesync_cli.advice import format_command
 from votesync_cli.errors import EnvironmentFault
@@ -55,10 +56,18 @@ def inspect_process(pid: int) -> MarkedProcess | None:
     return None
 
 
-def find_marked_processes(prefix: str) -> list[MarkedProcess]:
-    """Return the live processes whose marker starts with `prefix`."""
+def find_marked_processes(pattern: str) -> list[MarkedProcess]:
+    """Return the live processes with a marker of `make_marker`, however they spell its directory."""
     processes = (inspect_process(pid) for pid in psutil.pids())
-    return [process for process in processes if process is not None and process.marker.startswith(prefix)]
+    return [process for process in processes if process is not None and _matches_marker(process.marker, pattern)]
+
+
+def _matches_marker(marker: str, pattern: str) -> bool:
+    if marker.count("|") < 2:  # some other program has set the variable
+        return False
+    directory, service, nonce = marker.rsplit("|", 2)
+    wanted_directory, wanted_service, wanted_nonce = pattern.rsplit("|", 2)
+    return wanted_service in {"", service} and wanted_nonce in {"", nonce} and is_same_path(directory, wanted_directory)
 
 
 def send_signal(target: MarkedProcess, number: signal.Signals) -> bool:
@@ -121,7 +130,7 @@ def signal_children(children: Iterable[psutil.Process], number: signal.Signals) 
 
 
 def make_marker(directory: str, service: str, nonce: str) -> str:
-    """Return the marker of one start of a service. With an empty nonce, the prefix of all its markers."""
+    """Return the marker of one start of a service. In a search, an empty service or nonce matches any."""
     return f"{directory}|{service}|{nonce}"
 
 

@@ -126,7 +126,7 @@ def local_environment(project: ComposeProject, service: Service, ports: Mapping[
     variables |= {variable: str(path) for variable, path in mounted.items() if path is not None}
     variables["PYTHONUNBUFFERED"] = "1"
     if not service.is_custom_node:
-        variables["PYTHONPATH"] = platform.python_path()
+        variables["PYTHONPATH"] = str(project.source_dir) if project.source_dir else platform.python_path()
     return variables
 
 

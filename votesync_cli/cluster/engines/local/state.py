@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from node_runtime.file_system import is_same_path
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, file_error, translate_os_errors
 from votesync_cli.errors import EnvironmentFault
@@ -79,7 +80,7 @@ def load_state(directory: Path) -> LocalState:
     except OSError as error:
         raise file_error(directory, error) from None
     original_state_dir = Path(state.directory).parent.parent  # it remains after `down` in the original
-    if state.directory != str(directory) and os.path.exists(original_state_dir):
+    if not is_same_path(state.directory, directory) and os.path.exists(original_state_dir):
         return LocalState(str(directory))
     return state
 

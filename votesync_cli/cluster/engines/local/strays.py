@@ -9,6 +9,7 @@ from pathlib import Path
 
 import psutil
 
+from node_runtime.file_system import is_inside
 from votesync_cli.cluster.engines.local.processes import drop_exited, signal_children, suppress_exited
 from votesync_cli.cluster.engines.polling import poll_for
 
@@ -34,7 +35,8 @@ def kill_processes_in(directory: Path) -> None:
         for pid in psutil.pids():
             with suppress_exited(), contextlib.suppress(psutil.AccessDenied):
                 process = psutil.Process(pid)
-                if Path(process.cwd()).is_relative_to(directory) and process.terminal() is None:
+                working_dir = process.cwd()  # empty for a thread of the kernel
+                if working_dir and is_inside(working_dir, directory) and process.terminal() is None:
                     found.append(process)
         if not drop_exited(found):
             return

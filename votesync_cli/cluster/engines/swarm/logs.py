@@ -15,13 +15,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from node_runtime import platform
+from node_runtime.file_system import ignore_refusal
 from node_runtime.supervisor.bounded_log import LOG_BYTES, punch_hole
 from votesync_cli.cluster.engines.polling import query_in_parallel
 from votesync_cli.cluster.engines.swarm.connection import SupervisorConnection
 from votesync_cli.cluster.engines.swarm.supervisors import Supervisors, local_directory
 from votesync_cli.cluster.project.project_files import make_directory, translate_os_errors
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.errors import VotesyncError
+from votesync_cli.errors import EnvironmentFault, VotesyncError
 
 COPY_BYTES = 3 * LOG_BYTES
 
@@ -90,7 +91,8 @@ def sync_log(link: SupervisorConnection, directory: Path, service: str, wait: fl
             start = offset = 0
         still_on_host = int(info["log_size"]) - int(info["thinned"])
         if sys.platform == "linux" and platform.disk_usage(os.fstat(out.fileno())) > still_on_host + limit:
-            _drop_thinned_lines(link, name, out.fileno(), int(info["thinned"]))
+            with ignore_refusal():  # a file system without holes keeps the whole copy
+                _drop_thinned_lines(link, name, out.fileno(), int(info["thinned"]))
         while True:
             header, chunk = link.ask("read", file=name, wait=wait, start=offset)
             platform.write_at(out.fileno(), chunk, header["start"])
@@ -121,7 +123,11 @@ def _switch_symlink(path: Path, copy: Path) -> None:
     """Point the symlink `path` at this copy, and remove the older copies."""
     temporary = path.with_name(f".{path.name}.{os.getpid()}")
     temporary.unlink(missing_ok=True)
-    temporary.symlink_to(copy.name)
+    try:
+        temporary.symlink_to(copy.name)
+    except OSError as error:
+        problem = f"For a swarm, votesync needs to create a symbolic link in {path.parent}, which failed: {error.strerror}."
+        raise EnvironmentFault(problem, "Move the project to a local disk with free space.") from None
     temporary.replace(path)
     for old in path.parent.glob(f"{path.stem}.log-*"):
         if old != copy:

@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
+from node_runtime.file_system import ignore_refusal
 from node_runtime.protocol.blocks import KEPT_PREFIX, SEPARATOR
 from votesync_cli.cluster.engines.polling import query_in_parallel
 from votesync_cli.cluster.engines.swarm.connection import SupervisorConnection
@@ -76,7 +77,13 @@ def copy_histories(directory: Path, project: ComposeProject) -> None:
             ):
                 with source.open("rb") as stream, replace_atomically(target) as temporary:
                     temporary.write_bytes(stream.read(status.st_size))
-                    os.utime(temporary, ns=(status.st_mtime_ns, status.st_mtime_ns))
+                    _set_modification_time(temporary, status.st_mtime_ns)
+
+
+def _set_modification_time(path: Path, nanoseconds: int) -> None:
+    """Give a copy the time of its original. Where the file system refuses that, the file is copied again the next time."""
+    with ignore_refusal():
+        os.utime(path, ns=(nanoseconds, nanoseconds))
 
 
 def fetch_outputs(supervisors: Supervisors, project: ComposeProject, names: Collection[str]) -> Mapping[str, VotesyncError]:
@@ -218,5 +225,5 @@ def fetch_file(connection: SupervisorConnection, remote: RemoteFile, target: Pat
             if remote.name == REMOTE_OUTPUT:
                 offset = _complete_last_round(connection, out, offset)
             out.truncate(offset)
-        os.utime(temporary, ns=(remote.mtime_ns, remote.mtime_ns))
+        _set_modification_time(temporary, remote.mtime_ns)
         return _keep_unless_continued(target, temporary) if remote.name == REMOTE_OUTPUT else None
