@@ -1,7 +1,8 @@
-"""Finds out whether the data that a project's paths lead to is another project's (docs/internals/project-states.md).
+"""Finds out whether a path of a project leads to the data of another project (docs/internals/project-states.md).
 
-A record beside the data names the project that uses it. A record is copied and moved with the data, so it is never believed as
-it is: the data belongs to that project only while that project's paths lead to it too.
+An owner record beside the data names the project that used the data last. Such a record is copied and moved with the data, so
+it only says which project to look at. The data belongs to that project as long as its own paths lead to the same data, and
+until it releases the data with `down -v`.
 """
 
 from __future__ import annotations
@@ -9,26 +10,39 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
+from node_runtime.file_system import identify_path, is_same_path
 from votesync_cli.advice import quote_word
 from votesync_cli.cluster.project.compose.file import load
 from votesync_cli.cluster.project.compose.sources import find_sources
-from votesync_cli.cluster.project.path_text import decode_path, encode_path
-from votesync_cli.cluster.project.project_files import HISTORY_DIR, MARKERS_DIR, OWNER_FILE, relative_to_cwd, write_file
+from votesync_cli.cluster.project.journals import is_fresh
+from votesync_cli.cluster.project.path_text import decode_path, encode_path, read_start_directory
+from votesync_cli.cluster.project.project_files import (
+    HISTORY_DIR,
+    MARKERS_DIR,
+    OWNER_FILE,
+    find_broken_link,
+    relative_to_cwd,
+    write_file,
+)
 from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject
 from votesync_cli.errors import CheckFailed, EnvironmentFault, VotesyncError
 from votesync_cli.progress import print_progress
 
 _FORMAT = 1
-_STATE_PARTS = ("local", "swarm", "runs", "chaos", "tls")  # of `.votesync`; commands use them without starting a node
+# Commands use these directories in `.votesync` even if they start no node.
+_STATE_PARTS = ("local", "swarm", "runs", "chaos", "tls")
 
 
 class ForeignData(NamedTuple):
-    """A path of a project that leads to the data of the project in the directory `owner`, and what to do about it."""
+    """A path that leads to the data of another project. `owner` is the directory of that other project.
+
+    `explanation` and `next_step` are the two sentences of the error message.
+    """
 
     path: Path
     owner: Path
@@ -37,7 +51,7 @@ class ForeignData(NamedTuple):
 
 
 class _Claim(NamedTuple):
-    """A project that may use some data: its directory and its compose files."""
+    """The directory and the compose files of a project that may be the owner of some data."""
 
     directory: Path
     files: tuple[Path, ...]
@@ -49,7 +63,7 @@ def find_foreign_data(project: ComposeProject) -> ForeignData | None:
 
 
 def require_own_data(project: ComposeProject) -> None:
-    """Check that nothing that the project writes or deletes is another project's.
+    """Check that no file or directory which the project writes or deletes belongs to another project.
 
     Raises: CheckFailed.
     """
@@ -58,7 +72,9 @@ def require_own_data(project: ComposeProject) -> None:
 
 
 def require_own_state(project: ComposeProject) -> None:
-    """Check only the records of services and runs. Through another project's, any command would act on that one's cluster.
+    """Check that the project's records of its services and runs do not belong to another project.
+
+    If `.votesync` is a link into another project, for example, `kill all` would kill the nodes of that project.
 
     Raises: CheckFailed.
     """
@@ -67,9 +83,10 @@ def require_own_state(project: ComposeProject) -> None:
 
 
 def record_owner(project: ComposeProject) -> None:
-    """Name the project in a record beside each part of its data. The caller has checked that none is another project's.
+    """Write an owner record that names the project beside each part of its data.
 
-    Nodes work without a record, so one that cannot be written is only a warning.
+    The caller has checked that none of the data belongs to another project. Nodes work without owner records, so a record that
+    cannot be written causes only a warning.
     """
     directory = _resolve(project.directory)
     files = [os.path.relpath(file, project.directory) if file.parent == project.directory else file for file in project.files]
@@ -86,7 +103,10 @@ def record_owner(project: ComposeProject) -> None:
 
 
 def list_data_paths(project: ComposeProject) -> list[Path]:
-    """Return the paths at which votesync writes for a project, parents first. Each may be a link or a mount point."""
+    """Return the directories and files that votesync writes for a project. A directory comes before its content.
+
+    The user may have replaced any of them by a link or a mount point.
+    """
     shared = project.shared_dir if project.nodes else project.directory / "shared_data"
     journals = project.state_dir / "data"
     data_dirs = [*sorted(journals.glob("*")), *(service.data_dir for service in project.services if service.data_dir)]
@@ -107,90 +127,148 @@ def _list_state_paths(project: ComposeProject) -> list[Path]:
 
 
 def _list_recorded_paths(project: ComposeProject) -> Iterator[Path]:
-    """Yield the resolved paths that get a record. One that is simply inside another is covered by that one's."""
+    """Yield the resolved data paths that get an owner record of their own.
+
+    The record of a directory also covers the paths directly inside it, unless they are mount points.
+    """
     paths = [_resolve(path) for path in list_data_paths(project) if os.path.exists(path)]
-    journals = _resolve(project.state_dir / "data")  # often mounted or copied on its own
+    journals = _resolve(project.state_dir / "data")  # This directory is often mounted or copied on its own.
     for path in dict.fromkeys(paths):
         if path.parent not in paths or path == journals or (path.is_dir() and os.path.ismount(path)):
             yield path
 
 
 def _find_foreign(project: ComposeProject, paths: Sequence[Path]) -> ForeignData | None:
-    """Return the first path that another project leads to. If a path's own record names this project, it is not asked."""
+    """Return the first of these paths whose data belongs to another project, or None.
+
+    If the owner record of a path names this project, the path belongs to it, and no other project is looked at.
+    """
     existing = [path for path in paths if os.path.exists(path)]
     claims = {path: _read_nearest_claim(path) for path in existing}
-    # Data of older versions has no record, and a record may be outdated. Then the project's other records count.
-    others = [*filter(None, claims.values()), *_read_earlier_claims(project)]
-    reached: dict[_Claim, set[tuple[int, int]]] = {}
+    # Data of 0.5.0 has no owner record, and a record may be outdated. So a project that is named in the record of any path is
+    # a possible owner of all paths.
+    candidates = [*filter(None, claims.values()), *_read_earlier_claims(project)]
+    owned: dict[_Claim, set[object]] = {}
     for path, claim in claims.items():
-        if claim is not None and _is_same(claim.directory, project.directory):
+        if claim is not None and is_same_path(claim.directory, project.directory):
             continue
-        for other in dict.fromkeys([*filter(None, [claim]), *others, *_find_enclosing_project(project, path)]):
-            if not os.path.isdir(other.directory) or _is_same(other.directory, project.directory):
+        for other in dict.fromkeys([*filter(None, [claim]), *candidates, *_find_enclosing_project(project, path)]):
+            if not os.path.isdir(other.directory) or is_same_path(other.directory, project.directory):
                 continue
-            if other not in reached:
-                reached[other] = _identify(_list_reached_paths(project, other))
-            if _identify([path]) & reached[other]:
-                return _describe_foreign(project, path, other.directory)
-            if linked := next(
-                (file for file in _list_written_files(project, path) if _identify([file]) & reached[other]), None
-            ):
-                return _describe_foreign(project, linked, other.directory)
+            if other not in owned:
+                owned[other] = set(map(identify_path, _list_owned_paths(project, other)))
+            for used in (path, *_list_written_files(project, path)):
+                if identify_path(used) in owned[other]:
+                    return _describe_foreign(project, used, other)
     return None
 
 
-def _list_reached_paths(project: ComposeProject, claim: _Claim) -> Iterator[Path]:
-    """Yield the directories and files of another project. If its compose file is lost or invalid, it is taken for a copy's."""
-    try:
-        other = load(replace(find_sources(claim.files[0], os.environ), files=claim.files))
-        paths = list_data_paths(other)
-    except VotesyncError:
+def _list_owned_paths(project: ComposeProject, claim: _Claim) -> Iterator[Path]:
+    """Yield the directories and files of the other project in `claim` that `project` must not use.
+
+    A project without a cluster has released its data to all projects except its own copies. A copy leads to the data by
+    accident, whereas any other project was pointed there by its user.
+
+    If the compose file of the other project is missing or invalid, that project is assumed to have the same paths as `project`.
+    """
+    other = _load_claim(claim)
+    if other is None:
         paths = [_transfer_path(path, project, claim.directory) for path in list_data_paths(project)]
-        if not os.path.lexists(claim.files[0]):  # then nothing names a path outside of its directory
+        if not os.path.lexists(claim.files[0]):  # Only a compose file can name a path outside of the project's directory.
             paths = [path for path in paths if path.is_relative_to(claim.directory)]
+    elif _has_cluster(other) or _is_copy(project, claim.directory):
+        paths = list_data_paths(other)
+    else:
+        paths = _list_state_paths(other)
     for path in paths:
         yield path
         yield from _list_files(path)
 
 
+def _load_claim(claim: _Claim) -> ComposeProject | None:
+    """Return the project of a claim, or None if its compose files are missing or invalid."""
+    try:
+        return load(replace(find_sources(claim.files[0], os.environ), files=claim.files))
+    except VotesyncError:
+        return None
+
+
+def _has_cluster(project: ComposeProject) -> bool:
+    """Return whether a project has services or journals. A link to a disk that is not mounted may hide journals."""
+    has_services = any(project.state_dir.glob("engine-*"))
+    return has_services or not all(map(is_fresh, project.nodes)) or any(map(find_broken_link, list_data_paths(project)))
+
+
+def _is_copy(project: ComposeProject, original: Path) -> bool:
+    """Return whether a project may have been copied from the project in the directory `original` after that had run.
+
+    Either the project was last started in that directory, or it has journals that are not recorded as its own.
+    """
+    started_in = read_start_directory(project.directory)
+    if started_in is not None and is_same_path(started_in, original):
+        return True
+    claims = [_read_nearest_claim(node.data_dir) for node in project.nodes if node.data_dir and not is_fresh(node)]
+    return any(claim is None or not is_same_path(claim.directory, project.directory) for claim in claims)
+
+
 def _list_written_files(project: ComposeProject, path: Path) -> list[Path]:
-    """Return the files in a directory if services change them in place. Other files may have hard links to anywhere."""
+    """Return the files in a directory of journals or histories, and no files for any other path.
+
+    Services change these files in place, so they would also change the files of another project through hard links.
+    """
     data_dirs = [service.data_dir for service in project.services]
     is_written = path.name in {JOURNAL_DIR, HISTORY_DIR} or path in data_dirs
     return _list_files(path) if is_written else []
 
 
 def _list_files(directory: Path) -> list[Path]:
-    """Return the files in a directory, except records: backup tools may share those between any copies."""
+    """Return the files in a directory, except owner records.
+
+    An owner record is replaced and never changed in place, so a hard link to it does no harm.
+    """
     with contextlib.suppress(OSError):
         return sorted(path for path in directory.iterdir() if path.is_file() and not path.name.endswith(OWNER_FILE))
     return []
 
 
-def _describe_foreign(project: ComposeProject, path: Path, owner: Path) -> ForeignData:
-    name = relative_to_cwd(path)
-    explanation = f"{name} belongs to the project in {owner}, which has the same {'directory' if path.is_dir() else 'file'}."
+def _describe_foreign(project: ComposeProject, path: Path, claim: _Claim) -> ForeignData:
+    """Return the error message for a path of `project` that leads to the data of the project in `claim`."""
+    owner = claim.directory
+    kind = "directory" if path.is_dir() else "file"
+    explanation = f"{relative_to_cwd(path)} belongs to the project in {owner}, which has the same {kind}."
+    other = _load_claim(claim)
+    may_be_running = other is None or _has_cluster(other)
+    stop = "stop or pause that cluster, " if may_be_running else ""
+    next_step = f"For data of your own, {stop}{_describe_copying(project, path)}."
+    if other is not None and path not in _list_state_paths(project) and not _is_copy(project, owner):
+        next_step += f" To use the {kind} in turn, remove that cluster with `down -v` in its directory, then add --fresh here."
+    return ForeignData(path, owner, explanation, next_step)
+
+
+def _describe_copying(project: ComposeProject, path: Path) -> str:
+    """Return the steps that give a project its own copy of the data at a path, as the end of a sentence."""
     if not path.is_relative_to(project.directory):
-        next_step = f"Stop that cluster, copy {name}, and name the copy in the compose file (docs/guides/backup.md)."
-        return ForeignData(path, owner, explanation, next_step)
+        return f"copy {relative_to_cwd(path)}, and name the copy in the compose file (docs/guides/backup.md)"
     directory = _resolve(project.directory)
     target = directory.with_name(f"{directory.name}-own")
     while os.path.lexists(target):
         target = target.with_name(f"{target.name}-own")
-    command = f"cp -RLp {quote_word(directory)} {quote_word(target)}"
-    next_step = f"For data of your own, stop or pause that cluster, run `{command}`, and use the new directory."
-    return ForeignData(path, owner, explanation, next_step)
+    return f"run `cp -RLp {quote_word(directory)} {quote_word(target)}`, and use the new directory"
 
 
 def _record_of(resolved: Path) -> Path:
+    """Return the path of the owner record, which is inside a directory, and beside a file."""
     return resolved / OWNER_FILE if os.path.isdir(resolved) else resolved.with_name(f".{resolved.name}{OWNER_FILE}")
 
 
 def _read_nearest_claim(path: Path) -> _Claim | None:
-    """Return the project that is named in the record of a path, or else in that of the nearest directory above it."""
+    """Return the project that the owner record of a path names.
+
+    If the path has no record, or a damaged one, the record of the nearest directory above it counts.
+    """
     resolved = _resolve(path)
     for record in (_record_of(resolved), *(parent / OWNER_FILE for parent in resolved.parents)):
-        with contextlib.suppress(OSError, ValueError, KeyError, TypeError, AttributeError):  # a damaged record counts as none
+        with contextlib.suppress(OSError, ValueError, KeyError, TypeError, AttributeError):
             stored = json.loads(record.read_bytes())
             directory = Path(decode_path(stored["directory"]))
             first, *overrides = [directory / decode_path(file) for file in stored["files"]]
@@ -199,45 +277,38 @@ def _read_nearest_claim(path: Path) -> _Claim | None:
 
 
 def _read_earlier_claims(project: ComposeProject) -> list[_Claim]:
-    """Return the project in the directory in which this one was last started, which older versions recorded too."""
-    with contextlib.suppress(OSError, ValueError, KeyError, TypeError, AttributeError):
-        stored = json.loads((project.state_dir / "cluster-id").read_bytes())
-        return _claim_of_copy(project, Path(decode_path(stored["directory"])))
-    return []
+    """Return the project that is now in the directory where `project` was last started, if there is one.
+
+    For a copy, that project is its original. 0.5.0 wrote no owner records, but it did record this directory.
+    """
+    started_in = read_start_directory(project.directory)
+    return [] if started_in is None else _claim_of_copy(project, started_in)
 
 
 def _find_enclosing_project(project: ComposeProject, path: Path) -> list[_Claim]:
-    """Return the project in whose `.votesync` or `shared_data` a path ends up, which may have no record yet."""
+    """Return the projects into whose `.votesync` or `shared_data` a path leads.
+
+    This finds the owner of data that has no owner record, such as the target of a link to `../lab/shared_data`.
+    """
     resolved = _resolve(path)
     directories = [each.parent for each in (resolved, *resolved.parents) if each.name in {".votesync", "shared_data"}]
     return [claim for directory in directories for claim in _claim_of_copy(project, directory)]
 
 
 def _claim_of_copy(project: ComposeProject, directory: Path) -> list[_Claim]:
-    """Return the project in another directory, if that has a compose file of the same name."""
+    """Return the project in another directory, if that directory has a compose file with the same name as `project` has."""
     main, *overrides = [_transfer_path(file, project, directory) for file in project.files]
     return [_Claim(directory, (main, *filter(os.path.isfile, overrides)))] if os.path.isfile(main) else []
 
 
 def _transfer_path(path: Path, project: ComposeProject, directory: Path) -> Path:
-    """Return what a path of the project means in a copy of it."""
+    """Return the path that a copy of the project in `directory` has in place of `path`.
+
+    For example, `lab/shared_data` becomes `copy/shared_data`. A path outside of the project stays as it is.
+    """
     return directory / path.relative_to(project.directory) if path.is_relative_to(project.directory) else path
 
 
-def _identify(paths: Iterable[Path]) -> set[tuple[int, int]]:
-    """Return the devices and inodes, which are the same through every kind of link and mount."""
-    identities = set()
-    for path in paths:
-        with contextlib.suppress(OSError):
-            status = path.stat()
-            if status.st_ino:  # some file systems have no such numbers
-                identities.add((status.st_dev, status.st_ino))
-    return identities
-
-
-def _is_same(first: Path, second: Path) -> bool:
-    return _resolve(first) == _resolve(second) or bool(_identify([first]) & _identify([second]))
-
-
 def _resolve(path: Path) -> Path:
-    return Path(os.path.realpath(path))  # unlike `resolve`, this accepts a loop of links
+    """Follow the symbolic links in a path. Unlike `Path.resolve`, this function accepts a loop of links."""
+    return Path(os.path.realpath(path))

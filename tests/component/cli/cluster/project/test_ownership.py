@@ -207,6 +207,52 @@ def test_journals_behind_a_link_are_recovered(lab):
     assert state_of(lab) is ProjectState.STOPPED
 
 
+# --- one directory for two projects in turn ---
+
+
+def link_new_project(lab):
+    other = lab.with_name("other")
+    other.mkdir()
+    (other / "shared_data").symlink_to(lab / "shared_data")
+    return other
+
+
+@pytest.mark.parametrize("is_outside", [True, False], ids=["outside of both", "inside the first"])
+def test_down_with_volumes_releases_the_output_directory_to_the_next_project(lab, is_outside):
+    if is_outside:
+        link(lab, "shared_data")
+    other = link_new_project(lab)
+    assert "remove that cluster with `down -v`" in run(other, "up --fresh", code=1).stderr
+    run(lab, "down -v")
+    run(other, "generate --nodes 3")
+    assert state_of(other) is ProjectState.FILE_ONLY, "only --fresh or recover touches the file"
+    has_run(read(other))
+    assert find_foreign_data(read(lab)).owner == other
+    run(other, "down -v")
+    assert state_of(lab) is ProjectState.FILE_ONLY
+
+
+@pytest.mark.parametrize("when", ["before", "before, after plain Compose", "after"])
+def test_down_with_volumes_releases_nothing_to_a_copy(lab, when):
+    link(lab, "shared_data")
+    if "Compose" in when:
+        (lab / ".votesync/cluster-id").unlink()
+    if when == "after":
+        run(lab, "down -v")
+    other = copy(lab)
+    run(lab, "down -v")
+    for line in ("up", "up --fresh", "recover --yes"):
+        said = run(other, line, code=1).stderr
+        assert f"belongs to the project in {lab}," in said
+        assert "that cluster" not in said, "it is gone"
+
+
+def test_a_project_whose_journals_are_on_a_missing_disk_keeps_its_output_directory(lab, tmp_path):
+    link(lab, ".votesync/data")
+    (tmp_path / "disk").rename(tmp_path / "away")
+    assert str(lab) in run(link_new_project(lab), "up --fresh", code=1).stderr
+
+
 # --- hard links ---
 
 
