@@ -260,7 +260,7 @@ class Backend:
         elif answer.get("applied"):
             self._node.events.add("fault", fault=answer["fault"].get("kind"), detail=answer["fault"])
         for rule in answer.get("healed", ()):
-            self._node.events.add("heal", fault=rule.get("kind"))
+            self._node.events.add("heal", fault=rule["kind"], detail=rule)
         if answer.get("applied") or answer.get("healed"):
             save_faults(self._faults_path, self.fault_controller.requests(self._clock.steady()), self._clock.steady())
         self._node.schedule_step()
@@ -270,7 +270,7 @@ class Backend:
         """Start the faults again that were active when the previous process of this node ended."""
         now = self._clock.steady()
         for rule in self.fault_controller.restore(load_faults(self._faults_path, now), now):
-            self._node.events.add("fault", fault=rule["kind"], detail=rule)
+            self._node.events.add("fault", fault=rule["kind"], detail=rule, resumed=True)
 
     def _apply_node_faults(self, faults: NodeFaults) -> None:
         """Apply the faults that affect this node itself: its clock, its disks, its clients and its election timer."""

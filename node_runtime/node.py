@@ -248,7 +248,7 @@ class Node:
             self._reject_inbox()
             return False
         for rule in self.backend.fault_controller.poll(self._clock.steady()):
-            self.events.add("heal", fault=rule.get("kind"))
+            self.events.add("heal", fault=rule["kind"], detail=rule)
         return True
 
     def _wait_for_disk_space(self, output: Output, error: JournalFull) -> None:

@@ -9,13 +9,15 @@ import json
 import os
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
-from types import SimpleNamespace
 from typing import Any
 
 from node_runtime import platform
 from node_runtime.errors import NodeError
 from node_runtime.log_writer import LogWriter
 from node_runtime.protocol import sentences
+from node_runtime.protocol.events import EVENT_TYPES, ClusterEvent
+from node_runtime.protocol.fault_tracker import FaultTracker
+from node_runtime.protocol.faults import FaultRule
 
 _UNSPOKEN = (b'"event":"vote"', b'"event":"turn"')  # the most frequent lines, which need no decoding
 
@@ -41,17 +43,15 @@ class Narrator:
 
     def __init__(self) -> None:
         self._rounds: dict[int, _OpenRound] = {}
-        self._last_sentence = ""
+        self._faults = FaultTracker()
         self._has_explained_votes = False
 
-    def narrate(self, event: dict[str, Any]) -> Iterator[str]:
-        """Yield the sentences for the next event. Most events have none, and none is said twice in a row."""
-        for sentence in self._build_sentences(SimpleNamespace(**event, kind=event["event"])):
-            if sentence != self._last_sentence:
-                yield sentence
-            self._last_sentence = sentence
-
-    def _build_sentences(self, event: Any) -> Iterator[str]:
+    def narrate(self, row: dict[str, Any]) -> Iterator[str]:
+        """Yield the sentences for the next event. Most events have none."""
+        event: Any = EVENT_TYPES[row["event"]](**row)
+        if event.kind in ("fault", "heal"):
+            event.detail = FaultRule.parse(row["detail"])
+            self._faults.apply(event)
         match event.kind:
             case "ballot":
                 self._rounds[event.round] = _OpenRound(event)
@@ -63,15 +63,8 @@ class Narrator:
                 yield from self._describe_round(self._rounds.pop(event.round), event)
             case "state" if event.role != "leader":
                 self._rounds.clear()
-            case "election" if event.pre and not event.forced:
-                return  # routine
-            case "repair" if not event.changed:
-                return  # routine
-            case _:
-                if event.kind == "fault":
-                    event.detail = event.fault  # its name: only the command line can describe a rule
-                if sentence := sentences.build_sentence(event, [event.node]):
-                    yield sentence
+            case _ if isinstance(event, ClusterEvent) and event.is_news:
+                yield event.fill(event.sentence)
 
     def _add_grant(self, round_: _OpenRound, grant: Any) -> None:
         """Note who writes the turns. A later grant replaces those from its first turn on."""
@@ -88,7 +81,7 @@ class Narrator:
             yield sentences.VOTE_EXPLANATION
         if ballot.offset == 0:
             yield from sentences.describe_empty_rounds(range(1, ballot.round))
-        shares = {int(node): count for node, (count, _) in ballot.messages.items()}
+        shares = {int(node): share for node, share in ballot.messages.items()}
         phrases = [sentences.describe_proposal(ballot.node, ballot.count, shares)]
         if round_.decided is not None:
             timely = set(map(int, round_.decided.votes))

@@ -100,6 +100,7 @@ def change_members(core: CoreState, leader: Leader) -> None:
     new_members = members.next_member_list(core, leader)
     if new_members is None:
         return
+    is_unchanged = {each.node_id: each.voter for each in new_members} == {each.node_id: each.voter for each in core.members}
     level = members.level_to_raise(core, new_members)
     revoked_key = members.key_to_revoke(leader, new_members)
     round_ = encode_member_round(core.log.last, core.term, new_members, revoked_key, level)
@@ -120,7 +121,7 @@ def change_members(core: CoreState, leader: Leader) -> None:
     update_peers(core, leader)
     leader.leaving = {node: progress for node, progress in old_peers.items() if node not in leader.peers}
     learners = [member.node_id for member in new_members if not member.voter]
-    core.trace("members", round=round_.index, voters=list(core.voters), learners=learners)
+    core.trace("members", round=round_.index, voters=list(core.voters), learners=learners, unchanged=is_unchanged)
 
 
 def propose_pending(core: CoreState, leader: Leader) -> None:

@@ -177,7 +177,7 @@ class AdminHandler:
 
     def _log_healed(self, node: NodeId, rules: Iterable[Mapping[str, Any]]) -> None:
         for rule in rules:
-            self._log_event(node, "heal", fault=rule["kind"])
+            self._log_event(node, "heal", fault=rule["kind"], detail=rule)
 
     def _log_event(self, node: NodeId, event: str, **fields: object) -> None:
         """Add an event of a node to the vote log (docs/reference/vote-log.md). Its term is unknown."""

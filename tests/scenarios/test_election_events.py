@@ -4,8 +4,8 @@ import pytest
 
 from node_runtime.core.repeats import LOGGED_IN_A_ROW
 from node_runtime.core.steps import ForceTimeout, HoldTimer, Received
+from node_runtime.protocol.events import EVENT_TYPES, VOTE_REFUSALS
 from node_runtime.protocol.messages import VoteRequest
-from node_runtime.protocol.votelog import EVENTS, VOTE_REFUSALS
 from tests.scenarios.harness import Group
 
 
@@ -38,7 +38,7 @@ def test_both_ends_log_each_request_and_each_answer():
     answers = logged(candidate, "vote_received", "voter", "for_term", "pre", "granted")
     assert sorted(answers) == [(1, 2, False, True), (1, 2, True, True), (2, 2, False, True), (2, 2, True, True)]
     for event in (*candidate.events, *voter.events):
-        assert set(event) - {"event", "term"} == set(EVENTS[event["event"]])
+        assert set(event) - {"event", "term"} == set(EVENT_TYPES[event["event"]].own_fields)
 
 
 def test_each_follower_logs_the_timeout_that_it_really_waits():

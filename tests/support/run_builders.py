@@ -1,4 +1,4 @@
-"""A small fake cluster that produces consistent vote logs (as `votelog.EVENTS` defines them), histories and a shared file.
+"""A small fake cluster that produces consistent vote logs (as `protocol.events` defines them), histories and a shared file.
 
 It runs no protocol: a test scripts it by calling `round`, `kill`, `elect` and so on. Time is a counter in microseconds, so the
 same calls give the same bytes. Each node's wall clock can be off by its `skew`, in seconds.
@@ -15,7 +15,8 @@ from dataclasses import dataclass
 from itertools import groupby
 from pathlib import Path
 
-from node_runtime.protocol.votelog import EVENTS, Event, encode
+from node_runtime.protocol.events import EVENT_TYPES
+from node_runtime.protocol.votelog import Event, encode
 from tests.support.verify_builders import Row, blocks, closed_round, write_history
 from votesync_cli.commands.report import compute_report
 from votesync_cli.evidence.runs.evidence import RunEvidence
@@ -72,7 +73,7 @@ class FakeCluster:
         self, node: int, event: str, *, after: int = 0, at: int = 0, term: int | None = None, **fields: object
     ) -> None:
         """Append an event to a node's log. `after` advances the clock first; `at` logs another time than now."""
-        assert set(fields) <= set(EVENTS[event]), f"{event} has no field {set(fields) - set(EVENTS[event])}"
+        assert set(fields) <= set(EVENT_TYPES[event].own_fields), f"{event} lacks one of {set(fields)}"
         self.now += after
         mono = at or self.now
         if self.logs[node]:

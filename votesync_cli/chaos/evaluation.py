@@ -19,12 +19,11 @@ from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.engines.polling import query_in_parallel, wait_until
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.evidence.votelog.events import Event, Leader, LogReader, Start, Timeout
+from votesync_cli.evidence.votelog.events import ClusterEvent, Event, Leader, LogReader, Start, Timeout
 from votesync_cli.evidence.votelog.recording import clock_offset
 from votesync_cli.evidence.votelog.wording import describe_event
 from votesync_cli.verify.verdict import Report, Status
 
-_TIMELINE_EVENTS = frozenset({"start", "stop", "leader", "step_down", "timeout", "repair", "restored", "fault", "heal"})
 _COMMON_FIELDS = frozenset({"ts", "mono", "node", "event"})
 
 
@@ -169,7 +168,7 @@ def timeline_rows(
             yield TimelineRow(outcome.begun, "chaos", f"{outcome.fault} starts at {', '.join(map(str, outcome.nodes))}")
             yield TimelineRow(outcome.ended, "chaos", f"{outcome.fault} ends")
     for event in logs:
-        if event.kind in _TIMELINE_EVENTS:
+        if isinstance(event, ClusterEvent) and event.is_news:
             yield TimelineRow(event.ts, f"node {event.node}", f"{describe_event(event)} (term {event.term})")
     for vote in votes:
         if isinstance(ts := vote.get("ts"), int | float):

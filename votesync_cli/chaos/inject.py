@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import re
+import secrets
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from node_runtime.clock import steady_ticks
 from node_runtime.net.faults.store import FAULTS_FILE, load_faults, remove_faults
+from node_runtime.protocol.fault_tracker import list_faults
+from node_runtime.protocol.faults import FaultRule, join_ids
 from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.chaos.fault_parser import FAULT_KINDS, TIMER_KINDS, Injection, Request, parse_fault
 from votesync_cli.cluster.deploy.plan import is_outdated
@@ -17,7 +20,6 @@ from votesync_cli.cluster.engines.node_status import ask_node, no_response_reaso
 from votesync_cli.cluster.engines.polling import query_in_parallel
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed, UsageError
-from votesync_cli.evidence.votelog.faults import FaultRule, describe_expiry, merge_cuts_by_node
 from votesync_cli.evidence.votelog.text import format_nodes
 from votesync_cli.result import CommandResult, PagePart, Table
 
@@ -72,7 +74,7 @@ def inject_fault(
     options: Request = {} if seed is None else {"seed": seed}
     if seconds is not None:
         options["for_ms"] = seconds * 1000
-    requests = [request | options for request in injection.requests]
+    requests = add_identity(injection.kind, [request | options for request in injection.requests])
     applied, unreached = send_to_all_nodes(engine, project, requests, replace_partition=injection.kind == "partition")
     if injection.kind in TIMER_KINDS:  # only the named nodes matter
         unreached = {name: why for name, why in unreached.items() if project.service(name).id in injection.groups[0]}
@@ -134,6 +136,17 @@ def _describe_partition(partition: Injection, titles: Mapping[int, str], down: s
         yield f"No side has {quorum} running nodes, so nothing can be decided until {format_command('fault heal')}."
 
 
+def add_identity(kind: str, requests: Sequence[Request]) -> list[Request]:
+    """Return the requests of one fault, each with the same new `injection`, by which displays recognize that fault."""
+    injection: dict[str, Any] = {"id": secrets.token_hex(6)}
+    if kind == "partition":  # a single request isolates every node
+        groups = [request["from"] for request in requests]
+        injection["groups"] = groups if len(groups) > 1 else [[node] for node in groups[0]]
+    else:
+        injection["routes"] = [[request["from"], request["to"]] for request in requests if "to" in request]
+    return [request | {"injection": injection} for request in requests]
+
+
 def send_to_all_nodes(
     engine: Engine, project: ComposeProject, requests: Sequence[Request], *, replace_partition: bool = False
 ) -> tuple[tuple[int, ...], dict[str, str]]:
@@ -146,12 +159,18 @@ def send_to_all_nodes(
     """
     everyone = {node.id for node in project.nodes}
 
+    def send(name: str, request: Request) -> dict[str, Any]:
+        reply = ask_node(engine, project, name, dict(request), RESPONSE_TIMEOUT_S)
+        if reply.get("ok") is not True and "injection" in request:  # nodes up to 0.6.0 refuse this field
+            return send(name, {key: value for key, value in request.items() if key != "injection"})
+        return reply
+
     def ask(name: str) -> list[dict[str, Any]]:
         heal = []
         if replace_partition:
             rules = _fetch_rules(engine, project, name)
             heal = [{"op": "heal", "id": rule["id"]} for rule in rules if _is_partition(rule, everyone)]
-        return [ask_node(engine, project, name, dict(request), RESPONSE_TIMEOUT_S) for request in (*requests, *heal)]
+        return [send(name, request) for request in (*requests, *heal)]
 
     answers, unreached = _ask_running(engine, project, ask, {"cut"} if replace_partition else None)
     affected = set()
@@ -207,16 +226,12 @@ def active_faults(engine: Engine, project: ComposeProject) -> CommandResult:
 
 
 def fault_table(rules: Sequence[tuple[int, Mapping[str, Any]]]) -> Table:
-    """Return a table with a row for each fault. Equal reports of several nodes are merged."""
-    merged: dict[tuple[str, str, str, str], list[tuple[int, float | None]]] = {}
-    for node, rule in merge_cuts_by_node((node, FaultRule.parse(row)) for node, row in rules):
-        key = (rule.kind, rule.sources_text, rule.targets_text, rule.amount_text)
-        merged.setdefault(key, []).append((node, rule.left_ms))
+    """Return a table with a row for each partition, and for each direction of any other fault."""
     rows = []
-    for key, reports in merged.items():
-        nodes = sorted({node for node, _ in reports})
-        ends = describe_expiry(left_ms for _, left_ms in reports)
-        rows.append((*key, ",".join(map(str, nodes)), ends))
+    for fault, nodes in list_faults((node, FaultRule.parse(row)) for node, row in rules):
+        ends = [(join_ids(sources), join_ids(targets)) for sources, targets in fault.routes or [(fault.sources, ())]]
+        for sources, targets in [(fault.links_text, "-")] if fault.groups else ends:
+            rows.append((fault.name, sources, targets, fault.amount_text or "-", join_ids(nodes), fault.expiry_text))
     return Table(("fault", "from", "to", "amount", "nodes", "ends"), tuple(rows))
 
 

@@ -16,7 +16,7 @@ from node_runtime import platform
 from node_runtime.client.history import now_mono
 from votesync_cli.advice import format_command
 from votesync_cli.chaos.fault_parser import FAULT_KINDS
-from votesync_cli.chaos.inject import nodes_with_role, send_to_all_nodes
+from votesync_cli.chaos.inject import add_identity, nodes_with_role, send_to_all_nodes
 from votesync_cli.chaos.plan import TARGET_ROLES, PlannedFault, fault_requests, select_targets, starts_and_ends
 from votesync_cli.chaos.results import Outcome
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine
@@ -144,7 +144,7 @@ class ChaosRun:
         if fault.kind in FAULT_KINDS:
             target_ids = [service.id for service in targets]
             node_ids = [node.id for node in project.nodes]
-            send_to_all_nodes(engine, project, fault_requests(fault, target_ids, node_ids))
+            send_to_all_nodes(engine, project, add_identity(fault.kind, fault_requests(fault, target_ids, node_ids)))
             return
         actions: dict[str, Callable[..., None]] = {"pause": engine.pause, "stop": partial(engine.stop, timeout=5.0)}
         take_down = actions.get(fault.kind, engine.kill)

@@ -5,11 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from node_runtime.errors import RECOVER_HINT
+from node_runtime.protocol.fault_tracker import list_faults
+from node_runtime.protocol.faults import FaultRule
 from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.cluster.engines.base import EXITED_STATES, NodeStatus
 from votesync_cli.cluster.project.kept_files import describe_kept_files
 from votesync_cli.cluster.project.state import ORDINARY_STATES, Intent
 from votesync_cli.commands.options import TimeoutOption
+from votesync_cli.evidence.lag import count_lag
 from votesync_cli.evidence.votelog.text import describe_damaged_part, describe_role, format_nodes
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.inspection import STATUS_TIMEOUT, query_cluster
@@ -41,7 +44,7 @@ def status(global_options: GlobalOptions, timeout: TimeoutOption = STATUS_TIMEOU
 def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "", problem: str = "") -> CommandResult:
     """Return a row for each node, a line for each one with problems or faults, and the project's `problem` and `warning`."""
     columns = ("node", "role", *_NUMBERS)
-    table = Table(columns, tuple(map(_cells, nodes)), right=frozenset({"node", *_NUMBERS}))
+    table = Table(columns, tuple(_cells(node, count_lag(node, nodes)) for node in nodes), right=frozenset({"node", *_NUMBERS}))
     notes = [_UNITS] if any(node.get("decided") is not None for node in nodes) else []
     for node in nodes:
         problems = list(_node_problems(node))
@@ -65,12 +68,8 @@ def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "", p
     return CommandResult((table, *notes), rows, exit_code=0 if has_majority else 1)
 
 
-def _cells(node: NodeStatus) -> tuple[str, ...]:
+def _cells(node: NodeStatus, lag: int | None) -> tuple[str, ...]:
     reported = node.status or {}
-    lag = None
-    if {"last", "decided"} <= reported.keys():
-        newest = max(int(reported["last"]), int(reported.get("leader_decided", 0)))
-        lag = max(0, newest - int(reported["decided"]))
     numbers = (lag if name == "lag" else reported.get(name) for name in _NUMBERS)
     if reported:
         role = describe_role(reported)
@@ -92,5 +91,5 @@ def _node_problems(node: NodeStatus) -> Iterator[str]:
         yield f"damaged, not repaired yet: {describe_damaged_part(damage['part'], damage['start'], damage['end'])}"
     if node.status.get("role") == "leader" and (waited_for := node.status.get("level_waits_for")):
         yield f"journals are not compacted until {format_nodes(waited_for)} can follow"
-    if kinds := sorted({str(fault.get("kind")) for fault in node.faults}):
-        yield f"faults: {', '.join(kinds)}"
+    if faults := list_faults((node.node, FaultRule.parse(row)) for row in node.faults):
+        yield f"faults: {'; '.join(fault.title for fault, _ in faults)}"

@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from node_runtime.protocol import votelog
+from node_runtime.protocol.events import EVENT_TYPES
 from node_runtime.protocol.messages import MAX_NODES
 from node_runtime.protocol.votelog import Event
 from votesync_cli.errors import check_format
@@ -308,7 +309,7 @@ def decode_event(line: bytes) -> Event | None:
     line = line[json_start:]
     try:
         event: Event = msgspec.json.decode(line)
-        is_event = event["event"] in votelog.EVENTS and isinstance(event["node"], int) and isinstance(event["ts"], (int, float))
+        is_event = event["event"] in EVENT_TYPES and isinstance(event["node"], int) and isinstance(event["ts"], (int, float))
     except (KeyError, TypeError):
         return None
     except (msgspec.DecodeError, UnicodeError, RecursionError):

@@ -15,7 +15,10 @@ from node_runtime.protocol import sentences
 from votesync_cli.evidence.votelog.events import ClusterEvent
 from votesync_cli.evidence.votelog.rounds import VOTE_KINDS, RoundView, VoteView
 from votesync_cli.evidence.votelog.text import format_count, format_duration, format_time_of_day, spell_out_symbols
-from votesync_cli.evidence.votelog.wording import describe_group, describe_rejection, event_severity, group_similar_events
+from votesync_cli.evidence.votelog.wording import (
+    describe_rejection,
+    merge_reports,
+)
 from votesync_cli.views.terminal import UNLIMITED_WIDTH
 
 VOTE_SYMBOLS = {"yes": "✓", "late": "~", "no": "✗", "silent": "·"}
@@ -137,12 +140,12 @@ class DenseTable:
     def event_lines(self, items: Sequence[ClusterEvent]) -> list[StyledLine]:
         """Return the events between two rounds; what several nodes report is printed once."""
         lines = []
-        for group in group_similar_events(items):
-            event = group.event
+        for line in merge_reports(items):
+            event = line.event
             prefix = f"── {format_time_of_day(event.ts, self._zone)}  " if self.width >= 80 else "── "
             has_term = event.kind != "leader" and event.position_before.term >= 0  # the log of the links has no terms
             term = f"  [term {event.term}]" if has_term else ""
-            lines += [(part, event_severity(event)) for part in self._wrap(prefix, describe_group(group) + term)]
+            lines += [(part, event.severity) for part in self._wrap(prefix, line.text + term)]
         return lines
 
     def sampling_note(self, rate: float, every: int) -> str:
@@ -258,8 +261,8 @@ class SentenceRenderer:
     def event_lines(self, items: Sequence[ClusterEvent]) -> list[StyledLine]:
         """Return the events between two rounds."""
         return [
-            (f"{format_time_of_day(group.event.ts, self._zone)[:8]} {spell_out_symbols(describe_group(group))}", "")
-            for group in group_similar_events(items)
+            (f"{format_time_of_day(line.event.ts, self._zone)[:8]} {spell_out_symbols(line.text)}", "")
+            for line in merge_reports(items)
         ]
 
     def sampling_note(self, rate: float, every: int) -> str:
@@ -269,8 +272,7 @@ class SentenceRenderer:
 
 def _describe_vote(view: RoundView) -> list[str]:
     """Return phrases about the proposal of a round and the votes on it."""
-    shares = {node: share.message_count for node, share in view.messages.items()}
-    phrases = [sentences.describe_proposal(view.leader, view.count, shares)]
+    phrases = [sentences.describe_proposal(view.leader, view.count, view.messages)]
     for kind in VOTE_KINDS:
         nodes = [node for node, vote in view.votes.items() if vote.kind == kind]
         phrases += _describe_no_votes(view) if kind == "no" else sentences.describe_voters(kind, nodes)

@@ -12,15 +12,17 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Any, NamedTuple
 
+from node_runtime.protocol.faults import LOCAL_KINDS as LOCAL_KINDS
+from node_runtime.protocol.faults import FaultRule as ReportedRule
+from node_runtime.protocol.faults import Injection
 from node_runtime.protocol.messages import NodeId
 
 KINDS = ("cut", "delay", "rate", "drop", "dup", "reorder", "skew", "fsync", "eio", "move", "hold", "timeout")
-LOCAL_KINDS = frozenset({"skew", "fsync", "eio", "move", "hold", "timeout"})  # disturb the node itself, not its links
 _MESSAGE_KINDS = frozenset({"drop", "dup", "reorder"})
 MAX_RULES = 256
 _REORDER_DELAY = (2_000, 20_000)  # ticks for which a reordered message is held back
 _DUPLICATE_DELAY = (0, 5_000)  # ticks after which the second copy of a duplicated message follows
-_FIELDS = {"op", "kind", "from", "to", "amount", "jitter", "for_ms", "seed", "transport"}
+_FIELDS = {"op", "kind", "from", "to", "amount", "jitter", "for_ms", "seed", "transport", "injection"}
 # kind -> unit, minimum and maximum of `amount`; None: the kind takes no amount
 _AMOUNT: dict[str, tuple[str, float, float] | None] = {
     "cut": None,
@@ -57,6 +59,7 @@ class FaultRequest:
     for_ms: float | None = None
     seed: int | None = None
     is_transport: bool = False
+    injection: Injection | None = None
 
     @classmethod
     def parse(cls, request: Mapping[str, Any], nodes: Iterable[NodeId]) -> FaultRequest:
@@ -88,7 +91,12 @@ class FaultRequest:
         for_ms = None
         if request.get("for_ms") is not None:
             for_ms = _parse_number(request, "for_ms", 1, 86_400_000, "milliseconds", None)
-        return cls(kind, sources, targets, amount, jitter, for_ms, _parse_seed(request), request.get("transport", False))
+        try:
+            injection = Injection.parse(request["injection"]) if "injection" in request else None
+        except (KeyError, TypeError, ValueError):
+            raise FaultError("injection must have an id, and routes or groups of node ids.") from None
+        seed = _parse_seed(request)
+        return cls(kind, sources, targets, amount, jitter, for_ms, seed, request.get("transport", False), injection)
 
 
 @dataclass(slots=True)
@@ -120,16 +128,10 @@ class FaultRule:
     def describe(self, now: int) -> dict[str, Any]:
         """Return the rule as JSON. `left_ms` is the time until it expires, or null if it never does."""
         fault = self.fault
-        return {
-            "id": self.number,
-            "kind": fault.kind,
-            "from": sorted(fault.sources),
-            "to": sorted(fault.targets),
-            "amount": fault.amount,
-            "jitter": fault.jitter,
-            "left_ms": None if self.until is None else max(0, self.until - now) // 1000,
-            **({"transport": True} if fault.is_transport else {}),
-        }
+        route = (tuple(sorted(fault.sources)), tuple(sorted(fault.targets)))
+        left_ms = None if self.until is None else max(0, self.until - now) // 1000
+        rule = ReportedRule(fault.kind, *route, fault.amount, fault.jitter, fault.is_transport, fault.injection, left_ms)
+        return rule.to_json() | {"id": self.number}
 
     def to_request(self, now: int) -> dict[str, Any]:
         """Return a request that recreates this fault for its remaining time."""
@@ -143,6 +145,8 @@ class FaultRule:
             request["jitter"] = fault.jitter
         if fault.is_transport:
             request["transport"] = True
+        if fault.injection:
+            request["injection"] = fault.injection.to_json()
         if fault.seed is not None:
             request["seed"] = fault.seed
         if self.until is not None:

@@ -68,7 +68,6 @@
  * @property {number} end
  * @property {string} kind
  * @property {string} text
- * @property {boolean} isOfLinks
  * @property {boolean} isProcessState
  */
 
@@ -131,6 +130,8 @@ const PROGRESS_FIELDS = 3;
 const embedded = JSON.parse(document.getElementById("data")?.textContent ?? "");
 /** @type {string[]} */
 const arrowKinds = embedded.kinds;
+/** @type {Record<string, { topic: string, severity: string } | undefined>} */
+export const eventTypes = embedded.eventTypes;
 /** @type {number[]} */
 let nodeIds = [];
 
@@ -309,9 +310,9 @@ function decodeViolation([rule, start, duration, round, text]) {
  * @param {any[]} row
  * @returns {Band}
  */
-function decodeBand([lane, start, duration, kind, text, links, isOpen]) {
+function decodeBand([lane, start, duration, kind, text, _links, isOpen]) {
   const end = isOpen ? Infinity : start + duration;
-  return { lane, start, end, kind, text, isOfLinks: links.length > 0, isProcessState: kind === "down" || kind === "paused" };
+  return { lane, start, end, kind, text, isProcessState: kind === "down" || kind === "paused" };
 }
 
 /**

@@ -46,7 +46,6 @@ export const run = {
     }
     if (update.between) {
       Object.assign(this, update.between);
-      this.endLinkFaults();
     }
     this.violations = update.violations ?? this.violations;
     this.scenes = [...this.rounds, ...this.moments, ...this.violations].sort((a, b) => a.start - b.start);
@@ -74,15 +73,6 @@ export const run = {
     if (known.lines.length > round.lines.length) round.lines = known.lines;
     if (round.events.length >= known.events.length) this.rounds[index] = round;
     else known.lines = round.lines;
-  },
-
-  /** A node that is down cannot log the end of a link fault, so the fault ends when the node goes down. */
-  endLinkFaults() {
-    for (const down of this.bands.filter((band) => band.kind === "down")) {
-      for (const band of this.bands) {
-        if (band.isOfLinks && band.lane === down.lane && band.start < down.start) band.end = Math.min(band.end, down.start);
-      }
-    }
   },
 
   /** @param {number} number */

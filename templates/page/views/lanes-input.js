@@ -31,11 +31,9 @@ function describeAt(x, y) {
   const message = rounds.length <= MAX_DETAILED_ROUNDS ? describeNearestMessage(x, y, rounds) : null;
   if (message || event) return message ?? event;
   const isAtTime = (/** @type {Band | Round} */ { start, end }) => start <= t && t <= end;
-  const band = run.bands.find((candidate) => candidate.lane === lane && isAtTime(candidate));
-  if (band) {
-    const duration = formatDuration(Math.min(run.end, band.end) - band.start);
-    return { lines: [run.lanes[lane] ?? "", band.text, `for ${duration}`] };
-  }
+  const bands = run.bands.filter((band) => band.lane === lane && isAtTime(band));
+  const lines = bands.flatMap(({ text, start, end }) => [text, `for ${formatDuration(Math.min(run.end, end) - start)}`]);
+  if (bands.length) return { lines: [run.lanes[lane] ?? "", ...lines] };
   const round = rounds.find(isAtTime);
   if (!round || data.isCustom) return null;
   const summary = `${countText(round.count ?? 0, "message")}, ${formatDuration(round.end - round.start)}`;

@@ -2,7 +2,7 @@
 // Zoomed out, it shows how much each node wrote; zoomed in, every message.
 
 import { player } from "../control/player.js";
-import { data } from "../model/data.js";
+import { data, eventTypes } from "../model/data.js";
 import { findLeadUp, STOPPED_SYMBOLS } from "../model/exchanges.js";
 import { clamp, indexAfter } from "../model/numbers.js";
 import { run } from "../model/run.js";
@@ -14,14 +14,13 @@ import { MOMENT_SYMBOLS } from "./icons.js";
 /** @import { Arrow, Hold, Moment, Round, Scene } from "../model/data.js" */
 /** @import { Point } from "./dom.js" */
 
-const ELECTION_KINDS = ["asks", "elects", "leads", "election", "pre_voted", "voted", "vote_received", "leader", "follow"];
-// The kinds of events and arrows that each filter button hides.
+// The arrows and the clients' events that each filter button hides. An event of a node names its button as its topic.
 const RAFT_GROUPS = {
-  ballots: ["ballot", "decided"],
+  ballots: ["ballot"],
   votes: ["vote", "late", "refusal"],
-  permission: ["grant", "pass", "turn", "timeout"],
-  reports: ["written", "repair", "restored"],
-  elections: [...ELECTION_KINDS, "denies", "vote_refused", "step_down"],
+  permission: ["grant", "pass"],
+  reports: ["written"],
+  elections: ["asks", "elects", "leads", "denies"],
   clients: ["send", "ack", "ok", "fail", "unknown"],
 };
 /** @type {Record<string, string[]>} */
@@ -29,29 +28,22 @@ const CUSTOM_GROUPS = { messages: ["message"], "printed lines": ["printed"] };
 if (!data.live) CUSTOM_GROUPS.clients = RAFT_GROUPS.clients;
 export const FILTER_GROUPS = data.isCustom ? CUSTOM_GROUPS : RAFT_GROUPS;
 
-/**
- * Turn { key: [kind, …] } into { kind: key }.
- * @param {Record<string, string[]>} table
- */
-function invertTable(table) {
-  /** @type {Record<string, string>} */
-  const inverted = {};
-  for (const [key, kinds] of Object.entries(table)) {
-    for (const kind of kinds) inverted[kind] = key;
-  }
-  return inverted;
+const GROUP_BY_KIND = new Map(Object.entries(FILTER_GROUPS).flatMap(([group, kinds]) => kinds.map((kind) => [kind, group])));
+/** @type {Record<string, string>} */
+const GROUP_COLORS = { ballots: "ballot", messages: "ballot", votes: "vote", permission: "write", elections: "gold" };
+const NEGATIVE_ANSWERS = ["refusal", "denies", "fail", "unknown"];
+
+/** @param {string} kind */
+function findGroup(kind) {
+  return GROUP_BY_KIND.get(kind) ?? eventTypes[kind]?.topic ?? "";
 }
 
-const GROUP_BY_KIND = invertTable(FILTER_GROUPS);
-const COLOR_BY_KIND = invertTable({
-  ballot: ["ballot", "decided", "message"],
-  vote: ["vote", "late"],
-  write: ["grant", "pass", "turn"],
-  gold: ELECTION_KINDS,
-  soft: ["written", "send", "ack", "ok"],
-  bad: ["refusal", "denies", "vote_refused", "timeout", "step_down", "fail", "unknown", "no_quorum"],
-  fault: ["fault", "peer_down"],
-});
+/** @param {string} kind */
+function findColor(kind) {
+  if (eventTypes[kind]?.severity === "bad" || NEGATIVE_ANSWERS.includes(kind)) return colors.bad;
+  return colors[GROUP_COLORS[findGroup(kind)] ?? "soft"];
+}
+
 /** @type {Record<string, number[]>} */
 const DASHES = {
   vote: [5, 3],
@@ -288,8 +280,8 @@ export const lanes = {
   drawBands() {
     const { context } = this;
     /**
-     * A fault that several nodes report, such as a partition, is labeled only once.
-     * @type {{ kind: string, start: number }[]}
+     * The labels of bands that overlap on a lane get a row each.
+     * @type {{ lane: number, start: number, end: number, row: number }[]}
      */
     const labeled = [];
     for (const { lane, start, end, kind, text, isProcessState } of run.bands) {
@@ -300,14 +292,15 @@ export const lanes = {
       const top = this.laneToY(lane) - height / 2;
       if (isProcessState) this.fillRect(colors.off, 0.35, left, top, Math.max(2, width), height);
       else this.fillRect(colors.fault, 0.13, left, top, Math.max(2, width), height);
-      const isLabeled = !isProcessState && labeled.some((other) => other.kind === kind && Math.abs(other.start - start) < 1e6);
-      if (width <= 50 || isLabeled) continue;
-      labeled.push({ kind, start });
+      if (width <= 50) continue;
+      let row = 0;
+      while (labeled.some((other) => other.lane === lane && other.row === row && other.start < end && start < other.end)) row++;
+      labeled.push({ lane, start, end, row });
       context.save();
       context.beginPath();
       context.rect(left, top, width, height);
       context.clip();
-      this.drawLabel(colors.text, "left", isProcessState ? kind : text, left + 6, top + 8);
+      this.drawLabel(colors.text, "left", isProcessState ? kind : text, left + 6, top + 8 + 13 * row);
       context.restore();
     }
   },
@@ -457,10 +450,10 @@ export const lanes = {
    * @param {number} origin
    */
   drawArrow(arrow, origin) {
-    if (this.hiddenGroups.has(GROUP_BY_KIND[arrow.kind])) return;
+    if (this.hiddenGroups.has(findGroup(arrow.kind))) return;
     const { context } = this;
     const [[x1, y1], [x2, y2]] = this.findEnds(arrow, origin);
-    const color = arrow.fate ? colors.fault : colors[COLOR_BY_KIND[arrow.kind]];
+    const color = arrow.fate ? colors.fault : findColor(arrow.kind);
     const lineWidth = arrow.kind === "grant" || arrow.kind === "pass" ? 2.2 : 1.3;
     context.setLineDash(DASHES[arrow.kind] ?? []);
     drawLine(context, { strokeStyle: color, lineWidth }, [x1, y1], [x2, y2]);
@@ -483,11 +476,11 @@ export const lanes = {
    * @param {number} radius
    */
   drawEvent(kind, t, lane, radius) {
-    if (this.hiddenGroups.has(GROUP_BY_KIND[kind])) return;
+    if (this.hiddenGroups.has(findGroup(kind))) return;
     const { context } = this;
     const x = this.timeToX(t);
     const y = this.laneToY(lane);
-    context.fillStyle = colors[COLOR_BY_KIND[kind] ?? "soft"];
+    context.fillStyle = findColor(kind);
     context.beginPath();
     if (kind === "ballot") {
       context.rect(x - radius, y - radius, 2 * radius, 2 * radius);

@@ -40,7 +40,7 @@ def test_a_partition_stops_the_minority_and_shows_in_status(faulty):
     until(lambda: unwell(faulty, {0, 1}), "the two know that they are too few, the three go on")
     size = len(faulty.data())
     until(lambda: len(faulty.data()) > size + 1000, "the three write")
-    assert "faults: cut" in faulty.cli("status").stdout
+    assert "faults: partition 0,1 / 2,3,4" in faulty.cli("status").stdout
     rows = faulty.rows("fault", "list")
     assert {row["node"] for row in rows} == {0, 1, 2, 3, 4}
     assert all(0 < row["left_ms"] <= 3_600_000 for row in rows)
@@ -170,3 +170,25 @@ def test_a_stopped_node_is_reported(faulty):
     done = faulty.cli("fault", "dup", "50%")
     faulty.revive(2)
     assert done.stdout == "Injected dup 50 % on every link.\nSkipped node 2: not running.\n"
+
+
+def test_a_partition_stays_one_fault_through_a_cut_and_a_restart(make_cluster):
+    cluster = make_cluster("identity", 3)
+    cluster.up("--logs", "text", "--messages", "1")
+    cluster.cli("wait")
+    cluster.cli("fault", "partition", "2")
+    cluster.cli("fault", "cut", "2", "--for", "100ms")
+    log = cluster.project.state_dir / "local" / cluster.name / "cluster_sync_3.log"
+    until(lambda: "fault healed" in log.read_text(), "the cut expires")
+    cluster.cli("kill", "2")
+    cluster.cli("start", "2")
+    until(lambda: "fault continues" in log.read_text(), "the node has its fault again")
+    assert [line.partition(", ends")[0] for line in log.read_text().splitlines() if ": fault" in line] == [
+        "node 2: fault injected: partition 0,1 / 2",
+        "node 2: fault injected: cut from 2 to 0,1 and from 0,1 to 2",
+        "node 2: fault healed: cut from 2 to 0,1 and from 0,1 to 2",
+        "node 2: fault continues after the restart: partition 0,1 / 2",
+    ]
+    (report,) = cluster.rows("report")
+    assert sorted(span["kind"] for span in report["stretches"] if span["kind"] != "down") == ["cut", "partition"]
+    assert "list of members" not in cluster.cli("tail", "--no-follow", "-n", "all").stdout

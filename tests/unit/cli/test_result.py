@@ -70,7 +70,7 @@ def test_status_shows_why_a_node_does_not_respond():
     assert notes[1:] == ["node 1: not running.", "node 2: it did not answer within 2 s."]
     assert [row["reachable"] for row in shown.rows] == [True, False, False]
     assert shown.rows[0]["decided"] == 7
-    assert table.rows[0][table.columns.index("lag")] == "2", "rounds that it has and does not know to be decided"
+    assert table.rows[0][table.columns.index("lag")] == "-", "no leader answers"
 
 
 def ended(*codes):

@@ -4,16 +4,14 @@ import json
 from datetime import UTC
 
 import pytest
-from msgspec.structs import fields
 
 from node_runtime.protocol.sentences import VOTE_EXPLANATION
-from node_runtime.protocol.votelog import EVENTS
 from node_runtime.text_log import Narrator
-from tests.unit.cli.evidence.votelog.test_events import SAMPLES
-from votesync_cli.evidence.votelog.events import CLUSTER_EVENT_KINDS, EVENT_TYPES, LogReader
+from tests.unit.cli.evidence.votelog.test_events import SAMPLES, sample_fields
+from votesync_cli.evidence.votelog.events import CLUSTER_EVENT_KINDS, LogReader
 from votesync_cli.evidence.votelog.stream import VoteStream
 from votesync_cli.evidence.votelog.text import spell_out_symbols
-from votesync_cli.evidence.votelog.wording import describe_group, group_similar_events
+from votesync_cli.evidence.votelog.wording import merge_reports
 from votesync_cli.views.rounds import SentenceRenderer
 
 
@@ -30,24 +28,18 @@ def grant(turn, turns, absent=()):
     return event("grant", round=7, turn=turn, attempt=turn, turns=turns, more=0, absent=list(absent), reason="")
 
 
-@pytest.mark.parametrize("kind", sorted(CLUSTER_EVENT_KINDS - {"fault"}))
+@pytest.mark.parametrize("kind", sorted(CLUSTER_EVENT_KINDS))
 @pytest.mark.parametrize("flag", [False, True])
 def test_a_node_says_the_sentence_of_tail_unless_the_event_is_routine(kind, flag):
     samples = SAMPLES | {bool: flag, int: int(flag)}
-    logged = event(
-        kind, **{each.name: samples.get(each.type) for each in fields(EVENT_TYPES[kind]) if each.name in EVENTS[kind]}
-    )
+    logged = event(kind, **sample_fields(kind, samples))
     read = LogReader().read(json.dumps(logged))
-    assert narrate(logged) == ([] if read.is_routine else [describe_group(*group_similar_events([read]))])
+    assert narrate(logged) == ([] if read.is_routine else [merge_reports([read])[0].text])
 
 
-def test_a_fault_is_named():
-    assert narrate(event("fault", fault="cut", detail={"kind": "cut"})) == ["node 0: fault injected: cut"]
-
-
-def test_a_sentence_is_not_repeated():
+def test_a_second_outage_is_told():
     lost = event("peer_down", peer=1, reason="")
-    assert narrate(lost, lost, event("peer_down", peer=2, reason="")) == ["node 0 lost node 1", "node 0 lost node 2"]
+    assert narrate(lost, event("peer_up", peer=1), lost) == ["node 0 lost node 1"] * 2
 
 
 def test_the_leader_says_the_sentence_of_tail_about_a_round():
@@ -60,6 +52,7 @@ def test_the_leader_says_the_sentence_of_tail_about_a_round():
     ]
     explanation, empty_rounds, sentence = narrate(*events)
     assert (explanation, empty_rounds) == (VOTE_EXPLANATION, "Rounds 1 to 6 have no messages, so they are not in the file.")
+    assert "(1 from node 2 with time 4, 2 from node 1 starting with time 5)" in sentence
     assert "written by node 2 then node 0 in place of node 1" in sentence
     stream = VoteStream(range(3))
     for each in events:

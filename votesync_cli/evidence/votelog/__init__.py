@@ -5,6 +5,6 @@
 
     finished logs, histories ── log_index ──▶ events, rounds and messages on one time axis ──▶ explain, timeline, report
 
-`wording` describes each event in English. `verify` has its own reader of the vote log, so that a bug in a display cannot
+`wording` merges the reports of an event. `verify` has its own reader of the vote log, so that a bug in a display cannot
 change a verdict.
 """

@@ -6,15 +6,15 @@ log no `state`, so a node's log is unknown, and so is its term while another nod
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from itertools import product
 from typing import Literal
 
 from node_runtime.net.faults.rules import LOCAL_KINDS
+from node_runtime.protocol.faults import FaultRule
 from votesync_cli.evidence.votelog import events
 from votesync_cli.evidence.votelog.events import Event
-from votesync_cli.evidence.votelog.faults import FaultRule
 from votesync_cli.evidence.votelog.text import PRE_CANDIDATE
 
 ProcessState = Literal["running", "paused", "down", "unknown"]
@@ -100,23 +100,23 @@ class ClusterState:
         return sorted({node for node, rule in self.faults if rule.kind == "hold"})
 
     @property
-    def link_faults(self) -> dict[Link, FaultRule]:
-        """The fault on each link that has one; a cut hides the others.
+    def link_faults(self) -> dict[Link, list[FaultRule]]:
+        """The rules of each link that has any.
 
         A node applies a rule only to what it sends, and a cut also to what it receives.
         """
-        links: dict[Link, FaultRule] = {}
-        for node, rule in sorted(self.faults, key=lambda fault: fault[1].kind == "cut"):
-            if node in rule.sources and rule.kind not in LOCAL_KINDS:
-                links.update({(node, target): rule for target in rule.targets if target != node})
-            if node in rule.targets and rule.kind == "cut":
-                links.update({(source, node): rule for source in rule.sources if source != node})
+        links: dict[Link, list[FaultRule]] = {}
+        for node, rule in self.faults:
+            outgoing = rule.targets if node in rule.sources and rule.kind not in LOCAL_KINDS else ()
+            incoming = rule.sources if node in rule.targets and rule.kind == "cut" else ()
+            for link in {*product([node], outgoing), *product(incoming, [node])} - {(node, node)}:
+                links.setdefault(link, []).append(rule)
         return links
 
     @property
     def cuts(self) -> set[Link]:
         """The links that lose all messages in at least one direction, each in both directions."""
-        cuts = {link for link, rule in self.link_faults.items() if rule.kind == "cut"}
+        cuts = {link for link, rules in self.link_faults.items() if any(rule.kind == "cut" for rule in rules)}
         return cuts | {(target, source) for source, target in cuts}
 
     @property
@@ -148,12 +148,6 @@ class ClusterState:
         return False
 
 
-@dataclass(frozen=True, slots=True)
-class _ActiveFault:
-    rule: FaultRule
-    expires: float
-
-
 class ClusterTracker:
     """Applies events in the order of time; `state()` returns the cluster after the last one.
 
@@ -163,7 +157,7 @@ class ClusterTracker:
     def __init__(self, nodes: Iterable[int] = ()) -> None:
         self._nodes = {number: NodeState() for number in nodes}
         self._last: dict[int, int] = {}  # the last round of each log; kept apart because it changes with every round
-        self._faults: dict[int, list[_ActiveFault]] = {}
+        self._faults: dict[int, tuple[FaultRule, ...]] = {}
         self._logged_voters = tuple(self._nodes)  # for nodes that log no `state`
         self._logged_learners: tuple[int, ...] = ()
         self._members_round = 0
@@ -173,14 +167,11 @@ class ClusterTracker:
     def apply(self, event: Event) -> bool:
         """Apply one event. Return False if it changed nothing, or only `decided` or the `last_round` of its node."""
         match event:
-            case events.Fault():
-                left_ms = math.inf if event.detail.left_ms is None else event.detail.left_ms
-                self._faults.setdefault(event.node, []).append(_ActiveFault(event.detail, event.t + 1000 * left_ms))
+            case events.Fault() | events.Heal():
+                self._faults[event.node] = event.active_rules
                 self._nodes.setdefault(event.node, NodeState())
-                return True
-            case events.Heal():
-                self._heal(event)
-                self._forget_released_timer(event)
+                if isinstance(event, events.Heal):
+                    self._forget_released_timer(event)
                 return True
             case events.RoundEvent():
                 return self._apply_round_event(event)
@@ -213,7 +204,7 @@ class ClusterTracker:
             nodes.setdefault(number, NodeState())
         faults: list[tuple[int, FaultRule]] = []
         for number, active in self._faults.items():
-            faults.extend((number, fault.rule) for fault in active if nodes[number].process != "down")
+            faults.extend((number, rule) for rule in active if nodes[number].process != "down")
         return ClusterState(nodes, voters, learners, self.decided, self._decided_terms, tuple(faults))
 
     def _build_node_state(self, number: int, newest_term: int) -> NodeState:
@@ -306,13 +297,6 @@ class ClusterTracker:
         node = self._nodes.get(event.node)
         if event.fault == "hold" and node is not None and node.timer_start is not None:
             self._nodes[event.node] = replace(node, timeout_us=None, timer_start=None)
-
-    def _heal(self, event: events.Heal) -> None:
-        """Remove one rule. The event names only its kind, so it is the one that expires first."""
-        active = self._faults.get(event.node, [])
-        of_kind = [fault for fault in active if fault.rule.kind == event.fault]
-        if of_kind:
-            active.remove(min(of_kind, key=lambda fault: fault.expires))
 
 
 def _apply_election_event(node: NodeState, event: Event) -> NodeState:

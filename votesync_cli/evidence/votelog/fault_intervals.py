@@ -5,21 +5,19 @@ Times are on the axis of the `Recording`.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from itertools import product
+from collections import defaultdict
+from collections.abc import Iterator
 from typing import NamedTuple
 
-from node_runtime.net.faults.rules import LOCAL_KINDS
+from node_runtime.protocol.faults import FaultRule, Injection
 from votesync_cli.evidence.votelog.events import Event, Fault, Heal, PeerDown, Start, Stop
-from votesync_cli.evidence.votelog.faults import merge_cuts
 from votesync_cli.evidence.votelog.recording import Recording
-from votesync_cli.evidence.votelog.wording import describe_faults
 
 
 class FaultInterval(NamedTuple):
     """The time in which a node had a fault, or was `down` or `paused`.
 
-    `links` are the affected (from, to) nodes. `is_open` means that the interval had not ended when the logs end.
+    `fault` is one of the rules of the fault. `is_open` means that the interval had not ended when the logs end.
     """
 
     node: int
@@ -27,11 +25,10 @@ class FaultInterval(NamedTuple):
     end: int
     kind: str
     text: str
-    links: tuple[tuple[int, int], ...] = ()
+    fault: FaultRule | None = None
     is_open: bool = False
-    amount: float = 0.0  # the largest of the fault, with its jitter
-    sides: tuple[tuple[int, ...], ...] = ()  # of a partition
     command: str = ""  # that took the node down, if known
+    noticed: int | None = None  # when a peer reported the node as lost; an idle node logs nothing long before it crashes
 
 
 def find_fault_intervals(recording: Recording, start: int, end: int) -> list[FaultInterval]:
@@ -49,52 +46,44 @@ def find_noticed_intervals(recording: Recording) -> list[FaultInterval]:
     events = recording.events
     start = events[0].t if events else 0
     end = events[-1].t if events else 0
-    losses = [event for event in events if isinstance(event, PeerDown)]
-    intervals = []
-    for interval in find_fault_intervals(recording, start, end):
-        if interval.kind == "down":
-            intervals.append(interval._replace(start=find_notice_time(losses, interval.node, interval.start, interval.end)))
-        else:
-            intervals.append(interval)
-    return intervals
-
-
-def find_notice_time(losses: Iterable[PeerDown], node: int, start: int, end: int) -> int:
-    """Return when a node that was silent from `start` to `end` was first reported as lost, or else `start`.
-
-    An idle node logs nothing, so its last event may be much older than its crash.
-    """
-    return min((loss.t for loss in losses if loss.peer == node and start <= loss.t <= end), default=start)
+    return [
+        interval._replace(start=interval.noticed or interval.start) for interval in find_fault_intervals(recording, start, end)
+    ]
 
 
 def _find_logged_intervals(recording: Recording, end: int) -> Iterator[FaultInterval]:
-    """Yield each fault until it was healed or its node restarted, and each time that a node was down."""
-    active: dict[tuple[int, str], list[Fault]] = {}  # by node and kind
+    """Yield each time that a node was down, and each fault of a node until it was healed or the node went down."""
+    active: dict[int, dict[Injection | None, Fault]] = defaultdict(dict)  # by node: the first report of each fault
+    healed: set[Injection | None] = set()
     last_events: dict[int, Event] = {}
-    last_lost: dict[int, int] = {}  # when another node last reported each node as lost
+    lost_at: dict[int, int] = {}  # when another node first reported a node as lost, since that node's last event
     for event in recording.events:
+        faults = active[event.node]
         match event:
-            case Start():
-                for node, kind in list(active):
-                    if node == event.node:
-                        yield _fault_interval(active.pop((node, kind)), event.t)
-                if event.node in last_events:
-                    yield _down_interval(last_events[event.node], event.t)
+            case Start() if last_event := last_events.get(event.node):
+                down_at = lost_at.get(event.node, last_event.t)
+                yield from (_fault_interval(fault, down_at) for fault in active.pop(event.node).values())
+                yield _down_interval(last_event, event.t, lost_at.get(event.node))
             case Fault():
-                active.setdefault((event.node, event.fault), []).append(event)
-            case Heal() if (event.node, event.fault) in active:
-                yield _fault_interval(active.pop((event.node, event.fault)), event.t)
+                faults.setdefault(event.detail.injection, event)
+            case Heal(detail=FaultRule(injection=injection), is_duplicate=False) if injection in faults:
+                healed.add(injection)
+                yield _fault_interval(faults.pop(injection), event.t)
             case PeerDown():
-                last_lost[event.peer] = event.t
+                lost_at.setdefault(event.peer, event.t)
         last_events[event.node] = event
+        if lost_at.get(event.node, event.t) < event.t:
+            del lost_at[event.node]
 
-    for faults in active.values():
-        yield _fault_interval(faults, end)._replace(is_open=True)
+    has_run_ended = bool(last_events) and isinstance(recording.events[-1], Stop)
     still_paused = {node for _, until, node in recording.paused if until >= end}  # these are reported as lost, too
     for node, last_event in last_events.items():
-        is_lost = last_lost.get(node, -1) >= last_event.t and node not in still_paused
-        if is_lost or isinstance(last_event, Stop):
-            yield _down_interval(last_event, end)._replace(is_open=True)
+        is_down = isinstance(last_event, Stop) or (node in lost_at and node not in still_paused)
+        for injection, fault in active[node].items():
+            is_open = not is_down or (has_run_ended and isinstance(last_event, Stop) and injection not in healed)
+            yield _fault_interval(fault, end if is_open else lost_at.get(node, last_event.t))._replace(is_open=is_open)
+        if is_down:
+            yield _down_interval(last_event, end, lost_at.get(node))._replace(is_open=True)
 
 
 def _find_pauses(recording: Recording, end: int) -> Iterator[FaultInterval]:
@@ -104,18 +93,10 @@ def _find_pauses(recording: Recording, end: int) -> Iterator[FaultInterval]:
             yield FaultInterval(node, since, until, "paused", f"node {node} was paused manually", is_open=until >= end)
 
 
-def _fault_interval(faults: Sequence[Fault], until: int) -> FaultInterval:
-    """Combine the simultaneous faults of one kind at a node."""
-    links: set[tuple[int, int]] = set()
-    for fault in faults:
-        if fault.detail.kind not in LOCAL_KINDS:
-            links.update(product(fault.detail.sources, fault.detail.targets))
-    kind, text = describe_faults(faults)
-    amount = max(fault.detail.amount + fault.detail.jitter for fault in faults)
-    sides = merge_cuts([fault.detail for fault in faults])[0].groups
-    return FaultInterval(faults[0].node, faults[0].t, until, kind, text, tuple(sorted(links)), amount=amount, sides=sides)
+def _fault_interval(report: Fault, until: int) -> FaultInterval:
+    return FaultInterval(report.node, report.t, until, report.detail.name, str(report.detail), report.detail)
 
 
-def _down_interval(last_event: Event, until: int) -> FaultInterval:
+def _down_interval(last_event: Event, until: int, noticed: int | None) -> FaultInterval:
     text = f"node {last_event.node} was down: it logged nothing until its next start"
-    return FaultInterval(last_event.node, last_event.t, until, "down", text)
+    return FaultInterval(last_event.node, last_event.t, until, "down", text, noticed=noticed)

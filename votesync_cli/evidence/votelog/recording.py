@@ -12,8 +12,6 @@ from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import Any, NamedTuple
 
-from msgspec.structs import replace
-
 from node_runtime.protocol.config import HISTORY_VERSION
 from votesync_cli.cluster.project.spec import parse_node_service_name
 from votesync_cli.errors import check_format
@@ -174,7 +172,7 @@ def _align_events(events: Sequence[Event], base: int, recording: Recording) -> l
             t = wall_time
             recording.wall_clock_events += 1
         t = latest[node] = max(t, latest.get(node, t))
-        aligned.append(event if t == event.t else replace(event, t=t))
+        aligned.append(event if t == event.t else event.copy_with(t=t))
     return sorted(aligned, key=attrgetter("t"))
 
 

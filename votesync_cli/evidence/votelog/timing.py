@@ -13,12 +13,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from itertools import groupby
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
-from votesync_cli.evidence.votelog.events import Event, Grant, Turn, Vote
+from votesync_cli.evidence.votelog.events import Grant, Turn, Vote
 from votesync_cli.evidence.votelog.rounds import Proposal, RoundState, RoundTrace
-
-E = TypeVar("E", bound=Event)
 
 MAX_LOG_DELAY_US = 20_000  # microseconds by which an event may be logged late
 
@@ -86,16 +84,6 @@ class TurnHold(NamedTuple):
         if self.write_event is not None and self.write_event.t > self.end + MAX_LOG_DELAY_US:
             return self.write_event
         return None
-
-
-def group_bursts(events: Iterable[E], gap: int) -> list[list[E]]:
-    """Group events that follow each other within `gap` microseconds."""
-    groups: list[list[E]] = []
-    for event in events:
-        if not groups or event.t - groups[-1][-1].t > gap:
-            groups.append([])
-        groups[-1].append(event)
-    return groups
 
 
 def describe_turns(turn: int, upto: int) -> str:

@@ -9,10 +9,9 @@ from dataclasses import replace
 from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.votelog.blocks import FileRound, RoundQuery, find_round
 from votesync_cli.evidence.votelog.custom_run import CustomRun
-from votesync_cli.evidence.votelog.events import Fault
+from votesync_cli.evidence.votelog.fault_intervals import find_fault_intervals
 from votesync_cli.evidence.votelog.recording import Recording, SentMessage
 from votesync_cli.evidence.votelog.sections import find_overlaps
-from votesync_cli.evidence.votelog.wording import describe_in_past_tense
 from votesync_cli.views.explain.explanation import ExplainedStep, Explanation, build_explanation
 from votesync_cli.views.timeline.custom import NO_SECTIONS_NOTE, block_content, messages_by_content
 
@@ -87,11 +86,10 @@ def _describe_problems(run: CustomRun, sent: SentMessage, start: int, end: int) 
 
 
 def _earlier_faults(recording: Recording, start: int) -> Iterator[ExplainedStep]:
-    """Yield the faults that were already active when the message was sent, one of each kind."""
-    latest = {getattr(event, "fault", ""): event for event in recording.events if event.t < start}
-    for event in latest.values():
-        if isinstance(event, Fault):
-            yield ExplainedStep(start, "happening", event.node, f"since earlier: {describe_in_past_tense(event)}")
+    """Yield the faults that were already active when the message was sent."""
+    active = {each.fault.injection: each for each in find_fault_intervals(recording, start - 1, start - 1) if each.fault}
+    for interval in active.values():
+        yield ExplainedStep(start, "happening", interval.node, f"since earlier: {interval.text}")
 
 
 def _node_steps(run: CustomRun, start: int, end: int) -> Iterator[ExplainedStep]:

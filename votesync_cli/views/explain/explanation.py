@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 from node_runtime.protocol.blocks import render_block
 from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.votelog.blocks import Block, FileRound
-from votesync_cli.evidence.votelog.events import Event, Leader, RoundEvent, Timeout
+from votesync_cli.evidence.votelog.events import ClusterEvent, Event, Leader, Timeout
 from votesync_cli.evidence.votelog.recording import Recording, SentMessage
 from votesync_cli.evidence.votelog.rounds import Proposal, RoundTrace
 from votesync_cli.evidence.votelog.text import format_duration
@@ -31,7 +31,7 @@ from votesync_cli.evidence.votelog.timing import (
     list_replaced_proposals,
     proposed_at,
 )
-from votesync_cli.evidence.votelog.wording import describe_event, describe_in_past_tense
+from votesync_cli.evidence.votelog.wording import describe_event, describe_past_grant
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.result import PagePart, Quote, Table, plural
 
@@ -215,7 +215,7 @@ def _round_steps(trace: RoundTrace, block_hold: TurnHold | None) -> Iterator[Exp
     if trace.winner is not None:
         yield from _ballot_steps(trace, trace.winner)
     for grant in trace.grants:
-        yield ExplainedStep(grant.t, "granted", grant.node, describe_in_past_tense(grant) or "")
+        yield ExplainedStep(grant.t, "granted", grant.node, describe_past_grant(grant))
     for stall in trace.timeouts:
         yield ExplainedStep(stall.t, "stalled", stall.node, describe_event(stall))
     for hold in list_holds(trace):
@@ -227,7 +227,8 @@ def _round_steps(trace: RoundTrace, block_hold: TurnHold | None) -> Iterator[Exp
             yield ExplainedStep(hold.end, "wrote", hold.writer, wrote, hold.is_exact)
     if trace.written:
         report = trace.written[0]
-        yield ExplainedStep(report.t, "written", report.node, describe_in_past_tense(report) or "")
+        text = f"node {report.node} learned that round {report.round} was fully written"
+        yield ExplainedStep(report.t, "written", report.node, text)
 
 
 def _ballot_steps(trace: RoundTrace, proposal: Proposal) -> Iterator[ExplainedStep]:
@@ -244,10 +245,9 @@ def _ballot_steps(trace: RoundTrace, proposal: Proposal) -> Iterator[ExplainedSt
                 endings = [*trace.written[:1], proposal.decided]
                 t = max([t, *(event.t for event in endings if event is not None)])
             yield ExplainedStep(t, "vote", cast.node, _describe_vote(cast, proposal), not is_needless)
-    if proposal.decided is not None:
-        yield ExplainedStep(
-            proposal.decided.t, "decided", proposal.decided.node, describe_in_past_tense(proposal.decided) or ""
-        )
+    if decided := proposal.decided:
+        text = f"node {decided.node} had the votes of {len(decided.votes)} nodes: round {decided.round} was decided"
+        yield ExplainedStep(decided.t, "decided", decided.node, text)
 
 
 def _describe_contents(proposal: Proposal) -> str:
@@ -283,12 +283,8 @@ def _disruption_steps(recording: Recording, steps: Sequence[ExplainedStep]) -> I
     start = steps[0].t
     end = max((step.t for step in steps if step.kind != "vote"), default=start)
     for event in recording.events:
-        if (
-            start <= event.t <= end
-            and not isinstance(event, RoundEvent)
-            and (text := describe_in_past_tense(event)) is not None
-        ):
-            yield ExplainedStep(event.t, "happening", event.node, text)
+        if start <= event.t <= end and isinstance(event, ClusterEvent) and event.is_news and event.past:
+            yield ExplainedStep(event.t, "happening", event.node, event.fill(event.past))
     for since, until, node in recording.paused:
         if since <= end and until >= start:
             yield ExplainedStep(

@@ -8,10 +8,11 @@ from typing import NamedTuple
 from node_runtime.protocol.config import Tunables
 from votesync_cli.evidence.votelog.fault_intervals import FaultInterval
 from votesync_cli.evidence.votelog.recording import ManualAction
-from votesync_cli.views.report.event_rows import SAME_EVENT_US, FaultSpan
+from votesync_cli.views.report.event_rows import FaultSpan
 from votesync_cli.views.report.vote_stats import CONNECTION_LOST, LeadershipPeriod
 from votesync_cli.views.timeline.diagram import PROCESS_STATES
 
+SAME_OUTAGE_US = 500_000  # nodes that go down and come back within this time of each other are one incident
 NOTICE_DELAY_US = 2_000_000  # the time within which nodes notice that a fault has begun or ended
 _STOPPING_COMMANDS = frozenset({"kill", "stop", "restart"})
 _LINK_KINDS = frozenset({"cut", "partition", "drop", "rate", "delay"})  # these can keep heartbeats from arriving in time
@@ -28,7 +29,8 @@ class Incident(NamedTuple):
         """Its time, kind and nodes."""
         first = self.intervals[0]
         nodes = tuple(sorted({interval.node for interval in self.intervals}))
-        return FaultSpan(first.start, max(interval.end for interval in self.intervals), first.kind, nodes, first.sides)
+        span = FaultSpan(first.start, max(interval.end for interval in self.intervals), first.kind, nodes)
+        return span._replace(sides=first.fault.groups, title=first.fault.title) if first.fault and first.fault.routes else span
 
 
 def add_manual_actions(
@@ -56,19 +58,22 @@ def add_manual_actions(
 
 
 def group_incidents(intervals: Iterable[FaultInterval]) -> list[Incident]:
-    """Combine the intervals of one kind that begin and end at about the same time."""
-    groups: list[list[FaultInterval]] = []
+    """Combine the intervals of each fault, and the outages of nodes that go down and come back together."""
+    faults: dict[object, list[FaultInterval]] = {}
+    outages: list[list[FaultInterval]] = []
     for interval in sorted(intervals, key=lambda interval: (interval.kind, interval.start)):
-        if groups and _is_same_fault(groups[-1][0], interval):
-            groups[-1].append(interval)
+        if interval.fault:
+            faults.setdefault(interval.fault.injection, []).append(interval)
+        elif outages and all(_is_same_outage(other, interval) for other in outages[-1]):
+            outages[-1].append(interval)
         else:
-            groups.append([interval])
-    return sorted((Incident(tuple(group)) for group in groups), key=lambda incident: incident.span)
+            outages.append([interval])
+    return sorted((Incident(tuple(group)) for group in (*faults.values(), *outages)), key=lambda incident: incident.span)
 
 
-def _is_same_fault(first: FaultInterval, other: FaultInterval) -> bool:
-    is_simultaneous = abs(first.start - other.start) <= SAME_EVENT_US and abs(first.end - other.end) <= SAME_EVENT_US
-    return is_simultaneous and (first.kind, first.command, first.sides) == (other.kind, other.command, other.sides)
+def _is_same_outage(first: FaultInterval, other: FaultInterval) -> bool:
+    is_simultaneous = abs(first.start - other.start) <= SAME_OUTAGE_US and abs(first.end - other.end) <= SAME_OUTAGE_US
+    return is_simultaneous and first.node != other.node and (first.kind, first.command) == (other.kind, other.command)
 
 
 def find_cause(
@@ -105,13 +110,14 @@ def _has_lasted(interval: FaultInterval, leadership: LeadershipPeriod) -> bool:
 
 
 def _is_harmless(interval: FaultInterval) -> bool:
-    return interval.kind == "delay" and interval.amount < _HARMLESS_MS
+    fault = interval.fault
+    return fault is not None and fault.kind == "delay" and fault.amount + fault.jitter < _HARMLESS_MS
 
 
 def _find_lost_peers(interval: FaultInterval, leader: int) -> set[int]:
     """Return the other nodes that a leader may not hear from because of a fault."""
-    if interval.kind in PROCESS_STATES:
+    if interval.fault is None:
         return {interval.node}
     if interval.kind not in _LINK_KINDS:
         return set()
-    return {node for link in interval.links if leader in link for node in link} - {leader}
+    return {node for link in interval.fault.links if leader in link for node in link} - {leader}

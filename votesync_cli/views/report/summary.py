@@ -11,17 +11,16 @@ from votesync_cli.verify.verdict import Report, Status
 from votesync_cli.views.report.clients import ClientSummary
 from votesync_cli.views.report.incidents import Incident, find_cause
 from votesync_cli.views.report.vote_stats import VoteStats
-from votesync_cli.views.timeline.diagram import PROCESS_STATES
 
 MAX_INCIDENTS = 5  # further incidents are only counted
 PAST_TENSE = {"kill": "killed", "stop": "stopped", "restart": "restarted"}
 FAULT_TEXTS = {
-    "cut": "the links of {} were cut",
-    "delay": "the links of {} were slow",
-    "rate": "the links of {} had limited bandwidth",
-    "drop": "the links of {} lost messages",
-    "dup": "the links of {} duplicated messages",
-    "reorder": "the links of {} reordered messages",
+    "cut": "the links {} were cut",
+    "delay": "the links {} were slow",
+    "rate": "the links {} had limited bandwidth",
+    "drop": "the links {} lost messages",
+    "dup": "the links {} duplicated messages",
+    "reorder": "the links {} reordered messages",
     "skew": "the clock of {} was skewed",
     "fsync": "the disk of {} was slow",
     "eio": "the disk of {} failed",
@@ -73,8 +72,9 @@ def _describe_incident(incident: Incident) -> str:
     span = incident.span
     if span.sides:
         return "a partition separated " + " from ".join(map(format_nodes, span.sides))
-    if span.kind not in PROCESS_STATES:
-        return FAULT_TEXTS.get(span.kind, "{} had a fault: " + span.kind).format(format_nodes(span.nodes))
+    if fault := incident.intervals[0].fault:
+        text = FAULT_TEXTS.get(fault.kind, "").format(fault.links_text or format_nodes(span.nodes)) or f"{fault.kind} began"
+        return f"{text} ({fault.amount_text})" if fault.amount_text else text
     was = "was" if len(span.nodes) == 1 else "were"
     return f"{format_nodes(span.nodes)} {was} {PAST_TENSE.get(incident.intervals[0].command, span.kind)}"
 

@@ -20,6 +20,7 @@ from votesync_cli.verify.verdict import Status, Verdict
 from votesync_cli.views.report.clients import ClientStats, Overtaken
 from votesync_cli.views.report.model import RunReport
 from votesync_cli.views.stats import Distribution
+from votesync_cli.views.timeline.diagram import PROCESS_STATES
 
 # The maximum number of rows of these tables:
 MAX_EVENT_ROWS = 200
@@ -142,7 +143,9 @@ def _vote_facts(model: RunReport) -> Iterator[Fact]:
 def _fault_facts(model: RunReport) -> Iterator[Fact]:
     if not model.votes.nodes:
         return
-    faults = Counter(span.kind for span in model.fault_spans)
+    faults: Counter[str] = Counter()
+    for span in model.fault_spans:
+        faults[span.kind] += len(span.nodes) if span.kind in PROCESS_STATES else 1
     down = faults["down"]
     paused = faults["paused"]
     yield Fact("faults", f"{faults.total():,}", ", ".join(f"{count} {kind}" for kind, count in faults.items()))

@@ -132,7 +132,8 @@ class TailPipeline:
         wanted = []
         for item in items:
             self.voters.observe(item)
-            if self.selection.matches(item):
+            is_hidden = isinstance(item, Event) and item.is_duplicate and not isinstance(self.output, JsonOutput)
+            if self.selection.matches(item) and not is_hidden:
                 wanted.append(item)
         self._write(self.backlog.filter_items(wanted, self.live_from))
 

@@ -7,17 +7,14 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from datetime import tzinfo
 from itertools import groupby
-from typing import Any
 
 from rich.console import Console
 
 from node_runtime.protocol.sentences import VOTE_EXPLANATION, describe_empty_rounds
-from votesync_cli.evidence.votelog import events
 from votesync_cli.evidence.votelog.events import ClusterEvent
 from votesync_cli.evidence.votelog.rounds import RoundView, StreamItem
 from votesync_cli.evidence.votelog.sampling import Sampler
 from votesync_cli.evidence.votelog.voters import VoterHistory
-from votesync_cli.evidence.votelog.wording import similarity_key
 from votesync_cli.views.page import wrap_line
 from votesync_cli.views.rounds import DenseTable, SentenceRenderer, StyledLine
 from votesync_cli.views.tail.round_table import MIN_WIDTH, MessageTable
@@ -69,7 +66,6 @@ class TailPrinter:
         self._renderer: DenseTable | SentenceRenderer = (
             SentenceRenderer(zone) if plain else DenseTable(list(nodes), self._width, zone)
         )
-        self._printed_since_round: set[tuple[Any, ...]] = set()
         self._previous_round: RoundView | None = None
         self._has_legend = plain
         self._lines_since_header: int | None = None  # None: the next dense line needs a header
@@ -113,21 +109,7 @@ class TailPrinter:
             self._lines_since_header = None
 
     def _is_wanted(self, item: StreamItem) -> bool:
-        """Return whether to print an item: an event is not repeated before the next round, unless it is news again."""
-        if not isinstance(item, ClusterEvent):
-            self._printed_since_round.clear()
-            return True
-        if item.kind not in self._requested_kinds and item.is_routine:
-            return False
-        if isinstance(item, events.Start | events.Fault | events.Heal | events.Repaired):
-            # The state has changed, so what follows is news even if it has happened before.
-            self._printed_since_round = {key for key in self._printed_since_round if key[0] == item.kind}
-        if isinstance(item, events.Start | events.Repair | events.Repaired | events.Kept):
-            return True
-        key = (*similarity_key(item), item.node)
-        is_repeated = key in self._printed_since_round
-        self._printed_since_round.add(key)
-        return not is_repeated
+        return not isinstance(item, ClusterEvent) or not item.is_routine or item.kind in self._requested_kinds
 
     def _close_table(self) -> list[str]:
         return [] if self._table is None else self._table.close()

@@ -34,7 +34,6 @@ from votesync_cli.evidence.votelog.rounds import ROUND, RoundView
 from votesync_cli.evidence.votelog.sampling import Sampler
 from votesync_cli.evidence.votelog.stream import Selection, VoteStream
 from votesync_cli.evidence.votelog.voters import VoterHistory
-from votesync_cli.evidence.votelog.wording import describe_group, group_similar_events
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
 from votesync_cli.streams import stop_if_output_is_closed
@@ -213,7 +212,9 @@ def _print_raw_logs(engine: Engine, project: ComposeProject, display: DisplayOpt
                 text = json.dumps({"service": line.service, "line": line.line}, ensure_ascii=False)
             else:
                 event = reader.read(line.line)
-                message = describe_group(*group_similar_events([event])) if isinstance(event, ClusterEvent) else line.line
+                if event and event.is_duplicate:
+                    continue
+                message = event.fill(event.sentence) if isinstance(event, ClusterEvent) else line.line
                 text = f"{line.service} | {message}"
             sys.stdout.write(f"{text}\n")
             sys.stdout.flush()

@@ -14,7 +14,7 @@ from copy import deepcopy
 from operator import attrgetter
 from typing import Any, NamedTuple
 
-from votesync_cli.evidence.votelog.events import Event
+from votesync_cli.evidence.votelog.events import EVENT_TYPES, Event
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.views.timeline import page
 from votesync_cli.views.timeline.diagram import ARROW_KINDS, Timeline
@@ -102,6 +102,7 @@ class PageBuilder:
             "isCustom": not diagram.has_votes,
             "proof": page.describe_verdict(verdict) or page.NOT_CHECKED_VERDICT,
             "kinds": list(ARROW_KINDS),
+            "eventTypes": {kind: pick_attributes(declared, "topic", "severity") for kind, declared in EVENT_TYPES.items()},
             "states": self.states.to_json(),
             "between": page.describe_between_rounds(diagram),
             "violations": [

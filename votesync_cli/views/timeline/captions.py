@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from node_runtime.net.faults.rules import LOCAL_KINDS
+from node_runtime.protocol.faults import FaultRule
 from votesync_cli.evidence.votelog.cluster_state import ClusterState
 from votesync_cli.evidence.votelog.events import Ballot
-from votesync_cli.evidence.votelog.faults import FaultRule
 from votesync_cli.evidence.votelog.text import format_list, format_nodes
 from votesync_cli.result import plural
 
@@ -165,17 +165,18 @@ def _describe_links(before: ClusterState, after: ClusterState) -> Iterator[str]:
 
 
 def describe_link_faults(state: ClusterState) -> dict[tuple[int, int], str]:
-    """Return a few words for each link with a fault in either direction. The lower node comes first."""
-    links: dict[tuple[int, int], str] = {}
-    for (a, b), rule in state.link_faults.items():
-        link = (min(a, b), max(a, b))
-        if links.get(link) != "cut":
-            links[link] = _describe_rule(rule)
-    return dict(sorted(links.items()))
+    """Return a few words on the faults of each link, in both directions. A cut hides the others. The lower node comes first."""
+    links: dict[tuple[int, int], dict[object, str]] = {}
+    for (a, b), rules in state.link_faults.items():
+        links.setdefault((min(a, b), max(a, b)), {}).update({rule.injection: _describe_rule(rule) for rule in rules})
+    return {
+        link: "cut" if "cut" in texts.values() else " and ".join(sorted(texts.values()))
+        for link, texts in sorted(links.items())
+    }
 
 
 def _describe_rule(rule: FaultRule) -> str:
-    return rule.kind if rule.amount_text == "-" else f"{rule.kind} {rule.amount_text}"
+    return f"{rule.kind} {rule.amount_text}".rstrip()
 
 
 def _name_links(links: list[tuple[int, int]]) -> str:

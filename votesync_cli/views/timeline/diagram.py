@@ -12,8 +12,8 @@ from typing import Any, NamedTuple
 
 from votesync_cli.evidence.votelog.activity import PeerMessage, PrintedLine
 from votesync_cli.evidence.votelog.elections import find_elections
-from votesync_cli.evidence.votelog.events import Event, Follow, PeerDown, RoundEvent, Voted
-from votesync_cli.evidence.votelog.fault_intervals import find_fault_intervals, find_notice_time
+from votesync_cli.evidence.votelog.events import Event, Follow, RoundEvent, Voted
+from votesync_cli.evidence.votelog.fault_intervals import find_fault_intervals
 from votesync_cli.evidence.votelog.recording import Recording, SentMessage
 from votesync_cli.evidence.votelog.rounds import Proposal, RoundTrace
 from votesync_cli.evidence.votelog.timing import (
@@ -47,6 +47,11 @@ class DiagramPoint(NamedTuple):
     text: str
     event: Event | None = None
     stale: bool = False
+
+    @property
+    def is_problem(self) -> bool:
+        """Whether it is drawn as a problem."""
+        return self.event.severity == "bad" if self.event else self.kind in ("fail", "unknown")
 
 
 class Arrow(NamedTuple):
@@ -85,6 +90,7 @@ class Band(NamedTuple):
     text: str
     links: tuple[tuple[int, int], ...] = ()
     is_open: bool = False
+    unnoticed: int = 0  # for how long no peer reported a node that is down as lost
 
 
 class Violation(NamedTuple):
@@ -154,7 +160,7 @@ class Timeline:
             *((line.t, "printed", line) for line in self.printed),
         ]
         for _, element_type, element in sorted(rows, key=lambda row: row[0]):
-            values = {name: value for name, value in element._asdict().items() if name not in ("event", "stale")}
+            values = {name: value for name, value in element._asdict().items() if name not in ("event", "stale", "unnoticed")}
             for name in ("lane", "to", "source", "target", "node"):
                 if name in values:
                     values[name] = self.lanes[values[name]]
@@ -199,20 +205,6 @@ def draw_without_votes(recording: Recording, rounds: Collection[int], start: int
     diagram = _DiagramBuilder(recording, DiagramScope(clients=True), start, end).draw({}, rounds)
     diagram.has_votes = False
     return diagram
-
-
-def list_noticed_bands(diagram: Timeline) -> list[Band]:
-    """Return the bands, with each `down` band starting when another node noticed the loss, if that is logged."""
-    losses = [point.event for point in diagram.points if isinstance(point.event, PeerDown)]
-    origin = diagram.origin
-    bands = []
-    for band in diagram.bands:
-        if band.kind == "down":
-            noticed_at = find_notice_time(losses, diagram.node_of(band.lane), origin + band.start, origin + band.end)
-            bands.append(band._replace(start=noticed_at - origin))
-        else:
-            bands.append(band)
-    return bands
 
 
 def _find_time_window(recording: Recording, traces: Mapping[int, RoundTrace], scope: DiagramScope) -> tuple[int, int]:
@@ -395,7 +387,9 @@ class _DiagramBuilder:
             lane = self._lanes[interval.node]
             start = interval.start - self._start
             end = interval.end - self._start
-            self._diagram.bands.append(Band(lane, start, end, interval.kind, interval.text, interval.links, interval.is_open))
+            links = interval.fault.links if interval.fault else ()
+            unnoticed = 0 if interval.noticed is None else max(0, min(interval.noticed, interval.end) - interval.start)
+            self._diagram.bands.append(Band(lane, start, end, interval.kind, interval.text, links, interval.is_open, unnoticed))
 
     def _add_clients(self, rounds: Collection[int]) -> None:
         """Draw the messages of these rounds, and those that were sent in the diagram's time but are in no round."""

@@ -129,8 +129,8 @@ class ElectionMessages:
 
     def _send(self, message: ElectionMessage, state: ClusterState) -> ElectionMessage:
         receiver = state.nodes.get(message.receiver)
-        fault = state.link_faults.get((message.sender, message.receiver))
-        is_dropped = (receiver is not None and receiver.process == "down") or (fault is not None and fault.kind == "cut")
+        rules = state.link_faults.get((message.sender, message.receiver), ())
+        is_dropped = (receiver is not None and receiver.process == "down") or any(rule.kind == "cut" for rule in rules)
         message = message._replace(arrives=message.sent + 1, fate="dropped" if is_dropped else "held")
         if is_dropped:
             self._under_way.pop(message.route, None)

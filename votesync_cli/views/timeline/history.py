@@ -253,7 +253,8 @@ def describe_frame(state: ClusterState, moment: Moment | None = None, origin: in
     The page shows either the `caption`, or the `headline`, which is its first sentence, followed by the `outlook`.
     """
     sentences = moment.describe(state).sentences if moment else []
-    faults = dict(captions.list_node_faults(state))
+    node_faults = captions.list_node_faults(state)
+    faults = {number: ", ".join(text for node, text in node_faults if node == number) for number, _ in node_faults}
     return {
         "nodes": {number: _describe_node(node, faults.get(number, ""), origin) for number, node in state.nodes.items()},
         "members": _list_shown_nodes(state),
@@ -283,14 +284,14 @@ def _describe_node(node: NodeState, fault: str, origin: int) -> dict[str, Any]:
 def _list_heartbeat_routes(state: ClusterState) -> list[HeartbeatRoute]:
     """Return a route from each running leader to each other member."""
     senders = [leader for leader in state.leaders if state.nodes[leader].process == "running"]
+    link_faults = state.link_faults
     routes = []
     for leader, member in product(senders, (*state.voters, *state.learners)):
         if leader == member:
             continue
-        rules = [rule for _, rule in state.faults if leader in rule.sources and member in rule.targets]
-        own_rules = [rule for node, rule in state.faults if node == leader and rule in rules]  # only the sender applies them
-        delay_ms = sum(rule.amount for rule in own_rules if rule.kind == "delay")
-        arriving_share = math.prod(1 - rule.amount / 100 for rule in own_rules if rule.kind == "drop")
+        rules = link_faults.get((leader, member), [])
+        delay_ms = sum(rule.amount for rule in rules if rule.kind == "delay")
+        arriving_share = math.prod(1 - rule.amount / 100 for rule in rules if rule.kind == "drop")
         is_cut = any(rule.kind == "cut" for rule in rules)
         routes.append(HeartbeatRoute(leader, member, delay_ms, 1 if is_cut else 1 - arriving_share))
     return routes

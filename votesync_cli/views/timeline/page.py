@@ -19,7 +19,7 @@ from votesync_cli.evidence.votelog.events import Ballot, Decided, Kept, Repaired
 from votesync_cli.evidence.votelog.timing import RoundSpan
 from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.verify.summary import summarize
-from votesync_cli.views.timeline.diagram import ARROW_KINDS, Arrow, Bar, DiagramPoint, Timeline, list_noticed_bands
+from votesync_cli.views.timeline.diagram import ARROW_KINDS, Arrow, Bar, DiagramPoint, Timeline
 from votesync_cli.views.timeline.modules import join_modules
 
 MAX_SHOWN_MESSAGES = 12  # messages of a round that are shown
@@ -100,8 +100,8 @@ def describe_between_rounds(diagram: Timeline) -> dict[str, Any]:
     return {
         "marks": [[point.t, point.lane, point.kind, point.term, point.text] for point in points],
         "bands": [
-            [band.lane, band.start, band.end - band.start, band.kind, band.text, band.links, int(band.is_open)]
-            for band in list_noticed_bands(diagram)
+            [lane, start + unnoticed, end - start - unnoticed, kind, text, links, int(is_open)]
+            for lane, start, end, kind, text, links, is_open, unnoticed in diagram.bands
         ],
         "repairs": _list_repairs(diagram.lanes, points),
     }

@@ -13,7 +13,7 @@ from votesync_cli.evidence.votelog.rounds import MAX_LOST_ROUNDS
 from votesync_cli.evidence.votelog.text import one_two_five_series
 from votesync_cli.views.timeline import page
 from votesync_cli.views.timeline.builder import PageBuilder
-from votesync_cli.views.timeline.diagram import Timeline, draw_rounds, list_noticed_bands
+from votesync_cli.views.timeline.diagram import Timeline, draw_rounds
 from votesync_cli.views.timeline.exchanges import build_exchange_row, list_steps, split_exchanges
 from votesync_cli.views.timeline.history import ProcessChange, StateHistory
 
@@ -104,13 +104,12 @@ def _find_process_changes(diagram: Timeline) -> Iterator[ProcessChange]:
     """Yield the changes that are only known afterwards: a node was paused, or it must have been down since it restarted."""
     if not diagram.has_votes:  # such nodes log neither their start nor their end
         yield from (ProcessChange(diagram.origin - 1, diagram.node_of(lane), "running") for lane in range(diagram.nodes))
-    for silent, band in zip(diagram.bands, list_noticed_bands(diagram), strict=True):
+    for band in diagram.bands:
         node = diagram.node_of(band.lane)
-        start = diagram.origin + band.start
+        start = diagram.origin + band.start + band.unnoticed
         if band.kind == "paused" or (band.kind == "down" and not diagram.has_votes):
             yield ProcessChange(start, node, "paused" if band.kind == "paused" else "down")
             if not band.is_open:
                 yield ProcessChange(diagram.origin + band.end, node, "running")
         elif band.kind == "down" and not band.is_open:
-            was_noticed = band.start > silent.start
-            yield ProcessChange(start, node, "down" if was_noticed else "unknown")
+            yield ProcessChange(start, node, "down" if band.unnoticed else "unknown")

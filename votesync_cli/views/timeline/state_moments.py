@@ -22,7 +22,7 @@ from typing import NamedTuple
 from votesync_cli.evidence.votelog import events
 from votesync_cli.evidence.votelog.cluster_state import ClusterState, NodeState, term_at
 from votesync_cli.evidence.votelog.events import ClusterEvent, Event
-from votesync_cli.evidence.votelog.wording import describe_group, group_similar_events
+from votesync_cli.evidence.votelog.wording import merge_reports
 from votesync_cli.views.timeline import captions, election_captions
 from votesync_cli.views.timeline.election_messages import ElectionEvent, ElectionMessage, ElectionMessages
 
@@ -127,7 +127,7 @@ def _describe_stuck(moment: Moment, state: ClusterState) -> Description:
 
 def _describe_note(moment: Moment, _: ClusterState) -> Description:
     logged = [change.event for change in moment.changes if isinstance(change.event, ClusterEvent)]
-    sentences = [f"{captions.capitalize(describe_group(group))}." for group in group_similar_events(logged)]
+    sentences = [f"{captions.capitalize(line.text)}." for line in merge_reports(logged)]
     return Description("note", sorted({event.node for event in logged}), sentences, logged[0].term)
 
 
@@ -235,7 +235,7 @@ def _compare_states(before: ClusterState, after: ClusterState) -> Iterator[Chang
     """Yield the changes of processes, faults and logs that no single event tells."""
     changed = captions.changed_processes(before, after)
     if changed or before.faults != after.faults:
-        is_failure = len(after.faults) > len(before.faults)
+        is_failure = not set(after.faults) <= set(before.faults)
         if changed:
             is_failure = any(after.nodes[node].process != "running" for node in changed)
         is_known = not captions.describe_change(before, after)  # the other end of the link has reported it already

@@ -64,9 +64,9 @@ _SHAPES_LEGEND = (
     ("decided", "has a majority"),
     ("written", "fully written"),
     ("leader", "elected"),
-    ("timeout", "trouble"),
+    ("problem", "trouble"),
 )
-# kind -> CSS class and the points of its shape, or None for a circle
+# kind or topic -> CSS class and the points of its shape, or None for a circle
 _SHAPES: dict[str, tuple[str, str | None]] = {
     "ballot": ("ballot", "-4,-4 4,-4 4,4 -4,4"),
     "decided": ("ballot", "0,-6 6,0 0,6 -6,0"),
@@ -75,13 +75,11 @@ _SHAPES: dict[str, tuple[str, str | None]] = {
     "turn": ("grant", "-1,-7 1,-7 1,7 -1,7"),
     "written": ("written", "-1,-9 6,-9 6,-4 1,-4 1,9 -1,9"),
     "leader": ("election", "0,-9 3,-3 9,-3 4,1 6,8 0,4 -6,8 -4,1 -9,-3 -3,-3"),
-    "timeout": ("bad", "-6,-5 -5,-6 0,-1 5,-6 6,-5 1,0 6,5 5,6 0,1 -5,6 -6,5 -1,0"),
-    "election": ("election", None),
-    "voted": ("election", None),
+    "problem": ("bad", "-6,-5 -5,-6 0,-1 5,-6 6,-5 1,0 6,5 5,6 0,1 -5,6 -6,5 -1,0"),
+    "elections": ("election", None),
     "send": ("client", None),
     "ok": ("client", None),
 }
-_SHAPES |= dict.fromkeys(("step_down", "no_quorum", "fail", "refused", "peer_down"), _SHAPES["timeout"])
 _DEFAULT_SHAPE = ("written", None)
 
 
@@ -208,7 +206,8 @@ class _SvgDiagram:
 
     def draw_bands(self) -> Iterator[str]:
         """Yield a band for each fault, and for each time that a node was down or paused."""
-        for band in self._diagram.bands:
+        label_ends: dict[tuple[int, int], float] = {}  # by lane and row, so that overlapping faults stay readable
+        for band in sorted(self._diagram.bands):
             x = self._x(band.start)
             end = self._x(band.end)
             y = self._y(band.lane) - LANE_HEIGHT * 0.36
@@ -217,7 +216,9 @@ class _SvgDiagram:
             yield f'width="{max(2.0, end - x):.1f}" height="{LANE_HEIGHT * 0.72:.1f}"/>'
             has_room = CHAR_WIDTH * len(band.text) < end - x
             name = band.text if kind == "fault" and has_room else band.kind
-            yield f'<text x="{x + 4:.1f}" y="{y + 12:.1f}">{escape(name)}</text></g>\n'
+            row = next((row for row in range(4) if label_ends.get((band.lane, row), 0) <= x), 0)
+            label_ends[band.lane, row] = x + CHAR_WIDTH * len(name)
+            yield f'<text x="{x + 4:.1f}" y="{y + 12 + 12 * row:.1f}">{escape(name)}</text></g>\n'
 
     def draw_bars(self) -> Iterator[str]:
         """Yield a bar for each time that a node held the permission to write."""
@@ -267,7 +268,8 @@ class _SvgDiagram:
         round_text = f", round {point.round}" if point.round is not None else ""
         tooltip = escape(f"{name}{round_text}: {point.text}")
         title = f"<title>{tooltip}</title>"
-        shape = _shape(point.kind, self._x(t), self._y(point.lane), title)
+        shape_name = point.event.topic if point.event and point.kind not in _SHAPES else point.kind
+        shape = _shape("problem" if point.is_problem else shape_name, self._x(t), self._y(point.lane), title)
         if point.kind == "leader":
             label = f"leads term {point.term}"
             kind = "election"

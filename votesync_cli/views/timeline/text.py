@@ -13,7 +13,7 @@ from typing import NamedTuple
 from rich.console import Console
 
 from votesync_cli.evidence.votelog.activity import PeerMessage
-from votesync_cli.evidence.votelog.events import Election, Fault, Grant, Heal, Vote
+from votesync_cli.evidence.votelog.events import ClusterEvent, Grant, Vote
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.evidence.votelog.text import format_duration, format_nodes, spell_out_symbols
 from votesync_cli.evidence.votelog.timing import describe_turns
@@ -31,11 +31,6 @@ LEFT_WIDTH = 18  # columns of the time and the round
 MIN_TEXT_WIDTH = 40
 MAX_LANE_WIDTH = 8
 MIN_LANE_WIDTH = 2
-# These events get no line of their own, because the arrows and bars of other lines show them.
-IMPLIED_KINDS = frozenset(
-    {"vote", "turn", "grant", "ballot", "voted", "pre_voted", "vote_received", "follow", "state", "peer_up"}
-)
-PROBLEM_KINDS = frozenset({"timeout", "step_down", "peer_down", "no_quorum", "refused", "fault", "stop", "fail", "unknown"})
 
 
 class DiagramRow(NamedTuple):
@@ -172,16 +167,11 @@ def _item_for_mark(
             )
         case "turn" if mark.stale:
             return make_item(5, "•")
-        case kind if kind in IMPLIED_KINDS or (isinstance(mark.event, Election) and mark.event.pre):
-            return None
-        case "fault" if isinstance(mark.event, Fault):
-            return make_item(4, "✗", text=f"{timeline.lanes[mark.lane]}: fault injected: {mark.event.detail}")
-        case "heal" if isinstance(mark.event, Heal):
-            return make_item(4, "•", text=f"{timeline.lanes[mark.lane]}: fault healed: {mark.event.fault}")
-        case kind:
-            needs_subject = mark.lane < timeline.nodes and kind != "timeout"
-            subject = f"{timeline.lanes[mark.lane]} " if needs_subject else ""
-            return make_item(4, "✗" if kind in PROBLEM_KINDS else "•", text=subject + mark.text)
+    symbol = "✗" if mark.is_problem else "•"
+    event = mark.event
+    if isinstance(event, ClusterEvent) and event.is_news:
+        return make_item(4, symbol, text=event.fill(event.sentence))
+    return None if event else make_item(4, symbol)  # arrows and bars show the other events of a round
 
 
 def _item_for_bar(bar: Bar, granting_lane: int | None, timeline: Timeline) -> DiagramItem:

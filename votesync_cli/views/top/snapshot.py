@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from itertools import product
 from typing import Any, NamedTuple
 
+from node_runtime.protocol.fault_tracker import list_faults
+from node_runtime.protocol.faults import FaultRule
 from votesync_cli.cluster.engines.base import NodeStatus
+from votesync_cli.evidence.lag import count_lag, find_leader
 from votesync_cli.evidence.votelog.events import ClusterEvent
-from votesync_cli.evidence.votelog.faults import FaultRule
 from votesync_cli.evidence.votelog.rounds import RoundView, StreamItem, VoteView
 from votesync_cli.evidence.votelog.text import describe_role
 from votesync_cli.jsonlines import pick_attributes
@@ -152,11 +153,7 @@ class ClusterSnapshot:
     @property
     def cut_links(self) -> frozenset[tuple[int, int]]:
         """The (from, to) links that a fault has cut: connected, but nothing gets through."""
-        links: set[tuple[int, int]] = set()
-        for _, rule in self.faults:
-            if rule.kind == "cut":
-                links.update(product(rule.sources, rule.targets))
-        return frozenset(links)
+        return frozenset(link for fault, _ in list_faults(self.faults) if fault.kind == "cut" for link in fault.links)
 
     @property
     def healthy(self) -> int:
@@ -239,9 +236,7 @@ def build_snapshot(
 ) -> ClusterSnapshot:
     """Combine the status of the nodes with the statistics; `now` is in Unix seconds."""
     statuses = [(node.node, node.status) for node in nodes if node.status]
-    # The leader is the node in the highest term that claims to lead a majority.
-    leading = [(node, status) for node, status in statuses if status.get("role") == "leader" and status.get("healthy")]
-    leader, status = max(leading, key=lambda pair: pair[1].get("term", 0), default=(None, {}))
+    leader, status = find_leader(nodes)
     turn = None
     waiting: tuple[int, ...] = ()
     if holder := status.get("holder"):
@@ -257,7 +252,7 @@ def build_snapshot(
         round=max((answer["decided"] for _, answer in statuses if "decided" in answer), default=None),
         turn=turn,
         waiting=waiting,
-        nodes=tuple(_build_node_line(node, status.get("peers", {}).get(str(node.node), {}), meter) for node in nodes),
+        nodes=tuple(_build_node_line(node, count_lag(node, nodes), meter) for node in nodes),
         rounds_per_second=sum(finished.rounds for finished in recent) / RATE_WINDOW,
         messages_per_second=sum(finished.messages for finished in recent) / RATE_WINDOW,
         quorum=compute_distribution(finished.quorum_us for finished in recent if finished.quorum_us is not None),
@@ -270,10 +265,8 @@ def build_snapshot(
     )
 
 
-def _build_node_line(node: NodeStatus, link: Mapping[str, Any], meter: RoundMeter) -> NodeSnapshot:
-    """Build the state of a node. `link` is the leader's status of its link to this node."""
+def _build_node_line(node: NodeStatus, lag: int | None, meter: RoundMeter) -> NodeSnapshot:
     status: Mapping[str, Any] = node.status or {}
-    lag = link.get("lag") if link.get("match") != 0 else None  # unknown until the node has answered the leader
     return NodeSnapshot(
         node=node.node,
         service=node.service,
@@ -283,7 +276,7 @@ def _build_node_line(node: NodeStatus, link: Mapping[str, Any], meter: RoundMete
         leader=status.get("leader"),
         vote=meter.votes.get(node.node),
         queue=status.get("queue"),
-        lag=0 if status.get("role") == "leader" else lag,
+        lag=lag,
         last=status.get("last"),
         written=status.get("written"),
         healthy=bool(status.get("healthy")) if status else None,

@@ -9,10 +9,11 @@ from datetime import tzinfo
 
 from rich.console import Console
 
-from votesync_cli.evidence.votelog.faults import describe_cluster_faults
+from node_runtime.protocol.fault_tracker import list_faults
+from node_runtime.protocol.faults import FaultRule
 from votesync_cli.evidence.votelog.rounds import VoteView
-from votesync_cli.evidence.votelog.text import format_count, format_duration, format_time_of_day, sparkline
-from votesync_cli.evidence.votelog.wording import describe_group, group_similar_events
+from votesync_cli.evidence.votelog.text import format_count, format_duration, format_nodes, format_time_of_day, sparkline
+from votesync_cli.evidence.votelog.wording import merge_reports
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.result import PagePart, Table
 from votesync_cli.views import page
@@ -81,14 +82,18 @@ def headline_lines(snapshot: ClusterSnapshot) -> list[str]:
 def problem_lines(snapshot: ClusterSnapshot) -> list[str]:
     """Return a line for each unhealthy node and each active fault."""
     unhealthy = [f"node {node.node}: {node.why or 'not healthy'}" for node in snapshot.nodes if not node.healthy]
-    return [*unhealthy, *(f"fault: {fault}" for fault in describe_cluster_faults(snapshot.faults))]
+    return [*unhealthy, *(f"fault: {fault}" for fault in _describe_faults(snapshot.faults))]
+
+
+def _describe_faults(rules: Iterable[tuple[int, FaultRule]]) -> list[str]:
+    return [str(fault) if fault.routes else f"{format_nodes(nodes)}: {fault}" for fault, nodes in list_faults(rules)]
 
 
 def event_lines(snapshot: ClusterSnapshot, zone: tzinfo | None) -> list[str]:
     """Return a line for each cluster event, the newest first."""
     return [
-        f"{format_time_of_day(group.event.ts, zone)[:8]} {describe_group(group)}"
-        for group in reversed(group_similar_events(snapshot.cluster_events))
+        f"{format_time_of_day(line.event.ts, zone)[:8]} {line.text}"
+        for line in reversed(merge_reports(snapshot.cluster_events))
     ]
 
 
@@ -98,7 +103,7 @@ def _describe_state(snapshot: ClusterSnapshot) -> Iterator[str]:
     for node in snapshot.nodes:
         health = "healthy" if node.healthy else node.why or "not healthy"
         yield f"node {node.node}: {_describe_role(node)}, {health}"
-    faults = describe_cluster_faults((node, replace(rule, left_ms=None)) for node, rule in snapshot.faults)
+    faults = _describe_faults((node, replace(rule, left_ms=None)) for node, rule in snapshot.faults)
     yield from page.page_in_words(f"fault: {fault}" for fault in faults or ["none"])
     if snapshot.idle_hint:
         yield from page.page_in_words([snapshot.idle_hint])
@@ -152,8 +157,9 @@ def _describe_vote(vote: VoteView | None) -> str:
 def node_cells(snapshot: ClusterSnapshot, node: NodeSnapshot) -> dict[str, str]:
     """Return the cells of a node's row, by column. `missed` counts the recent rounds that were decided without its vote."""
     missed = sum(rounds for (_, voter), rounds in snapshot.missed_votes.items() if voter == node.node)
+    cut_links = snapshot.cut_links
     unreachable_peers = [
-        peer for peer, up in node.links.items() if not up or snapshot.cut_links & {(node.node, peer), (peer, node.node)}
+        peer for peer, up in node.links.items() if not up or cut_links & {(node.node, peer), (peer, node.node)}
     ]
     links = f"to {','.join(map(str, unreachable_peers))}" if unreachable_peers else "-"
     return {

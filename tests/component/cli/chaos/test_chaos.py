@@ -52,11 +52,12 @@ def test_each_fault_hits_its_targets_and_is_undone(project, kind, target, calls)
 
 
 def test_link_faults_are_sent_to_every_node_and_healed_at_the_end(project):
-    chaos, engine = run(project, step(1, "drop", "minority"))
+    chaos, engine = run(project, step(1, "drop", "minority", lasts=0.01))
     chaos.execute()
     faults = [(name, request) for name, request in engine.asked if request["op"] == "fault"]
     assert {name for name, _ in faults} == {f"cluster_sync_{number}" for number in range(1, 6)}
-    assert [request["from"] for _, request in faults[:2]] == [[3, 4], [0, 1, 2]]
+    assert [request["from"] for name, request in faults if name == "cluster_sync_1"] == [[3, 4], [0, 1, 2]]
+    assert len({request["injection"]["id"] for _, request in faults}) == 1
     assert {name for name, request in engine.asked[-5:] if request == {"op": "heal"}} == set(dict(faults))
 
 

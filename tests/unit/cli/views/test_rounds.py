@@ -13,7 +13,7 @@ from tests.support.vote_logs import make_cluster_event, read_stream
 from votesync_cli.evidence.votelog.events import ClusterEvent
 from votesync_cli.evidence.votelog.rounds import RoundView, StreamItem
 from votesync_cli.evidence.votelog.text import format_count, format_duration, sparkline
-from votesync_cli.evidence.votelog.wording import describe_group, group_similar_events
+from votesync_cli.evidence.votelog.wording import merge_reports
 from votesync_cli.views.rounds import DenseTable, SentenceRenderer
 from votesync_cli.views.tail.printer import TailPrinter
 from votesync_cli.views.terminal import PIPE_TABLE_WIDTH, UNLIMITED_WIDTH
@@ -99,10 +99,17 @@ def test_a_round_without_a_logged_proposal_is_marked():
     assert "proposal not found in the logs; node 1 saw it written in term 2" in text
 
 
-def test_losing_a_node_is_reported_in_one_line():
-    lost = [make_cluster_event("peer_down", node, peer=4, reason="closed") for node in (0, 2, 0)]
-    (folded,) = group_similar_events(lost)
-    assert describe_group(folded) == "nodes 0 and 2 lost node 4: closed (2 times)"
+@pytest.mark.parametrize(
+    ("reporters", "lines"),
+    [
+        ((0, 2), ["nodes 0 and 2 lost node 4"]),
+        ((0, 2, 0), ["nodes 0 and 2 lost node 4", "node 0 lost node 4"]),
+        ((0, 2, 2, 0), ["nodes 0 and 2 lost node 4 (2 times)"]),
+    ],
+)
+def test_only_reports_of_one_occurrence_and_identical_lines_are_merged(reporters, lines):
+    lost = [make_cluster_event("peer_down", node, peer=4) for node in reporters]
+    assert [line.text for line in merge_reports(lost)] == lines
 
 
 @pytest.mark.parametrize(

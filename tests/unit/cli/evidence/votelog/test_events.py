@@ -2,36 +2,37 @@
 
 import json
 from collections.abc import Mapping
+from typing import get_type_hints
 
 import pytest
-from msgspec.structs import fields
 
 from node_runtime.protocol import votelog
-from node_runtime.protocol.votelog import EVENTS
+from node_runtime.protocol.faults import FaultRule
 from votesync_cli.evidence.votelog.events import (
     EVENT_TYPES,
     ClusterEvent,
-    Event,
     LogPosition,
     LogReader,
     NodeMessages,
     PeerDown,
-    TurnRow,
     TurnView,
 )
-from votesync_cli.evidence.votelog.faults import FaultRule
-from votesync_cli.evidence.votelog.wording import describe_event, describe_group, event_severity, group_similar_events
+from votesync_cli.evidence.votelog.wording import (
+    describe_event,
+    merge_reports,
+)
 
 SAMPLES = {
     int: 1,
-    str: "x",
+    str: "{x}",
     tuple[int, ...]: [1],
-    tuple[TurnRow, ...]: [[1]],
+    tuple[tuple[int, ...], ...]: [[1]],
     tuple[tuple[int, int], ...]: [[1, 1]],
     tuple[TurnView, ...]: [[1, 1, 0, 9]],
     Mapping[int, int]: {"1": 1},
     Mapping[int, NodeMessages]: {"1": [1, 1]},
     FaultRule: {"kind": "cut"},
+    FaultRule | None: {"kind": "cut"},
 }
 BROKEN = ("", "{}", "Traceback", '{"ts":1,"node":0,"event":"peer_down"}', '{"ts":1,"node":0,"event":"restored","last":"x"}')
 
@@ -44,20 +45,19 @@ def start(ts: float, last: int = 9, term: int = 1) -> str:
     return line(ts, "start", term, nodes=3, pid=1, last=last)
 
 
-@pytest.mark.parametrize("kind", sorted(EVENTS))
-def test_every_event_of_the_log_has_a_type_with_its_fields(kind):
-    assert {*EVENT_TYPES[kind].__struct_fields__} - {*Event.__struct_fields__} == set(EVENTS[kind])
+def sample_fields(kind, samples=SAMPLES):
+    types = get_type_hints(EVENT_TYPES[kind])
+    return {name: samples.get(types[name]) for name in EVENT_TYPES[kind].own_fields}
 
 
-@pytest.mark.parametrize("kind", sorted(EVENTS))
+@pytest.mark.parametrize("kind", sorted(EVENT_TYPES))
 def test_every_event_of_the_log_has_a_wording(kind):
-    own = {field.name: SAMPLES.get(field.type) for field in fields(EVENT_TYPES[kind]) if field.name in EVENTS[kind]}
-    event = LogReader().read(line(1.0, kind, 1, **own))
-    assert event is not None
+    event = LogReader().read(line(1.0, kind, 1, **sample_fields(kind)))
     assert describe_event(event)
     if isinstance(event, ClusterEvent):
-        assert describe_group(group_similar_events([event])[0]).startswith(("node 0", "turn"))
-        assert event_severity(event) in {"good", "bad", "event"}
+        assert merge_reports([event])[0].text.startswith(("node 0", "turn"))
+        assert event.fill(event.past).startswith(("node 0", "turn")) or not event.past
+        assert event.severity in {"good", "bad", "event"}
 
 
 def test_an_event_has_the_logged_fields():
@@ -99,7 +99,7 @@ def test_times_are_correct_while_a_nodes_clock_is_skewed():
         line(3702.0, "follow", leader=1),
         fault(3703.0 - 2.0, -2000.0, 1000),  # at 103, until 104
         line(3703.5 - 2.0, "heal", fault="drop"),
-        line(3704.0, "heal", fault="skew"),
+        line(3704.0, "heal", fault="skew", mono=1_000_005),
         line(106.0, "heal", fault="skew"),
         fault(207.0, 100_000.0, None),
         start(108.0),

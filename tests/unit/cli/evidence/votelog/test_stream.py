@@ -2,7 +2,7 @@
 
 import pytest
 
-from node_runtime.protocol.votelog import EVENTS
+from node_runtime.protocol.events import EVENT_TYPES
 from tests.support.cli import ROOT
 from tests.support.run_builders import EPOCH, FakeCluster
 from tests.support.vote_logs import labels, only_rounds, read_stream
@@ -189,6 +189,6 @@ def test_a_selection_keeps_the_named_events():
 
 
 def test_the_documentation_names_every_event_and_every_field():
-    for event, fields in EVENTS.items():
-        missing = [name for name in (event, *fields) if f"`{name}`" not in DOCS]
+    for event, declared in EVENT_TYPES.items():
+        missing = [name for name in (event, *declared.own_fields) if f"`{name}`" not in DOCS]
         assert not missing, f"docs/reference/vote-log.md does not name {missing} of {event}"

@@ -3,7 +3,6 @@
 import json
 
 import pytest
-from msgspec.structs import replace
 
 from tests.support import snapshots
 from tests.support.run_builders import FakeCluster, sample_run
@@ -53,9 +52,9 @@ def test_the_sentences_have_the_times_of_the_tables(logged_late_us, is_sent_know
     maker = sample_run()
     original = answer(maker, RoundQuery(message=("0", 1)))
     winner = original.trace.winner
-    winner.decided = replace(winner.decided, quorum_us=max(1, winner.decided.quorum_us - logged_late_us))
-    original.trace.turns[:] = [replace(turn, t=turn.t + logged_late_us) for turn in original.trace.turns]
-    original.trace.written[:] = [replace(event, t=event.t + logged_late_us) for event in original.trace.written]
+    winner.decided = winner.decided.copy_with(quorum_us=max(1, winner.decided.quorum_us - logged_late_us))
+    original.trace.turns[:] = [turn.copy_with(t=turn.t + logged_late_us) for turn in original.trace.turns]
+    original.trace.written[:] = [event.copy_with(t=event.t + logged_late_us) for event in original.trace.written]
     message = original.message if is_sent_known else None
     explanation = build_explanation("made", maker.recording(), original.trace, original.file_round, message)
     times = {step.kind: step.t - explanation.start_time for step in explanation.steps}
@@ -80,7 +79,7 @@ def test_a_vote_that_came_after_the_round_was_written_does_not_seem_to_be_the_fi
     trace = next(trace for trace in recording.traces.values() if trace.winner and trace.winner.ballot)
     (report, *_) = trace.written
     node = next(iter(report.late))
-    trace.written[:] = [replace(report, late={})]
+    trace.written[:] = [report.copy_with(late={})]
     explanation = build_explanation("made", recording, trace, where, None)
     vote = next(step for step in explanation.steps if step.kind == "vote" and step.node == node)
     assert vote.text.endswith(", which was no longer needed")

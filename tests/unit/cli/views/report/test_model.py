@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from node_runtime.protocol.faults import FaultRule, Injection
 from tests.support import snapshots
 from tests.support.run_builders import EPOCH, FakeCluster, sample_run
 from tests.support.verify_builders import write_history
@@ -69,19 +70,20 @@ def test_a_node_is_down_since_contact_was_lost():
     assert (down.node, down.kind, down.start, down.is_open) == (3, "down", lost_at, False)
 
 
-def test_simultaneous_faults_are_merged():
+def test_the_intervals_of_one_fault_are_merged():
+    first, second = (FaultRule("eio", injection=Injection(name)) for name in "ab")
     intervals = [
         FaultInterval(3, 1_500_000, 9_000_000, "down", ""),
         FaultInterval(1, 8_000_000, 9_000_000, "down", ""),
-        FaultInterval(0, 100, 3_000_000, "cut", ""),
-        FaultInterval(2, 200, 3_000_100, "cut", ""),
-        FaultInterval(4, 300, 4_000_000, "cut", ""),
+        FaultInterval(0, 100, 3_000_000, "eio", "", first),
+        FaultInterval(2, 200, 3_000_100, "eio", "", first),
+        FaultInterval(4, 300, 4_000_000, "eio", "", second),
     ]
     spans = [incident.span for incident in group_incidents(intervals)]
     down = FaultSpan(1_500_000, 9_000_000, "down", (3,))
-    assert spans[:3] == [FaultSpan(100, 3_000_100, "cut", (0, 2)), FaultSpan(300, 4_000_000, "cut", (4,)), down]
-    assert [span.describe(5) for span in spans] == ["cut at nodes 0 and 2", "cut at node 4", "node 3 down", "node 1 down"]
-    assert FaultSpan(0, 1, "cut", (0, 1, 2)).describe(3) == "cut at all nodes"
+    assert spans[:3] == [FaultSpan(100, 3_000_100, "eio", (0, 2)), FaultSpan(300, 4_000_000, "eio", (4,)), down]
+    assert [span.describe(5) for span in spans] == ["eio at nodes 0 and 2", "eio at node 4", "node 3 down", "node 1 down"]
+    assert FaultSpan(0, 1, "eio", (0, 1, 2)).describe(3) == "eio at all nodes"
 
 
 def test_manual_actions_are_listed_and_a_pause_lasts_until_unpause():
@@ -180,7 +182,7 @@ def test_events_are_chronological_and_merged_over_all_nodes(model):
     texts = [event.text for event in model.events]
     assert texts[0] == "nodes 0, 1, 2, 3 and 4 started with an empty journal"
     assert "node 2 voted no on round 3: session" in texts
-    assert "node 3: cut from 3 to 0" in texts
+    assert "node 3: fault injected: cut from 3 to 0" in texts
     assert [event.t for event in model.events] == sorted(event.t for event in model.events)
     assert model.fault_spans[0].kind == "cut"
 

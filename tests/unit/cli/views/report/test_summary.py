@@ -4,6 +4,7 @@ from itertools import permutations
 
 import pytest
 
+from node_runtime.protocol.faults import FaultRule, Injection
 from tests.support.run_builders import FakeCluster
 from votesync_cli.evidence.votelog.fault_intervals import FaultInterval
 from votesync_cli.evidence.votelog.recording import ManualAction
@@ -13,16 +14,16 @@ from votesync_cli.views.report.summary import summarize_run
 from votesync_cli.views.report.vote_stats import CONNECTION_LOST, LeadershipPeriod, NodeStats, VoteStats
 
 SECOND = 1_000_000
-ALL_LINKS = tuple(permutations(range(5), 2))
+ALL_LINKS = ((tuple(range(5)),) * 2,)
 
 
-def fault(kind, node, start, end, **fields):
-    return FaultInterval(node, int(start * SECOND), int(end * SECOND), kind, "", **fields)
+def fault(kind, node, start, end, links=(), amount=0):
+    rule = None if kind in ("down", "paused") else FaultRule(kind, amount=amount, injection=Injection(kind, links))
+    return FaultInterval(node, int(start * SECOND), int(end * SECOND), kind, "", rule)
 
 
 def cut_off(nodes, start, end):
-    links = tuple(link for link in ALL_LINKS if (link[0] in nodes) != (link[1] in nodes))
-    return fault("cut", nodes[0], start, end, links=links)
+    return fault("cut", nodes[0], start, end, links=((tuple(nodes), tuple(sorted({*range(5)} - {*nodes}))),))
 
 
 def kill(node, at):
@@ -60,14 +61,17 @@ def test_a_fault_that_cannot_have_caused_an_election_is_not_blamed(intervals):
 @pytest.mark.parametrize(
     ("intervals", "blamed"),
     [
-        ([cut_off([0, 1], 19, 40)], "The links of node 0 were cut at 19 s, and node 3 led 2 s later."),
-        ([fault("delay", 0, 19, 40, links=ALL_LINKS, amount=900)], "The links of node 0 were slow at 19 s, and"),
+        ([cut_off([0, 1], 19, 40)], "The links from 0,1 to 2,3,4 were cut at 19 s, and node 3 led 2 s later."),
+        (
+            [fault("delay", 0, 19, 40, links=ALL_LINKS, amount=900)],
+            "The links from 0,1,2,3,4 to 0,1,2,3,4 were slow (900 ms) at 19 s, and",
+        ),
         ([fault("paused", 0, 19, 30), cut_off([4], 19.5, 40)], "Node 0 was paused at 19 s, and"),
         ([fault("paused", 0, 18, 18.1), fault("down", 0, 20, 40)], "Node 0 was down at 20 s, and"),
         ([fault("eio", 0, 16, 40)], "The disk of node 0 failed at 16 s, and"),
         (
             [fault("down", 1, 2, 40), fault("paused", 2, 9, 40), cut_off([4], 19, 21)],
-            "The links of node 4 were cut at 19 s, and",
+            "The links from 4 to 0,1,2,3 were cut at 19 s, and",
         ),
         ([fault("down", node, 19, 20.5) for node in (1, 2, 4)], "Nodes 1, 2 and 4 were down at 19 s, and"),
     ],

@@ -75,9 +75,9 @@ def test_a_table_starts_with_its_legend_and_header():
     assert [line.split()[1] for line in rows] == ["7", "8"]
 
 
-def test_a_repeated_event_is_printed_again_only_after_the_next_round():
+def test_a_repeated_event_is_always_printed():
     text = printed(3, [lost(0)], [lost(0)], [make_round_view(1), lost(0)])
-    assert text.count("lost node 2") == 2
+    assert text.count("lost node 2") == 3
 
 
 def repair_events(end, ts=EPOCH):

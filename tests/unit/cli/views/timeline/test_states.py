@@ -2,7 +2,8 @@
 
 import pytest
 
-from node_runtime.protocol.votelog import VOTE_REFUSALS, encode
+from node_runtime.protocol.events import VOTE_REFUSALS
+from node_runtime.protocol.votelog import encode
 from tests.support.pages import page_data
 from tests.support.run_builders import FakeCluster
 from votesync_cli.errors import CommandFailed

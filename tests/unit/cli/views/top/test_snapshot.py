@@ -8,11 +8,13 @@ from typing import Any
 import pytest
 from rich.console import Console
 
+from node_runtime.protocol.votelog import encode
 from tests.support import snapshots
 from tests.support.run_builders import EPOCH, FakeCluster
 from tests.support.vote_logs import make_cluster_event, make_round_view, read_stream
 from votesync_cli.cluster.engines.base import NodeStatus
 from votesync_cli.evidence.votelog.events import TurnView
+from votesync_cli.evidence.votelog.recording import read_events
 from votesync_cli.result import CommandResult
 from votesync_cli.views.page import render_page_text as text_of
 from votesync_cli.views.top.snapshot import (
@@ -130,8 +132,8 @@ def partitioned() -> ClusterSnapshot:
     rules = [{"id": n, "kind": "cut", "from": one, "to": other} for n, one, other in ((1, [0], [1, 2]), (2, [1, 2], [0]))]
     nodes = (status(0, faults=rules), leads(faults=rules), status(2, faults=rules[::-1]))
     meter = RoundMeter()
-    for node in range(3):
-        meter.add_items(make_cluster_event("fault", node, 3, fault="cut", detail={**rule, "id": node}) for rule in rules)
+    logged = [{"ts": EPOCH, "node": node, "event": "fault", "detail": rule} for node in range(3) for rule in rules]
+    meter.add_items(read_events(map(encode, logged)))
     return build_snapshot("demo", nodes, meter, EPOCH + 2)
 
 
