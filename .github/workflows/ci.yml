@@ -4,12 +4,15 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 2 * * 0" # every Sunday, with `make long`
+  workflow_dispatch: # the same, on request
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }} # a push must not cancel a scheduled run
   cancel-in-progress: true
 
 jobs:
@@ -30,6 +33,20 @@ jobs:
           fetch-depth: 0 # the tests run the code of released versions
       - run: git config --global --add safe.directory '*'
       - run: bash .ci/run
+
+  long:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-latest
+    timeout-minutes: 360
+    container:
+      image: python:3.11-bookworm
+      options: --privileged --init --volume /var/lib/docker
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          fetch-depth: 0
+      - run: git config --global --add safe.directory '*'
+      - run: bash .ci/run long # prepares the machine, and runs `make long`
 
   macos:
     runs-on: macos-latest
