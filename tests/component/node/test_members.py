@@ -1,8 +1,5 @@
 """The journals store the members of a cluster: addresses may change, members may not (invariant 64)."""
 
-import os
-import subprocess
-import sys
 import tarfile
 from pathlib import Path
 
@@ -14,8 +11,8 @@ from node_runtime.disk.storage import OsStorage
 from node_runtime.errors import JournalError
 from node_runtime.protocol.config import Address, NodeConfig
 from node_runtime.startup import open_node
-from tests.e2e.load.nodes import Nodes
-from tests.support.ports import free_ports
+from tests.support.nodes import Nodes
+from tests.support.waiting import until
 
 OLD = Path(__file__).parent / "fixtures" / "journals_without_members.tar.gz"  # of three nodes, before members were stored
 
@@ -76,7 +73,7 @@ def test_invariant_64_restarts_cannot_enlarge_a_cluster(tmp_path):
         nodes.peer_ports = everybody
         assert nodes.start(2).wait(60) != 0
         del nodes.running[2]
-        assert "Addresses may change, members may not" in (tmp_path / "log2").read_text()
+        assert "Addresses may change, members may not" in nodes.errors(2).read_text()
         nodes.peer_ports = everybody[:3]
         nodes.start(2)
         nodes.leader()
@@ -84,19 +81,7 @@ def test_invariant_64_restarts_cannot_enlarge_a_cluster(tmp_path):
 
 
 def test_a_node_that_peers_does_not_list_says_so_at_once(tmp_path):
-    port, peer_port = free_ports(2)
-    told = {
-        "ID": "5",
-        "PEERS": "0=127.0.0.1:1",
-        "BIND": "127.0.0.1",
-        "PORT": str(port),
-        "CLUSTER_PORT": str(peer_port),
-        "DATA_DIR": str(tmp_path / "data"),
-        "SHARED_DIR": str(tmp_path / "shared"),
-    }
-    with subprocess.Popen(
-        [sys.executable, "-m", "node_runtime", "node"], env=os.environ | told, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE
-    ) as process:
-        assert process.stderr is not None
-        assert b"PEERS does not list node 5" in process.stderr.readline()
-        process.terminate()
+    with Nodes(tmp_path, 1, {"ID": "5"}) as nodes:
+        nodes.start(0)
+        until(lambda: "\n" in nodes.errors(0).read_text(), "the node prints its first line")
+        assert "PEERS does not list node 5" in nodes.errors(0).read_text().splitlines()[0]

@@ -3,33 +3,24 @@
 import contextlib
 import http.client
 import json
-import os
 import shutil
-import socket
-import subprocess
-import sys
 
 import pytest
 
-from node_runtime import platform
 from node_runtime.net import admin_client
 from node_runtime.output_lock import find_lock_holders
 from node_runtime.refusal import WHY
-from tests.support.ports import free_ports
+from tests.support.nodes import Nodes
 from tests.support.waiting import LIMIT, until
 
 
-class Process:
-    """A node of a cluster whose only member is node 0."""
+class LoneNode:
+    """The client of a node whose cluster has node 0 as its only member."""
 
-    def __init__(self, directory, cluster, node):
-        self.data_dir = str(directory / "data")
-        self.port, peer_port = free_ports(2)
-        variables = {"ID": str(node), "CLUSTER": cluster, "BIND": "127.0.0.1", "PEERS": f"0=127.0.0.1:{peer_port}"}
-        variables |= {"PORT": str(self.port), "CLUSTER_PORT": str(peer_port), "PYTHONPATH": platform.python_path()}
-        variables |= {"DATA_DIR": self.data_dir, "SHARED_DIR": str(directory / "shared")}
-        command = [sys.executable, "-m", "node_runtime", "node"]
-        self.process = subprocess.Popen(command, env=os.environ | variables, stdout=subprocess.DEVNULL)
+    def __init__(self, nodes):
+        self.nodes = nodes
+        self.data_dir = str(nodes.data(0))
+        self.port = nodes.client_ports[0]
 
     def health(self):
         """Return the status and the text of /health, or None."""
@@ -40,7 +31,7 @@ class Process:
         return None
 
     def ask(self, **request):
-        with socket.create_connection(("127.0.0.1", self.port), LIMIT) as connection, connection.makefile("rb") as replies:
+        with self.nodes.dial(0) as connection, connection.makefile("rb") as replies:
             connection.sendall(json.dumps(request).encode() + b"\n")
             return json.loads(replies.readline())
 
@@ -48,8 +39,7 @@ class Process:
         return self.ask(op="append", session=session, seq=1, time=1, message=session)
 
     def stop(self):
-        self.process.terminate()
-        return self.process.wait(LIMIT)
+        return self.nodes.end(0)
 
 
 @pytest.fixture
@@ -57,10 +47,11 @@ def start(tmp_path):
     with contextlib.ExitStack() as stack:
 
         def start_node(name, cluster="lab", node=0):
-            process = Process(tmp_path / name, cluster, node)
-            stack.callback(process.stop)
-            until(process.health, f"{name} answers")
-            return process
+            nodes = stack.enter_context(Nodes(tmp_path / name, 1, {"CLUSTER": cluster, "ID": str(node)}))
+            nodes.start(0)
+            started = LoneNode(nodes)
+            until(started.health, f"{name} answers")
+            return started
 
         yield start_node
 
@@ -72,7 +63,7 @@ def test_invariant_119_a_node_refuses_a_file_that_another_cluster_writes(tmp_pat
     original = start("lab")
     until(lambda: original.health()[0] == 200, "a leader")
     if cluster == "lab":
-        shutil.copytree(tmp_path / "lab/data", tmp_path / "copy/data", ignore=shutil.ignore_patterns("*.sock"))
+        shutil.copytree(tmp_path / "lab/data0", tmp_path / "copy/data0", ignore=shutil.ignore_patterns("*.sock"))
     (tmp_path / "copy" / linked).parent.mkdir(parents=True, exist_ok=True)
     (tmp_path / "copy" / linked).symlink_to(tmp_path / "lab" / linked)
     copy = start("copy", cluster, node)

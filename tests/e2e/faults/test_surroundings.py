@@ -16,7 +16,7 @@ from node_runtime.net.admin_client import connect
 from node_runtime.protocol.budget import pending_bytes_per_node
 from node_runtime.protocol.codec import encode_hello
 from node_runtime.protocol.config import NodeConfig
-from tests.e2e.load.nodes import ROOT, Nodes
+from tests.support.nodes import ROOT, Nodes
 from tests.support.waiting import LIMIT, LOOPS, until
 
 KERNELS = Path(__file__).with_name("kernels")
@@ -80,7 +80,7 @@ def test_a_node_works_on_another_kernel(name, tmp_path):
                 hang_up(port)
             with nodes.dial(0) as link:
                 assert all(append(link, 10 * run + seq)["ok"] for seq in range(1, 11))
-            assert nodes.end(0) == 0, (tmp_path / "log0").read_text()
+            assert nodes.end(0) == 0, nodes.errors(0).read_text()
     assert (tmp_path / "shared" / "output.txt").read_text().count(LONG) == 20
     assert len(list((tmp_path / "data0" / "journal").glob("*.log"))) > 2
 
@@ -122,6 +122,6 @@ def test_invariant_28_a_node_ends_when_its_journal_is_removed(lost, tmp_path):
         nodes.leader()
         (tmp_path / lost).rename(tmp_path / "elsewhere")
         assert process.wait(LIMIT) == 1
-        said = (tmp_path / "log0").read_text().splitlines()[-1]
+        said = nodes.errors(0).read_text().splitlines()[-1]
         assert "was removed or replaced while this node was running" in said
         assert "votesync up" in said

@@ -10,7 +10,7 @@ import pytest
 from node_runtime.disk.shared_file import REPLACED_MARKER
 from node_runtime.net import admin_client
 from node_runtime.protocol.config import MARKER_DIR, Address
-from tests.e2e.load.nodes import Nodes
+from tests.support.nodes import Nodes
 from tests.support.waiting import LIMIT, until
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from node_runtime.protocol.budget import MIB, max_memory
-from tests.e2e.load.nodes import Nodes
+from tests.support.nodes import Nodes
 from tests.support.waiting import LIMIT, until
 
 LIMIT_OF_COMPOSE = 512 * MIB

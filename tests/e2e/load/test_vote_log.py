@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from node_runtime.protocol import votelog
-from tests.e2e.load.nodes import Nodes
+from tests.support.nodes import Nodes
 
 CAN_SHRINK = hasattr(fcntl, "F_SETPIPE_SZ")
 MESSAGES = 200 if CAN_SHRINK else 1500  # more than a pipe's buffer holds events of

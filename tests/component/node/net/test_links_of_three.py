@@ -8,85 +8,48 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
-import sys
 from itertools import permutations
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from node_runtime.net.admin_client import send_request
 from node_runtime.protocol.blocks import SEPARATOR
-from node_runtime.protocol.config import Address, NodeConfig, Tunables
 from tests.simulation.shapes import Link, connected_majority, directed_graphs
-from tests.support.ports import free_ports
+from tests.support.nodes import Nodes
 
 NODES = 3
 BOUND_S = 120.0  # seconds for each condition; generous, since the machine may be busy
-TUNABLES = Tunables(
-    round_window_ms=0,
-    election_min_ms=120,
-    election_max_ms=240,
-    heartbeat_ms=25,
-    turn_timeout_ms=60,
-    ack_timeout_ms=400,
-)
+SETTINGS = {
+    "FAULTS": "1",
+    "ROUND_WINDOW_MS": "0",
+    "ELECTION_MIN_MS": "120",
+    "ELECTION_MAX_MS": "240",
+    "HEARTBEAT_MS": "25",
+    "TURN_TIMEOUT_MS": "60",
+    "ACK_TIMEOUT_MS": "400",
+}
 
 
 class Trio:
-    """Three node processes on loopback that take faults."""
+    """A client's connection to each of three running nodes, and the faults of their links."""
 
-    def __init__(self, directory: Path) -> None:
-        ports = free_ports(2 * NODES)
-        peers = {node: Address("127.0.0.1", port) for node, port in enumerate(ports[NODES:])}
-        self.output = directory / "shared" / "output.txt"
-        self._log = directory / "nodes.log"
-        self._configs = [
-            NodeConfig(
-                node,
-                "links",
-                Address("127.0.0.1", ports[node]),
-                peers[node],
-                peers,
-                str(directory / "shared"),
-                str(directory / f"data{node}"),
-                faults_allowed=True,
-                tunables=TUNABLES,
-            )
-            for node in range(NODES)
-        ]
-        self._processes: list[asyncio.subprocess.Process] = []
+    def __init__(self, nodes: Nodes) -> None:
+        self._nodes = nodes
         self._lines: dict[int, tuple[asyncio.StreamReader, asyncio.StreamWriter]] = {}
 
     async def __aenter__(self) -> Trio:
-        with self._log.open("ab") as log:
-            for config in self._configs:
-                env = {**os.environ, **config.to_env()}
-                command = (sys.executable, "-m", "node_runtime", "node")
-                self._processes.append(await asyncio.create_subprocess_exec(*command, env=env, stdout=log, stderr=log))
-        for node, config in enumerate(self._configs):
-            self._lines[node] = await self._connect(config.client_address)
+        for node in range(NODES):
+            self._lines[node] = await self._nodes.connect(node)
         return self
 
     async def __aexit__(self, *error: object) -> None:
         for _, writer in self._lines.values():
             writer.close()
-        for process in self._processes:
-            process.terminate()
-        codes = [await process.wait() for process in self._processes]
-        assert codes == [0] * NODES, self._log.read_text()[-2000:]
-
-    async def _connect(self, address: Address) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        while True:
-            try:
-                return await asyncio.open_connection(address.host, address.port)
-            except ConnectionRefusedError:
-                await asyncio.sleep(0.01)
 
     def admin(self, node: int, request: dict[str, object]) -> dict[str, Any]:
         """One request to a node's admin socket, which must be granted."""
-        reply = send_request(self._configs[node].data_dir, request, BOUND_S)
+        reply = send_request(str(self._nodes.data(node)), request, BOUND_S)
         assert reply["ok"], reply
         return reply
 
@@ -162,13 +125,17 @@ async def agree(trio: Trio) -> None:
 
 @pytest.mark.parametrize(("step", "expected"), [(9, (5, 3)), pytest.param(1, (37, 27), marks=pytest.mark.long)])
 def test_invariant_32_directed_graphs_of_three_real_nodes(tmp_path, step, expected):
-    async def work():
-        async with Trio(tmp_path) as trio:
+    async def work(nodes):
+        async with Trio(nodes) as trio:
             counts = await try_graphs(trio, step)
             await asyncio.wait_for(agree(trio), BOUND_S)
             return counts
 
-    assert asyncio.run(work()) == expected
+    with Nodes(tmp_path, NODES, SETTINGS) as nodes:
+        nodes.start_all()
+        assert asyncio.run(work(nodes)) == expected
+        for node in range(NODES):
+            assert nodes.end(node) == 0, nodes.errors(node).read_text()
     data = (tmp_path / "shared" / "output.txt").read_bytes()
     assert data.endswith(SEPARATOR)
     bodies = [line.rpartition(b" ")[2].decode() for line in data.splitlines() if line.startswith(b"Mensagem: ")]
