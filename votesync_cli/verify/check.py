@@ -11,9 +11,9 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 from votesync_cli.advice import format_command
+from votesync_cli.cluster.project.same_entry import is_same_entry
 from votesync_cli.verify.findings import EarlierBlockQuery, RuleResult, Violations, locate_block
 from votesync_cli.verify.history import Histories
-from votesync_cli.verify.paths import is_same_entry
 from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.reader import BlockBatch, FileEnd, Malformed, read_blocks
 from votesync_cli.verify.rules_copies import check_copies

@@ -16,13 +16,13 @@ from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
 from votesync_cli.advice import format_command, format_command_line, quote_word
+from votesync_cli.cluster.project.same_entry import is_same_entry
 from votesync_cli.result import shorten_path
 from votesync_cli.verify import change_wording
 from votesync_cli.verify.changes import Cause, FileChange, count_differences, find_changes
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.line_index import ComparedFiles, TooManyLinesError
 from votesync_cli.verify.normalize import decode_text
-from votesync_cli.verify.paths import is_same_entry
 from votesync_cli.verify.rules_journal import DecidedFile, FileFacts, JournalChecker
 from votesync_cli.verify.verdict import MAX_SHOWN, Diagnosis, Report, Status, diagnose_violations
 from votesync_cli.verify.wording import NEEDS_INTACT_FILE

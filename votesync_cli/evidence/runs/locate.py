@@ -12,13 +12,13 @@ from votesync_cli.cluster.engines.context import compose_sources
 from votesync_cli.cluster.project.compose.file import load, read_project_name
 from votesync_cli.cluster.project.compose.sources import FILE_NAMES, ComposeSources, find_sources
 from votesync_cli.cluster.project.project_files import relative_to_cwd
+from votesync_cli.cluster.project.same_entry import is_same_entry
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.errors import EnvironmentFault, Inconclusive, VotesyncError
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.evidence import EvidenceSource, StandaloneFile
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
-from votesync_cli.verify.paths import is_same_entry
 
 
 def find_evidence_source(
