@@ -40,7 +40,7 @@ JOBS ?= 2
 BENCH ?= all
 MARKS ?= not long
 
-.PHONY: help venv demo check $(CHECKS) scripts test smoke test-rest $(SUITES) long long-tests crashes sim sim-long verdicts mutants fuzz soak pictures bench clean
+.PHONY: help venv demo check $(CHECKS) scripts test smoke test-rest $(SUITES) long long-tests crashes sim sim-long verdicts mutants fuzz soak python-api pictures bench clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^##@/ { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-12s%s\n", $$1, $$2 }' \
@@ -94,7 +94,7 @@ imports: $(TESTS)
 	@$(BIN)/lint-imports --no-logo
 
 form: $(TESTS)
-	@$(PYTEST) tests/test_tidy.py tests/test_invariants.py tests/test_docs.py
+	@$(PYTEST) tests/test_tidy.py tests/test_invariants.py tests/test_docs.py tests/test_python_api.py
 
 $(CHECKS_SCRIPTS): | $(RUNS)
 	@command -v npm >/dev/null || { \
@@ -157,6 +157,9 @@ soak: $(TESTS) ## Put a cluster under load and faults, and watch its memory: mak
 	@$(BIN)/python -m tests.soak --seconds $(or $(SECONDS),3600) --seed $(or $(SEED),1)
 
 ##@ Documentation
+
+python-api: $(TESTS) ## Update docs/reference/python-api.md from the signatures and docstrings
+	@$(BIN)/python -m docs.make_python_api
 
 pictures: $(TESTS) ## Redraw the pictures of the README from a real run
 	@$(BIN)/python docs/make_pictures.py

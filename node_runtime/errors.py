@@ -49,7 +49,17 @@ class Timeout(TimeoutError, ClientError):
 
 
 class ClientProtocolError(ClientError):
-    """A client's request was rejected; the reply has `code`, and `retry` says whether to send it again."""
+    """A client's request was rejected.
+
+    Args:
+        text: The description of the error.
+
+    Attributes:
+        code: The error code of the protocol (docs/reference/protocols.md), such as `bad_text`.
+        seq: The number of the message that was rejected, if the request had one.
+        retry: Whether sending the request again may succeed.
+        close: Whether the node closes the connection after this error.
+    """
 
     def __init__(self, code: str, text: str, *, seq: int | None = None, retry: bool = False, close: bool = False) -> None:
         super().__init__(text)

@@ -26,11 +26,17 @@ class ReadDenied(PermissionError, ReadUnavailable):
 
 
 class Entry(NamedTuple):
-    """A message in the file. `time` is when it was sent, by its sender's clock; `offset` is the position of its first byte.
+    """A message in the file.
 
-    `round` and `seq` (its number in its session) are set only for messages that this client appended. A free-form message of
-    the text protocol has an empty `session` and the time 0. `offset` is None only if an acknowledgement was lost, and the nodes
-    had deleted that round from their journals before the message was sent again.
+    Attributes:
+        text: The text of the message.
+        session: The name of its writer. It is empty for a free-form message of the text protocol.
+        time: When the message was sent, by its sender's clock. A free-form message has the Unix time 0.
+        node: The id of the node through which the message was sent.
+        offset: The position of the message's first byte in the file. It is None only if an acknowledgement was lost, and
+            the nodes had deleted that round from their journals before the message was sent again.
+        round: The round that holds the message. It is set only in the result of an append.
+        seq: The number of the message in its session. It is set only in the result of an append.
     """
 
     text: str

@@ -44,19 +44,31 @@ _LOOP_STOPPED = "the event loop has stopped; call `await log.close()` before tha
 
 
 class NotWritten(ClientError):
-    """The message is not in the file, and will not be. Sending it again cannot create a duplicate."""
+    """The message is not in the file, and will not be. Sending it again cannot create a duplicate.
 
-    written: Sequence[Entry] = ()  # the messages of `append_all` before this one
+    Attributes:
+        written: The entries of the messages that `append_all` has written before this message.
+    """
+
+    written: Sequence[Entry] = ()
 
 
 class Unknown(ClientError):
     """The message may be in the file, or may still be written. `log.is_written(error)` checks that later.
 
-    `session` and `seq` identify the message. The log keeps resending it until the log is closed.
+    The log keeps resending the message until the log is closed.
+
+    Args:
+        text: The description of the error.
+
+    Attributes:
+        session: The session of the message.
+        seq: The number of the message in its session.
+        written: The entries of the messages that `append_all` has written before this message.
     """
 
-    written: Sequence[Entry] = ()  # the messages of `append_all` before this one
-    _message: Message | None = None  # it gets another session and number if another writer takes these
+    written: Sequence[Entry] = ()
+    _message: Message | None = None  # the message gets a new session and number if another writer takes its old ones
 
     def __init__(self, text: str, session: str, seq: int) -> None:
         super().__init__(text)
@@ -69,13 +81,23 @@ def open(
 ) -> Log:
     """Open the log of a cluster.
 
-    `where` is a project directory, an access file, or addresses (`host:port,host:port`). The default is $VOTESYNC, or else the
-    current directory. `session` is the writer's name in the file; by default it gets a new one. If another writer uses the name
-    too, one of them continues as `<name>.<number>`. `timeout` is the default for each call, in seconds. With `history`, the log
-    records what it sends next to the shared file, if that is on this machine, so that `votesync verify` can check it. In a
-    container, `history` has to name the directory where it sees `shared_data/history`.
+    Args:
+        where: A project directory, a compose file, an access file, or addresses (`host:port,host:port`). The default is
+            $VOTESYNC, or else the current directory.
+        session: The writer's name in the file. The default is a new name. If two writers use the same name, one of them
+            continues as `<name>.<number>`.
+        timeout: How many seconds a call may take, unless the call has a timeout of its own.
+        history: Whether to record what is sent, so that `votesync verify` can check it. The history is kept next to the
+            shared file, if that file is on this machine. In a container, give the directory at which `shared_data/history`
+            is mounted.
 
-    Raises: NoClusterError, AccessError; ValueError for an invalid session name.
+    Returns:
+        A log that connects when it is first used. A `with` block closes it.
+
+    Raises:
+        NoClusterError: There is no cluster at that place.
+        AccessError: The access file is unreadable or invalid.
+        ValueError: The session name is invalid.
     """
     log = Log(where, session=session, timeout=timeout, history=history)
     log._settings.locator.location()
@@ -85,7 +107,18 @@ def open(
 def open_async(
     where: Where = None, *, session: str | None = None, timeout: float = DEFAULT_TIMEOUT_S, history: HistoryOption = True
 ) -> AsyncLog:
-    """Like `open`, for asyncio: `async with votesync.open_async() as log: await log.append("…")`."""
+    """Open the log of a cluster for asyncio: `async with votesync.open_async() as log: await log.append("…")`.
+
+    `where`, `session`, `timeout` and `history` mean the same as in `open`.
+
+    Returns:
+        A log that connects when it is first used. This function itself is not awaited.
+
+    Raises:
+        NoClusterError: There is no cluster at that place.
+        AccessError: The access file is unreadable or invalid.
+        ValueError: The session name is invalid.
+    """
     log = AsyncLog(where, session=session, timeout=timeout, history=history)
     log.locator.location()
     return log
@@ -100,7 +133,7 @@ class _AsyncWriter(AsyncDriver):
         self.loop = asyncio.get_running_loop()
         self.pid = os.getpid()
         self.posts = Posts()
-        self.tasks: set[PostTask] = set()  # of the posts
+        self.tasks: set[PostTask] = set()  # the tasks that `post` has returned
         self.session_name = ""  # outlives the event loop
         self._drain = Drain(self.writer, settings.locator)
         self._callers = 0
@@ -133,7 +166,7 @@ class _AsyncWriter(AsyncDriver):
             await self._finish_posts()
         finally:
             await self._stop_and_wait()
-            self.posts.finish()  # those that other tasks have made meanwhile
+            self.posts.finish()  # report the posts that other tasks have made meanwhile
         if self.tasks:
             await asyncio.wait(self.tasks)
 
@@ -201,7 +234,13 @@ class _AsyncWriter(AsyncDriver):
 
 
 class AsyncLog:
-    """A log for one event loop at a time; see `open`."""
+    """The log that `open_async` returns. Using it in two running event loops at once raises RuntimeError.
+
+    `where`, `session`, `timeout` and `history` mean the same as in `open`. The constructor does not look for the cluster yet.
+
+    Raises:
+        ValueError: The session name is invalid.
+    """
 
     def __init__(
         self,
@@ -259,21 +298,50 @@ class AsyncLog:
     async def append(self, text: str, *, timeout: float | None = None) -> Entry:
         """Append a message, and wait until it is in the file.
 
-        Raises: NotWritten, Unknown.
+        Args:
+            text: One line of at most 16 KiB, without control characters other than tabs.
+            timeout: How many seconds to wait. The default is the timeout of the log.
+
+        Returns:
+            The entry of the message, with its position in the file.
+
+        Raises:
+            NotWritten: The message is invalid, was refused, or could not be sent in time.
+            Unknown: The message was sent, but not acknowledged in time.
+            TypeError: The text is not a string.
+            NoClusterError, AccessError: The cluster cannot be found, as in `open`.
         """
         return (await self.append_all([text], timeout=timeout))[0]
 
     async def append_all(self, texts: Iterable[str], *, timeout: float | None = None) -> list[Entry]:
-        """Append messages in this order; they are sent without waiting for each other.
+        """Append messages in order. They are sent without waiting for each other, which is much faster than `append`.
 
-        Raises: NotWritten or Unknown for the first one that is not acknowledged; `error.written` has those before it.
+        Args:
+            texts: The messages, each as for `append`. Messages of other writers may come between them in the file.
+            timeout: How many seconds to wait for all messages together. The default is the timeout of the log.
+
+        Returns:
+            An entry for each message, in the same order.
+
+        Raises:
+            NotWritten, Unknown: A message was not acknowledged. `error.written` has the entries of the messages before it.
+            TypeError: `texts` is a single string, or one of its items is not a string.
+            NoClusterError, AccessError: The cluster cannot be found, as in `open`.
         """
         call = _append_call(texts, self.timeout if timeout is None else timeout)
         await self._driver().run(call)
         return _entries_or_raise(call)
 
     def post(self, text: str, *, timeout: float | None = None) -> asyncio.Task[Entry]:
-        """Append a message without waiting. Return a task that yields its entry, or raises as `append` does."""
+        """Append a message without waiting for it.
+
+        Args:
+            text: One line of at most 16 KiB, without control characters other than tabs.
+            timeout: How many seconds the acknowledgement may take. The default is the timeout of the log.
+
+        Returns:
+            A task whose result is the entry, or an error of `append`. Cancelling the task only stops the waiting.
+        """
         driver = self._driver()
         call = _post_call(text, self.timeout if timeout is None else timeout)
         task = PostTask(call, driver.posts, _entries_or_raise)
@@ -284,9 +352,16 @@ class AsyncLog:
         return task
 
     async def is_written(self, error: Unknown) -> bool:
-        """Return whether a message whose outcome was unknown is in the file by now. False may still become True later.
+        """Ask the nodes about a message whose outcome was unknown.
 
-        Raises: Timeout if no node answers.
+        Args:
+            error: The error that was raised for the message.
+
+        Returns:
+            Whether the message is in the file by now. False may still become True later.
+
+        Raises:
+            Timeout: No node has answered within the timeout of the log.
         """
         access = self.locator.location().access
         try:
@@ -296,18 +371,31 @@ class AsyncLog:
             raise Timeout(f"no node answered within {self.timeout} s") from None
 
     def read(self, *, follow: bool = False, after: int | Entry | None = None) -> AsyncIterator[Entry]:
-        """Iterate over the entries of all writers in log order: all acknowledged so far, and with `follow` also new ones.
+        """Read the entries of all writers in log order, including every message that was acknowledged so far.
 
-        `after` is an entry that was read before, or its offset; only later entries are returned. `close` ends the following.
+        Args:
+            follow: Whether to wait for new entries at the end, until the log is closed.
+            after: An entry that was read before, or its offset. Only later entries are returned.
 
-        Raises: while iterating, LogReplaced, Timeout; ReadUnavailable if neither the nodes nor the file may be read.
+        Returns:
+            An iterator over the entries. The first three errors below are raised while iterating.
+
+        Raises:
+            LogReplaced: The log does not continue what was read before.
+            Timeout: No node has served the read in time. A reader that follows keeps trying instead.
+            ReadUnavailable: Neither the nodes nor the file may be read.
+            TypeError, ValueError: `after` is neither an offset nor an entry that has an offset.
         """
         return AsyncReader(self.locator, self._followers, after=after, follow=follow, timeout=self.timeout)
 
     async def flush(self, *, timeout: float | None = None) -> None:
-        """Wait until each `post` has its result, and all that was sent is in the file.
+        """Wait until each `post` has its result, and every message that was sent is in the file.
 
-        Raises: Timeout.
+        Args:
+            timeout: How many seconds to wait. The default is the timeout of the log.
+
+        Raises:
+            Timeout: Some messages are still not acknowledged.
         """
         driver = self._driver()
         call = Flush(time.monotonic() + (self.timeout if timeout is None else timeout))
@@ -321,7 +409,10 @@ class AsyncLog:
         driver.posts.finish()
 
     async def close(self) -> None:
-        """Wait up to ten seconds for the posts, say on stderr how many are not acknowledged, and end the session."""
+        """End the session, and the readers that follow the log. A later message opens the log again.
+
+        Pending posts get up to ten seconds. If some are still not acknowledged then, a line on stderr says how many.
+        """
         while self._followers:
             self._followers.pop().stop()
         driver = self._driver()
@@ -354,7 +445,13 @@ class _BlockingWriter(BlockingDriver):
 
 
 class Log:
-    """A log for programs without asyncio; see `open`. Threads may share it, and it can be pickled for other processes."""
+    """The log that `open` returns. Threads may share it, and it can be pickled for other processes.
+
+    `where`, `session`, `timeout` and `history` mean the same as in `open`. The constructor does not look for the cluster yet.
+
+    Raises:
+        ValueError: The session name is invalid.
+    """
 
     def __init__(
         self,
@@ -407,14 +504,35 @@ class Log:
     def append(self, text: str, *, timeout: float | None = None) -> Entry:
         """Append a message, and wait until it is in the file.
 
-        Raises: NotWritten, Unknown.
+        Args:
+            text: One line of at most 16 KiB, without control characters other than tabs.
+            timeout: How many seconds to wait. The default is the timeout of the log.
+
+        Returns:
+            The entry of the message, with its position in the file.
+
+        Raises:
+            NotWritten: The message is invalid, was refused, or could not be sent in time.
+            Unknown: The message was sent, but not acknowledged in time.
+            TypeError: The text is not a string.
+            NoClusterError, AccessError: The cluster cannot be found, as in `open`.
         """
         return self.append_all([text], timeout=timeout)[0]
 
     def append_all(self, texts: Iterable[str], *, timeout: float | None = None) -> list[Entry]:
-        """Append messages in this order; they are sent without waiting for each other, which is much faster than `append`.
+        """Append messages in order. They are sent without waiting for each other, which is much faster than `append`.
 
-        Raises: NotWritten or Unknown for the first one that is not acknowledged; `error.written` has those before it.
+        Args:
+            texts: The messages, each as for `append`. Messages of other writers may come between them in the file.
+            timeout: How many seconds to wait for all messages together. The default is the timeout of the log.
+
+        Returns:
+            An entry for each message, in the same order.
+
+        Raises:
+            NotWritten, Unknown: A message was not acknowledged. `error.written` has the entries of the messages before it.
+            TypeError: `texts` is a single string, or one of its items is not a string.
+            NoClusterError, AccessError: The cluster cannot be found, as in `open`.
         """
         call = _append_call(texts, self._timeout if timeout is None else timeout)
         driver = self._drivers.get() or self._new_driver()
@@ -428,7 +546,15 @@ class Log:
         return _entries_or_raise(call)
 
     def post(self, text: str, *, timeout: float | None = None) -> Future[Entry]:
-        """Append a message without waiting. Return a future that yields its entry, or raises as `append` does."""
+        """Append a message without waiting for it.
+
+        Args:
+            text: One line of at most 16 KiB, without control characters other than tabs.
+            timeout: How many seconds the acknowledgement may take. The default is the timeout of the log.
+
+        Returns:
+            A future whose result is the entry, or an error of `append`. The future cannot be cancelled.
+        """
         driver = self._drivers.get() or self._new_driver()
         call = _post_call(text, self._timeout if timeout is None else timeout)
         post = PostFuture(call, driver.posts, driver.callbacks, _entries_or_raise)
@@ -443,25 +569,45 @@ class Log:
         return post
 
     def is_written(self, error: Unknown) -> bool:
-        """Return whether a message whose outcome was unknown is in the file by now. False may still become True later.
+        """Ask the nodes about a message whose outcome was unknown.
 
-        Raises: Timeout if no node answers.
+        Args:
+            error: The error that was raised for the message.
+
+        Returns:
+            Whether the message is in the file by now. False may still become True later.
+
+        Raises:
+            Timeout: No node has answered within the timeout of the log.
         """
         return bool(run_query(_written_query(error), self._settings.locator.location().access, self._timeout))
 
     def read(self, *, follow: bool = False, after: int | Entry | None = None) -> Iterator[Entry]:
-        """Iterate over the entries of all writers in log order: all acknowledged so far, and with `follow` also new ones.
+        """Read the entries of all writers in log order, including every message that was acknowledged so far.
 
-        `after` is an entry that was read before, or its offset; only later entries are returned. `close` ends the following.
+        Args:
+            follow: Whether to wait for new entries at the end, until the log is closed.
+            after: An entry that was read before, or its offset. Only later entries are returned.
 
-        Raises: while iterating, LogReplaced, Timeout; ReadUnavailable if neither the nodes nor the file may be read.
+        Returns:
+            An iterator over the entries. The first three errors below are raised while iterating.
+
+        Raises:
+            LogReplaced: The log does not continue what was read before.
+            Timeout: No node has served the read in time. A reader that follows keeps trying instead.
+            ReadUnavailable: Neither the nodes nor the file may be read.
+            TypeError, ValueError: `after` is neither an offset nor an entry that has an offset.
         """
         return read_entries(self._settings.locator, self._followers, after=after, follow=follow, timeout=self._timeout)
 
     def flush(self, *, timeout: float | None = None) -> None:
-        """Wait until each `post` has its result, and all that was sent is in the file.
+        """Wait until each `post` has its result, and every message that was sent is in the file.
 
-        Raises: Timeout.
+        Args:
+            timeout: How many seconds to wait. The default is the timeout of the log.
+
+        Raises:
+            Timeout: Some messages are still not acknowledged.
         """
         driver = self._drivers.get()
         if driver is None:
@@ -479,7 +625,10 @@ class Log:
         driver.posts.finish()
 
     def close(self) -> None:
-        """Wait up to ten seconds for the posts, say on stderr how many are not acknowledged, and end the session."""
+        """End the session, and the readers that follow the log. A later message opens the log again.
+
+        Pending posts get up to ten seconds. If some are still not acknowledged then, a line on stderr says how many.
+        """
         self._followers.clear()
         driver = self._drivers.get()
         if driver is None:
@@ -489,7 +638,7 @@ class Log:
                 driver.finish_posts()
         finally:
             driver.close()
-            driver.posts.finish()  # those that other threads have made meanwhile
+            driver.posts.finish()  # report the posts that other threads have made meanwhile
 
 
 _logs_by_key: weakref.WeakValueDictionary[str, Log] = weakref.WeakValueDictionary()

@@ -111,11 +111,20 @@ class _RecordQueue(BlockingDriver):
 
 
 class LogHandler(ClusterHandler):
-    r"""Writes log records to the shared file, those of each process in their order. It never blocks the program.
+    """Writes log records to the shared file, those of each process in their order. It never blocks the program.
 
-    `where`, `session` and `history` are those of `votesync.open`. While the cluster is down, up to `capacity` records wait.
-    More are dropped and counted in `dropped`, and a line in the file says how many. Each record is one line: line ends and
-    other control characters are escaped (`\n`).
+    Each record becomes one line: line ends and other control characters are escaped, as in a string literal of Python.
+
+    Args:
+        where: The cluster, as for `votesync.open`.
+        level: The lowest level of the records to write.
+        capacity: How many records may wait while the cluster is down. Further records are dropped and counted in `dropped`,
+            and a line in the file says how many.
+        session: The writer's name in the file, as for `votesync.open`.
+        history: Whether or where to record what is sent, as for `votesync.open`.
+
+    Raises:
+        ValueError: The session name is invalid.
     """
 
     def __init__(
@@ -145,13 +154,13 @@ class LogHandler(ClusterHandler):
         self._dropped_offset += count - self.dropped
 
     def handle(self, record: logging.LogRecord) -> bool:
-        """Pass a record on, unless it is about this client itself."""
+        """Pass `record` to `emit`, unless a filter rejects it or this library has logged it. Return whether it was passed."""
         if record.name == LOGGER.name or threading.get_ident() in reporting_threads:
             return False
         return bool(super().handle(record))
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Queue a record."""
+        """Format `record`, and queue it without waiting. As in every handler, an error goes to `handleError`."""
         try:
             queue = self._queues.get() or self._new_queue()
             queue.put(to_single_line(self.format(record)))

@@ -17,7 +17,13 @@ _AIRPLAY_PORTS = (5000, 7000)
 
 
 class VotesyncError(Exception):
-    """Base class of all errors that a command may raise; `typer_adapter.py` prints them."""
+    """Base class of the errors that a command or a method of `Cluster` may raise.
+
+    Attributes:
+        message: A sentence about the problem.
+        hint: A sentence about the solution.
+        exit_code: The exit code of a command that ends with this error (docs/reference/exit-codes.md).
+    """
 
     exit_code = 1
 
@@ -46,7 +52,14 @@ class UsageError(VotesyncError):
 
 
 class ComposeFileError(UsageError):
-    """The compose file is invalid; the message starts with `file:line:`."""
+    """The compose file is invalid.
+
+    Attributes:
+        file: The name of the file.
+        line: The number of the line with the mistake.
+        message: A sentence about the problem. The constructor puts `file:line:` in front of it.
+        hint: A sentence about the solution.
+    """
 
     def __init__(self, file: str, line: int, message: str, hint: str) -> None:
         super().__init__(f"{file}:{line}: {message}", hint)
@@ -79,7 +92,7 @@ class Interrupted(VotesyncError):
 
 
 def nearest(word: str, choices: Iterable[str]) -> str:
-    """Return the known word that was probably meant, or "" if none is similar."""
+    """Return the one of `choices` that a user probably meant by `word`, or "" if none is similar."""
     matches = get_close_matches(word.lower(), list(choices), n=1)
     return matches[0] if matches else ""
 
@@ -87,7 +100,13 @@ def nearest(word: str, choices: Iterable[str]) -> str:
 def check_format(what: str, number: object, newest: int) -> None:
     """Check the version number of a stored format, before anything else is read.
 
-    Raises: EnvironmentFault if a later version of votesync wrote it.
+    Args:
+        what: The name of the file or run, for the error message.
+        number: The version number that is stored there.
+        newest: The highest version number that this votesync reads.
+
+    Raises:
+        EnvironmentFault: A later version of votesync has written the data.
     """
     if isinstance(number, int) and number > newest:
         raise EnvironmentFault(
@@ -96,9 +115,10 @@ def check_format(what: str, number: object, newest: int) -> None:
 
 
 def check_range(option: str, value: float, least: float, most: float) -> None:
-    """Check that an option's value is between `least` and `most`, inclusive.
+    """Check that `value` is between `least` and `most`, inclusive. `option` is the name of the value in the error message.
 
-    Raises: UsageError. Its hint spells the bounds out in full, so that they can be typed.
+    Raises:
+        UsageError: The value is out of range. The hint spells the bounds out in full, so that they can be typed.
     """
     if not least <= value <= most:
         raise UsageError(f"{option} cannot be {value:.16g}.", f"It must be a number from {least:.16g} to {most:.16g}.")
@@ -115,7 +135,11 @@ def advise_on_taken_port(port: int) -> str:
 
 @contextlib.contextmanager
 def importing() -> Iterator[None]:
-    """Raise EnvironmentFault if a package that the block imports is missing."""
+    """Return a context manager for a block that imports packages.
+
+    Raises:
+        EnvironmentFault: A package that the block imports is missing.
+    """
     try:
         yield
     except ImportError as error:

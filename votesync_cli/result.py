@@ -36,19 +36,22 @@ def shorten_path(path: os.PathLike[str]) -> str:
 class Table:
     """Columns and rows of plain text.
 
-    `right` names the right-aligned columns. `bars` has, for each row, the length (0 to 1) of a bar drawn after it.
-    With `--plain`, the cells of an unnamed column are printed without a label.
+    Attributes:
+        columns: The names of the columns. With `--plain`, the cells of an unnamed column are printed without a label.
+        rows: The cells of each row.
+        right: The names of the right-aligned columns.
+        bars: For each row, the length (0 to 1) of a bar that is drawn after it.
     """
 
     columns: tuple[str, ...]
     rows: tuple[tuple[str, ...], ...]
-    right: frozenset[str] = frozenset()  # the names of the right-aligned columns
+    right: frozenset[str] = frozenset()
     bars: tuple[float, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class Quote:
-    """Lines quoted from a file, each with its location."""
+    """Lines quoted from a file. Each item of `lines` is a location, such as a line number, and the text at that location."""
 
     lines: tuple[tuple[str, str], ...]
 
@@ -97,7 +100,14 @@ class CommandResult:
 
 @dataclass(frozen=True, slots=True)
 class Said:
-    """The result of a single action: a sentence, and the facts for `--json`. `verb` is the name of the command."""
+    """The result of a single action.
+
+    Attributes:
+        verb: The name of the command.
+        text: What the command prints for people.
+        facts: The fields that the command prints with `--json`.
+        exit_code: The exit code of the command.
+    """
 
     verb: str
     text: str

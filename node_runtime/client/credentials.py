@@ -21,9 +21,13 @@ class AccessError(ClientError):
 
 
 class Credentials(NamedTuple):
-    """The TLS context that verifies the nodes, and the client's tokens. Without them, connections are unencrypted.
+    """What a client needs to connect to a secured cluster.
 
-    `cluster_id` is the identity of the cluster that they are for. Nodes with another one refuse the client.
+    Attributes:
+        tls: The TLS context that verifies the nodes. Without it, connections are unencrypted.
+        token: The token that permits writing.
+        read_token: The token that permits reading.
+        cluster_id: The identity of the cluster. Nodes with another identity refuse the client.
     """
 
     tls: ssl.SSLContext | None = None
@@ -33,9 +37,10 @@ class Credentials(NamedTuple):
 
     @classmethod
     def from_env(cls, env: Mapping[str, str]) -> Credentials:
-        """Load the files that TLS_CA and CLIENT_TOKEN_FILE name.
+        """Return the credentials from the files that the variables TLS_CA and CLIENT_TOKEN_FILE of `env` name.
 
-        Raises: TlsError if a file cannot be used.
+        Raises:
+            TlsError: A file cannot be used.
         """
         authority_file = env.get("TLS_CA")
         token_file = env.get("CLIENT_TOKEN_FILE")
@@ -44,17 +49,19 @@ class Credentials(NamedTuple):
         return cls(tls, token)
 
     def check(self, wire: asyncio.BaseTransport | asyncio.StreamWriter) -> None:
-        """Check that a node is at the other end.
+        """Check that a node is at the other end of the connection `wire`. Without TLS, nothing is checked.
 
-        Raises: ClientProtocolError.
+        Raises:
+            ClientProtocolError: The other end does not have the certificate of a node.
         """
         if self.tls is not None:
             self.check_peer(wire.get_extra_info("ssl_object"))
 
     def check_peer(self, connection: ssl.SSLObject | ssl.SSLSocket) -> None:
-        """Check that a node is at the other end of a TLS connection.
+        """Check that a node is at the other end of the TLS `connection`.
 
-        Raises: ClientProtocolError.
+        Raises:
+            ClientProtocolError: The other end does not have the certificate of a node.
         """
         try:
             role = peer_identity(connection).role
@@ -68,7 +75,13 @@ NO_CREDENTIALS = Credentials()
 
 
 class Access(NamedTuple):
-    """The content of a file from `votesync access`: the cluster's name, the nodes' addresses, and the credentials."""
+    """The content of a file from `votesync access`.
+
+    Attributes:
+        cluster: The name of the cluster.
+        nodes: The id and the client address of each node.
+        credentials: What a client needs to connect to these nodes.
+    """
 
     cluster: str | None
     nodes: tuple[tuple[NodeId, Address], ...]
@@ -76,9 +89,10 @@ class Access(NamedTuple):
 
 
 def read_access(path: str) -> Access:
-    """Read a file from `votesync access`.
+    """Return the content of the file at `path`, which `votesync access` has written.
 
-    Raises: AccessError if it is unreadable or invalid.
+    Raises:
+        AccessError: The file is unreadable or invalid.
     """
     try:
         with open(path, "rb") as file:  # json detects the encoding: PowerShell redirects output as UTF-16

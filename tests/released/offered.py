@@ -94,6 +94,8 @@ def offered():
     todo = [*NAMES, *(name for module in MODULES for name in _defined(module))]
     if importlib.util.find_spec("votesync") is not None:  # since 0.2.0
         todo += [f"votesync:{name}" for name in CLIENT if hasattr(importlib.import_module("votesync"), name)]
+    if hasattr(importlib.import_module("votesync_cli.lab.cluster"), "ClusterSettings"):  # since 0.7.0
+        todo.append("votesync_cli.lab.cluster_settings:ClusterSettings")
     names = {}
     for name in todo:  # grows meanwhile
         if name not in names:

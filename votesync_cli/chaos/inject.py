@@ -34,8 +34,13 @@ _NAME = re.compile(r"[\w.-]*\w")  # within an argument such as `a,b->c`
 class FaultDone:
     """The result of injecting or healing a fault.
 
-    `applied` are the nodes that it affected, and `unreached` maps the services that were not reached to the reason. `text`
-    describes it for records and `--json`, and `page` for people. `changed` is False if there was nothing to heal.
+    Attributes:
+        text: The description of the fault for recorded runs and `--json`.
+        applied: The ids of the nodes that were affected.
+        unreached: For the name of each service that was not reached, the reason.
+        page: The sentences that the command prints.
+        seconds: After how many seconds the fault heals, or None if it does not heal by itself.
+        changed: False if there was nothing to heal.
     """
 
     text: str

@@ -160,6 +160,7 @@ class Cluster:
         Raises:
             UsageError: A setting has an invalid value.
             CommandFailed: A service could not be started.
+            CheckFailed: Too many journals in the directory are incomplete for the nodes to repair them.
             TimedOut: The cluster did not become ready in time.
         """
         return self._start_cluster()
@@ -430,6 +431,7 @@ class Cluster:
 
         Raises:
             UsageError: The directory has no project, because the cluster was never started.
+            CommandFailed: The cluster was removed.
         """
         with _OperationScope(self._global_options) as options:
             found = query_cluster(options)
@@ -460,7 +462,8 @@ class Cluster:
             The verdict on each rule. A broken rule raises no error: it is listed in the report's `failed`.
 
         Raises:
-            Inconclusive: There is no file to check.
+            Inconclusive: The run has no file to check.
+            OSError: The file cannot be read, for example because the cluster was never started.
         """
         with _OperationScope(self._global_options) as options:
             return verify_run(options, find_evidence_source(options, None, needs_votes=False), EvidenceOverrides())

@@ -22,9 +22,16 @@ _STOP_TIMEOUT = 10.0  # seconds
 
 
 class Load:
-    """Clients that send while the `with` block runs. At its end, they wait for their last acknowledgements.
+    """Clients that send while the `with` block runs. `Cluster.load` creates them.
 
-    `timeout` is how many seconds that may take. If the block raises an exception, they stop without waiting.
+    The end of the block calls `finish`. If the block raises an exception, the clients stop without waiting.
+
+    Args:
+        clients: The configuration of each client.
+        timeout: How many seconds `finish` waits for the last acknowledgements.
+
+    Attributes:
+        is_over: Whether the clients were stopped.
     """
 
     def __init__(self, clients: Sequence[LoadConfig], timeout: float) -> None:
@@ -61,9 +68,14 @@ class Load:
         return sum(latencies.times.total for latencies in self._latencies)
 
     def wait(self, messages: int, timeout: float = 30.0) -> None:
-        """Wait until this many further messages are acknowledged.
+        """Wait until further messages are acknowledged.
 
-        Raises: TimedOut after `timeout` seconds.
+        Args:
+            messages: How many acknowledgements to wait for, from now on and over all clients.
+            timeout: How many seconds to wait.
+
+        Raises:
+            TimedOut: Too few acknowledgements came in time.
         """
         target = self.acked + messages
         if not wait_until(lambda: self.acked >= target, timeout, _POLL_SECONDS):
@@ -71,9 +83,11 @@ class Load:
             raise TimedOut(f"Timed out waiting for the acknowledgements of {missing}.", "See `status()`.")
 
     def finish(self) -> None:
-        """Wait until everything is acknowledged. Clients without a message limit stop sending first.
+        """Wait until every message is acknowledged. Clients without a message limit stop sending first.
 
-        Raises: TimedOut if acknowledgements are missing; CommandFailed if a node permanently refuses a message.
+        Raises:
+            TimedOut: Some acknowledgements did not come in time.
+            CommandFailed: A client has failed, for example because a node has permanently refused a message.
         """
         is_endless = any(client.messages is None for client in self.clients)
         if not self._signal_and_join(self._stop_sending if is_endless else None, self._timeout):

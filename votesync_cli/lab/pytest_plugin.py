@@ -25,7 +25,9 @@ if TYPE_CHECKING:
 
 MARKER = """votesync(nodes=5, verify=True, **options): the cluster of the `votesync` fixture. Options are those of \
 votesync_cli.Cluster; verify=False leaves the shared file unchecked."""
-LAST_ROUNDS = 10  # shown in the report of a failed test
+"""The description of the marker `votesync` that `pytest --markers` prints."""
+LAST_ROUNDS = 10
+"""How many rounds the report of a failed test shows."""
 # Attributes of a test item. pytest has a stash for that, but only since version 7.
 _CLUSTER = "_votesync_cluster"
 _FAILED = "_votesync_failed"
@@ -52,7 +54,10 @@ def _marker_options(item: pytest.Item) -> dict[str, Any]:
 
 @pytest.fixture
 def votesync(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Cluster]:
-    """A fresh cluster, removed after the test. `@pytest.mark.votesync(nodes=3)` sets its options."""
+    """Yield a fresh, running cluster, which is removed after the test. `@pytest.mark.votesync(nodes=3)` sets its options.
+
+    pytest supplies the fixtures `request` and `tmp_path`. The directory of the cluster is below `tmp_path`.
+    """
     from votesync_cli.lab.cluster import Cluster
 
     options = _marker_options(request.node)

@@ -28,9 +28,13 @@ class Status(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """A quoted line of `source`, or of the checked file if `source` is empty. `line` counts from 1; 0 means unknown.
+    """A quoted line, or a range of lines.
 
-    A place with a `last_line` is a range of lines, and its text is no quotation.
+    Attributes:
+        line: The number of the first line, counted from 1; 0 means that it is unknown.
+        text: The quoted text. For a range of lines, the text is not a quotation.
+        source: The file that has the line. It is empty for the checked file.
+        last_line: The number of the last line of a range; otherwise 0.
     """
 
     line: int
@@ -53,7 +57,14 @@ class Place:
 
 @dataclass(frozen=True, slots=True)
 class Counterexample:
-    """One violation: a sentence about it, the lines that show it, the related vote-log events, and a hint."""
+    """One violation of a rule.
+
+    Attributes:
+        what: A sentence about the violation.
+        places: The lines that show it.
+        votes: The related events of the vote logs.
+        hint: A sentence about its likely cause or its remedy; it may be empty.
+    """
 
     what: str
     places: tuple[Place, ...] = ()
@@ -104,9 +115,19 @@ class Coverage:
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """The verdict on one rule. `detail` says what was checked, `needs` what is missing, `violations` how many were found.
+    """The verdict on one rule.
 
-    `damaged` names the evidence that is at fault, if the rule fails although nothing is wrong with the file.
+    Attributes:
+        rule: The name of the rule (docs/reference/promises.md).
+        status: Whether the rule holds, is broken, or could not be checked.
+        detail: What was checked.
+        needs: Which evidence is missing.
+        violations: How many violations were found.
+        counterexample: The first violation.
+        coverage: How much of the run the evidence covers.
+        damaged: The evidence that is at fault, if the rule fails although nothing is wrong with the file.
+        remark: An observation that proves nothing, but is worth a look.
+        found_by: The command that found the failure earlier, if this check could not see it.
     """
 
     rule: str
@@ -117,8 +138,8 @@ class Verdict:
     counterexample: Counterexample | None = None
     coverage: Coverage | None = None
     damaged: str = ""
-    remark: str = ""  # something that proves nothing, but is worth a look
-    found_by: str = ""  # the command that found the failure earlier, if this check could not see it
+    remark: str = ""
+    found_by: str = ""
 
     @property
     def is_partly_checked(self) -> bool:
@@ -175,10 +196,23 @@ class FileRepair:
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """The result of one `verify`; sizes are in bytes, `seconds` is the running time.
+    """The result of one `verify`.
 
-    `unchecked_bytes` counts the bytes after the first `size` of a recorded file, which are newer than its evidence.
-    `diagnoses` are the causes of a failure that the journals prove, and `advice` says how to get the decided file back.
+    Attributes:
+        file: The name of the checked file.
+        size: How many bytes were checked.
+        blocks: How many messages these bytes hold.
+        rounds: How many rounds they hold.
+        sessions: How many sessions have written these messages.
+        seconds: How long the check took.
+        verdicts: The verdict on each rule.
+        notes: Further sentences about the file and the evidence.
+        unchecked_bytes: How many bytes follow the first `size` bytes of a recorded file. They are newer than its evidence.
+        is_strict: Whether `exit_code` is 3 if some rule is not fully checked.
+        repairs: The repairs of the file that nodes have logged.
+        diagnoses: The causes of a failure that the journals prove.
+        advice: How to get the decided file back after a failure.
+        last_round: The number that the nodes gave the last of the `rounds`; 0 if it is not known.
     """
 
     file: str
@@ -194,7 +228,7 @@ class Report:
     repairs: tuple[FileRepair, ...] = ()
     diagnoses: tuple[Diagnosis, ...] = ()
     advice: str = ""
-    last_round: int = 0  # the number that the nodes gave the last of the `rounds`; 0 if it is not known
+    last_round: int = 0
 
     @property
     def failed(self) -> tuple[Verdict, ...]:

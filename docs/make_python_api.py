@@ -1,0 +1,180 @@
+"""Writes the signatures and descriptions of docs/reference/python-api.md from the source: `make python-api`.
+
+The tables at the top of that page are written by hand, and decide which names are public. The rest of the page is generated.
+"""
+
+from __future__ import annotations
+
+import ast
+import copy
+import importlib
+import inspect
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+
+from node_runtime.protocol.config import Tunables
+from tests.released.offered import UNDOCUMENTED
+from votesync_cli.cluster.project.spec import OPTIONS
+
+PAGE = Path(__file__).parent / "reference" / "python-api.md"
+MARKER = "<!-- `make python-api` generates the rest of this page from the docstrings. -->\n"
+Function = ast.FunctionDef | ast.AsyncFunctionDef
+_EMPTY_BODY = ast.parse("...").body
+_SECTIONS = {"Args:": "Arguments", "Attributes:": "Attributes", "Raises:": "Raises"}
+
+
+@dataclass(frozen=True)
+class Definition:
+    """A public class, function, method or constant. `module` is the module from which programs import it."""
+
+    module: str
+    name: str
+    statement: ast.stmt
+    docstring: str
+
+    @property
+    def function(self) -> Function | None:
+        """The function itself, or the `__init__` that a class defines."""
+        if isinstance(self.statement, ast.ClassDef):
+            return next((member for member in self.statement.body if _get_name(member) == "__init__"), None)
+        return self.statement if isinstance(self.statement, Function) else None
+
+    @property
+    def fields(self) -> list[ast.Assign | ast.AnnAssign]:
+        """The public assignments in the body of a class."""
+        body = self.statement.body if isinstance(self.statement, ast.ClassDef) else []
+        return [member for member in body if isinstance(member, ast.Assign | ast.AnnAssign) and _is_public(member)]
+
+    @property
+    def decorators(self) -> list[str]:
+        """The decorators as they are written."""
+        return [ast.unparse(decorator) for decorator in getattr(self.statement, "decorator_list", ())]
+
+
+def list_definitions() -> Iterator[Definition]:
+    """Yield each name of the page's tables once, and after a class its public methods and properties."""
+    tables = PAGE.read_text("utf-8").partition(MARKER)[0]
+    seen = set()
+    for module, names in re.findall(r"(?m)^\| `([\w.]+)` \| (.*) \|$", tables):
+        for name in re.findall(r"`(\w+)`", names):
+            definition = _find_definition(module, name)
+            if definition.statement not in seen:
+                seen.add(definition.statement)
+                yield definition
+                yield from _list_methods(definition)
+
+
+def _find_definition(module: str, name: str) -> Definition:
+    value = getattr(importlib.import_module(module), name)
+    body = _parse_module(value.__module__ if inspect.isclass(value) or inspect.isfunction(value) else module)
+    index = [_get_name(statement) for statement in body].index(name)
+    statement = body[index]
+    # The docstring of a constant is the string that follows its assignment.
+    documented = statement if isinstance(statement, ast.ClassDef | Function) else ast.Module(body[index + 1 :], [])
+    return Definition(module, name, statement, ast.get_docstring(documented) or "")
+
+
+def _list_methods(owner: Definition) -> Iterator[Definition]:
+    if not isinstance(owner.statement, ast.ClassDef):
+        return
+    skipped = set(UNDOCUMENTED.get(owner.name, ()))
+    for member in owner.statement.body:
+        if isinstance(member, Function) and _is_public(member) and member.name not in skipped:
+            skipped.add(member.name)  # the setter of a property has the same name
+            yield Definition(owner.module, f"{owner.name}.{member.name}", member, ast.get_docstring(member) or "")
+
+
+@cache
+def _parse_module(module: str) -> list[ast.stmt]:
+    return ast.parse(inspect.getsource(importlib.import_module(module))).body
+
+
+def _get_name(statement: ast.stmt) -> str:
+    match statement:
+        case ast.Assign(targets=[ast.Name(name)]) | ast.AnnAssign(target=ast.Name(name)):
+            return name
+    return getattr(statement, "name", "")
+
+
+def _is_public(statement: ast.stmt) -> bool:
+    return not _get_name(statement).startswith("_")
+
+
+def _make_stub(definition: Definition) -> Function:
+    """Return a function without its body. Where a default is the name of a number, the stub has the number."""
+    value = getattr(importlib.import_module(definition.module), definition.name.partition(".")[0])
+    scope = vars(inspect.getmodule(value))
+    stub = copy.deepcopy(definition.function)
+    stub.body = _EMPTY_BODY
+    for defaults in (stub.args.defaults, stub.args.kw_defaults):
+        for index, default in enumerate(defaults):
+            if isinstance(default, ast.Name) and isinstance(scope[default.id], int | float):
+                defaults[index] = ast.Constant(scope[default.id])
+    return stub
+
+
+def format_signature(definition: Definition) -> str:
+    """Return the source of a constant, the signature of a function, or the fields and the constructor of a class."""
+    statement = copy.copy(definition.statement)
+    if isinstance(statement, Function):
+        statement = _make_stub(definition)
+    elif isinstance(statement, ast.ClassDef):
+        constructor = [_make_stub(definition)] if definition.function else []
+        statement.body = [*definition.fields, *constructor] or _EMPTY_BODY
+    return ast.unparse(statement).replace("\n\n", "\n")
+
+
+def format_docstring(docstring: str) -> str:
+    """Return a docstring as Markdown: its sections become lists, and the paths of pages become links."""
+    linked = re.sub(r"\bdocs/([\w/-]+\.md(?:#[\w-]+)?)", r"[\1](../\1)", docstring)
+    paragraphs = []
+    for paragraph in linked.split("\n\n"):
+        title, _, body = paragraph.partition("\n")
+        if title == "Returns:":
+            paragraphs.append(f"**Returns:** {' '.join(body.split())}")
+        elif title in _SECTIONS:
+            items = [" ".join(item.split()).partition(": ") for item in re.split(r"\n(?= {4}\S)", body)]
+            paragraphs.append(f"**{_SECTIONS[title]}:**")
+            paragraphs.append("\n".join(f"- `{names.replace(', ', '`, `')}`: {text}" for names, _, text in items))
+        else:
+            paragraphs.append(paragraph)
+    return "\n\n".join(paragraphs)
+
+
+def _describe_settings(settings: Definition) -> str:
+    """List the keywords of `Cluster`, each with the help of its option, or else with its comment in `Tunables`."""
+    texts = dict(re.findall(r"(?m)^    (\w+): .*  # (.*)", inspect.getsource(Tunables)))
+    texts |= {name: option.metadata["help"].replace("; default:", "; default of `up`:") for name, option in OPTIONS.items()}
+    return "\n".join(f"- `{name}`: {texts[name][0].upper()}{texts[name][1:]}." for name in map(_get_name, settings.fields))
+
+
+def _format_code_blocks(page: str) -> str:
+    command = [sys.executable, "-m", "ruff", "format", "--stdin-filename", str(PAGE)]
+    return subprocess.run(command, input=page, stdout=subprocess.PIPE, encoding="utf-8", check=True).stdout
+
+
+def render_page() -> str:
+    """Return the whole page as it should be."""
+    parts = []
+    module = ""
+    for definition in list_definitions():
+        if definition.module != module:
+            module = definition.module
+            parts.append(f"## Module `{module}`")
+        level = "####" if "." in definition.name else "###"
+        parts.append(f"{level} `{definition.name}`")
+        parts.append(f"```python\n{format_signature(definition)}\n```")
+        parts.append(format_docstring(definition.docstring))
+        if definition.name == "ClusterSettings":
+            parts.append(_describe_settings(definition))
+    tables = PAGE.read_text("utf-8").partition(MARKER)[0]
+    return _format_code_blocks(f"{tables}{MARKER}\n" + "\n\n".join(parts) + "\n")
+
+
+if __name__ == "__main__":
+    PAGE.write_text(render_page(), "utf-8", newline="\n")
