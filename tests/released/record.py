@@ -229,7 +229,29 @@ def play_foreign(version):
     """)
 
 
-PLAYS = (play_compacted, play_defaults, play_recovered, play_secured, play_foreign)
+def play_text_logs(version):
+    """A cluster that prints sentences and keeps its vote logs in files. It has had two runs, and overlapping faults."""
+    version.enter("text-logs")
+    version.run_each("""
+        up --engine local --nodes 3 --messages 5 --logs text --faults --json
+        wait --timeout 90 --json
+        down --json
+        up --engine local --json
+        wait --timeout 90 --json
+        fault delay 1 5ms --json
+        fault delay 2 20ms --for 1s --json
+        send 'with two delays' --json
+        fault heal --json
+        tail --no-follow -n all --event leader --json
+        verify --json
+        down --json
+        runs --json
+        runs pack -o ../text-logs-run.tar.gz --json
+    """)
+    version.pack_project()
+
+
+PLAYS = (play_compacted, play_defaults, play_recovered, play_secured, play_foreign, play_text_logs)
 
 
 def record_conversations(version):

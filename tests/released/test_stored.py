@@ -15,11 +15,13 @@ RUNS += ["229abfe/compacted-run", "229abfe/defaults-run"]
 RUNS += ["ee370d4/compacted-run", "ee370d4/defaults-run", "ee370d4/recovered-run", "ee370d4/foreign"]
 RUNS += ["c070be3/compacted-run", "c070be3/defaults-run", "c070be3/recovered-run", "c070be3/foreign", "c070be3/secured"]
 RUNS += ["1bf6994/compacted-run", "1bf6994/defaults-run", "1bf6994/recovered-run", "1bf6994/foreign", "1bf6994/secured"]
+RUNS += ["ea60145/compacted-run", "ea60145/defaults-run", "ea60145/recovered-run", "ea60145/foreign", "ea60145/secured"]
+RUNS += ["ea60145/text-logs-run"]
 NEED_HISTORIES = ("session-order", "no-loss", "no-duplicate", "real-time")
 KILLED = ["1274c96/killed", "549f58a/copies", "229abfe/compacted", "ee370d4/compacted", "c070be3/compacted"]  # all at once
-KILLED += ["1bf6994/compacted"]
+KILLED += ["1bf6994/compacted", "ea60145/compacted"]
 REMOVED = ["1274c96/turns", "549f58a/members", "229abfe/defaults", "ee370d4/defaults", "c070be3/defaults"]  # with `down`
-REMOVED += ["ee370d4/recovered", "c070be3/recovered", "1bf6994/defaults"]
+REMOVED += ["ee370d4/recovered", "c070be3/recovered", "1bf6994/defaults", "ea60145/defaults", "ea60145/recovered"]
 
 
 @pytest.mark.parametrize("name", RUNS)
@@ -35,12 +37,13 @@ def test_a_recorded_run_is_verified_explained_drawn_and_reported(name, tmp_path)
     votesync(directory, "explain", "1", "--run", run)
     votesync(directory, "timeline", "--html", "run.html", "--svg", "run.svg", "--run", run)
     votesync(directory, "report", "--html", "report.html", "--run", run)
-    if name not in ("ee370d4/foreign", "c070be3/foreign", "1bf6994/foreign"):  # its nodes log no votes, and it had no faults
+    if name == "549f58a/foreign" or not name.endswith("/foreign"):  # custom nodes log no votes, and only that run had faults
         assert votesync(directory, "tail", "-n", "all", "--run", run).stdout
 
 
 @pytest.mark.parametrize(
-    "name", [*KILLED, "1bf6994/recovered", *(pytest.param(name, marks=pytest.mark.long) for name in REMOVED)]
+    "name",
+    [*KILLED, "1bf6994/recovered", "ea60145/text-logs", *(pytest.param(name, marks=pytest.mark.long) for name in REMOVED)],
 )
 def test_a_stored_project_goes_on(name, tmp_path):
     directory = unpack(name, tmp_path)
