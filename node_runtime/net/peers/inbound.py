@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import socket
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any, Protocol, cast
 
@@ -131,6 +131,7 @@ class PeerServer:
         self.encode_refusal = partial(encode_hello_answer, self.tag, config.node)
         self.certificates = certificates or CertificateChecker(config.cluster)
         self.on_message = events.on_message
+        self.on_peer_connected: Callable[[NodeId], None] = lambda _: None
         self.reporter = reporter
         self.received: Counter[NodeId] = Counter()
         self.sweeps = 0
@@ -188,7 +189,9 @@ class PeerServer:
             unknown.refuse("too many connections")
 
     def on_identified(self, connection: InboundConnection) -> None:
-        """If too many connections now claim the same node as this one, close the other one that has been idle the longest."""
+        """Report that a peer has connected. If too many connections claim to be that node, close the longest idle one."""
+        if connection.sender is not None:
+            self.on_peer_connected(connection.sender)
         others = [other for other in self._connections if other.sender == connection.sender and other is not connection]
         if len(others) >= MAX_CONNECTIONS_PER_PEER:
             longest_idle = min(others, key=lambda other: other.active_sweep)
@@ -215,7 +218,7 @@ class InboundConnection(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)  # uvloop's transport has the same methods but another base class
-        configure_socket(self._transport)
+        configure_socket(self._transport, len(self._server.peers))
         self._server.admit(self)
 
     def data_received(self, data: bytes | bytearray) -> None:
@@ -333,11 +336,20 @@ class InboundConnection(asyncio.Protocol):
             self._transport.write(self._server.welcome)
 
 
-def configure_socket(transport: asyncio.Transport) -> None:
-    """Configure a socket to send small frames immediately, and to detect a vanished peer within seconds."""
+def configure_socket(transport: asyncio.Transport, peer_count: int) -> None:
+    """Configure a socket to send small frames immediately, and to detect a vanished peer within seconds.
+
+    An idle connection is probed less often in a large cluster, because 64 nodes have 8,064 connections.
+    """
+    idle_seconds = max(1, peer_count // 4)
     sock: Any = transport.get_extra_info("socket")
     options = [(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1), (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)]
-    for name, value in (("TCP_KEEPIDLE", 1), ("TCP_KEEPINTVL", 1), ("TCP_KEEPCNT", 3), ("TCP_USER_TIMEOUT", USER_TIMEOUT_MS)):
+    for name, value in (
+        ("TCP_KEEPIDLE", idle_seconds),
+        ("TCP_KEEPINTVL", 1),
+        ("TCP_KEEPCNT", 3),
+        ("TCP_USER_TIMEOUT", USER_TIMEOUT_MS),
+    ):
         if hasattr(socket, name):  # not every system has all of them
             options.append((socket.IPPROTO_TCP, getattr(socket, name), value))
     with contextlib.suppress(OSError):  # some systems refuse this after the other side has reset the connection

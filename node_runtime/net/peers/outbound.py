@@ -30,6 +30,7 @@ STALLED_SWEEPS = 3  # a connection with queued data is closed after this many sw
 DIAL_SECONDS = 3.0
 MIN_BACKOFF_SECONDS = 0.05
 MAX_BACKOFF_SECONDS = 1.0
+LOOKUP_PAUSE_SECONDS = 0.25  # times the number of peers: the pause between two lookups of a peer that has not started
 STABLE_TICKS = 1_000_000  # a link that lasted this long resets the backoff
 
 
@@ -44,6 +45,7 @@ class LinkContext:
     tls: ssl.SSLContext | None
     dirty: list[OutboundConnection]  # connections that wait for the next flush
     early_peers: set[NodeId]  # peers whose last hello used the early version of the protocol
+    peers: set[NodeId]  # all other nodes that this one knows of
 
 
 class PeerLink:
@@ -63,6 +65,7 @@ class PeerLink:
         self.addresses: tuple[Address, ...] = (address,)
         self.connections: tuple[OutboundConnection, OutboundConnection] | None = None  # (control messages, bulk data)
         self._busy = False  # as last reported to the driver
+        self._peer_started = asyncio.Event()
 
     @property
     def is_up(self) -> bool:
@@ -99,6 +102,7 @@ class PeerLink:
 
     async def maintain(self) -> None:
         """Keep the link up until cancelled: reconnect whenever it goes down, with exponential backoff."""
+        await self._wait_for_peer_to_start()
         backoff = MIN_BACKOFF_SECONDS
         while True:
             self.dials += 1
@@ -113,6 +117,34 @@ class PeerLink:
                     backoff = MIN_BACKOFF_SECONDS
             await asyncio.sleep(backoff)
             backoff = min(backoff * 2, MAX_BACKOFF_SECONDS)
+
+    def note_peer_started(self) -> None:
+        """Take note that the peer has connected to this node, which shows that it can be dialed."""
+        self._peer_started.set()
+
+    async def _wait_for_peer_to_start(self) -> None:
+        """Wait until the peer has connected to this node, or until its name can be resolved.
+
+        A container has a name only while it runs. If 64 nodes kept looking up all those that have not started, Docker's name
+        server would use the processors that these need to start. Lookups can be rare, because a node dials when it starts.
+        """
+        lookups = asyncio.create_task(self._look_up_until_found())
+        lookups.add_done_callback(lambda _: self._peer_started.set())
+        try:
+            await self._peer_started.wait()
+        finally:
+            lookups.cancel()
+
+    async def _look_up_until_found(self) -> None:
+        while True:
+            for address in self.addresses:
+                try:
+                    await resolve(address.host, address.port)
+                    return
+                except (OSError, UnicodeError) as error:
+                    self.dials += 1
+                    self.error = f"{type(error).__name__}: {error}"
+            await asyncio.sleep(LOOKUP_PAUSE_SECONDS * max(1, len(self.context.peers)))
 
     def on_connection_lost(self, connection: OutboundConnection, error: str) -> None:
         """Take the link down if the connection that has closed is one of its current two."""
@@ -333,7 +365,7 @@ class OutboundConnection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         transport = cast(asyncio.Transport, transport)  # uvloop's transport has the same methods but another base class
         self._transport = self._wrap(transport)
-        configure_socket(transport)
+        configure_socket(transport, len(self._link.context.peers))
         if self._bulk:
             transport.set_write_buffer_limits(high=0)  # anything the kernel does not take at once counts as backpressure
             sock: Any = transport.get_extra_info("socket")

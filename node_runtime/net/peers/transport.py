@@ -54,10 +54,18 @@ class Transport:
         self._reporter = EventReporter(events)
         self._certificates = CertificateChecker(config.cluster)
         self._server = PeerServer(config, events, self._reporter, self._certificates, journal)
+        self._server.on_peer_connected = self._on_peer_connected
         tls = None if config.tls is None else client_context(config.tls.ca, config.tls)
         self.dirty: list[OutboundConnection] = []  # connections with frames for the next flush
         self._context = LinkContext(
-            self._tag, self._me, self._reporter, self._certificates, tls, self.dirty, self._server.early_peers
+            self._tag,
+            self._me,
+            self._reporter,
+            self._certificates,
+            tls,
+            self.dirty,
+            self._server.early_peers,
+            self._server.peers,
         )
         self._links = {peer: self._new_link(peer, config.peers[peer]) for peer in sorted(config.peers) if peer != config.node}
         self._tasks: list[asyncio.Task[None]] = []
@@ -76,6 +84,10 @@ class Transport:
 
     def _new_link(self, peer: NodeId, address: Address) -> PeerLink:
         return PeerLink(self._context, peer, address)
+
+    def _on_peer_connected(self, peer: NodeId) -> None:
+        if peer in self._links:
+            self._links[peer].note_peer_started()
 
     def _start_link(self, link: PeerLink) -> None:
         task = self._loop.create_task(link.maintain(), name=f"dial {link.peer}")

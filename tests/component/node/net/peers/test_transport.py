@@ -179,7 +179,7 @@ async def test_connections_send_small_frames_at_once_and_notice_a_peer_that_vani
     with socket.create_server(("127.0.0.1", 0)) as server:
         _, writer = await asyncio.open_connection(*server.getsockname())
         wire: Any = writer.transport
-        configure_socket(wire)
+        configure_socket(wire, peer_count=4)
         sock = wire.get_extra_info("socket")
         assert sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
         assert sock.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
