@@ -21,7 +21,7 @@ from node_runtime.core.repeats import RepeatFilter
 from node_runtime.core.rounds import PendingMessages, turns_of
 from node_runtime.core.steps import Damage, Output
 from node_runtime.protocol.checkpoint import HashedRange
-from node_runtime.protocol.config import NodeConfig
+from node_runtime.protocol.config import NodeConfig, scale_timeouts
 from node_runtime.protocol.messages import (
     ANY_JOURNAL,
     Digest,
@@ -273,9 +273,9 @@ class Timing:
     retry: int = 500_000  # before a forwarded message or a read request is sent again
 
     @classmethod
-    def from_config(cls, config: NodeConfig) -> Timing:
-        """Convert the milliseconds of a node's configuration to ticks."""
-        tunables = config.tunables
+    def from_config(cls, config: NodeConfig, members: int | None = None) -> Timing:
+        """Convert the milliseconds of a node's configuration to ticks. `members` defaults to the number of first nodes."""
+        tunables = scale_timeouts(config.tunables, members or len(config.peers))
         return cls(
             election_min=round(tunables.election_min_ms * 1000),
             election_max=round(tunables.election_max_ms * 1000),
@@ -550,6 +550,12 @@ class CoreState:
     def save_hard_state(self) -> None:
         """Have the term, the vote and `recovering` fsynced before any message of this step is sent (invariant 1)."""
         self.out.hard_states.append(HardState(self.term, self.voted_for, self.recovering))
+
+    def set_timing(self, timing: Timing) -> None:
+        """Use these timeouts from now on. They change with the number of members in a large cluster."""
+        if timing != self.timing:
+            self.timing = timing
+            self.election.timeout = self.random_int(timing.election_min, timing.election_max)
 
     def new_election_deadline(self) -> int:
         """Return a new election deadline. It is randomized, so that split votes are rare (section 5.2 of the Raft paper)."""

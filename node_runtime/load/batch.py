@@ -10,12 +10,13 @@ were in flight and then sends a new batch of that size.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import os
 import signal
 import sys
 import time
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar
 
@@ -23,8 +24,9 @@ from node_runtime.client.async_driver import ask_last_seq
 from node_runtime.client.client import Ack, Client, OutcomeUnknownError
 from node_runtime.client.credentials import NO_CREDENTIALS, Credentials
 from node_runtime.client.history import History, SessionProgress, now_mono, read_events, read_progress
+from node_runtime.client.name_lock import NameLock
 from node_runtime.errors import ClientProtocolError, ConfigError, NodeError
-from node_runtime.load.common_start import PATIENCE_S, begin_together
+from node_runtime.load.common_start import PATIENCE_S, begin_together, take_group_size
 from node_runtime.load.histogram import Histogram
 from node_runtime.load.text_load import run_text_batch
 from node_runtime.protocol.config import LoadConfig
@@ -183,6 +185,7 @@ async def _send_batch(
         window=config.in_flight,
         history=history,
         last_seq=progress.acked,
+        match_time=True,  # the lock does not stop a client with the same session and another directory
         invoked=progress.invoked,
         on_ack=latencies.stop,
         cluster=config.cluster,
@@ -305,10 +308,31 @@ def main(argv: Sequence[str]) -> int:
             raise ConfigError(
                 "arguments", " ".join(argv), f"nothing, {FULL_SPEED}, or: send [--node HOST:PORT …] [--session NAME]"
             )
-        return _batch_main(LoadConfig.from_env(os.environ), Credentials.from_env(os.environ))
+        config = LoadConfig.from_env(os.environ)
+        credentials = Credentials.from_env(os.environ)
+        with _lock_history(config):
+            return _batch_main(replace(config, clients=take_group_size(config)), credentials)
     except (NodeError, OSError) as error:
         print(f"client: {error}", file=sys.stderr)  # noqa: T201 - a process says why it ends
         return error.exit_code if isinstance(error, NodeError) else 1
+
+
+@contextlib.contextmanager
+def _lock_history(config: LoadConfig) -> Iterator[None]:
+    """Keep replicas of this client from running during the block. They would use the same session and the same history.
+
+    Raises: NodeError if a replica runs already, OSError.
+    """
+    lock = NameLock()
+    if not lock.acquire(config.history.with_suffix(".lock")):
+        raise NodeError(
+            f"another client with ID={config.id} is running, so this one sends nothing. A client cannot have replicas:"
+            " for more clients, use the option --clients of votesync instead of --scale"
+        )
+    try:
+        yield
+    finally:
+        lock.release()
 
 
 def _batch_main(config: LoadConfig, credentials: Credentials) -> int:

@@ -2,6 +2,8 @@
 
 Each client that is ready appends a line to a file in the shared directory: its id, how many clients it expects, and the time.
 From these lines, all compute the same moment to begin. Times are seconds of the monotonic clock, which containers share.
+
+A client expects all clients of the project, unless votesync has told it how many it starts.
 """
 
 from __future__ import annotations
@@ -16,13 +18,13 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import NamedTuple
 
-from node_runtime.protocol.config import LoadConfig
+from node_runtime.protocol.config import LoadConfig, find_group_file
 
 ARRIVALS_FILE = ".arrivals"  # beside the histories
-# How long clients wait for the next one. Compose starts each when its node is found healthy, which it checks every 5 seconds.
+# How long clients wait for the next one. Compose starts each when its node is found healthy, which can be 5 seconds later.
 PATIENCE_S = 6.0
 NOTICE_S = 0.25  # after the last arrival, so that all have read it before they begin
-_POLL_S = 0.05
+_POLL_S = 0.15
 _RECENT_BYTES = 16 * 1024  # of the file: several starts of the largest cluster
 
 
@@ -65,6 +67,17 @@ def _is_complete(group: list[Arrival]) -> bool:
     return len({arrival.client for arrival in group}) >= max(arrival.expected for arrival in group)
 
 
+def take_group_size(config: LoadConfig) -> int:
+    """Return how many clients start together with this one, including itself. What votesync has said holds for one start."""
+    path = find_group_file(Path(config.shared_dir), config.id)
+    try:
+        size = path.read_bytes().strip()
+        path.unlink()
+    except FileNotFoundError:
+        return config.clients
+    return int(size) if size.isdigit() else config.clients
+
+
 async def begin_together(config: LoadConfig, *, waits: bool = True) -> None:
     """Announce that this client is ready and, if it `waits`, return when all begin. Without the file, it begins at once."""
     if config.clients < 2:
@@ -76,8 +89,12 @@ async def begin_together(config: LoadConfig, *, waits: bool = True) -> None:
     try:
         with path.open("ab", buffering=0) as file:
             file.write(line)
+        size_when_read = None
         while waits:
-            remaining = min(find_start_time(_read_arrivals(path), own), latest) - time.monotonic()
+            if (size := path.stat().st_size) != size_when_read:
+                size_when_read = size
+                start_time = min(find_start_time(_read_arrivals(path), own), latest)
+            remaining = start_time - time.monotonic()
             if remaining <= NOTICE_S:  # the last sleep: reading the file again would delay the first message
                 await asyncio.sleep(remaining)
                 return

@@ -10,7 +10,7 @@ import hashlib
 import math
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -77,6 +77,21 @@ class Tunables:
     queue_messages: int = _tunable(8192, 16, 1_000_000)  # with this many waiting, the node stops reading from clients
     segment_bytes: int = _tunable(16 * 1024 * 1024, 65_536, 1 << 30)  # the size of a journal file
     checkpoint_bytes: int = _tunable(16 * 1024 * 1024, 1024, 64 * 1024 * 1024)  # growth of the file between checkpoints
+
+
+def scale_timeouts(tunables: Tunables, members: int) -> Tunables:
+    """Return the settings for a cluster of this size. Above 16 members, the timeouts grow, unless the user has changed one.
+
+    When all nodes time out, each asks all others for their votes. If a machine cannot handle that many messages within the
+    election timeout, the nodes time out again, and never stop. Heartbeats stay frequent enough for a node with the timeouts of
+    a small cluster, such as one of an older version.
+    """
+    factor = (members - 8) / 8
+    factors = {"election_min_ms": factor, "election_max_ms": factor, "turn_timeout_ms": factor, "heartbeat_ms": min(factor, 3)}
+    defaults = Tunables()
+    if factor <= 1 or any(getattr(tunables, name) != getattr(defaults, name) for name in factors):
+        return tunables
+    return replace(tunables, **{name: getattr(defaults, name) * factors[name] for name in factors})
 
 
 TUNABLES = {tunable.name.upper(): tunable for tunable in fields(Tunables)}
@@ -433,6 +448,11 @@ class LoadConfig:
             clients=int(_read_number(env, "CLIENTS", 1, 1, MAX_NODES, whole=True)),
             text_logs=_has_text_logs(env),
         )
+
+
+def find_group_file(shared_dir: Path, client_id: int) -> Path:
+    """Return the path of the file in which votesync tells a client how many clients it starts together with this one."""
+    return shared_dir / HISTORY_DIR / f".client_{client_id + 1}.group"
 
 
 def has_default_rate(env: Mapping[str, str]) -> bool:

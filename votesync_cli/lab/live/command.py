@@ -20,7 +20,7 @@ import typer
 from starlette.types import ASGIApp
 
 from node_runtime.errors import ConfigError
-from node_runtime.protocol.config import read_tunables
+from node_runtime.protocol.config import read_tunables, scale_timeouts
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.context import compose_file_path, open_project, running_nodes
 from votesync_cli.cluster.project.project_files import relative_to_cwd
@@ -190,4 +190,4 @@ def _read_timing(project: ComposeProject) -> dict[str, float] | None:
         tunables = read_tunables(project.nodes[0].environment)
     except ConfigError:  # the compose file was edited after the nodes had started
         return None
-    return {"heartbeatMs": tunables.heartbeat_ms}
+    return {"heartbeatMs": scale_timeouts(tunables, len(project.nodes)).heartbeat_ms}
