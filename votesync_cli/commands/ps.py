@@ -37,6 +37,8 @@ def service_table(project: str, engine: str, observed: Sequence[ServiceState]) -
 def _cells(service: ServiceState) -> tuple[str, ...]:
     has_ended = service.exit_code is not None and service.state in EXITED_STATES
     state = f"{service.state} ({service.exit_code})" if has_ended else service.state
+    if service.oom_killed:
+        state = f"{service.state} (out of memory)"
     instance = service.host or (service.container or "")[:12] or str(service.pid or "-")
     address = service.client_address or "-"
     return service.service, service.role, str(service.id), state, service.health or "-", address, instance

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from typing import Annotated
 
 import typer
@@ -12,6 +11,7 @@ from votesync_cli.cluster.deploy.membership import SETTLE_SECONDS, change_member
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.context import open_project, warn_of_project_above
+from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.state import Intent
 from votesync_cli.commands.options import TimeoutOption
@@ -71,7 +71,7 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
                 engine, project, [Operation("recreate", service.name, "node")], is_new_cluster=False
             )
             with recorder.open_run_afterwards(engine, project, {}, begun):
-                change_members(engine, project, time.monotonic() + timeout, recreate_node, lost=[service.id])
+                change_members(engine, project, poll_for(timeout), recreate_node, lost=[service.id])
     return Said(
         "replace", f"Replaced {service.display_name}.", {"project": project.name, "service": service.name, "id": service.id}
     )

@@ -53,7 +53,7 @@ class VotesyncCommand(TyperCommand):
         return _with_global_options(super().get_params(ctx), ctx)
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        """Parse the arguments, with helpful errors for `-n 3` and for missing quotes: `--node python my_node.py`."""
+        """Parse the arguments, with helpful errors for `-n 3`, `up 3` and for missing quotes: `--node python my_node.py`."""
         if ctx.resilient_parsing:  # TAB completion
             return super().parse_args(ctx, args)
         params = self.get_params(ctx)
@@ -65,6 +65,8 @@ class VotesyncCommand(TyperCommand):
             for param in self.params:
                 if param.metavar == "COMMAND":
                     _check_quoted(ctx, param.opts, args)
+            if "--nodes" in names and len(arguments) == 1 and arguments[0].isdecimal():
+                ctx.fail(f"Got the number {arguments[0]} without an option. Did you mean '--nodes {arguments[0]}'?")
         return super().parse_args(ctx, [*options, "--", *arguments] if arguments else options)
 
     def collect_usage_pieces(self, ctx: Any) -> list[str]:

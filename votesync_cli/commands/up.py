@@ -26,8 +26,14 @@ def up(
     cluster: ClusterOptions,
     force: ForceOption = False,
     timeout: Annotated[
-        float, starting_option("--timeout", metavar="SECONDS", help="How long to wait; default: 60.", parser=parse_timeout)
-    ] = 60.0,
+        float | None,
+        starting_option(
+            "--timeout",
+            metavar="SECONDS",
+            help="How long to wait; default: until 60 s pass without progress.",
+            parser=parse_timeout,
+        ),
+    ] = None,
     wait: Annotated[bool, starting_option("--wait/--no-wait", help="Wait until the cluster is ready; default: --wait.")] = True,
     rollback: Annotated[
         bool, starting_option("--rollback/--no-rollback", help="Undo all changes after a failure; default: --rollback.")
@@ -39,6 +45,7 @@ def up(
     detach: Annotated[
         bool, starting_option("-d", "--detach", help="No effect: a cluster always runs in the background.")
     ] = True,
+    build: Annotated[bool, starting_option("--build", help="No effect: the image is always built if it has changed.")] = True,
 ) -> Said | CommandResult:
     """Create and start a cluster, and wait until it is ready.
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.engines.context import open_engine
+from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.engines.polling import query_in_parallel
 from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.ownership import require_own_data
@@ -63,10 +64,13 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
     if volumes:
         for line in engine.discard_remote_data(project):
             print_progress(line)
-    for service in services:
-        _report([service], "removing", "busy", f"Removing {service.service}")
-        engine.remove(project, service.service)
-        _report([service], "removed", "done")
+    change_in_parallel(
+        services,
+        lambda service: engine.remove(project, service.service),
+        engine.parallel_limit,
+        before=lambda service: _report([service], "removing", "busy", f"Removing {service.service}"),
+        after=lambda service: _report([service], "removed", "done"),
+    )
     others = list(engine.teardown(project))
     if volumes:
         _release_journals(engine, project)
@@ -94,12 +98,13 @@ def stop_all(engine: Engine, project: ComposeProject, services: Sequence[Service
     Some may restart or vanish meanwhile, so there is a second try. Raises: VotesyncError for the first that cannot be stopped.
     """
     grace = {service.name: service.stop_grace_period for service in project.services}
+    limit = 8 * engine.parallel_limit  # a call that stops a service mostly waits
     for role in ("client", "node"):
         running = [observed for observed in services if observed.role == role and observed.state in {"running", "restarting"}]
         # A service with a problem cannot be reached, only removed.
         names = [observed.service for observed in running if not observed.problem]
         _report(running, "stopping", "busy")
-        _, errors = query_in_parallel(names, lambda name: engine.stop(project, name, grace.get(name, 5.0)))
+        _, errors = query_in_parallel(names, lambda name: engine.stop(project, name, grace.get(name, 5.0)), limit)
         if errors and is_last_try:
             raise next(iter(errors.values()))
         if errors:

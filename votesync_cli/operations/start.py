@@ -10,8 +10,9 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from votesync_cli.advice import format_command
+from votesync_cli.cluster.deploy.client_groups import announce_client_group
 from votesync_cli.cluster.deploy.membership import change_members
-from votesync_cli.cluster.deploy.plan import Operation, effective_operations, is_outdated, plan
+from votesync_cli.cluster.deploy.plan import Operation, effective_operations, is_outdated, plan, plan_recreation
 from votesync_cli.cluster.deploy.rolling_update import disruptive_steps, roll_update
 from votesync_cli.cluster.deploy.rollout import Rollout
 from votesync_cli.cluster.engines import selection
@@ -41,6 +42,7 @@ from votesync_cli.operations.remove import stop_all
 from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.progress import print_progress
 
+PATIENCE_SECONDS = 60.0
 _LOCK_WAIT = 10.0  # seconds that `start` waits for another command that changes the project
 
 
@@ -62,19 +64,24 @@ def start_cluster(
     options: Mapping[str, Any],
     *,
     force: bool = False,
-    timeout: float = 60.0,
+    timeout: float | None = None,
     wait: bool = True,
     rollback: bool = True,
     fresh: bool = False,
 ) -> StartResult:
     """Write the compose file for these settings of `ClusterSpec`, and run it.
 
+    Without a `timeout` in seconds, it gives up only when nothing has made progress for `PATIENCE_SECONDS`.
+
     Raises: VotesyncError.
     """
     draft = draft_compose_file(global_options, options, force=force, fresh=fresh)
     project = draft.project
     with open_engine(global_options, project) as engine, selection.project_lock(project):
-        rollout = Rollout(engine, project, time.monotonic() + timeout)
+        if timeout is None:
+            rollout = Rollout(engine, project, time.monotonic() + PATIENCE_SECONDS, patience=PATIENCE_SECONDS)
+        else:
+            rollout = Rollout(engine, project, time.monotonic() + timeout)
         before = engine.observe(project)
         steps = plan(project, before)
         if wait and rollback and not fresh:
@@ -119,11 +126,13 @@ def prepare_start(engine: Engine, project: ComposeProject, names: Collection[str
     outdated = [each for each in before if each.service in wanted and is_outdated(wanted[each.service], each)]
     if any(each.role == "node" and each.state in ACTIVE_STATES for each in outdated):
         outdated = [each for each in outdated if each.is_misplaced]
-    recreated = {each.service for each in outdated if each.service in names}
+    stale = [each for each in before if each.service in names and (each in outdated or each.drift)]
+    steps = [plan_recreation(wanted[each.service], each) for each in stale]
+    recreated = {step.service for step in steps}
+    announce_client_group(engine, project, names)
     if not recreated:
         create_mounted_directories(project)
         return recreated
-    steps = [step for step in plan(project, before) if step.service in recreated]
     rollout = Rollout(engine, project, math.inf)
     with selection.project_lock(project, _LOCK_WAIT), _record_run(rollout, project, steps, before, {}):
         create_service_files(project)
@@ -166,7 +175,7 @@ def _explain_failure(engine: Engine, project: ComposeProject) -> Iterator[None]:
 def _restore_compose_file(draft: ComposeDraft, previous: ComposeProject) -> None:
     """After a rollback, make the compose file describe the services that are left."""
     if draft.needs_write and draft.old_text:
-        write_file(previous.file.resolve(), draft.old_text)
+        write_file(draft.project.file.resolve(), draft.old_text)
         journals.record_member_count(previous)
         print_progress(f"Restored the previous {previous.file.name}. To try again, repeat the options.")
 
@@ -240,7 +249,7 @@ def execute_plan(
         _prepare_engine(rollout, before)
         if not journals.has_lost_member_count(rollout.project):  # otherwise the nodes have to accept the number first
             journals.record_member_count(rollout.project)
-        phases = _split_into_phases(rollout, steps)
+        phases = _split_into_phases(rollout, steps, before)
         rollout.execute(phases.immediate)
         if phases.rolling:
             can_roll_back = False  # a rollback would remove the updated nodes, and the majority with them
@@ -282,12 +291,14 @@ def _prepare_engine(rollout: Rollout, before: Sequence[ServiceState]) -> None:
     stop_all(rollout.engine, rollout.project, _find_misplaced_nodes(before))
 
 
-def _split_into_phases(rollout: Rollout, steps: Sequence[Operation]) -> _Phases:
+def _split_into_phases(rollout: Rollout, steps: Sequence[Operation], before: Sequence[ServiceState]) -> _Phases:
     """Group the steps of a plan by when they run."""
     leaving = []
     if rollout.project.members_changed:
         leaving = [step for step in steps if step.role == "node" and step.kind == "remove"]
-    rolling = disruptive_steps(rollout, steps)
+    # A node that has just lost its network still reports that it is healthy, and a rolling update would wait for it in vain.
+    drifted = {service.service for service in before if service.drift}
+    rolling = disruptive_steps(rollout, [step for step in steps if step.service not in drifted])
     clients = [step for step in steps if step.role == "client" and step.kind != "remove"]
     immediate = [step for step in steps if step not in (*leaving, *rolling, *clients)]
     return _Phases(immediate, rolling, leaving, clients)
@@ -297,6 +308,7 @@ def _change_members(rollout: Rollout, leaving: Sequence[Operation], *, wait: boo
     """Add and remove members until the cluster has the nodes of the compose file."""
 
     def check_nodes() -> None:
+        rollout.query_nodes()  # a new member, or one that catches up, moves the deadline
         if wait:
             rollout.check_alive("node")
 
@@ -304,7 +316,7 @@ def _change_members(rollout: Rollout, leaving: Sequence[Operation], *, wait: boo
     change_members(
         rollout.engine,
         rollout.project,
-        rollout.deadline,
+        rollout.poll(),
         partial(_retire_node, rollout, leaving),
         leaving=leaving_ids,
         check=check_nodes,
@@ -313,12 +325,12 @@ def _change_members(rollout: Rollout, leaving: Sequence[Operation], *, wait: boo
 
 def _start_clients(rollout: Rollout, steps: Sequence[Operation], *, wait: bool) -> Sequence[NodeStatus] | None:
     """Start the clients. With `wait`, first wait until the cluster is ready, and return the status of its nodes."""
-    if not wait:
-        rollout.execute(steps)
-        return None
-    nodes = rollout.wait_until_ready()
+    nodes = rollout.wait_until_ready() if wait else None
+    starting = [step.service for step in steps if step.kind in {"create", "recreate", "start"}]
+    announce_client_group(rollout.engine, rollout.project, starting)
     rollout.execute(steps)
-    rollout.check_alive("client")
+    if wait:
+        rollout.check_alive("client")
     return nodes
 
 

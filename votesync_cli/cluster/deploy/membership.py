@@ -7,8 +7,7 @@ change.
 from __future__ import annotations
 
 import contextlib
-import time
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from node_runtime.errors import RECOVER_HINT
@@ -105,13 +104,13 @@ def wait_until_replaceable(engine: Engine, project: ComposeProject, replaced: in
 def change_members(
     engine: Engine,
     project: ComposeProject,
-    deadline: float,
+    polls: Iterable[None],
     retire: Callable[[int], None],
     lost: Collection[int] = (),
     leaving: Collection[int] = (),
     check: Callable[[], None] = lambda: None,
 ) -> None:
-    """Request one change after another until the members are the project's nodes. `deadline` is on the monotonic clock.
+    """Request one change after another until the members are the project's nodes, or until `polls` ends.
 
     `retire` is called for each node as soon as it is no longer a member and its id has a new certificate. `check` is called
     repeatedly while waiting. Nodes in `leaving` may already have been removed by an earlier run.
@@ -124,7 +123,7 @@ def change_members(
     still_lost = set(lost)
     previous_ids = {*lost, *leaving}
     cannot_lead: set[int] = set()
-    for _ in poll_for(deadline - time.monotonic()):
+    for _ in polls:
         members = _fetch_members(engine, project)
         if members is not None:
             current_ids = {member["node"] for member in members["members"]}

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import groupby
 from typing import Literal
 
 from votesync_cli.cluster.engines.base import ServiceState
@@ -64,6 +65,12 @@ def is_outdated(service: Service, existing: ServiceState) -> bool:
     return existing.is_misplaced or existing.config_hash not in {"", service.config_hash}
 
 
+def plan_recreation(service: Service, existing: ServiceState) -> Operation:
+    """Return the step that recreates a service which is outdated or has drifted."""
+    reason = "the project was moved or restored" if existing.is_misplaced else "configuration changed"
+    return Operation("recreate", service.name, service.role, existing.drift or reason)
+
+
 def _plan_service(service: Service, existing: ServiceState | None, placement: str) -> Operation:
     def step(kind: OperationKind, reason: str) -> Operation:
         return Operation(kind, service.name, service.role, reason)
@@ -74,8 +81,9 @@ def _plan_service(service: Service, existing: ServiceState | None, placement: st
         return step("recreate", existing.problem or "left over from a failed removal")
     if not existing.is_recorded:
         return step("recreate", "running, but votesync's record of it is missing")
-    if is_outdated(service, existing):
-        return step("recreate", "the project was moved or restored" if existing.is_misplaced else "configuration changed")
+    has_finished = service.role == "client" and existing.exit_code == 0
+    if is_outdated(service, existing) or (existing.drift and not has_finished):
+        return plan_recreation(service, existing)
     match existing.state:
         case "running" | "restarting":
             return step("nothing", f"already {existing.state}")
@@ -83,7 +91,7 @@ def _plan_service(service: Service, existing: ServiceState | None, placement: st
             return step("unpause", "paused")
         case "created":
             return step("start", "created but never started")
-    if service.role == "client" and existing.exit_code == 0:
+    if has_finished:
         return step("nothing", "finished")
     if existing.exit_code is None:
         return step("start", "exited")
@@ -102,6 +110,12 @@ def plan_rollback(done: Sequence[Operation]) -> tuple[Operation, ...]:
         "unpause": "pause",
     }
     return tuple(Operation(opposite[step.kind], step.service, step.role) for step in reversed(done) if step.kind in opposite)
+
+
+def group_operations(operations: Iterable[Operation]) -> list[list[Operation]]:
+    """Return the operations that do something, in groups that follow each other. Within a group, the order does not matter."""
+    groups = groupby(effective_operations(operations), key=lambda step: (step.role, step.kind == "remove"))
+    return [list(group) for _, group in groups]
 
 
 def effective_operations(operations: Iterable[Operation]) -> tuple[Operation, ...]:

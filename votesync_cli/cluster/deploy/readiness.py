@@ -19,9 +19,10 @@ class UnmetCondition:
     nodes: tuple[NodeStatus, ...]
 
     @property
-    def reason(self) -> str:
-        """The reason that the first of these nodes gives."""
-        return self.nodes[0].problem or self.nodes[0].get("why") or "no reason given"
+    def reason_suffix(self) -> str:
+        """The reason that the first of these nodes gives, in parentheses after a space. Empty if it gives none."""
+        reason = self.nodes[0].problem or self.nodes[0].get("why") or ""
+        return reason and f" ({reason.rstrip('.')})"
 
     def __str__(self) -> str:
         """Return what is being waited for."""
@@ -35,7 +36,40 @@ class UnmetCondition:
                 return f"{names} to answer"
             case "majority":
                 return f"{names} to reach a majority of the nodes"
-        return f"{names} to become healthy ({self.reason})"
+        return f"{names} to become healthy{self.reason_suffix}"
+
+
+class ClusterProgress:
+    """Tells a cluster that is getting closer to being ready from one that is stuck, or that only repeats itself.
+
+    It is progress when a node reaches a condition for the first time, has a new number of members or of connections, or catches
+    up. There are only so many of these events, so a wait that continues as long as they happen does end.
+    """
+
+    def __init__(self) -> None:
+        self._seen: set[tuple[object, ...]] = set()
+        self._target_round = 0  # rounds after this one do not count, because clients may write for ever
+
+    def update(self, nodes: Sequence[NodeStatus]) -> bool:
+        """Take in the latest status of the nodes, and return whether it shows progress."""
+        count_before = len(self._seen)
+        if not self._target_round:
+            self._target_round = max((node.get("decided") or 0 for node in nodes), default=0)
+        for node in nodes:
+            peers = _list_peers(node.status or {})
+            facts = {
+                "condition": _first_unmet_condition(node.status, len(nodes), leaders_differ=False),
+                "members": len(peers),
+                "connections": sum(1 for peer in peers if peer.get("connected")),
+                "decided": min(node.get("decided") or 0, self._target_round),
+            }
+            self._seen.update((node.node, *fact) for fact in facts.items())
+        return len(self._seen) > count_before
+
+
+def _list_peers(status: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    peers = status.get("peers")
+    return list(peers.values()) if isinstance(peers, Mapping) else []
 
 
 def unmet_conditions(nodes: Sequence[NodeStatus]) -> tuple[UnmetCondition, ...]:
@@ -74,10 +108,7 @@ def _first_unmet_condition(status: Mapping[str, Any] | None, count: int, *, lead
         return "leader"
     if leaders_differ:
         return "agreement"
-    peers = status.get("peers")
-    connected = 1  # the node itself
-    if isinstance(peers, Mapping):
-        connected += sum(1 for peer in peers.values() if peer.get("connected"))
+    connected = 1 + sum(1 for peer in _list_peers(status) if peer.get("connected"))  # including the node itself
     if 2 * connected <= count:
         return "majority"
     return None if status.get("healthy") else "health"

@@ -9,8 +9,6 @@ from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.deploy.rollout import Rollout
 from votesync_cli.cluster.engines.base import NodeStatus
-from votesync_cli.cluster.engines.node_status import query_node_statuses
-from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.errors import TimedOut, VotesyncError
 from votesync_cli.progress import print_progress
 
@@ -22,7 +20,7 @@ def disruptive_steps(run: Rollout, steps: Sequence[Operation]) -> list[Operation
     recreated = [step for step in steps if (step.role, step.kind) == ("node", "recreate")]
     if not recreated or run.project.has_custom_nodes:
         return []
-    healthy = {node.service for node in query_node_statuses(run.engine, run.project, 5.0) if node.is_healthy}
+    healthy = {node.service for node in run.query_nodes() if node.is_healthy}
     return [step for step in recreated if step.service in healthy]
 
 
@@ -58,8 +56,8 @@ def _wait_for_members(run: Rollout, *, wait: bool) -> Sequence[NodeStatus]:
     recreated = {step.service for step in run.done if step.kind == "recreate"}
     target_round = None
     give_up_at = time.monotonic() + REJOIN_SECONDS
-    for _ in poll_for(run.deadline - time.monotonic()):
-        members = _current_members(query_node_statuses(run.engine, run.project, 5.0))
+    for _ in run.poll():
+        members = _current_members(run.query_nodes())
         lagging = [member for member in members if not member.is_healthy]
         is_cut_off = any(member.status and member.service in recreated for member in lagging)
         if not lagging:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -11,16 +11,19 @@ from node_runtime.errors import RECOVER_HINT
 from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.cluster.deploy.exits import explain_exit
 from votesync_cli.cluster.deploy.membership import transfer_leadership
-from votesync_cli.cluster.deploy.plan import Operation, plan_rollback
-from votesync_cli.cluster.deploy.readiness import UnmetCondition, unmet_conditions, unrepairable_nodes
+from votesync_cli.cluster.deploy.plan import Operation, group_operations, plan_rollback
+from votesync_cli.cluster.deploy.readiness import ClusterProgress, UnmetCondition, unmet_conditions, unrepairable_nodes
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, NodeStatus
 from votesync_cli.cluster.engines.node_status import query_node_statuses
-from votesync_cli.cluster.engines.polling import poll_for
+from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import parse_node_service_name
 from votesync_cli.errors import CheckFailed, CommandFailed, TimedOut, VotesyncError
 from votesync_cli.progress import Phase, Step, print_progress, report_activity, report_step
 from votesync_cli.result import plural
+
+_SHORTEST_PAUSE = 0.1  # seconds between two polls
+_LONGEST_PAUSE = 1.0
 
 
 @dataclass(slots=True)
@@ -29,7 +32,7 @@ class Rollout:
 
     `before_removal` is called with the name of each node that is about to be removed. `is_upgrade` is True if the nodes get
     another version, but no setting that would keep new nodes from talking to old ones. `after_undo` is called if a rollback
-    leaves the services as they were before.
+    leaves the services as they were before. With `patience`, any progress moves the deadline to that many seconds later.
     """
 
     engine: Engine
@@ -39,6 +42,32 @@ class Rollout:
     before_removal: Callable[[str], None] = lambda _: None
     after_undo: Callable[[], None] = lambda: None
     is_upgrade: bool = False
+    patience: float | None = None
+    _progress: ClusterProgress = field(default_factory=ClusterProgress)
+
+    def poll(self) -> Iterator[None]:
+        """Yield at once, and then repeatedly until the deadline. Use it as the head of a polling loop.
+
+        The pause is at least as long as the loop's body took, so that asking many nodes leaves them time to start.
+        """
+        while True:
+            began = time.monotonic()
+            yield
+            now = time.monotonic()
+            if now >= self.deadline:
+                return
+            time.sleep(min(max(now - began, _SHORTEST_PAUSE), _LONGEST_PAUSE))
+
+    def query_nodes(self) -> Sequence[NodeStatus]:
+        """Return the status of every node, and move the deadline if they have made progress."""
+        nodes = query_node_statuses(self.engine, self.project, 5.0)
+        if self._progress.update(nodes):
+            self._extend_deadline()
+        return nodes
+
+    def _extend_deadline(self) -> None:
+        if self.patience is not None:
+            self.deadline = time.monotonic() + self.patience
 
     def announce(self, steps: Sequence[Operation]) -> None:
         """Report all services of a plan, so that a display has its rows from the start."""
@@ -54,36 +83,62 @@ class Rollout:
         report_step(Step(step.role, step.service, state, phase, id=service_id), line)
 
     def execute(self, steps: Sequence[Operation]) -> None:
-        """Execute these steps in order.
+        """Execute these steps. Consecutive steps for services of one role run in parallel, if the engine allows that.
 
         Raises: VotesyncError.
         """
-        for step in steps:
-            if time.monotonic() > self.deadline:
-                raise TimedOut(f"Timed out before starting {step.service}.", "Allow more time with --timeout.")
-            if step.kind != "nothing":
-                self._report(step, step.activity, "busy", step.progress_line)
-                if step.role == "node" and step.kind in {"remove", "recreate"}:
-                    transfer_leadership(self.engine, self.project, step.service)
-                    self.before_removal(step.service)
-                self._execute_step(step)
-                if step.kind == "remove":
-                    self._report(step, "removed", "done")
-                else:  # a node is done only when it is ready
-                    self._report(step, "started", "busy" if step.role == "node" else "done")
+        limit = self.engine.parallel_limit
+        for group in group_operations(steps):
+            if limit == 1:
+                change_in_parallel(group, self._execute_step, limit, before=self._begin_step, after=self._end_step)
+                continue
+            # All are created before the first one starts, so that no node runs long without its peers.
+            change_in_parallel(group, self._prepare_step, limit, before=self._begin_step, after=self._note_progress)
+            change_in_parallel(group, self._complete_step, limit, before=self._check_deadline, after=self._end_step)
+
+    def _check_deadline(self, step: Operation) -> None:
+        if time.monotonic() > self.deadline:
+            raise TimedOut(f"Timed out before starting {step.service}.", "Allow more time with --timeout.")
+
+    def _begin_step(self, step: Operation) -> None:
+        self._check_deadline(step)
+        self._report(step, step.activity, "busy", step.progress_line)
+        if step.role == "node" and step.kind in {"remove", "recreate"}:
+            transfer_leadership(self.engine, self.project, step.service)
+            self.before_removal(step.service)
+
+    def _note_progress(self, _: Operation) -> None:
+        self._extend_deadline()
+
+    def _end_step(self, step: Operation) -> None:
+        self._extend_deadline()
+        if step.kind == "remove":
+            self._report(step, "removed", "done")
+        else:  # a node is done only when it is ready
+            self._report(step, "started", "busy" if step.role == "node" else "done")
 
     def _execute_step(self, step: Operation) -> None:
+        self._prepare_step(step)
+        self._complete_step(step)
+
+    def _prepare_step(self, step: Operation) -> None:
+        """Do the part of a step that starts nothing: remove the old service and, if the engine can, create the new one."""
+        if step.kind in {"remove", "recreate"}:
+            self.engine.remove(self.project, step.service)
+        if step.kind in {"remove", "recreate", "create"}:
+            self.done.append(step)  # recorded first, because a failed create can leave something to remove
+        if step.kind in {"recreate", "create"} and self.engine.parallel_limit > 1:
+            self.engine.create_stopped(self.project, self.project.service(step.service))
+
+    def _complete_step(self, step: Operation) -> None:
+        """Do what `_prepare_step` has left of a step."""
         engine = self.engine
         project = self.project
         name = step.service
-        if step.kind in {"remove", "recreate"}:
-            engine.remove(project, name)
         match step.kind:
-            case "create" | "recreate":
-                self.done.append(step)  # recorded first, because a failed create can leave something to remove
+            case "create" | "recreate" if engine.parallel_limit == 1:
                 engine.create(project, project.service(name))
-                return
-            case "start":
+            case "create" | "recreate" | "start":
                 engine.start(project, name)
             case "unpause":
                 self._unpause(name)
@@ -91,7 +146,8 @@ class Rollout:
                 engine.stop(project, name, 2.0)
             case "pause":
                 engine.pause(project, name)
-        self.done.append(step)
+        if step not in self.done:
+            self.done.append(step)
 
     def _unpause(self, name: str) -> None:
         """Resume a service, unless another process has done so since the plan was made.
@@ -110,14 +166,15 @@ class Rollout:
         Raises: CommandFailed if a node exited, CheckFailed if a majority lost part of their journals, TimedOut.
         """
         progress = ""
-        for _ in poll_for(self.deadline - time.monotonic()):
-            nodes = query_node_statuses(self.engine, self.project, 5.0)
+        for _ in self.poll():
+            nodes = self.query_nodes()
             unmet = unmet_conditions(nodes)
             _report_readiness(nodes, unmet)
             if not unmet:
                 report_activity("")
                 return nodes
-            self.check_alive("node")
+            if unmet[0].condition == "answer" or self.project.has_custom_nodes:
+                self.check_alive("node")
             if damaged := unrepairable_nodes(nodes):
                 raise CheckFailed(
                     f"The journals of {', '.join(damaged)} are incomplete, which takes a majority of others to repair."
@@ -129,8 +186,10 @@ class Rollout:
             if progress != str(unmet[0]):
                 progress = str(unmet[0])
                 report_activity(f"Waiting for {progress}", f"Waiting for {progress} …")
-        reason = f" ({unmet[0].reason.rstrip('.')})" if unmet[0].condition == "answer" else ""
+        reason = unmet[0].reason_suffix if unmet[0].condition == "answer" else ""
         hint = f"Allow more time with --timeout, or run {format_command('up --no-wait')} and see {format_command('status')}."
+        if unmet[0].condition == "health":
+            hint += f" If a directory was deleted or replaced under running nodes, run {format_command('restart all')}."
         if all(node.get("leader") is None for node in nodes):
             hint += f" {add_project_flags(RECOVER_HINT)}"
         raise TimedOut(f"The cluster is not ready: timed out waiting for {progress}{reason}.", hint)
@@ -152,19 +211,24 @@ class Rollout:
     def roll_back(self, *, is_new_project: bool) -> None:
         """Undo this run in reverse order. With `is_new_project`, nothing existed before, so the network is removed too."""
         steps = plan_rollback(self.done)
-        actions: list[Callable[[], object]] = [partial(self._execute_step, step) for step in steps]
-        if all(step.kind not in {"recreate", "remove"} for step in self.done):
-            actions.append(self.after_undo)
+        restores_services = all(step.kind not in {"recreate", "remove"} for step in self.done)
         if steps:
             print_progress(f"Rolling back {plural(len(steps), 'service')} (--no-rollback keeps them)")
+        for group in group_operations(steps):
+            change_in_parallel([partial(self._execute_step, step) for step in group], _try_undo, self.engine.parallel_limit)
+        if restores_services:
+            _try_undo(self.after_undo)
         if is_new_project:
-            actions.append(partial(self.engine.teardown, self.project))
-        for action in actions:
-            try:
-                action()
-            except VotesyncError as error:  # continue with the remaining steps
-                print_progress(f"Rollback: {error.message} {error.hint}")
+            _try_undo(partial(self.engine.teardown, self.project))
         self.done = []
+
+
+def _try_undo(action: Callable[[], object]) -> None:
+    """Run one action of a rollback. A failure is only printed, so that the remaining actions still run."""
+    try:
+        action()
+    except VotesyncError as error:
+        print_progress(f"Rollback: {error.message} {error.hint}")
 
 
 def _report_readiness(nodes: Sequence[NodeStatus], unmet: Sequence[UnmetCondition]) -> None:

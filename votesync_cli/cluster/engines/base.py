@@ -29,9 +29,10 @@ class ServiceState:
     tool started it. `oom_killed` is True if it ran out of memory. `is_recorded` is False if the service runs but the engine has
     lost its record of it. With several hosts, `host` is the one that it runs on, and `problem` says what is wrong there.
 
-    `is_misplaced` is True if it uses other directories than the project's, because the project was moved or restored.
+    `is_misplaced` is True if it uses other directories than the project's, because those were moved, restored or deleted.
     `has_other_files` is True if these are known to be other files, not the project's under an old path.
-    `cluster_id` is the identity that a node was started with.
+    `cluster_id` is the identity that a node was started with. `drift` says what was changed since the service was created, such
+    as "its network lab_default was removed"; only recreating the service repairs that.
     """
 
     service: str
@@ -51,6 +52,7 @@ class ServiceState:
     is_misplaced: bool = False
     has_other_files: bool = False
     cluster_id: str | None = None
+    drift: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,6 +117,7 @@ class Engine(Protocol):
     """
 
     name: str
+    parallel_limit: int = 1  # how many services may be changed at a time; above 1, the engine needs `create_stopped`
 
     def close(self) -> None:
         """Release connections and locks. Services keep running."""
@@ -171,6 +174,10 @@ class Engine(Protocol):
 
     def create(self, project: ComposeProject, service: Service) -> None:
         """Create a service and start it."""
+
+    def create_stopped(self, project: ComposeProject, service: Service) -> None:
+        """Create a service, and leave it to `start` to start it."""
+        raise CommandFailed(f"The {self.name} engine cannot create {service.name} without starting it.", "Please report this.")
 
     def start(self, project: ComposeProject, name: str) -> None:
         """Start an exited service with its original configuration and data. Do nothing if it is running."""

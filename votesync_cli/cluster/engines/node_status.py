@@ -28,7 +28,10 @@ def query_node_statuses(engine: Engine, project: ComposeProject, timeout: float)
     """
 
     def ask(name: str) -> dict[str, object]:
-        return ask_node(engine, project, name, {"op": "status"}, timeout)
+        answer = ask_node(engine, project, name, {"op": "status"}, timeout)
+        if answer.get("ok") is False:  # from the command in its container, which could not reach the node
+            raise CommandFailed(f"{name} does not respond: {answer.get('error')}", f"See {format_command('ps')}.")
+        return answer
 
     if project.has_custom_nodes:  # the links would also answer for nodes that are down
         observed = observe_nodes(engine, project)
@@ -43,6 +46,8 @@ def query_node_statuses(engine: Engine, project: ComposeProject, timeout: float)
     for node in observed:
         status = None
         problem = node.problem or no_response_reason(node.state)
+        if node.oom_killed:
+            problem = "killed for lack of memory; raise its `mem_limit` in the compose file, or free some memory"
         if node.state == "running":
             status = statuses.get(node.service)
             if node.service in errors:

@@ -14,13 +14,13 @@ T = TypeVar("T")
 POLL_INTERVAL = 0.2  # seconds between two checks of a condition that is waited for
 
 
-def query_in_parallel(items: Iterable[K], query: Callable[[K], T]) -> tuple[dict[K, T], dict[K, VotesyncError]]:
-    """Call `query` for all items in parallel. Return the results and the errors by item, both in the order of `items`."""
+def query_in_parallel(items: Iterable[K], query: Callable[[K], T], limit: int = 8) -> tuple[dict[K, T], dict[K, VotesyncError]]:
+    """Call `query` for all items, `limit` at a time. Return the results and the errors by item, in the order of `items`."""
     from concurrent.futures import ThreadPoolExecutor
 
     answers = {}
     errors = {}
-    pool = ThreadPoolExecutor(8)
+    pool = ThreadPoolExecutor(limit)
     try:
         futures = [(item, pool.submit(query, item)) for item in items]
         for item, future in futures:

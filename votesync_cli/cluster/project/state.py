@@ -86,6 +86,7 @@ class Survey:
     healthy: tuple[int, ...] = ()
     available: int = 0  # nodes of the compose file, plus others that still run
     misplaced: tuple[str, ...] = ()  # services that use other directories than the project's
+    drifted: tuple[tuple[str, str], ...] = ()  # nodes that were changed after their creation, each with what has changed
     outdated: tuple[str, ...] = ()  # running nodes with other settings than the compose file's
     stored_faults: tuple[str, ...] = ()  # the kinds of faults with which stopped nodes would start again
     are_elections_held: bool = False  # there is no leader, and no node will ask for votes
@@ -281,6 +282,10 @@ def _find_obstacles(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosi
             " was created."
         )
         yield ProjectDiagnosis(ProjectState.MISPLACED, explanation, f"Run {advice.up()}, which recreates it.")
+    if survey.drifted:
+        name, change = survey.drifted[0]
+        explanation = f"{name} is not as the compose file describes it: {change}."
+        yield ProjectDiagnosis(ProjectState.OUTDATED, explanation, f"Run {advice.up()}, which recreates it.")
     if survey.outdated:
         explanation = f"{survey.outdated[0]} runs with older settings than the compose file, which other commands go by."
         yield ProjectDiagnosis(ProjectState.OUTDATED, explanation, f"Run {advice.up()}, which recreates it.")

@@ -6,7 +6,8 @@ recreate every container.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import threading
+from collections.abc import Iterator
 
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.programs import command_output
@@ -15,16 +16,28 @@ COMPOSE_COMMANDS = (("docker", "compose"), ("docker-compose",))
 _TIMEOUT = 30.0  # seconds; compose v1 takes about one
 
 
-def compose_hashes(project: ComposeProject) -> Sequence[Mapping[str, str]]:
-    """Return one {service: hash} mapping for each installed compose that understands the file, v2 first.
+class ComposeHashes:
+    """The hashes of a project's services. Each installed Compose is run at most once, and only when its answer is needed.
 
-    The versions compute different hashes, and a container may have been created by either.
-    compose v1 hashes the image's id too, so call this after the image was built.
+    Compose v1 takes a second. It hashes the image's id too, so make a new instance after the image was built.
     """
-    files = [word for file in project.files for word in ("-f", str(file))]
-    project_options = ("-p", project.name, *files, "--project-directory", str(project.directory))
-    answers = [_query_hashes((*compose, *project_options)) for compose in COMPOSE_COMMANDS]
-    return [hashes for hashes in answers if hashes]
+
+    def __init__(self, project: ComposeProject) -> None:
+        self.project = project
+        self._answers: dict[tuple[str, ...], dict[str, str]] = {}
+        self._lock = threading.Lock()
+
+    def find(self, name: str) -> Iterator[str]:
+        """Yield a service's hash from each Compose that understands the file, v2 first. The versions compute different ones."""
+        project = self.project
+        files = [word for file in project.files for word in ("-f", str(file))]
+        options = ("-p", project.name, *files, "--project-directory", str(project.directory))
+        for compose in COMPOSE_COMMANDS:
+            with self._lock:
+                if compose not in self._answers:
+                    self._answers[compose] = _query_hashes((*compose, *options))
+            if name in self._answers[compose]:
+                yield self._answers[compose][name]
 
 
 def _query_hashes(compose: tuple[str, ...]) -> dict[str, str]:

@@ -26,6 +26,8 @@ _PING_API_VERSION = "1.41"  # any version works for a ping
 _LOCAL_HOSTS = {None, "localhost", "127.0.0.1", "::1"}
 _SSH_LOGIN_TIMEOUT = 60  # seconds; ssh may ask for a passphrase
 _REQUEST_TIMEOUT = 120  # seconds for each later request: a busy machine starts containers slowly
+# The SDK has a pool for each URL, and closes the oldest even if a thread is about to use it. `down` stops 64 nodes at once.
+_CONNECTION_POOLS = 130
 
 NAMED_PIPE = "http+docker://localnpipe"  # what the SDK calls the address of a Docker Desktop on Windows
 _DEFAULT_ADDRESS = "/var/run/docker.sock" if platform.IS_POSIX else r"\\.\pipe\docker_engine"
@@ -60,7 +62,7 @@ def _connect(endpoint: Endpoint, timeout: float) -> APIClient:
     tls = endpoint.tls or kwargs_from_env().get("tls", False)
     with APIClient(address, version=_PING_API_VERSION, timeout=math.ceil(timeout), tls=tls) as probe:
         probe.get(f"{probe.base_url}/_ping", timeout=probe.timeout).close()
-    return APIClient(address, timeout=math.ceil(max(timeout, _INFO_TIMEOUT)), tls=tls)
+    return APIClient(address, timeout=math.ceil(max(timeout, _INFO_TIMEOUT)), tls=tls, num_pools=_CONNECTION_POOLS)
 
 
 def has_feature(info: Mapping[str, Any], feature: str) -> bool:

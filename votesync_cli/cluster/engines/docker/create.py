@@ -5,16 +5,18 @@ The dictionaries are those of the Docker Engine API (`POST /containers/create`, 
 
 from __future__ import annotations
 
-import contextlib
 import math
-from collections.abc import Mapping, Sequence
+import os
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from pathlib import Path, PurePath
+from pathlib import PurePath, PurePosixPath
 from typing import Any
 
+from node_runtime.file_system import is_same_path
 from votesync_cli.cluster.engines.base import EXITED_STATES, ServiceState
 from votesync_cli.cluster.engines.cluster_id import cluster_id_variables
 from votesync_cli.cluster.engines.docker import labels
+from votesync_cli.cluster.engines.docker.drift import is_mounted
 from votesync_cli.cluster.engines.docker.security import security_config
 from votesync_cli.cluster.project.path_text import decode_path, encode_path
 from votesync_cli.cluster.project.services import (
@@ -111,6 +113,7 @@ def _host_config(project: ComposeProject, service: Service, isolation: Isolation
         "RestartPolicy": {"Name": restart_policy or "no", "MaximumRetryCount": int(retries) if retries.isdecimal() else 0},
         "ReadonlyRootfs": service.read_only,
         "Init": service.init,
+        "CapAdd": list(service.cap_add),
         "CapDrop": list(service.cap_drop),
         **security_config(service, project.directory, selinux=isolation.selinux, is_snap=isolation.is_snap),
         "UsernsMode": service.userns_mode or (HOST_USER_NAMESPACE if isolation.remaps_users else ""),
@@ -160,7 +163,7 @@ def _healthcheck_config(check: Healthcheck) -> dict[str, Any]:
 
 
 def parse_container_state(
-    project: ComposeProject, inspected: Mapping[str, Any], *, reachable: bool, compose_hashes: Sequence[str] = ()
+    project: ComposeProject, inspected: Mapping[str, Any], *, reachable: bool, compose_hashes: Iterable[str] = ()
 ) -> ServiceState | None:
     """Convert the result of `inspect` to a `ServiceState`. Return None for a container that is not one of votesync's.
 
@@ -179,15 +182,18 @@ def parse_container_state(
     if not role or not service_id.isdigit():
         return None
     config_hash = container_labels.get(labels.HASH, "")
-    if not config_hash and service is not None and any(compose_hashes):
-        compose_hash = str(container_labels.get(labels.COMPOSE_HASH, ""))
-        config_hash = service.config_hash if compose_hash in compose_hashes else compose_hash
+    if not config_hash and service is not None:
+        config_hash = _translate_compose_hash(service, str(container_labels.get(labels.COMPOSE_HASH, "")), compose_hashes)
     status = str(state.get("Status", ""))
     client_address = None
     if role == "node":
         port = environment.get("PORT") or str(CLIENT_PORT + int(service_id))
         client_address = _client_address(project, inspected, port, reachable)
-    has_other_files = service is not None and reachable and _has_other_data_dir(service, inspected)
+    has_other_files = False
+    is_misplaced = service is not None and _was_created_elsewhere(project, inspected)
+    if service is not None and reachable:
+        has_other_files = has_data_dir(service, inspected) is False
+        is_misplaced |= has_other_files or _has_other_shared_dir(service, inspected)
     return ServiceState(
         service=str(container_labels.get(labels.SERVICE, "")),
         role=role,
@@ -200,26 +206,40 @@ def parse_container_state(
         exit_code=state.get("ExitCode") if status in EXITED_STATES else None,
         client_address=client_address,
         oom_killed=bool(state.get("OOMKilled")) and state.get("ExitCode") == _SIGKILL_EXIT_CODE,
-        is_misplaced=has_other_files or (service is not None and _was_created_elsewhere(project, inspected)),
+        is_misplaced=is_misplaced,
         has_other_files=has_other_files,
         cluster_id=environment.get("CLUSTER_ID"),
     )
 
 
+def _translate_compose_hash(service: Service, labelled: str, current_hashes: Iterable[str]) -> str:
+    """Return the service's own hash if Compose's label is current, the label if it is not, and "" if no Compose can tell."""
+    result = ""
+    for current in current_hashes:
+        if current == labelled:
+            return service.config_hash
+        result = labelled
+    return result
+
+
 def _was_created_elsewhere(project: ComposeProject, inspected: Mapping[str, Any]) -> bool:
     """Return whether a container was created in another directory than the project's."""
     created_in = decode_path((inspected["Config"].get("Labels") or {}).get(labels.WORKING_DIR, ""))
-    return bool(created_in) and Path(created_in).resolve() != project.directory.resolve()
+    return bool(created_in) and not is_same_path(created_in, project.directory)
 
 
-def _has_other_data_dir(service: Service, inspected: Mapping[str, Any]) -> bool:
-    """Return whether a running container on this machine has another directory than its service has now."""
-    pid = inspected["State"].get("Pid")
-    if not pid or service.data_dir is None:
-        return False
-    with contextlib.suppress(OSError):  # only the container's user and root can see its files
-        return not service.data_dir.samefile(f"/proc/{pid}/root{container_environment(inspected).get('DATA_DIR', '/data')}")
-    return False
+def has_data_dir(service: Service, inspected: Mapping[str, Any]) -> bool | None:
+    """Return whether a running container on this machine has the data directory of its service, or None if that is unknown."""
+    if service.data_dir is None or not os.path.isdir(service.data_dir):
+        return None
+    return is_mounted(service.data_dir, inspected, container_environment(inspected).get("DATA_DIR", "/data"))
+
+
+def _has_other_shared_dir(service: Service, inspected: Mapping[str, Any]) -> bool:
+    """Return whether the directory with the shared file was deleted or replaced after a running container had mounted it."""
+    shared_dir = PurePosixPath(service.environment.get("SHARED_DIR", "/shared"))
+    mounts = [mount for mount in service.volumes if shared_dir.is_relative_to(mount.target)]
+    return any(is_mounted(mount.source, inspected, mount.target) is False for mount in mounts)
 
 
 def container_environment(inspected: Mapping[str, Any]) -> dict[str, str]:

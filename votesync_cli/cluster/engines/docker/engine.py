@@ -5,9 +5,11 @@ from __future__ import annotations
 import contextlib
 import socket
 import sys
+import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -21,17 +23,24 @@ from votesync_cli.cluster.engines.base import (
     LogLine,
     ServiceState,
     already_exists_error,
-    no_such_service_error,
 )
 from votesync_cli.cluster.engines.docker import labels
-from votesync_cli.cluster.engines.docker.config_hash import compose_hashes
+from votesync_cli.cluster.engines.docker.config_hash import ComposeHashes
 from votesync_cli.cluster.engines.docker.connection import has_feature, open_api, remote_engine_address
-from votesync_cli.cluster.engines.docker.create import Isolation, container_environment, create_request, parse_container_state
+from votesync_cli.cluster.engines.docker.containers import ContainerFinder, Summary, get_container_name
+from votesync_cli.cluster.engines.docker.create import (
+    Isolation,
+    container_environment,
+    create_request,
+    has_data_dir,
+    parse_container_state,
+)
+from votesync_cli.cluster.engines.docker.drift import describe_drift, describe_mount_drift
 from votesync_cli.cluster.engines.docker.execute import ask_directly, ask_through_exec, exec_in_container
 from votesync_cli.cluster.engines.docker.image import ensure_images, find_image
 from votesync_cli.cluster.engines.docker.labels import labelled_service
 from votesync_cli.cluster.engines.docker.logs import ContainerLogs, LogSource, raw_log, read_log
-from votesync_cli.cluster.engines.docker.preflight import check_mounts, plain_compose_warnings
+from votesync_cli.cluster.engines.docker.preflight import check_mounts, describe_arp_shortage, plain_compose_warnings
 from votesync_cli.cluster.engines.docker.sdk_errors import GONE_STATUSES, FreezeFailed, error_from_text, translate_sdk_errors
 from votesync_cli.cluster.engines.docker.tunnel import connect_through_exec
 from votesync_cli.cluster.engines.kept_logs import find_kept_log, may_keep_logs, read_log_file
@@ -52,6 +61,7 @@ class DockerEngine(Engine):
     """`Engine` for a Docker Engine; use `DockerEngine.connect()` to get one."""
 
     name = "docker"
+    parallel_limit = 8
 
     def __init__(self, api: APIClient, isolation: Isolation, *, shares_kernel: bool) -> None:
         """`shares_kernel`: containers run directly on this machine, not in a virtual machine or elsewhere."""
@@ -60,7 +70,9 @@ class DockerEngine(Engine):
         self.rootless = isolation.rootless
         self._shares_kernel = shares_kernel
         self._has_direct_access = False  # whether a node's admin socket was reached without `docker exec`
-        self._compose_hashes: dict[object, Sequence[Mapping[str, str]]] = {}
+        self._containers = ContainerFinder(api)
+        self._compose_hashes: ComposeHashes | None = None
+        self._hashes_lock = threading.Lock()
 
     @classmethod
     def connect(cls, timeout: float = 5.0) -> DockerEngine:
@@ -95,10 +107,13 @@ class DockerEngine(Engine):
         """
         self._check_name_conflict(project)
         check_mounts(self._api, project, is_snap=self._isolation.is_snap)
-        if not self._list_containers(project):
+        if not self._containers.list_ours(project):
             for line in plain_compose_warnings(project, self._isolation):
                 print_progress(line)
         ensure_images(self._api, project)
+        self._compose_hashes = None  # the compose file or the image may have changed
+        if self._shares_kernel and (warning := describe_arp_shortage(project)):
+            print_progress(warning)
         if not self._list_networks(project):
             network = {"name": labels.network_name(project), "driver": "bridge", "labels": labels.network_labels(project)}
             with translate_sdk_errors("create the network"):
@@ -109,18 +124,25 @@ class DockerEngine(Engine):
 
         Raises: CommandFailed if it exists already, EnvironmentFault.
         """
+        _run_uninterrupted(lambda: self._start_or_remove(self._create_container(project, service), service.name))
+
+    def create_stopped(self, project: ComposeProject, service: Service) -> None:
+        self._create_container(project, service)
+
+    def _create_container(self, project: ComposeProject, service: Service) -> str:
+        """Create the container of a service, and return its ID."""
         image = find_image(self._api, service.image)
         if image is None:
             raise EnvironmentFault(
                 f"The image {service.image} does not exist.", f"Start the cluster with {format_command('up')}, which builds it."
             )
-        hashes = self._get_compose_hashes(project, service.name)
-        compose_hash = hashes[0] if hashes else service.config_hash
+        compose_hash = next(self._find_compose_hashes(project, service.name), service.config_hash)
         request = create_request(project, service, self._isolation, image_id=image["Id"], compose_hash=compose_hash)
         name = labels.container_name(project, service)
-        if self._list_containers(project, [service.name]):
+        if self._containers.list_ours(project, [service.name]):
             raise already_exists_error(service.name)
-        _run_uninterrupted(lambda: self._create_and_start(request, name, service.name))
+        with translate_sdk_errors(f"create {service.name}"):
+            return str(self._api.create_container_from_config(request, name)["Id"])
 
     def start(self, project: ComposeProject, name: str) -> None:
         self._call_sdk("start", project, name)
@@ -143,19 +165,23 @@ class DockerEngine(Engine):
         self._call_sdk("unpause", project, name)
 
     def remove(self, project: ComposeProject, name: str) -> None:
-        for summary in self._list_containers(project, [name]):
+        for summary in self._containers.list_ours(project, [name]):
             self._remove(str(summary["Id"]), name)
 
     def teardown(self, project: ComposeProject) -> Sequence[str]:
         """Remove what is left: one-off containers, and the network unless somebody else uses it."""
-        containers = self._list_all_containers(project)
+        containers = self._containers.list_labelled(project)
         ours = [summary for summary in containers if labels.is_ours(project, summary)]
-        removed = [str(summary["Names"][0]).lstrip("/") for summary in ours]
+        removed = [get_container_name(summary) for summary in ours]
         for summary in ours:
             self._remove(str(summary["Id"]), labelled_service(summary))
         if ours != containers:
             return removed
         for network in self._list_networks(project):
+            users = {get_container_name(summary) for summary in self._containers.list_on_network(network["Name"])}
+            if guests := sorted(users.difference(removed)):
+                print_progress(f"note: The network {network['Name']} was kept, because it is used by {', '.join(guests)}.")
+                continue
             with translate_sdk_errors(f"remove the network {network['Name']}", ignore=[404]):
                 self._api.remove_network(network["Id"])
                 removed.append(str(network["Name"]))
@@ -163,17 +189,33 @@ class DockerEngine(Engine):
 
     def observe(self, project: ComposeProject) -> Sequence[ServiceState]:
         """Return all services of the project that exist, nodes first."""
+        network = labels.network_name(project)
+        by_service = self._containers.list_by_service(project)
+        with translate_sdk_errors("list the networks"):
+            network_ids = [each["Id"] for each in self._api.networks(names=[network]) if each["Name"] == network]
         services = []
-        reachable = self._shares_kernel and not self.rootless
-        for summary in self._list_containers(project):
-            name = labelled_service(summary)
-            hashes: Sequence[str] = ()
-            if labels.HASH not in (summary.get("Labels") or {}):  # docker compose started it
-                hashes = self._get_compose_hashes(project, name)
+        for name, replicas in by_service.items():
             with translate_sdk_errors(f"inspect {name}", ignore=[404]):  # removed meanwhile
-                inspected = self._api.inspect_container(summary["Id"])
-                services.append(parse_container_state(project, inspected, reachable=reachable, compose_hashes=hashes))
+                services.append(self._observe_service(project, replicas, network_ids))
         return sorted(filter(None, services), key=lambda service: (service.role == "client", service.id, service.service))
+
+    def _observe_service(
+        self, project: ComposeProject, replicas: Sequence[Summary], network_ids: Sequence[str]
+    ) -> ServiceState | None:
+        """Return the state of the service that has these containers, or None if it is neither a node nor a client."""
+        summary = labels.choose_replica(replicas)
+        name = labelled_service(summary)
+        reachable = self._shares_kernel and not self.rootless
+        inspected = self._api.inspect_container(summary["Id"])
+        hashes = self._find_compose_hashes(project, name)
+        state = parse_container_state(project, inspected, reachable=reachable, compose_hashes=hashes)
+        service = next((service for service in project.services if service.name == name), None)
+        if state is None or service is None or state.config_hash not in {"", service.config_hash}:
+            return state
+        drift = describe_drift(project, service, inspected, replicas=len(replicas), network_ids=network_ids)
+        if reachable and not drift:
+            drift = describe_mount_drift(service, inspected)
+        return replace(state, drift=drift)
 
     def logs(
         self,
@@ -188,7 +230,7 @@ class DockerEngine(Engine):
             return {
                 LogSource(labelled_service(summary), str(summary["Id"])): summary.get("State")
                 in {"running", "paused", "restarting"}
-                for summary in self._list_containers(project, names)
+                for summary in self._containers.list_ours(project, names)
             }
 
         logs = ContainerLogs(self._api, list_containers, self._find_kept_logs(project, names), line_filter)
@@ -207,7 +249,7 @@ class DockerEngine(Engine):
         if not may_keep_logs(project):
             return {}
         environments = {}
-        for summary in self._list_containers(project, names):
+        for summary in self._containers.list_ours(project, names):
             with translate_sdk_errors(f"inspect {labelled_service(summary)}", ignore=[404]):  # removed meanwhile
                 environments[labelled_service(summary)] = container_environment(self._api.inspect_container(summary["Id"]))
         return {name: path for name in names if (path := find_kept_log(project, name, environments.get(name)))}
@@ -227,7 +269,7 @@ class DockerEngine(Engine):
 
         Raises: CommandFailed if the node does not run or does not answer, TimedOut, EnvironmentFault.
         """
-        summary = self._find_container(project, name)
+        summary = self._containers.find(project, name)
         if summary.get("State") == "paused":
             raise error_from_text("is paused", f"query {name}")
         container = str(summary["Id"])
@@ -239,7 +281,8 @@ class DockerEngine(Engine):
             if answer is not None:
                 self._has_direct_access = True
                 return answer
-            if self._has_direct_access:  # direct access works, so `docker exec` would fail too, only more slowly
+            sees_its_files = any(has_data_dir(service, inspected) for service in project.services if service.name == name)
+            if self._has_direct_access or sees_its_files:  # `docker exec` would fail too, only more slowly
                 raise CommandFailed(f"{name} does not respond: it is starting or stopping.", f"See {format_command('ps')}.")
         return ask_through_exec(
             lambda command: exec_in_container(self._api, container, name, command, b"", timeout), name, request
@@ -250,39 +293,19 @@ class DockerEngine(Engine):
         with translate_sdk_errors(f"{method} {name}"):
             getattr(self._api, method)(self._container_id(project, name), **options)
 
-    def _get_compose_hashes(self, project: ComposeProject, name: str) -> Sequence[str]:
-        """Return compose's hashes of a service. They are cached for each state of the file, since compose v1 takes a second."""
-        image = find_image(self._api, project.image) if project.services else None
-        key = project.name, project.file, (image or {}).get("Id"), *(service.config_hash for service in project.services)
-        if key not in self._compose_hashes:
-            self._compose_hashes[key] = compose_hashes(project)
-        return [hashes[name] for hashes in self._compose_hashes[key] if name in hashes]
-
-    def _list_all_containers(self, project: ComposeProject) -> Sequence[Mapping[str, Any]]:
-        """Return every container with the project's label, including those that are not ours."""
-        with translate_sdk_errors("list the containers"):
-            return list(self._api.containers(all=True, filters=labels.compose_filter(project)))
-
-    def _list_containers(self, project: ComposeProject, names: Sequence[str] | None = None) -> Sequence[Mapping[str, Any]]:
-        """Return our containers for these services (default: all), as the engine lists them."""
-        matching = [
-            summary for summary in self._list_all_containers(project) if names is None or labelled_service(summary) in names
-        ]
-        return [summary for summary in matching if labels.is_ours(project, summary) and not labels.is_oneoff(summary)]
-
-    def _find_container(self, project: ComposeProject, name: str) -> Mapping[str, Any]:
-        """Return a service's container, as listed by the engine; a running one if there are several."""
-        containers = self._list_containers(project, [name])
-        if not containers:
-            raise no_such_service_error(project, name)
-        return max(containers, key=lambda summary: (summary.get("State") in {"running", "paused"}, summary.get("Created", 0)))
+    def _find_compose_hashes(self, project: ComposeProject, name: str) -> Iterator[str]:
+        """Yield the hashes that the installed versions of Compose give a service."""
+        with self._hashes_lock:
+            if self._compose_hashes is None or self._compose_hashes.project != project:
+                self._compose_hashes = ComposeHashes(project)
+            return self._compose_hashes.find(name)
 
     def _container_id(self, project: ComposeProject, name: str) -> str:
-        return str(self._find_container(project, name)["Id"])
+        return str(self._containers.find(project, name)["Id"])
 
     def _check_name_conflict(self, project: ComposeProject) -> None:
         """Raise EnvironmentFault if a project with the same name runs from another directory."""
-        for summary in self._list_all_containers(project):
+        for summary in self._containers.list_labelled(project):
             other = labels.other_directory(project, summary.get("Labels") or {})
             if other is not None:
                 down = format_command("down", ProjectFlags(project.name))
@@ -291,9 +314,7 @@ class DockerEngine(Engine):
                     f"Give this one another name (-p NAME), or run {down} in that directory.",
                 )
 
-    def _create_and_start(self, request: dict[str, Any], name: str, service: str) -> None:
-        with translate_sdk_errors(f"create {service}"):
-            container = self._api.create_container_from_config(request, name)["Id"]
+    def _start_or_remove(self, container: str, service: str) -> None:
         try:
             with translate_sdk_errors(f"start {service}"):
                 self._api.start(container)

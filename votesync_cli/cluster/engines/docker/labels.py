@@ -7,10 +7,11 @@ left alone.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
+from node_runtime.file_system import is_same_path
 from votesync_cli.cluster.project.path_text import decode_path, encode_path
 from votesync_cli.cluster.project.services import ComposeProject, Service
 
@@ -86,7 +87,7 @@ def other_directory(project: ComposeProject, labels: Mapping[str, str]) -> Path 
     if not text or not Path(text).is_dir():
         return None
     directory = Path(text).resolve()
-    return None if directory == project.directory.resolve() else directory
+    return None if is_same_path(directory, project.directory) else directory
 
 
 def is_ours(project: ComposeProject, summary: Mapping[str, Any]) -> bool:
@@ -98,6 +99,26 @@ def is_ours(project: ComposeProject, summary: Mapping[str, Any]) -> bool:
         return ROLE in labels  # votesync started it while the service was still a node or a client
     is_in_file = labels.get(SERVICE) in {service.name for service in project.services}
     return ROLE in labels or is_in_file or "node_runtime" in str(summary.get("Command", "")).split()
+
+
+def has_own_labels(summary: Mapping[str, Any], image_labels: Mapping[str, str]) -> bool:
+    """Return whether Compose or votesync has labelled a container, which has not merely inherited the labels of its image.
+
+    An image that Compose has built names a project and a service. One from `docker commit` has all labels of a container.
+    """
+    labels = summary.get("Labels") or {}
+    return any(labels.get(name) != image_labels.get(name) for name in (COMPOSE_HASH, NUMBER, ONEOFF, ROLE))
+
+
+def choose_replica(summaries: Iterable[Mapping[str, Any]]) -> Mapping[str, Any]:
+    """Return the container that stands for a service: one that runs, then the one with the lowest number, then the newest."""
+
+    def rank(summary: Mapping[str, Any]) -> tuple[bool, int, int]:
+        number = str((summary.get("Labels") or {}).get(NUMBER, ""))
+        is_running = summary.get("State") in {"running", "paused"}
+        return is_running, -int(number) if number.isdecimal() else -1, summary.get("Created", 0)
+
+    return max(summaries, key=rank)
 
 
 def is_oneoff(summary: Mapping[str, Any]) -> bool:

@@ -12,8 +12,10 @@ from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
+from votesync_cli.cluster.engines.base import ACTIVE_STATES
 from votesync_cli.cluster.engines.docker import labels
 from votesync_cli.cluster.engines.docker.connection import open_api
+from votesync_cli.cluster.engines.docker.containers import ContainerFinder
 from votesync_cli.cluster.engines.docker.sdk_errors import GONE_STATUSES, translate_sdk_errors
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import EnvironmentFault
@@ -38,9 +40,8 @@ def set_partition(project: ComposeProject, sides: Sequence[Sequence[str]]) -> No
     """
     api, _ = open_api(_TIMEOUT)
     with contextlib.closing(api), ThreadPoolExecutor() as pool:
-        with translate_sdk_errors("list the containers"):
-            summaries = api.containers(filters={**labels.compose_filter(project)})
-        running = {labels.labelled_service(summary): summary for summary in summaries}
+        summaries = ContainerFinder(api).list_ours(project)
+        running = {labels.labelled_service(each): each for each in summaries if each["State"] in ACTIVE_STATES}
         groups = [[running[name] for name in side if name in running] for side in sides]
         tasks = []
         for group in groups:

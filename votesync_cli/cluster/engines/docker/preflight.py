@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from pathlib import Path
 
 from docker.api.client import APIClient
 from docker.errors import APIError, ImageNotFound
@@ -15,6 +16,7 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import EnvironmentFault
 
 _NO_IMAGE = "votesync-asks:whether-you-see-these-directories"
+_ARP_LIMIT = Path("/proc/sys/net/ipv4/neigh/default/gc_thresh3")
 _ROOT_USERS = {"", "0", "0:0", "root", "root:root"}
 
 
@@ -48,6 +50,25 @@ def check_mounts(api: APIClient, project: ComposeProject, *, is_snap: bool = Fal
                     f"Move the project below your home directory, {WITHOUT_DOCKER_HINT}.",
                 ) from None
             raise reason from None
+
+
+def describe_arp_shortage(project: ComposeProject, limit_file: Path = _ARP_LIMIT) -> str:
+    """Return a warning if this machine's ARP table is too small for the cluster, or "" if it is not or cannot be read.
+
+    All containers share that table. Each node needs an entry for each other node, and Linux allows 1,024 by default.
+    """
+    needed = len(project.nodes) * (len(project.nodes) - 1) + 2 * len(project.clients)
+    try:
+        limit = int(limit_file.read_text("ascii"))
+    except OSError:  # the file exists only in the machine's first network namespace
+        return ""
+    if needed <= limit:
+        return ""
+    return (
+        f"warning: This cluster needs about {needed:,} entries in the kernel's ARP table, which holds {limit:,}, so some nodes"
+        " may not reach each other. To enlarge it: sudo sysctl net.ipv4.neigh.default.gc_thresh2=8192"
+        " net.ipv4.neigh.default.gc_thresh3=16384"
+    )
 
 
 def plain_compose_warnings(project: ComposeProject, isolation: Isolation) -> Iterator[str]:

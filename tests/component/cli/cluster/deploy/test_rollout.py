@@ -282,12 +282,12 @@ def test_a_change_of_members_does_not_wait_for_a_node_that_has_ended(monkeypatch
     engine.kill(project, "cluster_sync_4")
     monkeypatch.setattr(membership, "_fetch_members", lambda *_: None)
     with pytest.raises(CommandFailed, match="cluster_sync_4 exited with exit code 137"):
-        membership.change_members(engine, project, run.deadline, lambda _: None, check=partial(run.check_alive, "node"))
+        membership.change_members(engine, project, run.poll(), lambda _: None, check=partial(run.check_alive, "node"))
 
 
 def test_a_replacement_that_was_interrupted_behind_the_removal_goes_on(monkeypatch, tmp_path):
     seen, retired = iter([members(0, 1), members(0, 1, 2)]), list[int]()
     monkeypatch.setattr(membership, "_fetch_members", lambda *_: next(seen))
     monkeypatch.setattr(membership, "_request_change", lambda *_: "")
-    membership.change_members(None, generated(tmp_path), time.monotonic() + 60, retired.append, lost=[2])
+    membership.change_members(None, generated(tmp_path), [None, None], retired.append, lost=[2])
     assert retired == [2]

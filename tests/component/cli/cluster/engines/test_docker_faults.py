@@ -180,7 +180,7 @@ def test_a_broken_connection_causes_no_traceback(fake, tmp_path):
 
 @pytest.mark.parametrize(("failures", "works"), [(0, True), (3, True), (1000, False)])
 def test_pause_is_retried_if_the_kernel_fails_to_freeze(fake, tmp_path, failures, works):
-    labels = {PROJECT: "toy", SERVICE: "cluster_sync_1", WORKING_DIR: str(tmp_path)}
+    labels = {"com.docker.compose.container-number": "1", PROJECT: "toy", SERVICE: "cluster_sync_1", WORKING_DIR: str(tmp_path)}
     fake.on("GET", "/containers/json", [{"Id": "c1", "State": "running", "Labels": labels}])
     answers = iter(range(failures))
 
@@ -234,7 +234,7 @@ def test_a_failed_build_leaves_no_unnamed_image(fake, tmp_path):
 
 
 def test_a_container_killed_by_the_oom_killer_is_recognized(fake, tmp_path):
-    labels = {PROJECT: "toy", SERVICE: "cluster_sync_1", WORKING_DIR: str(tmp_path)}
+    labels = {"com.docker.compose.container-number": "1", PROJECT: "toy", SERVICE: "cluster_sync_1", WORKING_DIR: str(tmp_path)}
     state = {"Status": "exited", "ExitCode": 137, "OOMKilled": True}
     config = {"Labels": labels, "Env": ["ID=0"], "Cmd": ["python", "-m", "node_runtime", "node"]}
     fake.on("GET", "/containers/json", [{"Id": "c1", "State": "exited", "Labels": labels}])

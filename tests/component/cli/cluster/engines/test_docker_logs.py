@@ -88,7 +88,12 @@ class Container:
         self.written = []
         self.state = "running"
         self.opened = queue.Queue()  # streams that follow; None ends one
-        self.labels = {labels.PROJECT: "toy", labels.SERVICE: name, labels.WORKING_DIR: str(directory)}
+        self.labels = {
+            labels.NUMBER: "1",
+            labels.PROJECT: "toy",
+            labels.SERVICE: name,
+            labels.WORKING_DIR: str(directory),
+        }
         fake.on("GET", f"/containers/{self.id}/json", self._inspect)
         fake.on("GET", f"/containers/{self.id}/logs", self._logs)
 

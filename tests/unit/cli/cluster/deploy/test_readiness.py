@@ -36,7 +36,7 @@ def test_one_node_alone_is_a_cluster():
         (status(None), "leader", "a leader"),
         (status(up=0), "majority", "n2 to reach a majority of the nodes"),
         (status(healthy=False, why="it recovers"), "health", "n2 to become healthy (it recovers)"),
-        (status(healthy=False), "health", "n2 to become healthy (no reason given)"),
+        (status(healthy=False), "health", "n2 to become healthy"),
         ({"leader": 1}, "majority", "n2 to reach a majority of the nodes"),
     ],
 )
@@ -54,7 +54,7 @@ def test_two_leaders_count_as_no_leader():
 def test_the_most_fundamental_obstacle_comes_first():
     reasons = unmet_conditions(nodes(status(healthy=False), status(None), None, status(None)))
     assert [one.condition for one in reasons] == ["answer", "leader", "health"]
-    assert reasons[0].reason == "no socket"
+    assert reasons[0].reason_suffix == " (no socket)"
 
 
 def test_only_the_first_of_many_nodes_are_named():

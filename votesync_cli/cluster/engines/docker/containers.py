@@ -1,0 +1,73 @@
+"""Finds the containers of a project on a Docker Engine. Each is a summary, as `GET /containers/json` returns it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from votesync_cli.cluster.engines.base import no_such_service_error
+from votesync_cli.cluster.engines.docker import labels
+from votesync_cli.cluster.engines.docker.image import find_image
+from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
+from votesync_cli.cluster.project.services import ComposeProject
+
+Summary = Mapping[str, Any]
+
+
+class ContainerFinder:
+    """The only place that decides which containers a command may act on."""
+
+    def __init__(self, api: Any) -> None:
+        self._api = api
+        self._image_labels: dict[str, Mapping[str, str]] = {}  # by the ID of the image
+
+    def list_labelled(self, project: ComposeProject, *more_labels: str) -> list[Summary]:
+        """Return every container that was created for a project of this name, including those that are not ours."""
+        with translate_sdk_errors("list the containers"):
+            summaries = self._api.containers(all=True, filters=labels.compose_filter(project, *more_labels))
+        return [summary for summary in summaries if labels.has_own_labels(summary, self._read_image_labels(summary))]
+
+    def list_ours(self, project: ComposeProject, names: Sequence[str] | None = None) -> list[Summary]:
+        """Return our containers for these services (default: all)."""
+        if names is not None and len(names) == 1:  # a list of all containers for each service would take quadratic time
+            summaries = self.list_labelled(project, f"{labels.SERVICE}={names[0]}")
+        else:
+            summaries = self.list_labelled(project)
+        matching = [summary for summary in summaries if names is None or labels.labelled_service(summary) in names]
+        return [summary for summary in matching if labels.is_ours(project, summary) and not labels.is_oneoff(summary)]
+
+    def list_by_service(self, project: ComposeProject) -> dict[str, list[Summary]]:
+        """Return our containers by the name of their service. After `docker compose up --scale`, a service has several."""
+        replicas: dict[str, list[Summary]] = {}
+        for summary in self.list_ours(project):
+            replicas.setdefault(labels.labelled_service(summary), []).append(summary)
+        return replicas
+
+    def list_on_network(self, network: str) -> list[Summary]:
+        """Return the containers of any project that are connected to a network, whether they run or not."""
+        with translate_sdk_errors("list the containers"):
+            return list(self._api.containers(all=True, filters={"network": network}))
+
+    def find(self, project: ComposeProject, name: str) -> Summary:
+        """Return the container of a service.
+
+        Raises: CommandFailed if it has none.
+        """
+        replicas = self.list_ours(project, [name])
+        if not replicas:
+            raise no_such_service_error(project, name)
+        return labels.choose_replica(replicas)
+
+    def _read_image_labels(self, summary: Summary) -> Mapping[str, str]:
+        image_id = summary.get("ImageID")
+        if not image_id:
+            return {}
+        if image_id not in self._image_labels:
+            image = find_image(self._api, image_id) or {}
+            self._image_labels[image_id] = (image.get("Config") or {}).get("Labels") or {}
+        return self._image_labels[image_id]
+
+
+def get_container_name(summary: Summary) -> str:
+    """Return the name that `docker ps` shows for a container."""
+    return str(summary["Names"][0]).lstrip("/")
