@@ -30,7 +30,14 @@ _FLUSH_S = 0.1  # how often the history is written
 
 
 class Ack(NamedTuple):
-    """Message `seq` is permanently in the file. `round` and `offset` are None if the node did not return them."""
+    """A node's confirmation that a message is permanently in the file.
+
+    Attributes:
+        seq: The number of the message in its session.
+        round: The round that holds the message, or None if the node did not name it.
+        offset: The position of the message in the file, or None if the node did not name it.
+        node: The id of the node that acknowledged the message.
+    """
 
     seq: int
     round: int | None
@@ -45,16 +52,25 @@ class OutcomeUnknownError(NodeError):
 class Client(AsyncDriver):
     """One session, for one event loop. Many tasks may append at once.
 
-    - `window`: the maximum number of unacknowledged messages. Further ones wait in `post`.
-    - `nodes`: the ids of the nodes at `addresses`, for nodes that do not tell theirs. The default is their positions.
-    - `last_seq`: the highest sequence number that the session has used. By default the nodes are asked; if another client then
-      takes the same number, even for the same text, one of them gets the error `conflict`.
-    - `match_time`: detect such a conflict also if `last_seq` is given. A message that is sent again must then keep its time.
-    - `invoked`: the highest sequence number that is already in the history.
-    - `silence_s`: how long a node may take to answer before the client tries the next one.
-    - `patience_s`: how long the client waits for the first node to start.
-    - `on_ack`: called for every acknowledgement.
-    - `cluster`: the cluster's name. A node of another cluster, which may have taken over an address, is not used.
+    Args:
+        addresses: The client ports of the nodes, in the order in which they are tried.
+        session: The writer's name in the file.
+        window: The maximum number of unacknowledged messages. Further messages wait in `post`.
+        history: Where to record what is sent, for `votesync verify`.
+        nodes: The ids of the nodes at `addresses`, for nodes that do not tell theirs. The default is their positions.
+        last_seq: The highest sequence number that the session has used. By default the nodes are asked; if another client
+            then takes the same number, even for the same text, one of them gets the error `conflict`.
+        match_time: Whether to detect such a conflict also if `last_seq` is given. A message that is sent again must then
+            keep its time.
+        invoked: The highest sequence number that is already in the history.
+        silence_s: How many seconds a node may take to answer before the client tries the next one.
+        patience_s: How many seconds the client waits for the first node to start.
+        on_ack: A function that is called with every acknowledgement.
+        cluster: The cluster's name. A node of another cluster, which may have taken over an address, is not used.
+        credentials: The TLS context and the token for a secured cluster.
+
+    Raises:
+        ClientProtocolError: The session name is invalid.
     """
 
     def __init__(
@@ -103,7 +119,7 @@ class Client(AsyncDriver):
 
     @classmethod
     def with_access(cls, access: Access, session: str, **options: Any) -> Client:
-        """Return a client for the cluster of a file from `votesync access`. `options` go to the constructor."""
+        """Return a client for `access`, which is a result of `read_access`. `session` and `options` go to the constructor."""
         nodes, addresses = zip(*access.nodes, strict=True)
         return cls(addresses, session, nodes=nodes, cluster=access.cluster, credentials=access.credentials, **options)
 
@@ -179,10 +195,20 @@ class Client(AsyncDriver):
         return unknown
 
     async def append(self, text: str, stamp: int | None = None, timeout: float | None = None) -> Ack:
-        """Send one message and wait for its ack. `stamp` is its time in microseconds (default: now).
+        """Send one message, and wait until it is in the file.
 
-        Raises: ClientProtocolError for a message that no node will accept; OutcomeUnknownError when `timeout` (seconds) passes
-        or the client is closed. After a timeout the client keeps resending the message until it is closed.
+        Args:
+            text: One line of at most 16 KiB.
+            stamp: The time of the message in Unix microseconds. The default is now.
+            timeout: How many seconds to wait. By default, there is no limit.
+
+        Returns:
+            The acknowledgement.
+
+        Raises:
+            ClientProtocolError: No node will accept the message.
+            OutcomeUnknownError: The time has run out, or the client was closed. After a timeout, the client keeps resending the
+                message until the client is closed.
         """
         future: asyncio.Future[Ack] = asyncio.get_running_loop().create_future()
         try:
@@ -193,9 +219,19 @@ class Client(AsyncDriver):
             raise OutcomeUnknownError(f"no ack in {timeout} s; the message may still be written") from None
 
     async def post(self, text: str, stamp: int | None = None, future: asyncio.Future[Ack] | None = None) -> int:
-        """Send one message without waiting for its ack, only for room in the window. Return its number.
+        """Send one message. Wait only for room in the window, not for the acknowledgement.
 
-        Raises: ClientProtocolError for a message that no node will accept; OutcomeUnknownError if the client is closed.
+        Args:
+            text: One line of at most 16 KiB.
+            stamp: The time of the message in Unix microseconds. The default is now.
+            future: A future that is given the acknowledgement or the error.
+
+        Returns:
+            The sequence number of the message.
+
+        Raises:
+            ClientProtocolError: No node will accept the message.
+            OutcomeUnknownError: The client is closed.
         """
         fault = find_text_problem(text)
         if fault is not None:
@@ -233,9 +269,11 @@ class Client(AsyncDriver):
         return None
 
     async def drain(self) -> None:
-        """Wait until everything is acknowledged.
+        """Wait until every message is acknowledged.
 
-        Raises: ClientProtocolError, OutcomeUnknownError.
+        Raises:
+            ClientProtocolError: A message was permanently refused.
+            OutcomeUnknownError: The client was closed first.
         """
         if self._session.error is not None:
             raise self._session.error
@@ -247,12 +285,12 @@ class Client(AsyncDriver):
     # --- the driver ---
 
     def linked(self, link: Link, last_seq: int = 0) -> None:
-        """Resend all unacknowledged messages on a link whose node has answered `hello` with `last_seq`."""
+        """Resend all unacknowledged messages on `link`, a connection whose node has answered `hello` with `last_seq`."""
         self._session.start_sending(link, HelloReply(last_seq))
         self._pump_soon()
 
     def heard(self, link: Link, reply: dict[str, Any]) -> None:
-        """Process one reply of a node."""
+        """Process one `reply` that a node has sent on the connection `link`. The client calls this method itself."""
         session_state = self._session
         for message in session_state.receive(link, reply, time.monotonic()):
             ack = Ack(message.seq, message.round, message.offset, link.node)

@@ -26,7 +26,7 @@ _CLUSTER = re.compile(r"[a-z0-9][a-z0-9_-]{0,62}\Z")
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """A host name or address and a TCP port."""
+    """A TCP `port` on a `host`, which is a name or an IP address."""
 
     host: str
     port: int
@@ -38,9 +38,10 @@ class Address:
 
     @classmethod
     def parse(cls, text: str) -> Address:
-        """Read `host:port`.
+        """Return the address that `text` gives as `host:port`.
 
-        Raises: ValueError.
+        Raises:
+            ValueError: The text is not such an address.
         """
         host, _, port = text.rpartition(":")
         if len(text) > 255 or not _HOST.match(host) or not port.isdigit() or not 0 < int(port) < 65536:
@@ -387,14 +388,25 @@ HISTORY_VERSION = 1  # of the format of the histories in it
 class LoadConfig:
     """The configuration of a client that generates load.
 
-    `rate` is in messages per second; 0 means as fast as they are acknowledged. `Cluster.load` sets `messages` to None to
-    send until it is stopped. `is_rate_default` means that the rate comes from WATCH_RATE instead of RATE: it only keeps the
-    cluster slow enough to watch, and is lifted when someone waits for the client to finish. It begins together with the
-    others if it knows how many `clients` there are.
+    Attributes:
+        id: The id of the client, counted from 0.
+        nodes: The id and the address of each node, in the order in which the client tries them.
+        session: The client's name in the file.
+        shared_dir: The directory of the shared file. The client keeps its history below it.
+        messages: How many messages to send. With None, the client sends until it is stopped.
+        rate: How many messages to send per second; 0 means as fast as they are acknowledged.
+        in_flight: How many messages may be unacknowledged at a time.
+        text: The text of each message. `{seq}` is replaced by the number of the message.
+        timeout: After how many seconds a client process gives up, or None for no limit.
+        cluster: The name of the cluster. Nodes of another cluster are not used.
+        is_rate_default: Whether the rate comes from WATCH_RATE instead of RATE. Such a rate only keeps the cluster slow
+            enough to watch, and is lifted when someone waits for the client to finish.
+        clients: How many clients begin together, including this one.
+        text_logs: Whether the client prints sentences instead of JSON.
     """
 
     id: int
-    nodes: tuple[tuple[NodeId, Address], ...]  # in the order in which the client tries them
+    nodes: tuple[tuple[NodeId, Address], ...]
     session: str
     shared_dir: str = "/shared"
     messages: int | None = 50
@@ -419,9 +431,10 @@ class LoadConfig:
 
     @classmethod
     def from_env(cls, env: Mapping[str, str]) -> LoadConfig:
-        """Read the configuration from environment variables.
+        """Return the configuration that the environment variables in `env` describe.
 
-        Raises: ConfigError with the variable, its value and what is expected.
+        Raises:
+            ConfigError: A variable is invalid. The error names the variable, its value and what is expected.
         """
         client_id = int(_read_number(env, "ID", None, 0, MAX_NODES - 1, whole=True))
         session = env.get("SESSION") or str(client_id)
