@@ -11,6 +11,7 @@ import asyncio
 import os
 from collections.abc import Callable, Iterable
 
+from node_runtime import platform
 from node_runtime.backend import Backend
 from node_runtime.clock import Clock
 from node_runtime.core.consensus import Core
@@ -97,6 +98,7 @@ class Node:
             cluster=self._config.cluster,
             nodes=len(state.voters),
             pid=os.getpid(),
+            boot=platform.boot_id() or "",
             last=state.log.last.index,
             writer=state.policy.name.lower(),
             decided=state.log.decided,

@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from node_runtime.client.history import now_mono, read_events
+from node_runtime.client.history import boot_id, now_mono, read_events
 from votesync_cli.chaos.results import Counts, Outcome, TimelineRow
 from votesync_cli.cluster.deploy.readiness import unmet_conditions
 from votesync_cli.cluster.engines.base import Engine, NodeStatus
@@ -73,7 +73,7 @@ class ClientTraffic:
 def _clock_shift(begin: Mapping[str, Any], local_zero: int) -> int:
     """Return the microseconds to add to a client's monotonic times, to get those of a clock with this Unix zero."""
     match begin:
-        case {"ts": int(ts) | float(ts), "mono": int(mono)}:
+        case {"ts": int(ts) | float(ts), "mono": int(mono)} if begin.get("boot") != boot_id():
             return clock_offset(int(ts * 1e6) - mono, local_zero)
     return 0
 
@@ -152,11 +152,26 @@ def count_activity(traffic: ClientTraffic, outcomes: Sequence[Outcome], logs: Se
     )
 
 
-def vote_events(lines: Iterable[bytes], since: float) -> list[tuple[Event, str]]:
-    """Return the nodes' events since a Unix time, each with its line. Their times are corrected for skewed clocks."""
+def vote_events(lines: Iterable[bytes], since: float, local_zero: int) -> list[tuple[Event, str]]:
+    """Return the nodes' events since a Unix time, each with its line. Their times are corrected for skewed clocks.
+
+    Events of this machine are dated by its monotonic clock, which showed 0 at `local_zero`, since its wall clock may be set.
+    """
     reader = LogReader()
-    events = ((reader.read(line), line) for line in lines)
-    return [(event, line.decode()) for event, line in events if event is not None and event.ts >= since]
+    local_boot = boot_id()
+    is_local: dict[int, bool] = {}  # by node
+    events = []
+    for line in lines:
+        event = reader.read(line)
+        if event is None:
+            continue
+        if isinstance(event, Start):
+            is_local[event.node] = event.boot == local_boot
+        if is_local.get(event.node):
+            event.ts = (local_zero + event.mono) / 1e6
+        if event.ts >= since:
+            events.append((event, line.decode()))
+    return events
 
 
 def timeline_rows(

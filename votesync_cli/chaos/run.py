@@ -25,6 +25,7 @@ from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import Interrupted, VotesyncError
+from votesync_cli.evidence.votelog.clocks import measure_zero
 from votesync_cli.progress import print_progress
 
 _CHECK_INTERVAL_S = 3.0  # between two checks for services that have ended
@@ -56,6 +57,11 @@ class ChaosRun:
     start_errors: dict[str, str] = field(default_factory=dict)
     _down: dict[str, str] = field(default_factory=dict)  # by service: "start" or "unpause", which restores it
     _active: dict[int, _ActiveFault] = field(default_factory=dict)  # by number
+    clock_zero: int = field(default_factory=lambda: measure_zero(time.time(), now_mono()))
+
+    def read_time(self) -> float:
+        """Return the Unix time as if nobody had set the clock since this run was created."""
+        return (self.clock_zero + now_mono()) / 1e6
 
     def execute(self) -> None:
         """Inject all faults at their times. All are undone even after Ctrl-C, a `timeout` or a closed terminal.
@@ -111,7 +117,7 @@ class ChaosRun:
                 else:
                     self._skip(fault, "the target is already down")
                 return
-            self._active[fault.number] = _ActiveFault(targets, time.time(), now_mono())
+            self._active[fault.number] = _ActiveFault(targets, self.read_time(), now_mono())
             self._inject(fault, targets)
         except VotesyncError as error:
             self._active.pop(fault.number, None)
@@ -182,10 +188,10 @@ class ChaosRun:
     def _record_end(self, number: int) -> None:
         targets, begun, mono = self._active.pop(number)
         nodes = tuple(service.id for service in targets)
-        self._record(Outcome(number, self.plan[number - 1].text, nodes, begun, time.time(), (mono, now_mono())))
+        self._record(Outcome(number, self.plan[number - 1].text, nodes, begun, self.read_time(), (mono, now_mono())))
 
     def _skip(self, fault: PlannedFault, reason: str) -> None:
-        now = time.time()
+        now = self.read_time()
         mono = now_mono()
         print_progress(f"{fault.at:7.2f} s  {fault.text} skipped: {reason}")
         self._record(Outcome(fault.number, fault.text, (), now, now, (mono, mono), reason))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import secrets
-import time
 from collections.abc import Sequence
 from dataclasses import asdict
 from datetime import UTC, datetime
@@ -168,15 +167,15 @@ def _run_chaos(
     print_progress(_render_text([schedule_table(steps)]).rstrip())
     engine.fetch_files(project)
     traffic = evaluation.ClientTraffic.begin(project)
-    since = time.time()
     run = ChaosRun(engine, project, steps, record / "deeds.jsonl")
+    since = run.read_time()
     run.execute()
     print_progress("All faults are healed. Waiting for the nodes to write everything.")
     undrained = evaluation.wait_for_recovery(engine, project, traffic, drain_timeout)
     print_progress(f"The clients are stopped, the nodes keep running. {format_command('up')} restarts the clients.")
     run_evidence = RunEvidence.from_project(project, engine, wait_seconds=RESPONSE_TIMEOUT_S)
     report = _verify(run_evidence)
-    logs = evaluation.vote_events(run_evidence.logs.lines_by_node(), since)
+    logs = evaluation.vote_events(run_evidence.logs.lines_by_node(), since, run.clock_zero)
     violations = list(run.unexpected_exits.values())
     if not run.start_errors:  # a cluster with nodes missing cannot be expected to drain
         violations += undrained

@@ -84,7 +84,7 @@ def compute_report(run_evidence: RunEvidence) -> RunReport:
             "Nothing to report: there is no output.txt, no client history and no vote log.",
             f"Start a cluster with {format_command('up')}, or name a recorded run with --run.",
         )
-    client_stats = summarize_clients(histories, recording.base) if histories else None
+    client_stats = summarize_clients(histories, recording.base, recording.clocks) if histories else None
     order = OrderReader(histories, client_stats.sends if client_stats else {})
     file = project_files.relative_to_cwd(run_evidence.file)  # a relative path, since the report is read on other machines
     verdict = None
@@ -100,7 +100,7 @@ def compute_report(run_evidence: RunEvidence) -> RunReport:
     verdict_rows = verdict.to_json() if verdict else ()
     violations = locate_violations(scan.round_spans, scan.rounds_by_offset, verdict_rows, run_evidence.file_lines())
     fairness = order.result() if run_evidence.size else None
-    actions = run_evidence.manual_actions()
+    actions = run_evidence.manual_actions(recording.clocks)
     material = ReportEvidence(index, scan, actions, client_stats, verdict, violations, fairness, run_evidence.logs.has_links)
     return build_report(run_evidence.title, material, tuple(_report_notes(run_evidence, recording, client_stats)))
 

@@ -96,6 +96,13 @@ class Section:
     is_numbered: bool = False
 
 
+class ClockZero(NamedTuple):
+    """The Unix time at which a monotonic clock showed 0, according to one `begin`. `boot` is the clock's name, or empty."""
+
+    boot: str
+    microseconds: int
+
+
 class SessionHistory:
     """The messages of one session, as columns. Index 0 is the message with the sequence number `first`.
 
@@ -116,9 +123,7 @@ class SessionHistory:
         self.versions: dict[int, list[MessageVersion]] = {}  # by index, if there are several; an answer refers to the last one
         self.holes: set[int] = set()  # indexes without an `invoke`
         self.resends: set[Resend] = set()
-        self.clock_zeros: list[
-            tuple[int, int]
-        ] = []  # for each clock: the first index that uses it, and the Unix time of its zero
+        self.clock_zeros: list[tuple[int, ClockZero]] = []  # each with the first index that uses its clock
         self.highest_acked = 0  # the file must have at least this many blocks of the session
         self.is_exclusive = False  # no other client writes under this name
         self._last_seq_at_done: int | None = None
@@ -213,8 +218,8 @@ class SessionHistory:
         self._invoked_again.clear()
         self._clock = section.clock
 
-    def on_begin(self, first: int, clock: int, zero: int | None, ts: float) -> None:
-        """Record that a batch starts or continues. `zero` is the Unix time in microseconds of its clock's zero, if known."""
+    def on_begin(self, first: int, clock: int, zero: ClockZero | None, ts: float) -> None:
+        """Record that a batch starts or continues."""
         self._batch_start = max(self._batch_start, first)
         self._last_begin_ts = max(self._last_begin_ts, ts)
         is_same_clock = self.clock_zeros and self.clocks and self.clocks[-1] == clock
@@ -475,7 +480,7 @@ class Histories:
         mono = event.get("mono")
         zero = None
         if isinstance(ts, int | float) and isfinite(ts) and isinstance(mono, int):
-            zero = int(ts * 1e6) - mono
+            zero = ClockZero(str(boot or ""), int(ts * 1e6) - mono)
         session = self._enter_session(name, first)
         session.on_begin(first, clock, zero, _read_ts(event))
         session.is_exclusive |= event.get("exclusive") is True and self._section.is_numbered

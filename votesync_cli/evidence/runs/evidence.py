@@ -28,6 +28,7 @@ from votesync_cli.evidence.runs.logs import LINKS_LOG, ClusterLogs, LogFiles, re
 from votesync_cli.evidence.runs.lost_votes import explain_lost_votes
 from votesync_cli.evidence.runs.sharing import unshare_files
 from votesync_cli.evidence.runs.verdicts import RunVerdict, hash_checked_bytes, read_verdict, write_verdict
+from votesync_cli.evidence.votelog.clocks import Clocks
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.recording import ManualAction, find_downtimes, parse_manual_actions
 from votesync_cli.global_options import GlobalOptions
@@ -261,7 +262,7 @@ class RunEvidence:
         index = VoteLogIndex(chain(self.earlier_lines() if with_earlier_runs else (), self._vote_lines(since)))
         outline = index.read_outline()
         if outline.events and not self.overrides.votes:  # other logs may be those of another run
-            index.paused = find_downtimes(self.manual_actions(), outline.base, outline.events[-1].t)
+            index.paused = find_downtimes(self.manual_actions(outline.clocks), outline.base, outline.events[-1].t)
         return index
 
     def history_lines(self) -> Iterator[Iterator[bytes]]:
@@ -281,11 +282,11 @@ class RunEvidence:
         """Yield the lines of the file, if there is one."""
         return read_file_lines(self.file) if self.file.is_file() else iter(())
 
-    def manual_actions(self) -> list[ManualAction]:
+    def manual_actions(self, clocks: Clocks) -> list[ManualAction]:
         """Return the commands that were run on the nodes, such as `kill` and `pause`."""
         run_dir = self.run.path if self.run else self.directory
         if run_dir:
-            return parse_manual_actions(read_file_lines(*files_in(run_dir / store.MANUAL_ACTIONS)))
+            return parse_manual_actions(read_file_lines(*files_in(run_dir / store.MANUAL_ACTIONS)), clocks)
         return []
 
     def saved_verdict(self) -> list[dict[str, Any]]:

@@ -40,7 +40,8 @@ def start_of_last_rounds(engine: Engine, project: ComposeProject, rounds: int) -
             return [read_last_lines(path, count) for path in kept]
         return [last_lines(engine, project, node.name, count) for node in project.nodes]
 
-    return find_start_of_last_rounds(rounds, read_ends) or 0.0
+    # If the clock was set back since those rounds, a reader that started at their time would skip all new lines.
+    return min(find_start_of_last_rounds(rounds, read_ends) or 0.0, time.time())
 
 
 def observe_processes(engine: Engine, project: ComposeProject, known_nodes: Iterable[int]) -> dict[int, ProcessState]:

@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 
 from node_runtime.client.history import now_mono
 from node_runtime.file_system import remove_tree
-from node_runtime.platform import sync_path
+from node_runtime.platform import boot_id, sync_path
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project import project_files
@@ -176,7 +176,7 @@ def record_chaos(project: ComposeProject, record: Path) -> None:
 def record_manual_action(project: ComposeProject, command: str, target: str) -> None:
     """Add a manual fault or repair to the open run."""
     if run := store.current_run(project):
-        row = {"ts": round(time.time(), 3), "mono": now_mono(), "verb": command, "what": target}
+        row = {"ts": round(time.time(), 3), "mono": now_mono(), "verb": command, "what": target, "boot": boot_id()}
         path = run.path / store.MANUAL_ACTIONS
         with store.warn_on_failure("this is not recorded"):
             project_files.separate_file(path)

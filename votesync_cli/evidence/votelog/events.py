@@ -1,6 +1,6 @@
 """Reads lines of the vote log as the events of `node_runtime.protocol.events`, for all displays. Does no I/O.
 
-Timestamps are corrected for `fault skew`, and never decrease within a log.
+Timestamps are corrected for `fault skew`, and decrease within a log only if the clock was set back by seconds.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from votesync_cli.errors import check_format
 
 CLUSTER_EVENT_KINDS = frozenset(kind for kind, event_type in EVENT_TYPES.items() if issubclass(event_type, ClusterEvent))
 _RULE_KINDS = ("fault", "heal")  # their rule has a parser of its own, so these rare lines are left to `_decode_leniently`
+_MAX_HELD_SECONDS = 2.0  # after a longer step back, holding the time would freeze every display of it for as long
 
 
 class _Name(msgspec.Struct, gc=False):
@@ -125,7 +126,7 @@ class LogReader:
             log.skew = self._faults.find_skew(event.node)
         event.ts -= log.skew
         # The clock may jump back at these two if a skew began before the part of the log that is read.
-        if event.ts < log.ts and not isinstance(event, Start | Heal):
+        if 0 < log.ts - event.ts < _MAX_HELD_SECONDS and not isinstance(event, Start | Heal):
             event.ts = log.ts
         log.ts = event.ts
         log.position = event.position_after

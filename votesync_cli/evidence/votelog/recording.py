@@ -1,7 +1,7 @@
 """The vote logs and client histories of a finished run on one time axis. Does no I/O.
 
 The axis is CLOCK_MONOTONIC in microseconds, which all processes and containers on a machine share until it reboots. What was
-logged on another machine or after a reboot is placed by its wall clock, and counted in `wall_clock_events`.
+logged on another machine or after a reboot is shifted by the difference of the `clocks`, and counted in `wall_clock_events`.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 from node_runtime.protocol.config import HISTORY_VERSION
 from votesync_cli.cluster.project.spec import parse_node_service_name
 from votesync_cli.errors import check_format
+from votesync_cli.evidence.votelog.clocks import Clocks, measure_zero
 from votesync_cli.evidence.votelog.custom_run import CustomRun
 from votesync_cli.evidence.votelog.events import Ballot, Event, LogReader, Members, Start
 from votesync_cli.evidence.votelog.rounds import RoundTrace, RoundView, assemble_rounds
@@ -68,6 +69,7 @@ class Recording:
     rounds: list[RoundView] = field(default_factory=list)
     members: Sequence[int] = ()  # nodes that count even if they logged nothing
     custom: CustomRun | None = None  # what there is instead of votes, for nodes that log none
+    clocks: Clocks = field(default_factory=Clocks, compare=False)
 
     @property
     def nodes(self) -> tuple[int, ...]:
@@ -134,10 +136,7 @@ def build_recording(events: Sequence[Event], base: int | None = None, members: S
     recording = Recording(members=members)
     if events:
         recording.base = find_clock_base(events) if base is None else base
-        newest = max(event.position_before.cluster for event in events)
-        recording.events = _align_events(
-            [event for event in events if event.position_before.cluster == newest], recording.base, recording
-        )
+        recording.events = _align_events(events, recording.base, recording)
         recording.rounds, recording.traces = assemble_rounds(recording.events)
     return recording
 
@@ -152,25 +151,23 @@ def clock_offset(clock_start: int, base: int | None) -> int:
 def find_clock_base(events: Sequence[Event]) -> int:
     """Return the start of the clock that most nodes share, in Unix microseconds."""
     starts = [event for event in events if isinstance(event, Start)]
-    bases = sorted(int(event.ts * 1e6) - event.t for event in starts or events)
+    bases = sorted(map(Clocks().find_event_zero, starts or events))
     return bases[len(bases) // 2]
 
 
 def _align_events(events: Sequence[Event], base: int, recording: Recording) -> list[Event]:
-    """Place the events on the axis, keeping each node's events in order."""
-    shares_clock: dict[int, bool] = {}  # whether the running process of a node shares the axis' clock
+    """Place the events of the newest cluster on the axis, keeping each node's events in order."""
+    newest = max(event.position_before.cluster for event in events)
     latest: dict[int, int] = {}
     aligned = []
     for event in events:
         node = event.node
-        wall_time = int(event.ts * 1e6) - base
-        if isinstance(event, Start) or node not in shares_clock:
-            shares_clock[node] = abs(wall_time - event.t) < MAX_CLOCK_DRIFT_US
-        if shares_clock[node]:
-            t = event.t
-        else:
-            t = wall_time
+        shift = clock_offset(recording.clocks.find_event_zero(event), base)
+        if event.position_before.cluster != newest:
+            continue
+        if shift:
             recording.wall_clock_events += 1
+        t = event.t + shift
         t = latest[node] = max(t, latest.get(node, t))
         aligned.append(event if t == event.t else event.copy_with(t=t))
     return sorted(aligned, key=attrgetter("t"))
@@ -187,7 +184,9 @@ def _read_history(lines: Iterable[bytes], recording: Recording) -> None:
             continue
         if event.get("event") == "begin":
             ts = event.get("ts")
-            shift = clock_offset(int(ts * 1e6) - mono, recording.base) if isinstance(ts, int | float) else 0
+            shift = 0
+            if isinstance(ts, int | float):
+                shift = clock_offset(recording.clocks.find_zero(event.get("boot"), measure_zero(ts, mono)), recording.base)
             continue
         is_message_event = _add_history_event(event, mono + shift, recording.sent)
         if is_message_event and shift:
@@ -242,16 +241,21 @@ class ManualAction(NamedTuple):
 
     def time_on_axis(self, base: int | None) -> int:
         """Return its time on the axis that starts at `base`."""
-        return self.t + clock_offset(int(self.ts * 1e6) - self.t, base)
+        return self.t + clock_offset(measure_zero(self.ts, self.t), base)
 
 
-def parse_manual_actions(lines: Iterable[bytes]) -> list[ManualAction]:
-    """Parse the manual actions of a run. Faults on links and clocks are skipped because the nodes log them."""
+def parse_manual_actions(lines: Iterable[bytes], clocks: Clocks | None = None) -> list[ManualAction]:
+    """Parse the manual actions of a run. Faults on links and clocks are skipped because the nodes log them.
+
+    Each `ts` is what the wall clock would have shown if it had not been set since `clocks` first saw that boot.
+    """
+    clocks = clocks or Clocks()
     actions = []
     for row in parse_json_lines(lines):
         match row:
             case {"ts": float(ts) | int(ts), "mono": int(t), "verb": str(command), "what": str(target)} if command != "fault":
-                actions.append(ManualAction(t, float(ts), command, target))
+                zero = clocks.find_zero(row.get("boot"), measure_zero(ts, t))
+                actions.append(ManualAction(t, (zero + t) / 1e6, command, target))
     return actions
 
 

@@ -51,6 +51,7 @@ class _NodeProgress:
     position: LogPosition = LogPosition()  # noqa: RUF009 - a tuple
     phase: int = _ELECTION
     is_silent: bool = False
+    boot: str = ""  # names the monotonic clock of its process; empty if its `start` was not read
 
 
 class _PendingEvent(NamedTuple):
@@ -58,6 +59,7 @@ class _PendingEvent(NamedTuple):
 
     phase: int
     event: ClusterEvent
+    boot: str
 
 
 class VoteStream:
@@ -124,13 +126,15 @@ class VoteStream:
             self._flush(self._ready)
             self._rounds = RoundAssembler()
         node = self._nodes.setdefault(event.node, _NodeProgress())
+        if isinstance(event, Start):
+            node.boot = event.boot
         if (event.position_before.cluster, event.position_before.term) > (node.position.cluster, node.position.term):
             node.phase = _ELECTION
         if isinstance(event, ClusterEvent):
             if isinstance(event, Leader | Follow):
                 node.phase = _LEADER_KNOWN
             phase = _ELECTED if isinstance(event, Leader) else node.phase
-            self._pending.append(_PendingEvent(phase, event))
+            self._pending.append(_PendingEvent(phase, event, node.boot))
         self._rounds.add_event(event)
         node.position = event.position_after
         node.is_silent = False
@@ -194,15 +198,16 @@ def _sort_events(due: list[_PendingEvent]) -> list[_PendingEvent]:
     What a node logged before it voted for a leader comes before that leader's election, and what it logged once it knew the
     leader (or a later term) comes after it. The order within each log is kept.
     """
+    times = _find_ascending_times(due)
     leaders = [pending.event for pending in due if isinstance(pending.event, Leader)]
     elections: dict[int, tuple[float, tuple[int, ...]]] = {}  # the time and the voters, by term
     latest = 0.0
     for leader in sorted(leaders, key=lambda leader: leader.term):
-        latest = max(latest, leader.ts)
+        latest = max(latest, times[leader.node, leader.seq])
         elections[leader.term] = (latest, leader.votes)
 
     def sort_key(pending: _PendingEvent) -> tuple[float, int, int, int, int]:
-        phase, event = pending
+        phase, event, _ = pending
         not_before = 0.0
         not_after = math.inf
         for term, (elected_at, voters) in elections.items():
@@ -210,7 +215,21 @@ def _sort_events(due: list[_PendingEvent]) -> list[_PendingEvent]:
                 not_before = max(not_before, elected_at)
             elif event.node in voters:
                 not_after = min(not_after, elected_at)
-        ts = min(max(event.ts, not_before), not_after)
+        ts = min(max(times[event.node, event.seq], not_before), not_after)
         return (ts, event.term, phase, event.node, event.seq)
 
     return sorted(due, key=sort_key)
+
+
+def _find_ascending_times(due: list[_PendingEvent]) -> dict[tuple[int, int], float]:
+    """Return a time for each event, by its node and `seq`, that never decreases within a log.
+
+    The wall clock may have been set, so it is used only if the events are not known to share a monotonic clock.
+    """
+    is_one_boot = all(pending.boot and pending.boot == due[0].boot for pending in due)
+    times = {}
+    latest: dict[int, float] = {}  # by node
+    for _, event, _ in due:
+        latest[event.node] = max(latest.get(event.node, 0.0), event.mono if is_one_boot else event.ts)
+        times[event.node, event.seq] = latest[event.node]
+    return times

@@ -30,6 +30,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from operator import attrgetter
 from typing import Any, NamedTuple
 
+from votesync_cli.evidence.votelog.clocks import Clocks, measure_zero
 from votesync_cli.evidence.votelog.cluster_state import ClusterState, ProcessState
 from votesync_cli.evidence.votelog.events import Election, Event, Members, PeerDown, RoundEvent, Start, State, Vote, Written
 from votesync_cli.evidence.votelog.recording import ManualAction, Recording, build_recording, clock_offset, find_downtimes
@@ -89,7 +90,7 @@ class RoundFeed:
         self._read_messages = read_messages
         self._base: int | None = None  # when the axis begins, in Unix microseconds
         self._first_read_at = math.inf  # when the first event was read
-        self._shifts: dict[int, int] = {}  # from the clock of each node to the axis
+        self.clocks = Clocks()
         self._held: list[tuple[float, Item]] = []  # not shown yet, each with the time at which its wait ends
         self._new_items: list[Item] = []  # not passed to the builder yet
         self._crashes: set[ProcessChange] = set()
@@ -114,9 +115,8 @@ class RoundFeed:
 
     def add_event(self, event: Event, *, is_shown: bool = True) -> None:
         """Add an event; those of a node come in order. A round that is not shown gets no row, but counts for the state."""
-        if isinstance(event, Start) or event.node not in self._shifts:
-            self._shifts[event.node] = self._find_shift(event.t, event.ts)
-        event.t += self._shifts[event.node]
+        event.t += self._find_shift(self.clocks.find_event_zero(event))
+        event.ts = ((self._base or 0) + event.t) / 1e6  # so that `build_recording` does not shift it again
         self._first_read_at = min(self._first_read_at, event.read_at)
         self._held.append((event.read_at + (SETTLE_SECONDS if isinstance(event, Written) else MAX_WAIT), event))
         self._new_items.append(event)
@@ -145,7 +145,7 @@ class RoundFeed:
 
     def record_processes(self, processes: Mapping[int, ProcessState], t: int, ts: float, now: float) -> None:
         """Record the state of processes at `t`, in microseconds of this machine's monotonic clock. `ts` is its Unix time."""
-        t += self._find_shift(t, ts)
+        t += self._find_shift(measure_zero(ts, t))
         for node, process in processes.items():
             self.lane_count = max(self.lane_count, node + 1)
             change = ProcessChange(t, node, process)
@@ -154,7 +154,7 @@ class RoundFeed:
 
     def show_exchanges(self, since: float, t: int, ts: float) -> ExchangeFeed:
         """Show custom nodes that log no votes, from `since` on. That and `ts` are Unix seconds; `t` is `ts` on the axis."""
-        origin = self._begin_at(t + self._find_shift(t, ts) - round((ts - since) * 1e6))
+        origin = self._begin_at(t + self._find_shift(measure_zero(ts, t)) - round((ts - since) * 1e6))
         self.exchanges = ExchangeFeed((self._base or 0) + origin)
         self.diagram.has_votes = False
         self.builder.add(ProcessChange(origin - 1, node, "running") for node in range(self.lane_count))
@@ -189,8 +189,7 @@ class RoundFeed:
         diagram = draw_rounds(recording, {number: trace}, self.origin, recording.events[-1].t)
         return build_round_rows(diagram, {number: _read_round_messages(trace, read_messages)})
 
-    def _find_shift(self, t: int, ts: float) -> int:
-        clock_start = int(ts * 1e6) - t
+    def _find_shift(self, clock_start: int) -> int:
         if self._base is None:
             self._base = clock_start
         return clock_offset(clock_start, self._base)

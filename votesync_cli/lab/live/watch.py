@@ -27,6 +27,7 @@ from votesync_cli.evidence.runs.following import (
     read_file_stamp,
     start_of_last_rounds,
 )
+from votesync_cli.evidence.votelog.clocks import measure_zero
 from votesync_cli.evidence.votelog.events import Fault, Heal, LogReader, PeerDown, RoundEvent, Start
 from votesync_cli.evidence.votelog.recording import parse_manual_actions
 from votesync_cli.evidence.votelog.sampling import mentions_round
@@ -155,7 +156,7 @@ class ClusterWatcher(threading.Thread):
         stamp = read_file_stamp(path)
         if stamp != self._actions_stamp:
             with contextlib.suppress(OSError):  # a run moves when it ends
-                self.feed.set_manual_actions(parse_manual_actions(path.read_bytes().splitlines()), now)
+                self.feed.set_manual_actions(parse_manual_actions(path.read_bytes().splitlines(), self.feed.clocks), now)
             self._actions_stamp = stamp
             self._observe_at = now
 
@@ -163,7 +164,7 @@ class ClusterWatcher(threading.Thread):
         """Record which nodes are running."""
         self._observe_at = now + OBSERVE_SECONDS
         start_mono = now_mono()
-        start_wall = time.time()
+        zero = self.feed.clocks.find_zero(platform.boot_id(), measure_zero(time.time(), start_mono))
         try:
             processes = observe_processes(self._engine, self.project, self.feed.state.nodes)
         except VotesyncError as error:
@@ -173,8 +174,9 @@ class ClusterWatcher(threading.Thread):
         # Running nodes are dated before the query and the others after it, so that no event in between contradicts them.
         running = {node: process for node, process in processes.items() if process == "running"}
         others = {node: process for node, process in processes.items() if process != "running"}
-        self.feed.record_processes(running, start_mono, start_wall, time.monotonic())
-        self.feed.record_processes(others, now_mono(), time.time(), time.monotonic())
+        self.feed.record_processes(running, start_mono, (zero + start_mono) / 1e6, time.monotonic())
+        end_mono = now_mono()
+        self.feed.record_processes(others, end_mono, (zero + end_mono) / 1e6, time.monotonic())
 
     def _report_problem(self, problem: str) -> None:
         if problem != self._problem:

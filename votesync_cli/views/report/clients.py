@@ -12,6 +12,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from votesync_cli.evidence.votelog.clocks import Clocks
 from votesync_cli.evidence.votelog.recording import clock_offset, session_sort_key
 from votesync_cli.verify.history import NEVER, Histories, SessionHistory
 from votesync_cli.verify.reader import BlockBatch
@@ -55,15 +56,17 @@ class ClientSummary:
         return min(starts, default=None)
 
 
-def summarize_clients(histories: Histories, base: int | None) -> ClientSummary:
+def summarize_clients(histories: Histories, base: int | None, clocks: Clocks | None = None) -> ClientSummary:
     """Summarize the histories. `base` is the start of the time axis, by default that of the first clock."""
     result = ClientSummary()
+    clocks = clocks or Clocks()
     if base is None:
-        base = next((history.clock_zeros[0][1] for history in histories.sessions.values() if history.clock_zeros), 0)
+        zeros = (zero for history in histories.sessions.values() for _, zero in history.clock_zeros)
+        base = next((clocks.find_zero(*zero) for zero in zeros), 0)
     for name, history in sorted(
         histories.sessions.items(), key=lambda item: session_sort_key(item[0].decode(errors="replace"))
     ):
-        shifts = [(index, clock_offset(zero, base)) for index, zero in history.clock_zeros]
+        shifts = [(index, clock_offset(clocks.find_zero(*zero), base)) for index, zero in history.clock_zeros]
         sends = _shift_times(history.invoked, shifts)
         result.sends[name] = sends
         waits = array("q")
