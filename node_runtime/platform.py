@@ -137,8 +137,7 @@ def remove_lock_file(path: str | os.PathLike[str], *, is_held: bool) -> None:
     because after the release the path may already belong to another process.
     """
     if is_held == IS_POSIX:
-        ignored: list[type[OSError]] = [FileNotFoundError] if IS_POSIX else [FileNotFoundError, PermissionError]
-        with contextlib.suppress(*ignored):
+        with contextlib.suppress(FileNotFoundError), ignore_refusal():  # a lock file that remains does no harm
             os.unlink(path)
 
 

@@ -21,6 +21,7 @@ from votesync_cli.cluster.engines.cluster_id import record_cluster_id
 from votesync_cli.cluster.engines.context import open_engine, read_project
 from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.kept_files import describe_kept_files
+from votesync_cli.cluster.project.needed_calls import require_needed_calls
 from votesync_cli.cluster.project.ownership import require_own_data
 from votesync_cli.cluster.project.project_files import relative_to_cwd, write_file
 from votesync_cli.cluster.project.recovery import discard_plan
@@ -220,6 +221,8 @@ def _prepare_data(engine: Engine, project: ComposeProject, before: Sequence[Serv
     """Make sure that the nodes can continue with the shared file and the journals, or move these out of the way."""
     diagnosis = diagnose_project(engine, project, observed=before)
     diagnosis.require(intent)
+    if not before:
+        require_needed_calls(project.state_dir)
     if intent is not Intent.DISCARD:
         if diagnosis.state is ProjectState.FAULTS_STORED:
             print_progress(f"note: {diagnosis}")

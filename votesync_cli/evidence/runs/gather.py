@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from node_runtime import platform
+from node_runtime.file_system import ignore_refusal
 from node_runtime.protocol.block_parser import BLOCK_START, ROUND_END
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project import project_files, recovery
@@ -55,7 +56,12 @@ class CopyBudget:
 
         Raises: OSError.
         """
-        return cls(min(MAX_RUN_BYTES, shutil.disk_usage(location).free // 4), time.monotonic() + MAX_GATHER_SECONDS)
+        size = MAX_RUN_BYTES
+        with ignore_refusal():
+            disk = shutil.disk_usage(location)
+            if disk.total:  # a FUSE file system that does not know its size reports 0
+                size = min(size, disk.free // 4)
+        return cls(size, time.monotonic() + MAX_GATHER_SECONDS)
 
     @classmethod
     def unlimited(cls) -> CopyBudget:

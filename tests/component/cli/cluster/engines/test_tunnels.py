@@ -6,6 +6,7 @@ import socket
 import subprocess
 import sys
 import threading
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given
@@ -34,7 +35,12 @@ def open_tunnel(far):
         return start_tunnel(cleanup.enter_context(far), cleanup)
 
 
-@pytest.mark.parametrize("wrap", [open_tunnel, adapt_pipe])
+def open_pipe(far):
+    """Adapt a pipe that has only those methods of the SDK's named pipe which use overlapped I/O."""
+    return adapt_pipe(SimpleNamespace(recv_into=far.recv_into, sendall=far.sendall, settimeout=far.settimeout))
+
+
+@pytest.mark.parametrize("wrap", [open_tunnel, open_pipe])
 def test_megabytes_pass_in_both_directions_at_once_and_then_the_end(wrap):
     node, far = socket.socketpair()
     data = os.urandom(3_000_000)
