@@ -10,27 +10,52 @@ import csv
 import json
 import os
 import shlex
+import shutil
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 from typing import Any
 
-from votesync_cli.lab.grade.promises import PROMISES
+from votesync_cli.lab.grade.promises import PROMISES, REPORT_ORDER
 
 CLEANUP_SECONDS = 120  # for `grade` to remove its clusters and print its results after the time limit
 COLUMNS = ("student", "outcome", "runs", "runs_left", *PROMISES, "missing", "notes")
+QUOTED_LINES = 5  # of the error message of `grade`
+# `grade` gives up root itself, and not through `su`. Linux then keeps the nodes, although they have the same user, from its
+# memory and from its output.
+RUN_AS_USER = """
+import os, pwd, sys
+from votesync_cli.__main__ import main
+user = pwd.getpwnam(sys.argv.pop(1))
+os.initgroups(user.pw_name, user.pw_gid)
+os.setgid(user.pw_gid)
+os.setuid(user.pw_uid)
+os.environ.update(HOME=user.pw_dir, USER=user.pw_name, LOGNAME=user.pw_name)
+main()
+"""
 
 Row = dict[str, Any]
 
 
-def run_grade(submission: Path, result: Path, arguments: list[str], minutes: float) -> list[Row]:
-    """Grade one submission. Return the lines of JSON, or none if `grade` itself failed."""
+class NotGraded(Exception):
+    """`grade` has reported no grades. The message says why."""
+
+
+def run_grade(submission: Path, result: Path, arguments: list[str], minutes: float, user: str | None) -> list[Row]:
+    """Grade one submission, and return the lines of JSON. Raises: NotGraded, OSError."""
+    program = ["-m", "votesync_cli"]
+    writable = result
+    if user is not None:
+        program = ["-c", RUN_AS_USER, user]
+        writable = result / "unprotected"
+        writable.mkdir(exist_ok=True)
+        shutil.chown(writable, user)
     # -P keeps Python from importing the student's files. --file says where the failing runs are kept.
-    command = [sys.executable, "-P", "-m", "votesync_cli", "grade", *arguments, "--json"]
-    command += ["--file", str(result / "compose.yml"), "--junit", str(result / "junit.xml")]
+    command = [sys.executable, "-P", *program, "grade", *arguments, "--json"]
+    command += ["--file", str(writable / "compose.yml"), "--junit", str(writable / "junit.xml")]
     with (result / "grade.jsonl").open("wb") as output, (result / "progress.txt").open("wb") as progress:
-        grading = subprocess.Popen(command, cwd=submission, stdout=output, stderr=progress)
+        grading = subprocess.Popen(command, cwd=submission, stdin=subprocess.DEVNULL, stdout=output, stderr=progress)
     try:
         grading.wait(minutes * 60)
     except subprocess.TimeoutExpired:
@@ -40,8 +65,28 @@ def run_grade(submission: Path, result: Path, arguments: list[str], minutes: flo
         except subprocess.TimeoutExpired:
             grading.kill()
             grading.wait()
-            return []
-    return [json.loads(line) for line in (result / "grade.jsonl").read_bytes().splitlines()]
+        if grading.returncode < 0:
+            raise NotGraded(f"`votesync grade` reported nothing within the time limit (--minutes {minutes:g}).") from None
+    return read_rows(result, grading.returncode)
+
+
+def read_rows(result: Path, exit_code: int) -> list[Row]:
+    """Return the lines of JSON that `grade` has printed, if they are complete. Raises: NotGraded, OSError."""
+    if exit_code < 0:
+        raise NotGraded(f"`votesync grade` was killed by signal {-exit_code}. Linux sends signal 9 if it runs out of memory.")
+    whole_lines = (result / "grade.jsonl").read_bytes().split(b"\n")[:-1]
+    rows = [json.loads(line) for line in whole_lines]
+    if not rows or "outcome" not in rows[-1]:
+        last_lines = (result / "progress.txt").read_text("utf-8", errors="replace").splitlines()[-QUOTED_LINES:]
+        raise NotGraded("\n".join([f"`votesync grade` exited with code {exit_code}.", *last_lines]))
+    return rows
+
+
+def list_promises(rows: list[Row]) -> list[Row]:
+    """Return the row of each promise: first the broken ones, in the order in which `grade` shows them."""
+    promises = [row for row in rows if "means" in row]
+    broken = sorted((row for row in promises if row["grade"] == "broken"), key=lambda row: REPORT_ORDER.index(row["promise"]))
+    return broken + [row for row in promises if row not in broken]
 
 
 def format_failure(title: str, failure: Row) -> list[str]:
@@ -66,15 +111,14 @@ def format_breaches(summary: Row) -> list[str]:
 def format_report(rows: list[Row], verdict: str) -> str:
     """Return the grades, and the first counterexample of each broken promise."""
     summary = rows[-1]
-    promises = [row for row in rows if "means" in row]
+    promises = list_promises(rows)
     lines = [summary["sentence"], *filter(None, [verdict]), ""]
     for promise in promises:
         reason = f" ({promise['reason']})" if "reason" in promise else ""
         lines.append(f"{promise['grade']:<14} {promise['means']}{reason}")
-    lines += format_breaches(summary)
     for promise in promises:
         lines += format_counterexample(rows, promise)
-    return "\n".join([*lines, "", *summary["notes"], ""])
+    return "\n".join([*lines, *format_breaches(summary), "", *summary["notes"], ""])
 
 
 def decide_outcome(summary: Row, required_grades: list[str]) -> str:
@@ -111,6 +155,17 @@ def build_gradescope_results(rows: list[Row], required: list[str], verdict: str)
     return {"output": output, "output_format": "text", "test_output_format": "text", "tests": tests}
 
 
+def write_results(result: Path, content: Row) -> None:
+    """Replace results.json in one step, so that it is whole even if this script is killed."""
+    draft = result / "results.json.new"
+    draft.write_text(json.dumps(content, indent=2), "utf-8")
+    draft.replace(result / "results.json")
+
+
+def write_not_graded(result: Path, reason: str) -> None:
+    write_results(result, {"score": 0, "output": f"Not graded: {reason}", "output_format": "text"})
+
+
 def write_table(path: Path, table: list[Row]) -> None:
     with path.open("w", encoding="utf-8-sig", errors="replace", newline="") as file:  # Excel needs the mark to read UTF-8
         writer = csv.DictWriter(file, COLUMNS)
@@ -138,28 +193,32 @@ def find_program(submission: Path, command: str) -> Path:
     return folder
 
 
-def grade_student(submission: Path, result: Path, arguments: list[str], minutes: float, required: list[str]) -> Row:
+def grade_student(
+    submission: Path, result: Path, arguments: list[str], minutes: float, required: list[str], user: str | None
+) -> Row:
     """Write a student's reports, and return the row of the table."""
     result.mkdir(parents=True, exist_ok=True)
-    for name in "report.txt", "results.json":
-        (result / name).unlink(missing_ok=True)
-    program = find_program(submission, arguments[0])
-    if program != submission:
-        print(f"{submission.name}: the program is in {program.relative_to(submission)}")
-    if (program / "requirements.txt").exists():
-        print(f"{submission.name}: requirements.txt is not installed; see docs/guides/teaching.md")
-    rows = run_grade(program, result, arguments, minutes)
+    (result / "report.txt").unlink(missing_ok=True)
+    write_not_graded(result, "the grading was stopped before it had a result, for example by a limit on time or memory.")
     student = submission.name
     if student.startswith(("=", "+", "-", "@")):
         student = f"'{student}"  # or else a spreadsheet would take it for a formula
-    if not rows:
-        return {"student": student, "outcome": "not graded"}
+    try:
+        program = find_program(submission, arguments[0])
+        if program != submission:
+            print(f"{submission.name}: the program is in {program.relative_to(submission)}")
+        if (program / "requirements.txt").exists():
+            print(f"{submission.name}: requirements.txt is not installed; see docs/guides/teaching.md")
+        rows = run_grade(program, result, arguments, minutes, user)
+    except (NotGraded, OSError, LookupError, ValueError) as error:  # the last two: an unknown user, or a malformed command
+        write_not_graded(result, str(error))
+        return {"student": student, "outcome": "not graded", "notes": " ".join(str(error).split())}
     summary = rows[-1]
     grades = {row["promise"]: row["grade"] for row in rows if "means" in row}
     outcome = decide_outcome(summary, [grades[promise] for promise in required])
     verdict = f"The assignment requires {', '.join(required)}. Outcome: {outcome}." if required else ""
     (result / "report.txt").write_text(format_report(rows, verdict), "utf-8")
-    (result / "results.json").write_text(json.dumps(build_gradescope_results(rows, required, verdict), indent=2), "utf-8")
+    write_results(result, build_gradescope_results(rows, required, verdict))
     return {
         "student": student,
         "outcome": outcome,
@@ -189,6 +248,7 @@ def main() -> int:
         "--require", type=parse_promises, action="extend", default=[], metavar="PROMISE,…", help="only these have to be kept"
     )
     parser.add_argument("--jobs", type=int, default=1, help="how many students are graded at once (%(default)s)")
+    parser.add_argument("--user", help="as root on Linux: run the submissions as this user, who cannot write the results")
     options, others = parser.parse_known_args()
     if options.jobs < 1:
         parser.error("--jobs has to be at least 1.")
@@ -207,7 +267,9 @@ def main() -> int:
     pool = ThreadPoolExecutor(options.jobs)
     try:
         tasks = {
-            pool.submit(grade_student, folder, results / folder.name, arguments, options.minutes, required): folder
+            pool.submit(
+                grade_student, folder, results / folder.name, arguments, options.minutes, required, options.user
+            ): folder
             for folder in folders
         }
         for task in as_completed(tasks):
@@ -218,7 +280,7 @@ def main() -> int:
     finally:
         pool.shutdown(cancel_futures=True)  # after Ctrl-C, which has reached the running gradings too
     if any(row["outcome"] == "not graded" for row in table.values()):
-        print(f"For those that were not graded, {options.results}/<student>/progress.txt says why.", file=sys.stderr)
+        print(f"For those that were not graded, {options.results}/<student>/results.json says why.", file=sys.stderr)
         return 1
     return 0
 

@@ -7,9 +7,11 @@ import shutil
 import subprocess
 import sys
 
+import psutil
 import pytest
 
 from tests.support.cli import ROOT
+from tests.support.waiting import until
 
 SCRIPT = ROOT / "examples" / "grade_submissions.py"
 # The keys and types that Gradescope's "Autograder Specifications" allow in results.json, as far as they are of use here.
@@ -105,10 +107,40 @@ def test_a_mistyped_promise_is_refused_before_anybody_is_graded(tmp_path):
     assert (done.returncode, b"one-writer" in done.stderr) == (2, True)
 
 
-def test_an_error_of_grade_is_not_held_against_the_student(tmp_path):
+def read_reason(directory):
+    """Return why the student `al` was not graded."""
+    results = json.loads((directory / "results/al/results.json").read_bytes())
+    assert (results["score"], results["output_format"]) == (0, "text")
+    return results["output"]
+
+
+@pytest.mark.parametrize(
+    ("options", "reason"),
+    [
+        (["--nodes", "2"], "from 3 to 16"),
+        (["--minutes", "0"], "within the time limit"),
+        (["--command", "'"], "No closing quotation"),
+        (["--user", "no-such-student"], "no such user"),
+    ],
+)
+def test_an_error_of_grade_is_not_held_against_the_student_and_its_reason_is_in_the_results(tmp_path, options, reason):
     submit(tmp_path, "al", "raft.py")
-    done, rows = grade_folder(tmp_path, "--nodes", "2")
+    done, rows = grade_folder(tmp_path, *options)
     assert (done.returncode, rows["al"]["outcome"]) == (1, "not graded")
+    assert reason in read_reason(tmp_path)
+
+
+@pytest.mark.parametrize(("kills_script", "reason"), [(False, "killed by signal 9"), (True, "stopped before it had a result")])
+def test_there_are_results_after_a_kill(tmp_path, kills_script, reason):
+    submit(tmp_path, "al")
+    command = [sys.executable, SCRIPT, "submissions", "results", "--engine", "local"]
+    with psutil.Popen(command, cwd=tmp_path) as script:
+        until(script.children, "`grade` to start")
+        (grading,) = script.children()
+        if kills_script:
+            script.kill()
+        grading.kill()
+    assert reason in read_reason(tmp_path)
 
 
 def test_every_entry_gets_a_row_or_a_message(tmp_path):

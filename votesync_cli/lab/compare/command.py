@@ -15,6 +15,7 @@ from votesync_cli.commands import completions
 from votesync_cli.commands.options import check_known
 from votesync_cli.errors import TimedOut, VotesyncError
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.lab.capacity import measure_capacity
 from votesync_cli.lab.compare import page
 from votesync_cli.lab.compare.contenders import list_contenders
 from votesync_cli.lab.compare.measure import measure_cost
@@ -93,7 +94,8 @@ def _play_all(entrants: Sequence[Contender], names: Sequence[str], engine: str |
     """Yield the runs of each contender. Scenarios are played in parallel, since they mostly wait."""
     print_progress(f"Playing {', '.join(names)}.")
     stop = threading.Event()
-    with ThreadPoolExecutor(_PARALLEL_CLUSTERS) as pool:
+    clusters = min(_PARALLEL_CLUSTERS, measure_capacity().count_clusters_in_memory(GradeSetup().nodes))
+    with ThreadPoolExecutor(clusters) as pool:
         tasks = [[pool.submit(_play, contender, name, engine, stop) for name in names] for contender in entrants]
         try:
             for contender_tasks in tasks:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import shlex
 import tempfile
 import threading
@@ -24,6 +23,7 @@ from votesync_cli.commands.options import check_known, parse_timeout
 from votesync_cli.errors import Inconclusive, check_range
 from votesync_cli.evidence.runs.locate import find_runs_directory
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.lab.capacity import measure_capacity
 from votesync_cli.lab.grade.card import CONTRACT, ScenarioResult, ScoreCard
 from votesync_cli.lab.grade.card_output import CardOutput
 from votesync_cli.lab.grade.contract import ContractResult, check_contract
@@ -162,7 +162,7 @@ def plan_runs(setup: GradeSetup, names: Sequence[str], seed: int | None) -> list
 
 
 def play_all(card: ScoreCard, plan: Sequence[PlannedRun], runs: RunStore, report: Callable[[ScoreCard], None]) -> None:
-    """Play the runs, as many at a time as there are processors. Add each to the card, and call `report` with that.
+    """Play the runs, as many at a time as processors and memory allow. Add each to the card, and `report` the card.
 
     Progress goes to stderr. Raises: VotesyncError.
     """
@@ -179,7 +179,7 @@ def play_all(card: ScoreCard, plan: Sequence[PlannedRun], runs: RunStore, report
         return played if setup.counts_line_faults else played.discount_line_faults()
 
     report(card)
-    with ThreadPoolExecutor(os.cpu_count() or 1) as pool:
+    with ThreadPoolExecutor(measure_capacity().count_clusters(setup.nodes, setup.node_memory)) as pool:
         try:
             for number, task in enumerate(as_completed([pool.submit(play, run) for run in plan]), 1):
                 card = replace(card, runs_left=len(plan) - number)

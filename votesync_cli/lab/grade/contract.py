@@ -308,7 +308,9 @@ class _Probe:
             self._check_last_seq()
             breaches += [rules.judge_last_seq(wrong) for wrong in self._wrong_last_seqs[:1]]
             notes += self._check_unknown_request()
-        measured = replace(self.setup, startup=startup, answer_time=min(append.seconds for append in appends))
+        answer_time = min(append.seconds for append in appends)
+        node_memory = self._trial_cluster.measure_node_memory()
+        measured = replace(self.setup, startup=startup, answer_time=answer_time, node_memory=node_memory)
         return ContractResult(measured, tuple(filter(None, breaches)), tuple(notes))
 
     def _require_blocks(self) -> None:

@@ -28,6 +28,7 @@ class GradeSetup:
     protocol: Protocol = "json"
     startup: float = 0.0
     answer_time: float = 0.0
+    node_memory: int = 0  # the bytes that the largest node used in the contract check, if they are known
     counts_line_faults: bool = True  # only if the user has named the scenario
 
     @property
