@@ -142,6 +142,7 @@ async function connect(live) {
   player.changed.listen(() => presenter.announce());
   verdictReceived.listen(showVerdict);
   listenToServer(live.cursor);
+  setInterval(() => player.requestFrame(), 1000); // a paused page falls further behind, and says so
 }
 
 run.update(decodeEmbeddedRun());

@@ -23,6 +23,7 @@ import { welcome } from "./welcome.js";
  * @property {string} [conclusion]
  * @property {string} [evidence] the lines of the output that show the result
  * @property {number} [until] the time at which the effect of a step that is done ends
+ * @property {LessonStep[]} [earlier] the steps before the current one
  */
 
 /**
@@ -56,6 +57,7 @@ export const lesson = {
    * @param {Picture | null} picture
    */
   describes(picture) {
+    if (this.findEarlierStep(picture)) return false;
     if (!picture || this.state === "failed") return true;
     const { scene, animation, ms, snapshot, isPresent } = picture;
     const isUnchanged =
@@ -63,6 +65,15 @@ export const lesson = {
     if (this.state === "running" || this.state === "paused") return isUnchanged;
     const isPlayingMoment = scene.kind !== "round" && ms < animation.length;
     return isPresent || (snapshot.t >= this.sentenceSince && !isPlayingMoment);
+  },
+
+  /**
+   * Return the step that a picture belongs to, if the viewer has gone back to an earlier one.
+   * @param {Picture | null} picture
+   */
+  findEarlierStep(picture) {
+    if (!picture || picture.ms >= picture.animation.length) return undefined;
+    return this.step?.earlier?.find(({ until = -Infinity }) => picture.scene.end <= until);
   },
 
   get sentence() {
@@ -116,7 +127,7 @@ export const lesson = {
    * @returns {Marks}
    */
   findMarks(state) {
-    if (!this.step) return NO_MARKS;
+    if (!this.step || this.findEarlierStep(player.picture)) return NO_MARKS;
     const { focus } = this.step;
     const nodes = focus.nodes.flatMap((name) => (name === "leader" ? state.leaders.slice(0, 1) : [Number(name)]));
     const ends = focus.link.map(Number).sort((a, b) => a - b);
@@ -128,7 +139,8 @@ export const lesson = {
   /** Do what the lesson's button says. */
   async goOn() {
     const { state } = this;
-    if (state === "paused") player.setPlaying(true);
+    if (this.findEarlierStep(player.picture) && state !== "paused") player.goLive();
+    else if (state === "paused") player.setPlaying(true);
     else if (state === "ready") await this.control("do");
     else if (state === "done") await this.control("next");
     else if (state === "failed") await this.control("end");

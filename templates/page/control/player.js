@@ -5,6 +5,7 @@ import { data } from "../model/data.js";
 import { heartbeatsAt } from "../model/heartbeats.js";
 import { clamp } from "../model/numbers.js";
 import { run } from "../model/run.js";
+import { findUrgentScene, isImportantMoment } from "../model/skipping.js";
 import { states } from "../model/states.js";
 import { Signal } from "./signal.js";
 
@@ -21,11 +22,11 @@ import { Signal } from "./signal.js";
  * @property {Snapshot} snapshot
  * @property {Heartbeats | null} heartbeats null while other messages are played
  * @property {boolean} isPresent whether a live page has played all scenes
- * @property {boolean} isLive whether it is at least close to that
+ * @property {number} behindMs how far it is behind the cluster
  */
 /** @typedef {{ after: number }} AwaitedEffect the start of the last moment before an action */
 
-const MAX_BEHIND_MS = 12000; // the page counts as live while it is less than this behind the cluster
+const MAX_LIVE_ROUND_MS = 10000; // this much slow motion of a round is no delay, if only rounds have followed it
 const MAX_FRAME_MS = 100;
 
 export const player = {
@@ -34,6 +35,8 @@ export const player = {
   ms: 0, // the position in the animation of the scene
   clockMs: 0, // all the time that was played
   shownTime: -Infinity, // the latest time of the run that was drawn; only the viewer can go back from there
+  replayUntil: -Infinity, // the scenes up to this time are played in full, because the viewer has paused or gone back
+  lastUpdate: { end: 0, at: 0 }, // the end of the run, and when the page learned of it
   playing: true,
   speed: 1,
   view: "ring",
@@ -71,6 +74,11 @@ export const player = {
    */
   jumped: new Signal(),
 
+  /** Whether scenes are left out in order to stay close to the cluster. A lesson has a `roundFilter`. */
+  get keepsUp() {
+    return Boolean(data.live) && this.playing && this.speed >= 1 && !this.roundFilter;
+  },
+
   requestFrame() {
     if (this.isFrameRequested) return;
     this.isFrameRequested = true;
@@ -80,15 +88,20 @@ export const player = {
   /**
    * @param {Scene} scene
    * @param {number} [ms]
-   * @param {number} [earliest]
+   * @param {number} [earliest] only if the player goes on by itself
    */
   show(scene, ms = 0, earliest = -Infinity) {
     this.scene = scene;
     this.ms = ms;
     this.shownTime = earliest;
+    if (earliest === -Infinity) this.replayKnownScenes();
     if (scene.kind === "round" && scene.number === this.wantedRound) this.wantedRound = null;
     this.changed.emit();
     this.requestFrame();
+  },
+
+  replayKnownScenes() {
+    this.replayUntil = run.scenes.at(-1)?.start ?? -Infinity;
   },
 
   /** Show the present of a live page. A recorded run begins when all nodes have started. */
@@ -104,6 +117,7 @@ export const player = {
     this.isFrameRequested = false;
     const elapsed = clamp(now - this.lastFrameAt, 0, MAX_FRAME_MS);
     this.lastFrameAt = now;
+    if (this.scene && this.keepsUp) this.jumpToUrgentScene(this.scene);
     if (this.scene && this.playing) {
       const stage = this.findPause(this.scene, this.ms + elapsed * this.speed);
       this.ms = stage ?? this.ms + elapsed * this.speed;
@@ -114,6 +128,16 @@ export const player = {
       if (this.ms >= endMs && !this.advance(this.scene)) this.ms = endMs;
     }
     this.draw();
+  },
+
+  /** @param {Scene} current */
+  jumpToUrgentScene(current) {
+    const waiting = this.listLaterScenes(current).filter(({ start }) => start > this.replayUntil);
+    const urgent = findUrgentScene(current, this.ms / this.speed, waiting);
+    if (!urgent) return;
+    const wanted = this.wantedRound && run.findRound(this.wantedRound);
+    if (wanted && wanted.start < urgent.start) this.wantedRound = null; // or else the player would go back to it
+    this.show(urgent, 0, this.shownTime);
   },
 
   /**
@@ -128,8 +152,7 @@ export const player = {
   },
 
   /**
-   * Go to where the run would be by now without slow motion, or else to its newest scene. Only rounds are skipped.
-   * Return false if there is no later scene.
+   * Go to the next scene that is needed, or else to the newest one. Return false if there is no later scene.
    * @param {Scene} current
    */
   advance(current) {
@@ -152,11 +175,14 @@ export const player = {
    * @param {Scene} current
    */
   isNeeded(scene, current) {
-    if (scene.kind !== "round" || scene.number === this.wantedRound) return true;
+    const isCatchingUp = this.keepsUp && scene.start > this.replayUntil;
+    if (scene.kind !== "round") return !isCatchingUp || isImportantMoment(scene);
+    if (scene.number === this.wantedRound) return true;
     if (this.roundFilter) return this.roundFilter(scene);
     // Custom nodes show the effect of a fault only in their next exchange.
     if (data.isCustom && (!data.live || current.kind !== "round")) return true;
-    return scene.start >= current.start + animationOf(current).length * 1000;
+    // A replay goes to where the run would be by now without slow motion.
+    return !isCatchingUp && scene.start >= current.start + animationOf(current).length * 1000;
   },
 
   /** @param {Scene} current */
@@ -176,6 +202,7 @@ export const player = {
 
   /** Handle a change of the scenes: find the current one among them, and jump to what the viewer is waiting for. */
   refresh() {
+    if (run.end > this.lastUpdate.end) this.lastUpdate = { end: run.end, at: performance.now() };
     if (!this.scene) this.start();
     else if (!run.scenes.includes(this.scene)) this.replaceScene(this.scene, run.findScene(this.scene));
     this.jumpToEffect();
@@ -232,14 +259,25 @@ export const player = {
     const animation = animationOf(scene);
     const ms = Math.min(this.ms, animation.length);
     const isOver = ms >= animation.length;
-    const isPresent = Boolean(data.live) && this.playing && isOver && this.listLaterScenes(scene).length === 0;
+    const later = data.live ? this.listLaterScenes(scene) : [];
+    const isPresent = Boolean(data.live) && this.playing && isOver && later.length === 0;
     this.shownTime = Math.max(this.shownTime, animation.timeAt(ms), isPresent ? run.end : -Infinity);
     const snapshot = animation.snapshotAt(ms, this.shownTime);
     const isIdle = scene.kind === "round" ? isOver : snapshot.isFinished;
     const heartbeats = isIdle ? heartbeatsAt(snapshot, this.clockMs) : null;
-    const behindMs = (run.end - scene.start) / 1000 - animation.length;
-    const isLive = this.playing && (behindMs < MAX_BEHIND_MS || scene === run.scenes.at(-1));
-    return { scene, animation, ms, snapshot, heartbeats, isPresent, isLive };
+    const hasOnlyRounds =
+      this.keepsUp && scene.start > this.replayUntil && [scene, ...later].every(({ kind }) => kind === "round");
+    const firstUnshown = snapshot.isFinished ? (later[0]?.start ?? Infinity) : snapshot.t;
+    const behindMs = Math.max(0, this.measureAge(firstUnshown) - (hasOnlyRounds ? Math.min(ms, MAX_LIVE_ROUND_MS) : 0));
+    return { scene, animation, ms, snapshot, heartbeats, isPresent, behindMs };
+  },
+
+  /**
+   * Return how many milliseconds ago a time of the run was. The end of an idle run stands still, but its age grows.
+   * @param {number} t
+   */
+  measureAge(t) {
+    return (run.end - t) / 1000 + performance.now() - this.lastUpdate.at;
   },
 
   /** @param {number} speed */
@@ -257,6 +295,7 @@ export const player = {
 
   /** @param {boolean} playing */
   setPlaying(playing) {
+    if (!this.playing) this.replayKnownScenes();
     this.playing = playing;
     this.lastFrameAt = performance.now();
     this.changed.emit();

@@ -66,9 +66,10 @@ export const caption = {
     setVisible($("offer"), welcome.isShown && picture && server.role !== "unknown");
     setVisible($("first-lesson"), server.isPresenter && offersLessons());
     setText($("narration"), urgent);
+    const step = lesson.findEarlierStep(picture) ?? lesson.step;
     // Above the picture's sentence or the conclusion, a smaller line recalls what the step is about.
-    setText($("intro"), lesson.step && (!isLessonLarge || lesson.state === "done") ? lesson.step.intro : "");
-    this.drawLesson(lesson.step);
+    setText($("intro"), step && (!isLessonLarge || lesson.state === "done") ? step.intro : "");
+    this.drawLesson(step);
   },
 
   /** @param {LessonStep | null} step */
@@ -79,7 +80,7 @@ export const caption = {
     setVisible(box, step);
     setVisible($("position"), step);
     if (!step) return;
-    const state = lesson.state ?? step.state;
+    const state = step === lesson.step ? (lesson.state ?? step.state) : "paused";
     setAttributes(box, { "data-state": state });
     setText($("position"), `Step ${step.number} of ${step.steps} · ${step.title}`);
     setText($("command"), `$ ${step.command}`);

@@ -24,6 +24,7 @@ import { menu } from "./popups.js";
 /** @import { Live, decodeInvitation } from "../model/data.js" */
 /** @import { Choice } from "./popups.js" */
 
+const MIN_SECONDS_BEHIND = 3; // the server takes up to two more, so that a page that says "live" is less than five behind
 const prefersDark = matchMedia("(prefers-color-scheme: dark)");
 const guestsMayWrite = findElement("guests", HTMLInputElement);
 
@@ -131,7 +132,10 @@ function describeConnection(picture) {
   if (server.connectionProblem) return { className: "lost", text: server.connectionProblem };
   if (server.problem) return { className: "lost", text: "no contact" };
   if (run.presentState().isDown) return { className: "lost", text: "cluster down" };
-  return !picture || picture.isLive ? { className: "", text: "live" } : { className: "behind", text: "go live" };
+  const seconds = Math.floor((picture?.behindMs ?? 0) / 1000);
+  if (seconds >= 120) return { className: "behind", text: `${Math.floor(seconds / 60)} min behind` };
+  if (seconds >= MIN_SECONDS_BEHIND) return { className: "behind", text: `${seconds} s behind` };
+  return player.playing ? { className: "", text: "live" } : { className: "behind", text: "go live" };
 }
 
 export const header = {

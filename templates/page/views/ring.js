@@ -1,6 +1,7 @@
 // The ring view: the nodes in a ring, and the messages between them as icons that travel along the links.
 
 import { messages } from "../control/messages.js";
+import { player } from "../control/player.js";
 import { server } from "../control/server.js";
 import { labelNode } from "../model/captions.js";
 import { createArrow, data } from "../model/data.js";
@@ -22,6 +23,7 @@ import { CROWN, classOfMessage, drawChoice, drawIcon } from "./icons.js";
 /** @typedef {Pick<Arrow, "kind" | "from" | "to" | "label" | "fate"> & { progress: number, arrow?: Arrow }} Flight */
 /** @typedef {{ g: SVGElement, trail: SVGElement, drawnKey: string, arrow?: Arrow }} Dot */
 
+const MAX_ENVELOPE_DELAY_MS = 20000; // the messages that wait now are not drawn into an older picture
 const MAX_CUT_SYMBOLS = 6; // with more faulty links, the symbols would cover each other
 const reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
 
@@ -216,7 +218,8 @@ export const ring = {
     const { snapshot } = picture;
     if (snapshot.members.join() !== this.members.join()) this.build(snapshot.members);
     for (const [name, link] of this.links) this.drawLink(link, snapshot.links[name], snapshot, name === marks.link);
-    const waitingAt = picture.isLive ? messages.waiting.map(({ node }) => node) : [];
+    const waitingAt =
+      player.playing && picture.behindMs < MAX_ENVELOPE_DELAY_MS ? messages.waiting.map(({ node }) => node) : [];
     for (const [id, node] of this.nodes) {
       this.drawNode(node, id, picture);
       this.drawTimer(node, id, picture);

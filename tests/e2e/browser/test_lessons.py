@@ -135,6 +135,18 @@ def test_a_clicker_leads_through_the_stages_of_an_election_and_back_and_the_end_
     page.keyboard.press("End")
     expect(page.locator("#say")).to_have_text(conclusion)
 
+    first_heading = page.inner_text("#position")
+    page.keyboard.press("PageDown")
+    expect(page.locator("#position")).to_contain_text("Step 2 of")
+    for _ in rewound:
+        page.keyboard.press("PageUp")
+        page.evaluate(NEXT_FRAMES)
+    assert page.inner_text("#position") == first_heading
+    assert "kill" in page.inner_text("#command")
+    page.get_by_role("button", name="Go on").click()
+    expect(page.locator("#position")).to_contain_text("Step 2 of")
+    expect(page.locator("#go-on")).to_have_text("Do it")
+
     page.click("#end-lesson")
     until(lambda: all(row.get("healthy") for row in cluster.status()), "the killed leader to run again")
 

@@ -67,6 +67,7 @@ class LessonRunner:
         self._number = 0
         self._state = ""
         self._lesson: dict[str, str] = {}  # its title and its tag
+        self._shown_steps: dict[int, dict[str, Any]] = {}  # each as it was published last, so that the viewer can go back
         self._marked_round = 0  # the one that `Focus.cells` is about
         self._is_round_fixed = False
         self._has_faults = False  # the lesson may have left faults or dead nodes
@@ -178,7 +179,9 @@ class LessonRunner:
             "command": "\n$ ".join(command.line for command in step.commands),
             "focus": asdict(step.focus) | {"round": self._marked_round},
         }
-        self._hub.publish("lesson", content | result)
+        self._shown_steps[self._number] = content | result
+        earlier = [self._shown_steps[number] for number in range(self._number)]
+        self._hub.publish("lesson", content | result | {"earlier": earlier})
 
 
 def select_evidence(command: Command, output: str) -> str:
