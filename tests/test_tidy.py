@@ -138,7 +138,7 @@ def test_exceptions_to_lint_rules_have_reasons():
 IMPORTERS = {
     "cryptography": ("votesync_cli/cluster/project/certificates",),
     "docker": ("votesync_cli/cluster/engines/docker/", "votesync_cli/cluster/engines/swarm/"),
-    "psutil": ("votesync_cli/cluster/engines/local/", "votesync_cli/lab/live/network"),
+    "psutil": ("votesync_cli/cluster/engines/local/", "votesync_cli/lab/capacity", "votesync_cli/lab/live/network"),
     "rich": ("votesync_cli/views/",),
     "segno": ("votesync_cli/lab/live/",),
     "starlette": ("votesync_cli/lab/live/",),

@@ -43,6 +43,14 @@ def measure_capacity() -> Capacity:
     return Capacity(os.cpu_count() or 1, memory)
 
 
+def measure_process_memory(pid: int) -> int:
+    """Return the bytes of memory that a process uses; 0 if it has just ended."""
+    try:
+        return int(psutil.Process(pid).memory_info().rss)
+    except psutil.Error:
+        return 0
+
+
 def apply_cgroup_limits(host: Capacity, root: Path) -> Capacity:
     """Return what the control groups of this process leave of the host's capacity. `root` contains `proc` and `sys`."""
     processors, memory = host

@@ -14,8 +14,6 @@ from operator import attrgetter
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import psutil
-
 from node_runtime.client.history import now_mono
 from node_runtime.protocol.block_parser import find_blocks
 from node_runtime.protocol.config import Address
@@ -25,6 +23,7 @@ from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.evidence.votelog.activity import PrintedLine
 from votesync_cli.evidence.votelog.node_output import NodeOutput, excerpt_output
 from votesync_cli.evidence.votelog.sections import CriticalSection, read_sections
+from votesync_cli.lab.capacity import measure_process_memory
 from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.traffic import Traffic
 from votesync_cli.lab.testbed import TemporaryCluster
@@ -165,7 +164,7 @@ class TrialCluster:
     def measure_node_memory(self) -> int:
         """Return the bytes of memory that the processes of the largest local node use; 0 for containers."""
         self._refresh_nodes()
-        return max((sum(map(_measure_memory, pids)) for pids in self._program_pids.values()), default=0)
+        return max((sum(map(measure_process_memory, pids)) for pids in self._program_pids.values()), default=0)
 
     def stall_file(self, seconds: float) -> None:
         """Make nodes that open the shared file for writing wait for a moment, as a slow disk would.
@@ -290,14 +289,6 @@ def _list_process_tree(pid: int) -> list[int]:
     from votesync_cli.cluster.engines.local.processes import list_descendants  # the local engine does not exist on Windows
 
     return [pid, *(process.pid for process in list_descendants(pid))]
-
-
-def _measure_memory(pid: int) -> int:
-    """Return the bytes of memory that a process uses; 0 if it has just ended."""
-    try:
-        return int(psutil.Process(pid).memory_info().rss)
-    except psutil.Error:
-        return 0
 
 
 def _waiting_time(schedstat: Path) -> int:
