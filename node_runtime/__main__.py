@@ -16,6 +16,10 @@ USAGE = """usage: python -m node_runtime node | links | client [send … | full-
 def main(argv: list[str]) -> int:
     """Run a command. Only that command's modules are imported."""
     _reserve_standard_descriptors()
+    if "VOTESYNC_STANDALONE" in os.environ:  # `docker exec` starts a command as root, without the image's entry point
+        from node_runtime import standalone
+
+        standalone.become_owner()
     command = argv[0] if argv else ""
     arguments = argv[1:]
     if command == "node" and not arguments:

@@ -3,48 +3,90 @@
 from __future__ import annotations
 
 import shutil
+from typing import Annotated
+
+import typer
 
 from votesync_cli.advice import format_command_line, quote_word
 from votesync_cli.cluster.engines.context import in_current_directory
+from votesync_cli.cluster.engines.selection import recorded_engine
+from votesync_cli.cluster.project.compose.sources import FILE_NAMES
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.spec import flag_of
 from votesync_cli.commands.options import ClusterOptions, ForceOption
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.draft import draft_compose_file, save_draft
+from votesync_cli.operations.draft import draft_compose_file, save_draft, write_compose_file
+from votesync_cli.operations.standalone import check_portable, write_standalone_files
 from votesync_cli.operations.survey import warn_of_unfit_journals
 from votesync_cli.programs import command_output
+from votesync_cli.progress import print_progress
 from votesync_cli.result import Said, plural, shorten_path
 
+StandaloneOption = Annotated[
+    bool, typer.Option("--standalone", help="Also write a Dockerfile and the node's source: a project that needs only Docker.")
+]
 
-def generate(global_options: GlobalOptions, cluster: ClusterOptions, force: ForceOption = False) -> Said:
+
+def generate(
+    global_options: GlobalOptions, cluster: ClusterOptions, standalone: StandaloneOption = False, force: ForceOption = False
+) -> Said:
     """Write compose.yml and the build context of its image, so that `docker compose up` works too.
+
+    Options that are not given get their defaults, whatever the file had before.
 
     Examples:
       votesync generate --nodes 3
+      votesync generate --standalone      a project to edit and to hand in
       votesync generate --logs text       `docker compose up` shows sentences
       votesync generate --publish 5100    node 0 on port 5100, node 1 on 5101, …
     """
-    draft = draft_compose_file(in_current_directory(global_options), cluster, force=force, from_defaults=True)
-    save_draft(draft)
-    warn_of_unfit_journals(draft.project)
-    path = draft.project.file
-    count = len(draft.project.nodes)
-    clients = plural(len(draft.project.clients), "client")
-    text = (
-        f"{path.name} describes {plural(count, 'node')} and {clients}.\n"
-        f"Next: {format_command_line('up')}\n"
-        f"  or: {_format_compose_up(global_options, draft.project)}"
-    )
-    if "logs" not in cluster and not draft.project.has_custom_nodes:
-        text += "\nCompose shows the votes as JSON. For sentences, generate with --logs text."
-    return Said("generate", text, {"file": str(path), "nodes": count, "written": draft.needs_write})
+    options = {**cluster, "standalone": True} if standalone else cluster
+    draft = draft_compose_file(in_current_directory(global_options), options, force=force, from_defaults=True)
+    project = draft.project
+    if project.source_dir is None:
+        save_draft(draft)
+    else:
+        check_portable(project)
+        write_compose_file(draft)
+        write_standalone_files(project.source_dir)
+    if draft.reset:
+        flags = " ".join(_format_option(name, value) for name, value in draft.reset.items())
+        print_progress(f"note: `generate` starts from the defaults, so these stored settings were reset: {flags}")
+    count = len(project.nodes)
+    lines = [f"{project.file.name} describes {plural(count, 'node')} and {plural(len(project.clients), 'client')}."]
+    lines += _suggest_next_steps(global_options, project)
+    if project.source_dir is None:
+        if "logs" not in cluster and not project.has_custom_nodes:
+            lines.append("Compose shows the votes as JSON. For sentences, generate with --logs text.")
+        lines.append("For a project that needs only Docker, also in a clone, add --standalone.")
+    return Said("generate", "\n".join(lines), {"file": str(project.file), "nodes": count, "written": draft.needs_write})
+
+
+def _format_option(name: str, value: object) -> str:
+    """Return a stored setting as it is typed."""
+    if isinstance(value, bool):
+        return flag_of(name) if value else f"--no-{name}"
+    text = f"{value:g}" if isinstance(value, float) else str(value)
+    return f"{flag_of(name)} {quote_word(text)}"
+
+
+def _suggest_next_steps(global_options: GlobalOptions, project: ComposeProject) -> list[str]:
+    """Return lines with the commands that can start the project. If its data is in the way, print a warning."""
+    starters = warn_of_unfit_journals(project)
+    lines = [f"Next: {format_command_line('up')}"] if "votesync" in starters else []
+    is_on_other_engine = recorded_engine(project) not in {None, "docker"}  # then its nodes have the journals
+    if "compose" in starters and not is_on_other_engine:
+        lines.append(f"  or: {_format_compose_up(global_options, project)}")
+    return lines
 
 
 def _format_compose_up(global_options: GlobalOptions, project: ComposeProject) -> str:
     """Return the Compose command that starts this project, in the spelling that this machine has."""
-    has_only_standalone = shutil.which("docker-compose") and not command_output(["docker", "compose", "version"])
-    words = ["docker-compose" if has_only_standalone else "docker compose"]
+    has_only_hyphenated = shutil.which("docker-compose") and not command_output(["docker", "compose", "version"])
+    words = ["docker-compose" if has_only_hyphenated else "docker compose"]
     if global_options.project:
         words.append(f"-p {global_options.project}")
-    if global_options.file:
+    has_several_files = sum((project.directory / name).exists() for name in FILE_NAMES) > 1
+    if global_options.file or has_several_files:  # the versions of Compose prefer different names
         words += [f"-f {quote_word(shorten_path(file))}" for file in project.files]
     return " ".join([*words, "up --build"])

@@ -7,15 +7,17 @@ import os
 import re
 import shutil
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from node_runtime.file_system import find_relative_path
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.context import compose_file_path, compose_sources, read_project, resolve_project_name
-from votesync_cli.cluster.engines.docker.build_context import REPOSITORY, image_name, write_context
+from votesync_cli.cluster.engines.docker.build_context import STANDALONE_IMAGE, find_shared_name, image_name, write_context
 from votesync_cli.cluster.project.compose.document import ComposeDocument
-from votesync_cli.cluster.project.compose.file import Authorship, authorship, load, read_text, render
+from votesync_cli.cluster.project.compose.file import Authorship, authorship, is_edit_of, load, read_text, render
+from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, FILE_NAMES, ComposeSources
 from votesync_cli.cluster.project.journals import find_marked_cluster, initial_member_count, is_compacted
 from votesync_cli.cluster.project.ownership import record_owner, require_own_data
 from votesync_cli.cluster.project.project_files import (
@@ -30,10 +32,12 @@ from votesync_cli.cluster.project.project_files import (
 )
 from votesync_cli.cluster.project.recovery import recorded_generation
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
-from votesync_cli.cluster.project.spec import ClusterSpec, build_spec, flag_of
+from votesync_cli.cluster.project.spec import MAX_CLUSTER_NAME, OPTIONS, ClusterSpec, build_spec, flag_of
+from votesync_cli.cluster.project.unmet_options import find_unmet_options
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
 from votesync_cli.evidence.runs import store
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.standalone import require_source
 from votesync_cli.progress import Step, print_progress, report_step
 from votesync_cli.result import plural
 
@@ -47,12 +51,16 @@ _NOT_OURS = {"edited": "was edited since votesync wrote it", "foreign": "was not
 
 @dataclass(frozen=True, slots=True)
 class ComposeDraft:
-    """The text of a compose file, and the project it describes. `old_text` is in the file now, and `author` wrote that."""
+    """The text of a compose file, and the project it describes. `old_text` is in the file now, and `author` wrote that.
+
+    `reset` has the old values of the options that went back to their defaults.
+    """
 
     text: str
     project: ComposeProject
     old_text: str | None
     author: Authorship | None
+    reset: Mapping[str, Any] = field(default_factory=dict)
 
     @property
     def needs_write(self) -> bool:
@@ -74,35 +82,111 @@ def draft_compose_file(
     if global_options.engine in selection.REMOTE_ENGINES:
         # Remote hosts share no directory, and their ports must be reachable from other machines.
         requested = {"copies": True, "listen": "0.0.0.0", **options}
-    old_text, stored = _read_existing(compose_file_path(global_options), force=force, from_defaults=from_defaults)
+    sources = compose_sources(global_options)
+    old_text, stored = _read_existing(sources.main, force=force, from_defaults=from_defaults)
     author = authorship(old_text) if old_text is not None else None
+    is_protected = author in _NOT_OURS and not force
+    if old_text is not None and is_protected and not from_defaults:
+        return ComposeDraft(old_text, _read_unchanged(global_options, old_text, stored, requested), old_text, author)
     settings = {} if from_defaults else stored
-    if old_text is not None and author in _NOT_OURS and not force:
-        different = sorted(name for name, value in requested.items() if settings.get(name) != value)
-        changed = [flag_of(name) for name in different]
-        if not from_defaults and not changed:
-            project = _parse_project(global_options, old_text)
-            _warn_of_other_version(project)
-            return ComposeDraft(old_text, project, old_text, author)
-        raise UsageError(
-            f"{', '.join(changed) or 'This'} would replace {compose_file_path(global_options)}, which {_NOT_OURS[author]}.",
-            "Use --force to replace it anyway (the old file is kept next to it), or name another file with --file.",
-        )
+    if from_defaults and stored.get("standalone"):  # otherwise the user's source would silently stop running
+        requested["standalone"] = True
     user = _service_user(global_options, None if from_defaults else old_text)
     if "cluster" not in settings and not fresh:
-        settings = {**settings, "cluster": _find_cluster_name(compose_file_path(global_options).parent)}
+        settings = {**settings, "cluster": _find_cluster_name(sources.directory)}
     spec = _build_spec(global_options, settings, requested, user)
-    state_dir = compose_file_path(global_options).parent / ".votesync"
-    generation = max(spec.generation, recorded_generation(state_dir))
+    generation = max(spec.generation, recorded_generation(sources.directory / ".votesync"))
     first = None if fresh else _initial_node_count(global_options, stored, spec)
     spec = replace(spec, first=first, generation=generation)
-    has_compacted = not fresh and is_compacted(state_dir)
+    text, project = _render_project(global_options, sources, spec, fresh=fresh)
+    if old_text is not None and is_protected:
+        if not is_edit_of(old_text, text):
+            raise _refuse_to_replace(", ".join(map(flag_of, sorted(options.keys() & OPTIONS))), sources.main, old_text)
+        print_progress(f"note: Kept your edits in {sources.main.name}, which was generated with the same options.")
+        return ComposeDraft(old_text, _read_unchanged(global_options, old_text, stored, {}), old_text, author)
+    if stored.get("pinned") and text != old_text:
+        sources = _choose_file_beside(global_options, sources)
+        text, project = _render_project(global_options, sources, replace(spec, pinned=False), fresh=fresh)
+    _print_notes(project)
+    _warn_of_overridden_options(project, spec, requested)
+    reset = _find_reset_settings(stored, spec, requested) if from_defaults else {}
+    return ComposeDraft(text, project, old_text, author if project.file.exists() else None, reset)
+
+
+def _read_unchanged(
+    global_options: GlobalOptions, text: str, stored: Mapping[str, Any], requested: Mapping[str, Any]
+) -> ComposeProject:
+    """Return the project of a file that the user wrote or edited.
+
+    Raises: UsageError if its services are not as the options ask; ComposeFileError.
+    """
+    sources = compose_sources(global_options)
+    try:
+        project = load(sources, global_options.project, text)
+    except ComposeFileError:
+        if requested and not stored:  # the file describes something else than a cluster
+            raise _refuse_to_replace(", ".join(map(flag_of, sorted(requested))), sources.main, text) from None
+        raise
+    if requested:
+        sizes = {"nodes": len(project.nodes), "clients": len(project.clients)}
+        spec = _build_spec(global_options, {**stored, **sizes}, requested, invoking_user())
+        if flags := _find_unmet_flags(project, spec, requested):
+            raise _refuse_to_replace(flags, sources.main, text)
+    _print_notes(project)
+    _warn_of_other_version(project)
+    return project
+
+
+def _refuse_to_replace(flags: str, path: Path, text: str) -> UsageError:
+    return UsageError(
+        f"{flags or 'This'} would replace {path}, which {_NOT_OURS[authorship(text)]}.",
+        "Use --force to replace it anyway (the old file is kept next to it), or name another file with --file.",
+    )
+
+
+def _find_unmet_flags(project: ComposeProject, spec: ClusterSpec, requested: Mapping[str, Any]) -> str:
+    """Return the options with which the project's services disagree, as a list for a message."""
+    wanted = load(ComposeSources((project.file,), {}), project.name, render(spec))
+    return ", ".join(map(flag_of, find_unmet_options(requested, project, wanted)))
+
+
+def _warn_of_overridden_options(project: ComposeProject, spec: ClusterSpec, requested: Mapping[str, Any]) -> None:
+    causes = [file.name for file in project.overrides]
+    if spec.standalone and "base_image" in requested:
+        causes.append("VOTESYNC_BASE_IMAGE")
+    if causes and requested and (flags := _find_unmet_flags(project, spec, requested)):
+        print_progress(f"warning: Not all services follow {flags}, because {' or '.join(causes)} takes precedence.")
+
+
+def _render_project(
+    global_options: GlobalOptions, sources: ComposeSources, spec: ClusterSpec, *, fresh: bool
+) -> tuple[str, ComposeProject]:
+    """Return the text of the compose file, and the project that it describes together with the override files."""
+    has_compacted = not fresh and is_compacted(sources.directory / ".votesync")
     text = render(spec, is_compacted=has_compacted)
-    project = _parse_project(global_options, text)
+    project = load(sources, global_options.project, text)
     if project.exposed_service is not None and not project.is_secured:  # an override file may publish the ports, too
         text = render(spec, is_exposed=True, is_compacted=has_compacted)
-        project = load(compose_sources(global_options), global_options.project, text)
-    return ComposeDraft(text, project, old_text, author)
+        project = load(sources, global_options.project, text)
+    return text, project
+
+
+def _choose_file_beside(global_options: GlobalOptions, sources: ComposeSources) -> ComposeSources:
+    """Return the sources with compose.yml in place of a pinned file, if later commands will find that file first."""
+    is_named = global_options.file is not None or sources.environment.get("COMPOSE_FILE")
+    if is_named or FILE_NAMES.index(sources.main.name) <= FILE_NAMES.index(DEFAULT_FILE):
+        return sources
+    print_progress(
+        f"note: {sources.main.name} stays as it is. These settings go into {DEFAULT_FILE}, which takes precedence until you"
+        f" delete it (docker-compose 1.29 needs -f {DEFAULT_FILE})."
+    )
+    return replace(sources, files=(sources.directory / DEFAULT_FILE, *sources.files[1:]))
+
+
+def _find_reset_settings(stored: Mapping[str, Any], spec: ClusterSpec, requested: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the stored options that change although they were not given."""
+    omitted = [name for name in stored if name in OPTIONS and name not in requested]
+    return {name: stored[name] for name in omitted if stored[name] not in (getattr(spec, name), OPTIONS[name].default)}
 
 
 def read_or_draft_project(global_options: GlobalOptions) -> tuple[ComposeProject, Mapping[str, Any]]:
@@ -141,10 +225,9 @@ def _find_cluster_name(directory: Path) -> object:
 
 def _warn_of_other_version(project: ComposeProject) -> None:
     """Print a note if an edited file names another version's image, which makes outdated nodes look up to date."""
-    if not re.fullmatch(REPOSITORY + ":[0-9a-f]{12}", project.image):
-        return
-    image = image_name(project.base_image)
-    if project.image != image:
+    named = find_shared_name(project.image)
+    if named is not None and named != (current := image_name(project.base_image)):
+        image = f"{current}-{project.name[:MAX_CLUSTER_NAME]}"
         print_progress(
             f"note: {project.file.name} names the image of another votesync. To upgrade running nodes, set `image` to {image}."
         )
@@ -172,6 +255,15 @@ def save_draft(draft: ComposeDraft) -> None:
 
     Raises: CheckFailed if they are another project's; EnvironmentFault.
     """
+    write_compose_file(draft)
+    create_service_files(draft.project)
+
+
+def write_compose_file(draft: ComposeDraft) -> None:
+    """Write only the file, if it has changed.
+
+    Raises: CheckFailed if its data is another project's; EnvironmentFault.
+    """
     project = draft.project
     require_own_data(project)
     path = project.file
@@ -185,19 +277,20 @@ def save_draft(draft: ComposeDraft) -> None:
         write_file(path.resolve(), draft.text)  # resolved, so that a symlink is not replaced
         line = f"{'Wrote' if draft.author is None else 'Rewrote'} {path.name} ({plural(len(project.nodes), 'node')})."
         report_step(Step("file", path.name, "written", "done"), line)
-    create_service_files(project)
 
 
 def create_service_files(project: ComposeProject) -> None:
     """Create what the services mount or are built from, unless it exists.
 
-    Raises: EnvironmentFault.
+    Raises: UsageError, EnvironmentFault.
     """
+    if project.source_dir is not None:
+        require_source(project.source_dir)
     if note := ensure_state_dir(project.state_dir):
         print_progress(f"note: {note}")
     _make_certificates(project)
     create_mounted_directories(project)
-    if project.build is not None and project.build.context == project.state_dir / "image":
+    if project.build is not None and project.has_managed_context:
         write_context(project.build.context)
 
 
@@ -259,8 +352,8 @@ def _build_spec(
     """Merge the requested options into the stored settings."""
     base = os.environ.get("VOTESYNC_BASE_IMAGE")
     cluster = settings.get("cluster")
-    name = cluster if isinstance(cluster, str) else resolve_project_name(global_options)[:63]
-    if base:
+    name = cluster if isinstance(cluster, str) else resolve_project_name(global_options)[:MAX_CLUSTER_NAME]
+    if base and not (settings.get("standalone") or requested.get("standalone")):  # a standalone file reads the variable itself
         requested = {"base_image": base, **requested}
     overridden = {_CONFLICTS[option] for option, value in requested.items() if value and option in _CONFLICTS}
     settings = {option: value for option, value in settings.items() if option not in overridden}
@@ -268,19 +361,15 @@ def _build_spec(
         requested = {**requested, "node_dir": _working_directory_from(compose_file_path(global_options).parent.resolve())}
         settings = {name: value for name, value in settings.items() if name not in {"node", "node_image", "node_protocol"}}
     spec = build_spec(settings, requested, cluster=name, image="votesync-node:unnamed", uid=user[0], gid=user[1])
-    return replace(spec, image=image_name(spec.base_image))
+    return replace(spec, image=STANDALONE_IMAGE if spec.standalone else image_name(spec.base_image))
 
 
 def _working_directory_from(directory: Path) -> str:
     """Return the current directory, where the `--node` command runs, as a path for the compose file in `directory`."""
-    current = Path.cwd()
-    if current.is_relative_to(directory):
-        return f"./{current.relative_to(directory)}".removesuffix("/.")
-    return str(current)
+    relative = find_relative_path(Path.cwd(), directory)
+    return str(Path.cwd()) if relative is None else f"./{relative}".removesuffix("/.")
 
 
-def _parse_project(global_options: GlobalOptions, text: str) -> ComposeProject:
-    project = load(compose_sources(global_options), global_options.project, text)
+def _print_notes(project: ComposeProject) -> None:
     for note in project.notes:
         print_progress(f"note: {note}")
-    return project

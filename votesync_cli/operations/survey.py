@@ -9,7 +9,7 @@ import os
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 from node_runtime.output_lock import REFUSING
 from node_runtime.recovery.quorum import Quorum
@@ -61,22 +61,25 @@ def diagnose_project(
     return decide_state(_survey_journals(survey, engine, project, observed, remains, thorough=thorough))
 
 
-def warn_of_unfit_journals(project: ComposeProject) -> None:
+def warn_of_unfit_journals(project: ComposeProject) -> set[Literal["votesync", "compose"]]:
     """Print a warning if plain Compose could not continue the project's data with its compose file.
 
-    No engine is asked, and no journal is read beyond its state file.
+    Returns the programs whose `up` can continue it. No engine is asked, and no journal is read beyond its state file.
     """
     if selection.recorded_engine(project) in selection.REMOTE_ENGINES:
-        return
+        return {"votesync"}
     diagnosis = decide_state(replace(_survey_files(project, ()), available=len(project.nodes)))
     members = journals.count_present_members(project)
     if diagnosis.prevents(Intent.WAIT):
         print_progress(f"warning: {diagnosis}")
-    elif members not in {0, len(project.nodes)}:
+        return set()
+    if members not in {0, len(project.nodes)}:
         print_progress(
             f"warning: The journals belong to a cluster of {plural(members, 'node')}, and `docker compose up` cannot change its"
             f" members. Run {format_command('up')} once, which does, or start over with {format_command('up --fresh')}."
         )
+        return {"votesync"}
+    return {"votesync", "compose"}
 
 
 def _survey_files(project: ComposeProject, observed: Sequence[ServiceState]) -> Survey:
@@ -158,6 +161,7 @@ def _survey_services(
         healthy=tuple(node.node for node in healthy if node.service not in misplaced),
         available=len({node.id for node in project.nodes} | _find_nodes(observed, {"running"})),
         misplaced=misplaced,
+        drifted=tuple((each.service, each.drift) for each in observed if each.drift and each.role != "client"),
         outdated=tuple(node.name for node in project.nodes if node.name in running and is_outdated(node, running[node.name])),
         stored_faults=tuple(sorted({rule["kind"] for rules in stored.values() for rule in rules})),
         are_elections_held=len(held) == len(project.nodes) and not has_election,

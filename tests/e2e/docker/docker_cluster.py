@@ -31,6 +31,8 @@ def wipe(project):
         docker("rm", "-f", "-v", name)
     for name in networks(project):
         docker("network", "rm", name)
+    for tag in docker("images", "--format", "{{.Repository}}:{{.Tag}}", f"votesync-node:*-{project}").split():
+        docker("rmi", "--force", "--no-prune", tag)  # other tests may be using the same layers
 
 
 class Cluster(Workspace):

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from node_runtime import platform
 from node_runtime.file_system import find_relative_path, ignore_refusal
+from node_runtime.standalone import PROJECT_DIR, find_owner
 from votesync_cli.cluster.project.needed_calls import explain_refusal
 from votesync_cli.cluster.project.services import Service
 from votesync_cli.errors import EnvironmentFault
@@ -36,6 +37,9 @@ def invoking_user() -> tuple[int, int]:
 
 def service_user(service: Service) -> tuple[int, int] | None:
     """Return the (uid, gid) that a service runs as. None unless we are root, since only root can switch users."""
+    if platform.is_root() and not service.user and (project := service.host_path(PROJECT_DIR)):
+        with translate_os_errors(project):
+            return find_owner(project)
     uid, _, gid = service.user.partition(":")
     if not platform.is_root() or not uid.isdigit():
         return None

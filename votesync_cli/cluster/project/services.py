@@ -280,6 +280,11 @@ class ComposeProject:
         return self.build.context
 
     @property
+    def has_managed_context(self) -> bool:
+        """Whether the image is built from `.votesync/image`, which votesync writes."""
+        return self.build is not None and self.build.context == self.state_dir / "image"
+
+    @property
     def members_changed(self) -> bool:
         """Whether the cluster's members differ, or are about to differ, from its initial members."""
         return "first" in self.settings

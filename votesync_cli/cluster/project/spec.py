@@ -24,6 +24,7 @@ LOOPBACK = "127.0.0.1"
 TLS_DIR = "/tls"  # where services see their certificates
 LINKS_SERVICE = "links"  # the name of the service
 MAX_CUSTOM_NODES = 16  # nodes: each has a link to every other one
+MAX_CLUSTER_NAME = 63  # characters
 DEFAULT_BASE_IMAGE = "python:3.12-slim"
 WATCH_RATE = 1.0  # messages per second and client: slow enough to watch
 
@@ -115,6 +116,8 @@ class ClusterSpec(Tunables):
     node_dir: str = "."
     private_dirs: bool = False  # whether each node of your own runs in a copy of `node_dir`, which the caller has made
     probe: bool = True  # whether the links send requests to nodes of your own, to see if they are healthy
+    standalone: bool = False  # whether the project has its own Dockerfile and source, and names no user
+    pinned: bool = False  # whether the file stays as it is, and other settings are written to compose.yml beside it
     first: int | None = None  # how many nodes the cluster started with, if that differs from `nodes`
     generation: int = 0  # how often `votesync recover` has rebuilt the cluster
     image: str = "votesync-node:latest"
@@ -136,6 +139,8 @@ class ClusterSpec(Tunables):
                 raise UsageError("Nodes of your own cannot have copies of the file.", "Omit --copies: they share one file.")
             if self.logs == "text":
                 raise UsageError("Nodes of your own print what they like, so --logs text does not apply.", "Use --logs json.")
+        if self.standalone and self.node_image is not None:
+            raise UsageError("A standalone project builds its own image, so it cannot have --node-image.", "Use --node.")
         if self.logs not in ("json", "text"):
             raise UsageError(f"--logs cannot be {self.logs!r}.", "It must be json or text.")
         if self.keep == "recent" and not self.copies:
@@ -346,7 +351,8 @@ def build_spec(
 ) -> ClusterSpec:
     """Combine the settings of an existing file with the options given now. An option that is None was not given.
 
-    With --messages or --in-flight and no --rate, clients send as fast as they can.
+    With --messages or --in-flight and no --rate, clients send as fast as they can. A standalone project has text logs by
+    default, unless its nodes are custom nodes.
 
     Raises: UsageError.
     """
@@ -354,6 +360,11 @@ def build_spec(
     values |= {name: value for name, value in options.items() if value is not None}
     if values["rate"] is None and any(options.get(name) is not None for name in ("messages", "in_flight")):
         values["rate"] = 0.0
+    if values["standalone"] and options.get("logs") is None:
+        if values["node"] or values["node_image"]:
+            values["logs"] = "json"
+        elif options.get("standalone"):
+            values["logs"] = "text"
     try:
         return ClusterSpec(cluster=cluster, image=image, uid=uid, gid=gid, **values)
     except (TypeError, AttributeError, ValueError):

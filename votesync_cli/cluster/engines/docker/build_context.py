@@ -1,120 +1,134 @@
-"""The build context of the node image (a Dockerfile and the node's code), and the image name that is derived from it.
+"""The Dockerfiles of the node image, the build context that votesync keeps in `.votesync/image`, and the image's name.
 
-The context is complete: with it and a base image, `docker build` needs no network, so the project's directory can be copied to
-another machine. The image name contains a hash of the content and of the base image's name. An image of that name is up to
-date, and projects with different base images do not replace each other's.
+With the context and a base image, `docker build` needs no network. The name contains a hash of the context and of the base
+image's name. Only votesync builds under that name: a compose file adds its project's name, so that what Compose builds from an
+edited context stays in that project.
 """
 
 from __future__ import annotations
 
-import hashlib
+import re
 from collections.abc import Mapping
 from pathlib import Path
 
-import node_runtime
 from node_runtime.file_system import ignore_refusal
-from votesync_cli.cluster.project.project_files import chown_to_invoking_user, make_directory, translate_os_errors
+from node_runtime.standalone import PROJECT_DIR, SETUP_DIR, SOURCE_DIR
+from votesync_cli.advice import format_command
+from votesync_cli.cluster.project.journals import timestamp
+from votesync_cli.cluster.project.node_source import DOCKERFILE, hash_files, is_source_file, read_files, read_installed_source
+from votesync_cli.cluster.project.project_files import (
+    chown_to_invoking_user,
+    make_directory,
+    relative_to_cwd,
+    translate_os_errors,
+)
+from votesync_cli.cluster.project.spec import DEFAULT_BASE_IMAGE
+from votesync_cli.progress import print_progress
 
 REPOSITORY = "votesync-node"
-CONTENT_LABEL = "io.votesync.content"
+STANDALONE_IMAGE = f"{REPOSITORY}:standalone"
 NO_PYTHON_EXIT_CODE = 78  # exit code of the build step that looks for a suitable Python
 
+# The Dockerfile in `.votesync/image` states the hash of the context as votesync wrote it. Up to 0.6.0, that was a LABEL.
 _HASH_PLACEHOLDER = "@content@"
+_STATED_HASH = re.compile(rb'io\.votesync\.content="([0-9a-f]{12})"')
 
 # Some images have only `python3`, some only `python`, which may be 2.7 in an old image. The symlink makes `python` in the
 # compose file's commands mean the right one. PATH is written out because an imported image may have none to extend.
-_DOCKERFILE = f"""\
-# Written by votesync: the image of one node. Any image with Python 3.11 or newer will do as its base.
-ARG BASE_IMAGE=python:3.12-slim
+_COMMON_STEPS = rf"""# The image of the nodes and clients. Any image with Python 3.11 or newer will do as its base.
+ARG BASE_IMAGE={DEFAULT_BASE_IMAGE}
 FROM ${{BASE_IMAGE}}
 USER root
-RUN for python in python3 python; do \\
-      if $python -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then \\
-        mkdir -p /opt/votesync/bin && \\
-        ln -s "$($python -c 'import sys; print(sys.executable)')" /opt/votesync/bin/python && \\
-        exit 0; \\
-      fi; \\
-    done; \\
+WORKDIR {SOURCE_DIR}
+RUN for python in python3 python; do \
+      $python -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && \
+        mkdir -p bin && ln -s "$($python -c 'import sys; print(sys.executable)')" bin/python && exit 0; \
+    done; \
     echo "votesync: the base image has no Python 3.11 or newer" >&2; exit {NO_PYTHON_EXIT_CODE}
+ENV PATH={SOURCE_DIR}/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
+    PYTHONPATH={SOURCE_DIR} PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
 # The official Python images have no bytecode, so a read-only container would compile the standard library at every start.
-RUN /opt/votesync/bin/python -m compileall -q -x '/(site-packages|dist-packages|tests?|idlelib|lib2to3|tkinter|turtledemo)/' \\
-    "$(/opt/votesync/bin/python -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')"
-COPY node_runtime /opt/votesync/node_runtime
-RUN chmod -R a+rX /opt/votesync && \\
-    /opt/votesync/bin/python -m compileall -q --invalidation-mode unchecked-hash /opt/votesync/node_runtime
-ENV PATH=/opt/votesync/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \\
-    PYTHONPATH=/opt/votesync PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
-WORKDIR /opt/votesync
-LABEL {CONTENT_LABEL}="{_HASH_PLACEHOLDER}"
+RUN python -m compileall -q -x '/(site-packages|dist-packages|tests?|idlelib|lib2to3|tkinter|turtledemo)/' \
+    "$(python -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')"
+COPY . .
+RUN chmod -R a+rX . && python -m compileall -q -f --invalidation-mode unchecked-hash node_runtime
+"""
+
+_DOCKERFILE = f"""\
+# Written by votesync (io.votesync.content="{_HASH_PLACEHOLDER}"), which moves this directory aside if it is edited.
+# For a source of your own, generate the project with --standalone.
+{_COMMON_STEPS}\
 USER 65534:65534
 ENTRYPOINT []
+CMD ["python", "-m", "node_runtime", "node"]
+"""
+
+STANDALONE_DOCKERFILE = f"""\
+{_COMMON_STEPS}\
+# The entry point switches to the user who owns the project, and drops all privileges. Then it cannot enter {SETUP_DIR}.
+RUN mkdir -p {PROJECT_DIR} && chmod 0 {SETUP_DIR}
+ENV VOTESYNC_STANDALONE=1
+ENTRYPOINT ["python", "-P", "-m", "node_runtime.standalone"]
 CMD ["python", "-m", "node_runtime", "node"]
 """
 
 
 def context_files() -> dict[str, bytes]:
     """Return the whole context, by path: the installed `node_runtime` and the Dockerfile, which contains their hash."""
-    files = node_sources()
-    content = content_hash({**files, "Dockerfile": _DOCKERFILE.encode()})
-    files["Dockerfile"] = _DOCKERFILE.replace(_HASH_PLACEHOLDER, content).encode()
-    return files
-
-
-def content_hash(files: Mapping[str, bytes]) -> str:
-    """Return twelve hex digits that identify these files. Each file's length separates it from the next."""
-    digest = hashlib.sha256()
-    for path, data in sorted(files.items()):
-        digest.update(f"{path}\0{len(data)}\0".encode() + data)
-    return digest.hexdigest()[:12]
-
-
-def labelled_content_hash(files: Mapping[str, bytes]) -> str:
-    """Return the content hash in the Dockerfile's LABEL line, or "" if there is none."""
-    for line in files.get("Dockerfile", b"").decode(errors="replace").splitlines():
-        if line.startswith(f"LABEL {CONTENT_LABEL}="):
-            return line.partition("=")[2].strip('"')
-    return ""
+    files = {**read_installed_source(), DOCKERFILE: _DOCKERFILE.encode()}
+    return {**files, DOCKERFILE: _DOCKERFILE.replace(_HASH_PLACEHOLDER, hash_files(files)).encode()}
 
 
 def image_name(base_image: str) -> str:
     """Return the name for the image of this votesync on that base: `votesync-node:<hash of both>`."""
-    return f"{REPOSITORY}:{content_hash({**context_files(), 'base': base_image.encode()})}"
+    return f"{REPOSITORY}:{hash_files({**context_files(), 'base': base_image.encode()})}"
+
+
+def find_shared_name(image: str) -> str | None:
+    """Return the `image_name` of any version of votesync that a project's image is named after, or None."""
+    match = re.match(rf"{REPOSITORY}:[0-9a-f]{{12}}(?=-|\Z)", image)
+    return match[0] if match else None
 
 
 def write_context(directory: Path) -> None:
-    """Write the context to `directory`, and delete all other files there. Files that are up to date are not rewritten.
+    """Write the context to `directory`. If somebody has edited the one that is there, move it aside first, and say so.
 
-    The files are world-readable regardless of the umask, because the node in the container runs as another user.
-
-    Raises: EnvironmentFault if it cannot be written.
+    Raises: EnvironmentFault.
     """
     files = context_files()
+    present = {path: data for path, data in read_files(directory, directory.rglob("*")).items() if is_source_file(path)}
     with translate_os_errors(directory):
-        for parent in {(directory / path).parent for path in files}:
-            make_directory(parent)
-        for path, data in files.items():
+        if not present.items() <= files.items() and not _is_unedited(present):
+            _move_aside(directory)
+            present = {}
+        for path in present.keys() - files.keys():
+            (directory / path).unlink()
+        for path, data in files.items() - present.items():
             file = directory / path
-            if not file.is_file() or file.read_bytes() != data:
-                file.write_bytes(data)
-                chown_to_invoking_user(file)
-        for file in directory.rglob("*"):
-            if file.is_file() and file.relative_to(directory).as_posix() not in files:
-                file.unlink()
-            else:
-                with ignore_refusal():
-                    file.chmod(0o755 if file.is_dir() else 0o644)
+            make_directory(file.parent)
+            file.unlink(missing_ok=True)  # it may be a hard link into a copy of the project
+            file.write_bytes(data)
+            chown_to_invoking_user(file)
+        for file in directory.rglob("*"):  # whatever the umask is, so that all projects share the cached layers
+            with ignore_refusal():
+                file.chmod(0o755 if file.is_dir() else 0o644)
 
 
-def read_context(directory: Path) -> dict[str, bytes]:
-    """Return the files below `directory`, by relative path.
+def _is_unedited(files: Mapping[str, bytes]) -> bool:
+    """Return whether a context is as some version of votesync wrote it."""
+    dockerfile = files.get(DOCKERFILE, b"")
+    stated = _STATED_HASH.search(dockerfile)
+    if stated is None:
+        return False
+    return stated[1].decode() == hash_files({**files, DOCKERFILE: dockerfile.replace(stated[1], _HASH_PLACEHOLDER.encode())})
 
-    Raises: OSError.
-    """
-    files = (path for path in sorted(directory.rglob("*")) if path.is_file())
-    return {path.relative_to(directory).as_posix(): path.read_bytes() for path in files}
 
-
-def node_sources() -> dict[str, bytes]:
-    """Return the files of the installed `node_runtime`, by path."""
-    package = Path(node_runtime.__file__).parent
-    return {path.relative_to(package.parent).as_posix(): path.read_bytes() for path in sorted(package.rglob("*.py"))}
+def _move_aside(directory: Path) -> None:
+    target = directory.with_name(f"{directory.name}-edited-{timestamp()}")
+    while target.exists():
+        target = target.with_name(f"{target.name}-again")
+    directory.rename(target)
+    print_progress(
+        f"note: {relative_to_cwd(directory)} was edited, so it was moved to {relative_to_cwd(target)}, and the nodes get"
+        f" votesync's own source. For a source that you can edit, run {format_command('generate --standalone')}."
+    )

@@ -37,7 +37,8 @@ from votesync_cli.cluster.engines.docker.create import (
 )
 from votesync_cli.cluster.engines.docker.drift import describe_drift, describe_mount_drift
 from votesync_cli.cluster.engines.docker.execute import ask_directly, ask_through_exec, exec_in_container
-from votesync_cli.cluster.engines.docker.image import ensure_images, find_image
+from votesync_cli.cluster.engines.docker.image import ensure_images, find_image, remove_project_tag
+from votesync_cli.cluster.engines.docker.image_content import SourceCheck
 from votesync_cli.cluster.engines.docker.labels import labelled_service
 from votesync_cli.cluster.engines.docker.logs import ContainerLogs, LogSource, raw_log, read_log
 from votesync_cli.cluster.engines.docker.preflight import check_mounts, describe_arp_shortage, plain_compose_warnings
@@ -67,6 +68,7 @@ class DockerEngine(Engine):
         """`shares_kernel`: containers run directly on this machine, not in a virtual machine or elsewhere."""
         self._isolation = isolation
         self._api: Any = api  # the stubs have no types for much of it
+        self._source_check = SourceCheck(api)
         self.rootless = isolation.rootless
         self._shares_kernel = shares_kernel
         self._has_direct_access = False  # whether a node's admin socket was reached without `docker exec`
@@ -169,12 +171,13 @@ class DockerEngine(Engine):
             self._remove(str(summary["Id"]), name)
 
     def teardown(self, project: ComposeProject) -> Sequence[str]:
-        """Remove what is left: one-off containers, and the network unless somebody else uses it."""
+        """Remove what is left: one-off containers, the image's tag, and the network unless somebody else uses it."""
         containers = self._containers.list_labelled(project)
         ours = [summary for summary in containers if labels.is_ours(project, summary)]
         removed = [get_container_name(summary) for summary in ours]
         for summary in ours:
             self._remove(str(summary["Id"]), labelled_service(summary))
+        remove_project_tag(self._api, project)
         if ours != containers:
             return removed
         for network in self._list_networks(project):
@@ -215,6 +218,8 @@ class DockerEngine(Engine):
         drift = describe_drift(project, service, inspected, replicas=len(replicas), network_ids=network_ids)
         if reachable and not drift:
             drift = describe_mount_drift(service, inspected)
+        if not drift and self._source_check.has_other_source(project, service, inspected):
+            drift = "its image was built from other source code"
         return replace(state, drift=drift)
 
     def logs(

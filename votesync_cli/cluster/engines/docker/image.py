@@ -16,12 +16,13 @@ from docker.errors import APIError, DockerException
 from docker.utils import parse_repository_tag
 
 from votesync_cli.cluster.engines.docker.build_context import (
-    CONTENT_LABEL,
     NO_PYTHON_EXIT_CODE,
-    content_hash,
-    labelled_content_hash,
-    read_context,
+    STANDALONE_DOCKERFILE,
+    context_files,
+    find_shared_name,
+    image_name,
 )
+from votesync_cli.cluster.engines.docker.image_content import CONTENT_LABEL, hash_image_content, read_context
 from votesync_cli.cluster.engines.docker.registry_auth import without_logins
 from votesync_cli.cluster.engines.docker.sdk_errors import (
     WITHOUT_DOCKER_HINT,
@@ -30,6 +31,7 @@ from votesync_cli.cluster.engines.docker.sdk_errors import (
     known_error,
     translate_sdk_errors,
 )
+from votesync_cli.cluster.project.node_source import DOCKERFILE, hash_files, read_source
 from votesync_cli.cluster.project.services import Build, ComposeProject
 from votesync_cli.errors import EnvironmentFault, VotesyncError
 from votesync_cli.progress import Step, print_progress, report_step
@@ -59,19 +61,49 @@ def ensure_images(api: APIClient, project: ComposeProject) -> None:
             _ensure_built(api, image, build)
 
 
+def remove_project_tag(api: APIClient, project: ComposeProject) -> None:
+    """Remove the project's name for the image if that is only another name for the shared image."""
+    shared_name = find_shared_name(project.image) if project.nodes else None
+    if shared_name is None or shared_name == project.image:
+        return
+    image = find_image(api, project.image)
+    shared = find_image(api, shared_name)
+    if image is not None and shared is not None and image["Id"] == shared["Id"]:
+        with translate_sdk_errors(f"remove the tag {project.image}", ignore=[404, 409]):
+            api.remove_image(project.image, noprune=True)
+
+
 def _ensure_built(api: APIClient, image: str, build: Build) -> None:
-    content, labels = _hash_and_labels(build)
+    """Build an image unless it is up to date. votesync's own source is built once for all projects, and tagged for each."""
+    dockerfile = build.dockerfile or DOCKERFILE
+    source = read_source(build.context)
+    if not (build.context / dockerfile).is_file():
+        raise EnvironmentFault(f"The build context {build.context} has no {dockerfile}.", "Fix `build` in the compose file.")
+    base = build.args.get("BASE_IMAGE", "")
+    if not base or len(build.args) > 1 or build.dockerfile or build.stage:
+        # The hash of the context says nothing about these settings, so the engine's cache decides what is up to date.
+        _pull_base_and_build(api, image, build, "unknown", is_ours=False)
+        return
+    is_shared = source == context_files()
+    content = hash_files(source if is_shared else read_context(build.context))
+    name = image_name(base) if is_shared else image
+    current = next((each for each in dict.fromkeys((image, name)) if _is_current(api, each, base, content)), None)
+    if current is None:
+        is_ours = is_shared or source[DOCKERFILE] == STANDALONE_DOCKERFILE.encode()
+        _pull_base_and_build(api, name, build, content, is_ours=is_ours)
+    else:
+        report_step(Step("image", name, "up to date", "done"))
+    if image not in (current, name):
+        with translate_sdk_errors(f"tag the image {name}"):
+            api.tag(name, *parse_repository_tag(image))
+
+
+def _pull_base_and_build(api: APIClient, image: str, build: Build, content: str, *, is_ours: bool) -> None:
     base = build.args.get("BASE_IMAGE", "")
     if base:
-        existing = find_image(api, image)
-        is_default = not build.dockerfile and not build.stage  # the hash of the content says nothing about these two
-        if is_default and existing is not None and _is_current(existing, find_image(api, base), content):
-            report_step(Step("image", image, "up to date", "done"))
-            return
-        hint = f"{_BASE_HINT}, run `docker pull {base}` with network access, {WITHOUT_DOCKER_HINT}."
-        _ensure_present(api, base, hint)
+        _ensure_present(api, base, f"{_BASE_HINT}, run `docker pull {base}` with network access, {WITHOUT_DOCKER_HINT}.")
     report_step(Step("image", image, "building"), f"Building the image {image}" + (f" from {base}" if base else ""))
-    _build(api, image, build, labels)
+    _build(api, image, build, content, is_ours=is_ours)
     if find_image(api, image) is None:
         raise EnvironmentFault(
             f"The image {image} was built but cannot be found.", "Check the engine's disk: docker system df."
@@ -87,32 +119,14 @@ def find_image(api: APIClient, name: str) -> Mapping[str, Any] | None:
     return cast("Mapping[str, Any] | None", image)
 
 
-def _hash_and_labels(build: Build) -> tuple[str, dict[str, str]]:
-    """Return the hash of the context, and the labels to build with. votesync's own Dockerfile sets its label itself."""
-    context = build.context
-    dockerfile = build.dockerfile or "Dockerfile"
-    try:
-        files = read_context(context)
-    except OSError as error:
-        raise EnvironmentFault(
-            f"The build context {context} cannot be read: {error.strerror}.", "Fix its permissions."
-        ) from None
-    if not (context / dockerfile).is_file():
-        raise EnvironmentFault(f"The build context {context} has no {dockerfile}.", "Fix `build` in the compose file.")
-    labelled = "" if build.dockerfile else labelled_content_hash(files)
-    if labelled:
-        return labelled, {}
-    content = content_hash(files)
-    return content, {CONTENT_LABEL: content}
-
-
-def _is_current(image: Mapping[str, Any], base: Mapping[str, Any] | None, content: str) -> bool:
+def _is_current(api: APIClient, name: str, base: str, content: str) -> bool:
     """Return whether the image has this content and this base; a base that is not on the machine cannot have changed."""
-    if ((image.get("Config") or {}).get("Labels") or {}).get(CONTENT_LABEL) != content:
+    image = find_image(api, name)
+    if image is None:
         return False
     layers = (image.get("RootFS") or {}).get("Layers") or []
-    base_layers = ((base or {}).get("RootFS") or {}).get("Layers") or []
-    return bool(layers[: len(base_layers)] == base_layers)
+    base_layers = ((find_image(api, base) or {}).get("RootFS") or {}).get("Layers") or []
+    return layers[: len(base_layers)] == base_layers and hash_image_content(api, image) == content
 
 
 def _ensure_present(api: APIClient, name: str, hint: str) -> None:
@@ -152,19 +166,18 @@ def _pull_error(name: str, reason: str, hint: str) -> VotesyncError:
     return known_error(reason, f"pull {name}") or missing
 
 
-def _build(api: APIClient, name: str, build: Build, labels: Mapping[str, str]) -> None:
-    is_ours = not labels  # votesync's Dockerfile has its label, and needs nothing but the base image, which is there by now
+def _build(api: APIClient, name: str, build: Build, content: str, *, is_ours: bool) -> None:
+    """Build an image. A Dockerfile that `is_ours` needs nothing but the base image, which is there by now."""
     options: dict[str, Any] = {
         "path": str(build.context),
         "tag": name,
         "buildargs": dict(build.args),
-        "labels": dict(labels),
+        "labels": {CONTENT_LABEL: content},
         "dockerfile": build.dockerfile or None,
         "target": build.stage or None,
         "network_mode": build.network or ("none" if is_ours else None),
     }
-    needs_no_login = is_ours and build.args.get("BASE_IMAGE")
-    logins = without_logins(api) if needs_no_login else contextlib.nullcontext()
+    logins = without_logins(api) if is_ours else contextlib.nullcontext()
     output = ""
     with translate_sdk_errors("build the image"), logins:
         for event in _build_events(api, options):
@@ -212,7 +225,7 @@ def _remove_partial_layers(api: APIClient, output: str) -> None:
 def _needs_buildkit(error: str, build: Build) -> bool:
     if _BUILDKIT_ERROR.search(error):
         return True
-    dockerfile = (build.context / (build.dockerfile or "Dockerfile")).read_text("utf-8", "replace")
+    dockerfile = (build.context / (build.dockerfile or DOCKERFILE)).read_text("utf-8", "replace")
     return _HERE_DOCUMENT.search(dockerfile) is not None
 
 

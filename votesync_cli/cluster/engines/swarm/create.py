@@ -14,10 +14,10 @@ from typing import Any
 
 from docker.types import ConfigReference, SecretReference
 
-from votesync_cli.cluster.engines.docker.build_context import node_sources
 from votesync_cli.cluster.engines.docker.create import SECOND
 from votesync_cli.cluster.engines.docker.labels import votesync_labels
 from votesync_cli.cluster.engines.swarm import labels
+from votesync_cli.cluster.project.node_source import read_installed_source, read_source
 from votesync_cli.cluster.project.services import ComposeProject, Service
 
 STATE_DIR = "/var/lib/votesync"
@@ -148,10 +148,11 @@ def _published_ports(service: Service, placement: Placement) -> list[dict[str, A
     ]
 
 
-def zipped_code() -> bytes:
+def zipped_code(project: ComposeProject) -> bytes:
     """Return the node's code as one archive, from which Python imports it. The archive is reproducible."""
+    files = read_installed_source() if project.source_dir is None else read_source(project.source_dir)
     data = io.BytesIO()
     with zipfile.ZipFile(data, "w") as archive:
-        for path, source in node_sources().items():
+        for path, source in files.items():
             archive.writestr(zipfile.ZipInfo(path), source, zipfile.ZIP_DEFLATED)
     return data.getvalue()

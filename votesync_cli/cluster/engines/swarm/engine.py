@@ -281,7 +281,7 @@ class SwarmEngine(Engine):
         authority = authority_of(project)
         is_client = service.role == "client"
         keys = authority.client_certificate(service.id) if is_client else authority.node_certificate(service.id)
-        files = [self.manager.ensure_file(project, "code", zipped_code(), CODE_PATH, is_secret=False)]
+        files = [self.manager.ensure_file(project, "code", zipped_code(project), CODE_PATH, is_secret=False)]
         secret_files = {"ca.pem": keys.ca, "cert.pem": keys.cert, "key.pem": keys.key, "token": str(authority.token_file)}
         if service.role == "node":
             secret_files["read_token"] = str(authority.read_token_file)

@@ -21,6 +21,7 @@ from votesync_cli.cluster.project.compose.parser import is_active, read_service
 from votesync_cli.cluster.project.compose.sources import UTF16_BOMS, ComposeSources, normalize_newlines, read_bytes
 from votesync_cli.cluster.project.compose.validation import check_services, unknown_variables
 from votesync_cli.cluster.project.compose.variables import UnsetVariable, substitute_variables
+from votesync_cli.cluster.project.node_source import hash_files, read_source
 from votesync_cli.cluster.project.old_versions import add_version_guard
 from votesync_cli.cluster.project.services import (
     LOG_DRIVER,
@@ -30,7 +31,13 @@ from votesync_cli.cluster.project.services import (
     Service,
     describe_other_services,
 )
-from votesync_cli.cluster.project.spec import ClusterSpec, client_service_name, node_service_name, project_name
+from votesync_cli.cluster.project.spec import (
+    MAX_CLUSTER_NAME,
+    ClusterSpec,
+    client_service_name,
+    node_service_name,
+    project_name,
+)
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
 
 _HEADER = (
@@ -62,6 +69,11 @@ def authorship(text: str) -> Authorship:
     if match is None:
         return "foreign"
     return "ours" if match[1] == _digest(body) else "edited"
+
+
+def is_edit_of(text: str, original: str) -> bool:
+    """Return whether a compose file was `original` when votesync wrote it, according to the digest in its first line."""
+    return text.partition("\n")[0] == original.partition("\n")[0]
 
 
 def template_file(name: str = "compose.yml.j2") -> Path:
@@ -110,6 +122,7 @@ def render(spec: ClusterSpec, *, is_exposed: bool = False, is_compacted: bool = 
     clients = range(spec.client_count)
     body = _renderer()(
         spec=spec,
+        image=_format_project_image(spec),
         log_driver=LOG_DRIVER,
         log_options=LOG_OPTIONS,
         settings=settings,
@@ -122,6 +135,13 @@ def render(spec: ClusterSpec, *, is_exposed: bool = False, is_compacted: bool = 
     )
     body = _SURROGATE_PAIR.sub(_escape_as_one_character, body)
     return _HEADER.format(digest=_digest(body)) + body
+
+
+def _format_project_image(spec: ClusterSpec) -> str:
+    """Return the image's name followed by the project's. docker-compose 1.29 does not set the variable, and gets a default."""
+    if len(spec.cluster) >= MAX_CLUSTER_NAME:  # the project's name may be too long for a tag
+        return f"{spec.image}-{spec.cluster}"
+    return f"{spec.image}-${{COMPOSE_PROJECT_NAME:-{spec.cluster}}}"
 
 
 def _escape_as_one_character(pair: re.Match[str]) -> str:
@@ -148,7 +168,7 @@ def load(sources: ComposeSources, project: str | None = None, text: str | None =
     try:
         files = zip((path.name for path in sources.files), texts, strict=True)
         source = ComposeDocument(*files, environment=environment)
-        return _disable_faults_if_exposed(_build_project(source, sources, name, environment))
+        return _add_source_hash(_disable_faults_if_exposed(_build_project(source, sources, name, environment)))
     except ComposeFileError as error:
         if error.hint == fix_line_hint() and error.file != sources.main.name:
             error.hint = "Fix that line."  # `generate` rewrites only the first file
@@ -237,6 +257,15 @@ def _build_project(
         overrides=sources.files[1:],
         converts_windows_paths=environment.get("COMPOSE_CONVERT_WINDOWS_PATHS", "").lower() in _TRUE,
     )
+
+
+def _add_source_hash(project: ComposeProject) -> ComposeProject:
+    """Make the source and the base image of a standalone project part of the configuration of the services that run them."""
+    if project.source_dir is None:
+        return project
+    source_hash = hash_files({**read_source(project.source_dir), "base": project.base_image.encode()})
+    services = (replace(each, source_hash=source_hash) if each.image == project.image else each for each in project.services)
+    return replace(project, services=tuple(services))
 
 
 def _disable_faults_if_exposed(project: ComposeProject) -> ComposeProject:

@@ -61,6 +61,7 @@ def fake(tmp_path, monkeypatch):
             exchange.stream([b'{"status": "done"}\r\n'])
 
         engine.on("POST", "/(build|images/create)", make_image)
+        engine.on("POST", "/images/.*/tag", {})
         monkeypatch.setenv("DOCKER_HOST", engine.host)
         monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
         monkeypatch.setenv("PATH", f"{tmp_path / 'bin'}{os.pathsep}{os.environ['PATH']}")

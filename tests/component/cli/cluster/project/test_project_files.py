@@ -268,6 +268,6 @@ def test_an_edited_file_of_another_version_names_the_image_to_upgrade_to(tmp_pat
     common = GlobalOptions(file=tmp_path / "compose.yml", engine="local")
     draft = draft_compose_file(common, {}, force=False)
     for image, is_outdated in (draft.project.image, False), ("votesync-node:0123456789ab", True), ("mine:1", False):
-        common.file.write_text(draft.text.replace(draft.project.image, image) + "# edited\n")
+        common.file.write_text(re.sub(r"votesync-node:[^\"]+", image, draft.text) + "# edited\n")
         draft_compose_file(common, {}, force=False)
         assert (f"set `image` to {draft.project.image}" in capfd.readouterr().err) is is_outdated

@@ -75,7 +75,7 @@ def test_limits_are_reported_with_option_names_and_all_digits(wrong, hint):
     assert caught.value.hint == hint
 
 
-UNUSED = {"logs", "copies", "listen", "tls", "insecure", "faults", "first", "generation", "keep"}
+UNUSED = {"logs", "copies", "listen", "tls", "insecure", "faults", "first", "generation", "keep", "standalone", "pinned"}
 UNUSED |= {variable.lower() for variable in TUNABLES} - OPTIONS.keys()
 
 

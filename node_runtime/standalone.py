@@ -1,0 +1,133 @@
+"""The entry point of a standalone project's containers: `python -m node_runtime.standalone COMMAND…`.
+
+Such a project is cloned or unpacked by anybody, so its compose file names no user, and Docker creates the missing directories
+as root. This program starts as root, gives those directories to the owner of the project, becomes that user without any
+privileges, and replaces itself with the command.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+from pathlib import Path
+
+from node_runtime.file_system import ignore_refusal
+
+SOURCE_DIR = "/opt/votesync"  # where the image has its Dockerfile and `node_runtime`
+SETUP_DIR = "/setup"  # it has mode 0, so only a process with privileges can enter it
+PROJECT_DIR = f"{SETUP_DIR}/project"  # where the project's directory is mounted
+
+_OUTPUT_PATTERNS = ("output.txt", "history", ".votesync", "node_[0-9]*")  # what a cluster writes to `shared_data`
+_CAPABILITY_VERSION = 0x20080522  # of capset(2)
+
+
+def main(command: list[str]) -> None:
+    """Prepare the project's directories, and run the command as its owner. A `user` in the compose file is left as it is."""
+    project = Path(PROJECT_DIR)
+    try:
+        if os.path.exists(project / "node_runtime"):
+            data_dir = Path(os.environ.get("DATA_DIR", "/data"))
+            give_directories_to_owner(project, [Path("/shared"), data_dir])
+            if data_dir.is_dir():
+                prepare_first_start(project, data_dir)
+                _warn_of_other_source(project)
+        become_owner()
+        os.execvp(command[0], command)
+    except OSError as error:
+        sys.exit(f"votesync: cannot start {command[0]} as the owner of the project: {error}.")
+
+
+def find_owner(project: Path) -> tuple[int, int]:
+    """Return the (uid, gid) of whoever cloned or unpacked a project. The directory itself may be somebody else's.
+
+    Raises: OSError.
+    """
+    status = (project / "node_runtime").lstat()
+    return status.st_uid, status.st_gid
+
+
+def become_owner() -> None:
+    """Switch from root to the owner of the project, and drop all capabilities. Any other user has none.
+
+    Raises: OSError.
+    """
+    if os.geteuid() != 0:
+        return
+    if os.path.exists(f"{PROJECT_DIR}/node_runtime"):
+        uid, gid = find_owner(Path(PROJECT_DIR))
+        os.setgroups([])
+        os.setgid(gid)
+        os.setuid(uid)
+    if os.geteuid() == 0:  # the project belongs to root, or seems to, as with a rootless engine
+        import ctypes
+
+        header = (ctypes.c_uint32 * 2)(_CAPABILITY_VERSION, 0)
+        no_capabilities = (ctypes.c_uint32 * 6)()
+        if ctypes.CDLL(None, use_errno=True).capset(header, no_capabilities) != 0:
+            raise OSError(ctypes.get_errno(), "the capabilities cannot be dropped")
+
+
+def give_directories_to_owner(project: Path, mounts: list[Path]) -> None:
+    """Change the owner of the directories that Docker has created. Of the `mounts`, those are the empty ones."""
+    state_dir = project / ".votesync"
+    empty_mounts = [path for path in mounts if os.path.ismount(path) and not os.listdir(path)]
+    for path in (project / "shared_data", state_dir, state_dir / "data", *state_dir.glob("data/*"), *empty_mounts):
+        if path.is_dir():
+            _give_to_owner(project, path)
+
+
+def _give_to_owner(project: Path, path: Path) -> None:
+    if path.lstat().st_uid == 0:
+        with ignore_refusal():
+            os.chown(path, *find_owner(project), follow_symlinks=False)
+
+
+def prepare_first_start(project: Path, data_dir: Path) -> None:
+    """Create `.votesync/.gitignore`. If `.votesync` had no file at all, move the output of an earlier run aside.
+
+    `zip -r lab.zip *` packs the output without the journals, and no node would continue it. The nodes start at the same time,
+    so they take turns, and only the first one finds no file.
+    """
+    import fcntl  # imported late: the command line imports this module on Windows too
+
+    state_dir = project / ".votesync"
+    ignore_file = state_dir / ".gitignore"
+    if not state_dir.is_dir() or os.listdir(data_dir):
+        return
+    with ignore_refusal(), ignore_file.open("ab") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        if ignore_file.stat().st_size == 0:
+            _give_to_owner(project, ignore_file)
+            if [path for path in state_dir.rglob("*") if path.is_symlink() or not path.is_dir()] == [ignore_file]:
+                _move_output_aside(project)
+            file.write(b"*\n")
+
+
+def _move_output_aside(project: Path) -> None:
+    shared_dir = project / "shared_data"
+    paths = [path for pattern in _OUTPUT_PATTERNS for path in shared_dir.glob(pattern)]
+    if not paths:
+        return
+    target = shared_dir / time.strftime("old-%Y%m%dT%H%M%SZ", time.gmtime())
+    target.mkdir()
+    _give_to_owner(project, target)
+    for path in paths:
+        path.rename(target / path.name)
+    sys.stderr.write(
+        f"note: The journals of an earlier run are missing, so its output was moved to shared_data/{target.name}.\n"
+    )
+
+
+def _warn_of_other_source(project: Path) -> None:
+    """Print a warning if the image was built before an edit, or by another project with the same name."""
+    for built in sorted(Path(SOURCE_DIR).glob("node_runtime/**/*.py")):
+        name = built.relative_to(SOURCE_DIR)
+        with ignore_refusal():
+            if not (project / name).is_file() or (project / name).read_bytes() != built.read_bytes():
+                sys.stderr.write(f"warning: The image has another {name} than this project. To rebuild it, use `up --build`.\n")
+                return
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])

@@ -1,0 +1,73 @@
+"""Compares options with the services of a project. Its stored settings cannot tell, since anybody may edit either."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Iterable
+from dataclasses import fields
+
+from node_runtime.protocol.config import Tunables
+from votesync_cli.cluster.project.services import ComposeProject, Service
+
+_Reader = Callable[[ComposeProject], Iterable[Hashable]]
+
+
+def find_unmet_options(names: Iterable[str], actual: ComposeProject, wanted: ComposeProject) -> list[str]:
+    """Return those of the settings `names` for which a service of `actual` has a value that none of `wanted` has."""
+    return sorted(name for name in names if not _read_values(name, actual) <= _read_values(name, wanted))
+
+
+def _read_values(name: str, project: ComposeProject) -> set[Hashable]:
+    if name in _READERS:
+        return set(_READERS[name](project))
+    return {repr(project.settings.get(name))}  # a setting that has no option
+
+
+def _read_variable(service: Service, variable: str, default: object = "") -> float | str:
+    text = service.environment.get(variable) or str(default)
+    try:
+        return float(text)
+    except ValueError:
+        return text.lower()
+
+
+def _read_from_nodes(variable: str, default: object = "") -> _Reader:
+    return lambda project: (_read_variable(node, variable, default) for node in project.nodes)
+
+
+def _read_from_clients(variable: str, default: object = "") -> _Reader:
+    return lambda project: (_read_variable(client, variable, default) for client in project.clients)
+
+
+def _read_first_ports(project: ComposeProject) -> Iterable[int | None]:
+    """Yield for each node the port on which node 0 is published, if all are published in a row."""
+    for node in project.nodes:
+        yield node.ports[0].published - node.id if node.ports else None
+
+
+def _read_commands(project: ComposeProject) -> Iterable[Hashable]:
+    """Yield each node's command, with the stored one, which alone tells which variables were given in front of it."""
+    return ((node.command, repr(project.settings.get("node"))) for node in project.nodes)
+
+
+# For each option, what it determines in the services.
+_READERS: dict[str, _Reader] = {
+    "nodes": lambda project: [len(project.nodes)],
+    "clients": lambda project: [len(project.clients)],
+    "messages": _read_from_clients("MESSAGES"),
+    "rate": _read_from_clients("RATE"),
+    "in_flight": _read_from_clients("IN_FLIGHT", 1),
+    "node_protocol": _read_from_clients("NODE_PROTOCOL", "json"),
+    "writer": _read_from_nodes("WRITER", "turns"),
+    "keep": _read_from_nodes("KEEP", "all"),
+    "logs": _read_from_nodes("LOGS", "json"),
+    "faults": lambda project: [_read_variable(project.links or node, "FAULTS", 0) for node in project.nodes],
+    "base_image": lambda project: [project.base_image],
+    "copies": lambda project: [project.has_copies],
+    "tls": lambda project: [project.is_secured],
+    "insecure": lambda project: [project.is_secured],
+    "publish": _read_first_ports,
+    "listen": lambda project: [node.ports[0].host or "0.0.0.0" if node.ports else None for node in project.nodes],
+    "node": _read_commands,
+    "node_image": lambda project: [node.image for node in project.nodes],
+    **{tunable.name: _read_from_nodes(tunable.name.upper(), tunable.default) for tunable in fields(Tunables)},
+}
