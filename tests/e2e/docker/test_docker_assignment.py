@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 
+from tests.e2e.local.test_readme import clone
 from tests.support.cli import ROOT
 from tests.support.waiting import LIMIT, until
 
@@ -61,19 +62,20 @@ def test_tail_follows_nodes_with_and_without_text_logs_after_compose_has_recreat
 
 def test_the_compose_commands_of_the_readme_let_five_clients_compete(make_cluster, tmp_path):
     (block,) = re.findall(r"(?ms)^```bash\n(.*?)^```", (ROOT / "README.md").read_text("utf-8"))
-    commands = [line.partition("#")[0].replace("docker compose", "docker-compose").split() for line in block.splitlines()]
-    generate, up, cat, down, check = commands
+    commands = [line.partition("#")[0].split() for line in block.splitlines()]
+    up, cat, down = commands
     cluster = make_cluster("readme")
-    cluster.cli(*generate[1:])
+    clone(cluster.directory)
     shown = tmp_path / "shown"
     with shown.open("w") as file:
         compose = subprocess.Popen(up, cwd=cluster.directory, env=cluster.environment, stdout=file, stderr=file)
     try:
-        until(lambda: compose.poll() is not None or shown.read_text().count("exited with code 0") == 5, "the clients exit")
+        until(lambda: compose.poll() is not None or re.search(r"proposed [2-5] messages", shown.read_text()), "clients compete")
     finally:
         compose.send_signal(signal.SIGINT)
         compose.wait(LIMIT)
     assert re.search(r"proposed [2-5] messages", shown.read_text()), shown.read_text()
-    assert subprocess.check_output(cat, cwd=cluster.directory, text=True).count("Mensagem:") == 25
+    output = subprocess.check_output(cat, cwd=cluster.directory, text=True)
+    assert re.search(r"(Container \d \nMensagem: client \d time: \d+ - message: \d+\n){2}#{56}\n", output)
     cluster.compose(*down[1:])
-    assert "passes 11 rules" in " ".join(cluster.cli(*check[1:]).stdout.split())
+    assert "passes 11 rules" in verify(cluster)

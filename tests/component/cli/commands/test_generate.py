@@ -1,0 +1,185 @@
+"""`generate`, its standalone projects and its build context, as far as the files show them."""
+
+import os
+import shutil
+
+import pytest
+
+from node_runtime.standalone import prepare_first_start
+from tests.support.cli import ROOT, votesync
+from tests.support.posix import needs_flock
+from votesync_cli.cluster.engines.docker.build_context import STANDALONE_IMAGE, context_files
+from votesync_cli.cluster.project.compose.file import load, render
+from votesync_cli.cluster.project.compose.sources import find_sources
+from votesync_cli.cluster.project.node_source import hash_files, read_source
+from votesync_cli.cluster.project.spec import ClusterSpec
+
+DRY_RUN = "up", "--engine", "local", "--dry-run"
+REPOSITORY_SPEC = ClusterSpec(cluster="votesync", image=STANDALONE_IMAGE, standalone=True, pinned=True, logs="text")
+
+
+def read_project(directory, **variables):
+    return load(find_sources(directory / "compose.yml", variables))
+
+
+def edit(file, old, new):
+    text = file.read_text("utf-8")
+    assert old in text
+    file.write_text(text.replace(old, new), "utf-8")
+
+
+# --- standalone projects ---
+
+
+def test_a_standalone_project_has_nothing_of_its_author(tmp_path):
+    done = votesync(tmp_path, "generate", "--standalone", VOTESYNC_BASE_IMAGE="authors:1")
+    assert "note:" not in done.stderr
+    assert set(os.listdir(tmp_path)) == {"compose.yml", "Dockerfile", "node_runtime", ".gitignore", ".dockerignore"}
+    assert str(tmp_path) not in (tmp_path / "compose.yml").read_text("utf-8")
+    project = read_project(tmp_path)
+    assert {(service.user, service.environment["LOGS"]) for service in project.services} == {("", "text")}
+    assert project.base_image == "python:3.12-slim"
+    assert read_project(tmp_path, VOTESYNC_BASE_IMAGE="teachers:1").base_image == "teachers:1"
+
+
+@pytest.mark.parametrize("name", ["Dockerfile", "node_runtime/core/rounds.py"])
+def test_an_edit_of_the_source_is_kept_and_makes_the_services_outdated(tmp_path, name):
+    votesync(tmp_path, "generate", "--standalone")
+    before = {service.config_hash for service in read_project(tmp_path).services}
+    (tmp_path / "node_runtime/.rounds.py.swp").touch()
+    assert {service.config_hash for service in read_project(tmp_path).services} == before
+    edit(tmp_path / name, "node_runtime", "node_runtime ")
+    source = read_source(tmp_path)
+    votesync(tmp_path, "generate", "--force")
+    assert read_source(tmp_path) == source
+    assert read_project(tmp_path).source_dir == tmp_path
+    assert before.isdisjoint(service.config_hash for service in read_project(tmp_path).services)
+
+
+def test_an_existing_gitignore_is_extended_once(tmp_path):
+    (tmp_path / ".gitignore").write_bytes(b"__pycache__/\r\nnotes")
+    for _ in range(2):
+        votesync(tmp_path, "generate", "--standalone")
+    lines = (tmp_path / ".gitignore").read_bytes().split(b"\r\n")
+    assert lines == [b"__pycache__/", b"notes", b".votesync/", b"shared_data/*", b"/compose.yml.old", b""]
+
+
+@pytest.mark.parametrize(
+    ("options", "cause"), [(["--tls"], "no keys"), (["--node-image", "a"], "own image"), ([], "Dockerfile")]
+)
+def test_a_project_whose_clone_could_not_run_is_refused(tmp_path, options, cause):
+    (tmp_path / "Dockerfile").write_text("FROM nginx\n", "utf-8")
+    assert cause in votesync(tmp_path, "generate", "--standalone", *options, code=2).stderr
+    assert os.listdir(tmp_path) == ["Dockerfile"]
+
+
+@needs_flock
+@pytest.mark.parametrize("other_file", [None, "cluster-id", ".gitignore", "data/cluster_sync_1/state"])
+def test_output_is_moved_aside_only_if_all_of_the_state_directory_is_missing(tmp_path, other_file):
+    data_dir = tmp_path / ".votesync/data/cluster_sync_1"
+    for directory in (data_dir, tmp_path / "shared_data", tmp_path / "node_runtime"):
+        directory.mkdir(parents=True)
+    (tmp_path / "shared_data/output.txt").write_bytes(b"earlier")
+    if other_file:
+        (tmp_path / ".votesync" / other_file).write_bytes(b"*\n")
+    prepare_first_start(tmp_path, data_dir)
+    (output,) = tmp_path.glob("shared_data/output.txt" if other_file else "shared_data/old-*/output.txt")
+    assert output.read_bytes() == b"earlier"
+
+
+# --- this repository ---
+
+
+def test_the_committed_files_are_those_of_the_template(tmp_path):
+    votesync(tmp_path, "generate", "--standalone")
+    files = {name: (tmp_path / name).read_text("utf-8") for name in ("Dockerfile", ".dockerignore")}
+    for name, text in {**files, "docker-compose.yml": render(REPOSITORY_SPEC)}.items():
+        if os.environ.get("UPDATE_SNAPSHOTS"):
+            (ROOT / name).write_text(text, "utf-8")
+        assert (ROOT / name).read_text("utf-8") == text, f"run this test with UPDATE_SNAPSHOTS=1 to rewrite {name}"
+    assert set((tmp_path / ".gitignore").read_bytes().split()) <= set((ROOT / ".gitignore").read_bytes().split())
+
+
+def test_other_settings_go_beside_the_committed_file(tmp_path):
+    committed = tmp_path / "docker-compose.yml"
+    committed.write_text(render(REPOSITORY_SPEC), "utf-8")
+    assert "compose.yml" not in votesync(tmp_path, *DRY_RUN, "--nodes", "5", VOTESYNC_BASE_IMAGE="mine:1").stderr
+    assert "-f compose.yml up" in votesync(tmp_path, "generate", "--nodes", "3").stdout
+    assert committed.read_text("utf-8") == render(REPOSITORY_SPEC)
+    assert votesync(tmp_path, *DRY_RUN).stdout.count("cluster_sync_") == 3
+
+
+# --- the image of any project ---
+
+
+@pytest.mark.parametrize("options", [[], ["--standalone"], ["--node", "python node.py"]], ids=str)
+def test_one_service_builds_the_image_under_a_tag_of_the_project(tmp_path, options):
+    votesync(tmp_path, "generate", *options)
+    first, *others = read_project(tmp_path, COMPOSE_PROJECT_NAME="copy").services
+    assert first.build is not None
+    assert first.image.endswith("-copy")
+    assert {(service.image, service.build) for service in others} == {(first.image, None)}
+    assert all(first.name in service.depends_on for service in others if service.role == "node")
+
+
+@pytest.mark.parametrize("name", ["Dockerfile", "node_runtime/core/rounds.py", "notes.txt"])
+def test_an_edit_in_the_build_context_is_moved_aside(tmp_path, name):
+    assert "--standalone" in votesync(tmp_path, "generate").stdout
+    with (tmp_path / ".votesync/image" / name).open("a") as file:
+        file.write("# mine")
+    note = votesync(tmp_path, "generate").stderr
+    (moved,) = tmp_path.glob(".votesync/image-*")
+    assert moved.name in note
+    assert (moved / name).read_bytes().endswith(b"# mine")
+    assert read_source(tmp_path / ".votesync/image") == context_files()
+
+
+def test_the_build_context_of_an_older_version_is_not_an_edit(tmp_path):
+    files = {"Dockerfile": b'LABEL io.votesync.content="@content@"\n', "node_runtime/old.py": b""}
+    (tmp_path / ".votesync/image/node_runtime").mkdir(parents=True)
+    for name, data in files.items():
+        (tmp_path / ".votesync/image" / name).write_bytes(data.replace(b"@content@", hash_files(files).encode()))
+    assert "edited" not in votesync(tmp_path, "generate").stderr
+    assert read_source(tmp_path / ".votesync/image") == context_files()
+
+
+# --- options, stored settings and edits ---
+
+
+def test_generate_names_the_settings_that_it_resets(tmp_path):
+    votesync(tmp_path, "generate", "--nodes", "3", "--clients", "1", "--round-window", "200", "--no-faults")
+    assert "were reset: --nodes 3 --no-faults --round-window 200\n" in votesync(tmp_path, "generate", "--clients", "2").stderr
+    assert "reset" not in votesync(tmp_path, "generate", "--clients", "2").stderr
+
+
+def test_generate_with_the_same_options_keeps_an_edit_and_restores_the_directories(tmp_path):
+    votesync(tmp_path, "generate", "--messages", "5")
+    edit(tmp_path / "compose.yml", 'MESSAGES: "5"', 'MESSAGES: "10"')
+    for name in ("shared_data", ".votesync/data"):
+        shutil.rmtree(tmp_path / name)
+    assert "Kept your edits" in votesync(tmp_path, "generate", "--messages", "5").stderr
+    project = read_project(tmp_path)
+    assert project.clients[0].environment["MESSAGES"] == "10"
+    assert all(mount.source.is_dir() for node in project.nodes for mount in node.volumes)
+
+
+def test_generate_suggests_no_start_that_would_fail(tmp_path):
+    votesync(tmp_path, "generate")
+    (tmp_path / "shared_data/output.txt").write_text("Container 0 \nMensagem: without a journal\n", "utf-8")
+    done = votesync(tmp_path, "generate")
+    assert "--fresh" in done.stderr
+    assert " up" not in done.stdout
+
+
+def test_up_compares_options_with_the_services_of_an_edited_file(tmp_path):
+    votesync(tmp_path, "generate", "--nodes", "1", "--messages", "5")
+    edit(tmp_path / "compose.yml", "  nodes: 1", "  nodes: 3")
+    edit(tmp_path / "compose.yml", 'MESSAGES: "5"', 'MESSAGES: "10"')
+    assert "--messages, --nodes would replace" in votesync(tmp_path, *DRY_RUN, "--nodes", "3", "--messages", "5", code=2).stderr
+    votesync(tmp_path, *DRY_RUN, "--nodes", "1", "--messages", "10")
+
+
+def test_an_option_that_an_override_file_contradicts_gets_a_warning(tmp_path):
+    (tmp_path / "compose.override.yml").write_text("services: {client_1: {environment: {MESSAGES: 1}}}", "utf-8")
+    done = votesync(tmp_path, *DRY_RUN, "--nodes", "1", "--messages", "5")
+    assert "follow --messages, because compose.override.yml" in done.stderr
