@@ -14,6 +14,7 @@ from random import Random
 import pytest
 
 from node_runtime.net.faults.rules import FaultController, LinkFaults
+from node_runtime.protocol.events import EVENT_TYPES, ClusterEvent
 from node_runtime.text_log import Narrator
 from tests.support.cli import votesync
 from tests.support.pages import page_data
@@ -25,6 +26,7 @@ from votesync_cli.commands.status import status_table
 from votesync_cli.evidence.votelog.stream import VoteStream
 from votesync_cli.views.report import tables
 from votesync_cli.views.timeline.diagram import draw_timeline
+from votesync_cli.views.timeline.svg import render_svg
 from votesync_cli.views.timeline.text import spoken
 from votesync_cli.views.top import text as top
 from votesync_cli.views.top.snapshot import RoundMeter, build_snapshot
@@ -104,9 +106,12 @@ class Run:
         maker.round(0)
 
     def log_rules(self, node, event, rules, **more):
-        for rule in rules if node in self.maker.alive else ():
+        if node not in self.maker.alive:
+            return
+        for rule in rules:  # a node sets its clock before it logs any of the rules
             if rule["kind"] == "skew":
                 self.maker.skew[node] = self.maker.skew.get(node, 0) + rule["amount"] / (1000 if event == "fault" else -1000)
+        for rule in rules:
             fields = {"detail": rule} if event == "fault" or not self.is_old else {}
             self.maker.log_event(node, event, after=10, fault=rule["kind"], **fields, **({} if self.is_old else more))
 
@@ -267,3 +272,29 @@ def test_status_and_top_count_the_lag_of_a_node_that_is_cut_off_from_the_leader(
     table = status_table("p", nodes).page[0]
     assert [row[table.columns.index("lag")] for row in table.rows] == ["0", "17"]
     assert [node.lag for node in build_snapshot("p", nodes, RoundMeter(), EPOCH).nodes] == [0, 17]
+
+
+@pytest.fixture
+def new_event():
+    class DiskSlow(ClusterEvent):
+        ms: int
+        phrase = "needed {e.ms} ms for its disk"
+
+    yield DiskSlow.kind
+    del EVENT_TYPES[DiskSlow.kind]
+
+
+def test_a_new_event_needs_only_its_declaration(new_event, tmp_path):
+    maker = FakeCluster(3)
+    maker.round(0)
+    for ms in 7, 7, 9:
+        maker.log_event(1, new_event, after=STEP_US, ms=ms)
+    sentences = [f"node 1 needed {ms} ms for its disk" for ms in (7, 7, 9)]
+    directory = str(maker.write_run(tmp_path / "run"))
+    assert re.findall("node 1 needed .* disk", votesync(tmp_path, "tail", "--run", directory).stdout) == sentences
+    assert re.findall("✗.*(node 1 needed .* disk)", votesync(tmp_path, "timeline", "--run", directory).stdout) == sentences
+    assert re.findall('class="bad shape".*needed (.) ms', "".join(render_svg(draw_timeline(maker.recording()), ""))) == [*"779"]
+    assert [row.text for row in maker.report(tmp_path).events if row.severity == "bad"] == sentences
+    assert page_data(maker)["eventTypes"][new_event]["severity"] == "bad"
+    narrator = Narrator()
+    assert [line for event in maker.logs[1][-3:] for line in narrator.narrate(event)] == sentences

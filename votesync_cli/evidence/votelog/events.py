@@ -81,6 +81,7 @@ class _Log:
 
     seq: int = 0
     ts: float = 0.0
+    mono: int = 0
     position: LogPosition = LogPosition()  # noqa: RUF009 - a tuple
     skew: float = 0.0  # seconds
 
@@ -123,11 +124,16 @@ class LogReader:
         event.t = event.mono
         if event.kind in ("start", "fault", "heal"):
             self._faults.apply(event)
+            # A node that heals or resumes several rules sets its clock before it logs any, so their times come from `mono`.
+            is_unreliable = log.mono and ((log.skew and event.kind == "heal") or getattr(event, "resumed", False))
             log.skew = self._faults.find_skew(event.node)
+            if is_unreliable:
+                event.ts = round(log.ts + (event.mono - log.mono) / 1e6, 6) + log.skew
         event.ts -= log.skew
         # The clock may jump back at these two if a skew began before the part of the log that is read.
         if 0 < log.ts - event.ts < _MAX_HELD_SECONDS and not isinstance(event, Start | Heal):
             event.ts = log.ts
         log.ts = event.ts
+        log.mono = event.mono
         log.position = event.position_after
         return event

@@ -1,6 +1,6 @@
 """Indexes the vote logs of a run, so that a few of its rounds can be decoded without the others. Does no I/O.
 
-Decoded, the events of a round take about 12 kB. The index keeps the lines about rounds compressed, in chunks that know their
+Decoded, the events of a round take about 18 kB. The index keeps the lines about rounds compressed, in chunks that know their
 rounds. Every other line is kept as it is and is part of every selection: elections, faults, rejections, stalled turns, and any
 line that does not have exactly the form in which votesync's own nodes write it.
 """

@@ -70,11 +70,7 @@ def _describe_grant(grant: events.Grant) -> str:
     text = "grants permission to write"
     if grant.reason:
         text += f" again ({grant.reason})"
-    writers = _name_writers(grant)
-    if writers:
-        text += f" to {', then '.join(writers[:MAX_NAMED_WRITERS])}"
-    if len(writers) > MAX_NAMED_WRITERS or grant.more:
-        text += " …"
+    text += _name_writers(grant, ", then ")
     if grant.turn:
         text += f", starting with turn {grant.turn}"
     if absent_owners := _absent_owners(grant):
@@ -82,9 +78,11 @@ def _describe_grant(grant: events.Grant) -> str:
     return text
 
 
-def _name_writers(grant: events.Grant) -> list[str]:
-    """Return the writers of a grant in order, naming a node only once for consecutive turns."""
-    return ["itself" if writer == grant.node else f"node {writer}" for writer, _ in groupby(grant.writers)]
+def _name_writers(grant: events.Grant, separator: str) -> str:
+    """Return " to " and the writers of a grant in order, naming a node only once for consecutive turns."""
+    names = ["itself" if writer == grant.node else f"node {writer}" for writer, _ in groupby(grant.writers)]
+    more = " …" if len(names) > MAX_NAMED_WRITERS or grant.more else ""
+    return f" to {separator.join(names[:MAX_NAMED_WRITERS])}{more}" if names else more
 
 
 def _absent_owners(grant: events.Grant) -> list[int]:
@@ -99,10 +97,7 @@ def describe_past_grant(grant: events.Grant) -> str:
         text += " and the following ones"
     if grant.attempt or grant.reason:
         text += f" again ({grant.reason or 'nobody wrote'})"
-    writers = _name_writers(grant)
-    text += f" to {' then '.join(writers[:MAX_NAMED_WRITERS])}"
-    if len(writers) > MAX_NAMED_WRITERS:
-        text += " …"
+    text += _name_writers(grant, " then ")
     if absent_owners := _absent_owners(grant):
         text += f", in place of {format_nodes(absent_owners)}"
     return text
