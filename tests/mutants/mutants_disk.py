@@ -148,7 +148,15 @@ MUTANTS = (
         "output_lock.py",
         "                os.close(handle)\n                return False\n",
         "                return True\n",
-        ("tests/component/node/test_output_lock.py",),
+        ("tests/component/node/test_file_system.py",),
+    ),
+    Mutant(
+        "a node writes a file that another cluster has locked under another name",
+        "119",
+        "output_lock.py",
+        "not _lock_own_byte(handle, own_byte) or ",
+        "",
+        ("tests/component/node/test_file_system.py",),
     ),
     Mutant(
         "frames of another cluster are accepted",

@@ -12,6 +12,7 @@ from pathlib import Path, PurePosixPath
 from typing import Any
 
 from node_runtime import platform
+from node_runtime.file_system import ignore_refusal
 from node_runtime.protocol.config import Address
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.context import open_project, read_project
@@ -102,7 +103,8 @@ class TemporaryCluster(Cluster):
         source = Path.cwd()
         with translate_os_errors(source):
             make_directory(self._work)
-            self._work.chmod(0o700)  # the original may be in a directory that other users cannot enter
+            with ignore_refusal():
+                self._work.chmod(0o700)  # the original may be in a directory that other users cannot enter
             for node in range(self._options["nodes"]):
                 work_dir = self._work / str(node)
                 if self.is_local:
