@@ -178,11 +178,12 @@ make_base_image() {
   fi
   # Nothing of this machine belongs into the image: its package source, its
   # name, its resolver. Caches, manuals and translations are left out for size.
+  # Bytecode is left out because python:3.12-slim, which users get, has none.
   chmod 755 "$rootfs"
   tar -C "$rootfs" --one-file-system --numeric-owner \
     --exclude='./var/cache/apt/*' --exclude='./var/lib/apt/lists/*' \
     --exclude='./usr/share/doc/*' --exclude='./usr/share/man/*' --exclude='./usr/share/locale/*' \
-    --exclude='./var/log/*' --exclude=./etc/apt/sources.list \
+    --exclude='*.pyc' --exclude='./var/log/*' --exclude=./etc/apt/sources.list \
     --exclude=./etc/hostname --exclude=./etc/resolv.conf -c . |
     docker import --change 'ENV LANG=C.UTF-8' --change 'CMD ["python3"]' - "$image" >/dev/null
   rm -rf --one-file-system "$rootfs"
