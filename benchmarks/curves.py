@@ -15,9 +15,10 @@ from benchmarks.store import Result, fact, say
 from benchmarks.systems.base import CLOSED, MEMBERS, PIPELINED, Mode, Span
 from benchmarks.systems.votesync import BareCluster, formed
 
-NODES = (3, 5, 9, 15)
-SIZES = (16, 256, 1024, 16384)
-SESSIONS = (5, 100, 1000)
+# Five nodes with five sessions and texts of 16 bytes are left out, because `compare` measures them.
+NODES = (3, 9, 15)
+SIZES = (256, 1024, 16384)
+SESSIONS = (100, 1000)
 IN_ALL = CLOSED.clients * PIPELINED.in_flight  # messages under way when pipelined, whatever the number of sessions
 MARKS = (100_000, 1_000_000, 2_000_000, 5_000_000, 10_000_000)
 CHUNK_S = 10.0
@@ -86,15 +87,13 @@ def compare_leader_with_all(directory: Path, span: Span, repetitions: int) -> Re
     """Sessions with one message in flight that all use the leader, as the library's do, beside ones that use all nodes."""
     facts = []
     with formed(directory, MEMBERS, "turns") as cluster:
-        for count in SESSIONS:
+        for count in (CLOSED.clients, *SESSIONS):
             mode = Mode("closed", count, 1)
-            at_leader = []
-            at_all = []
+            ratios = []
             for _ in range(repetitions):
-                at_leader.append(cluster.load(mode, span, [cluster.leader()])["rate"])
-                at_all.append(cluster.load(mode, span)["rate"])
-            facts.append(fact(f"{count:,} sessions, all at the leader", "msg/s", at_leader))
-            facts.append(fact(f"{count:,} sessions, spread over the five nodes", "msg/s", at_all))
+                at_leader = cluster.load(mode, span, [cluster.leader()])["rate"]
+                ratios.append(at_leader / cluster.load(mode, span)["rate"])
+            facts.append(fact(f"{count:,} sessions: the rate at the leader, divided by that over all five nodes", "×", ratios))
     return {"facts": facts}
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import statistics
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 
@@ -32,6 +32,12 @@ def short(value: float | None, digits: int = 3) -> str:
     return _digits(value, digits)
 
 
+def format_ratio(ratio: float) -> str:
+    """Return a ratio with two significant digits, such as `0.061`, `1.0` or `30`. More would only show noise."""
+    rounded = float(f"{ratio:.2g}")
+    return f"{rounded:,.0f}" if rounded >= 10 else f"{rounded:#.2g}"
+
+
 def _digits(value: float, digits: int) -> str:
     if value == 0:
         return "0"
@@ -39,14 +45,13 @@ def _digits(value: float, digits: int) -> str:
     return f"{value:,.{max(0, digits - whole)}f}"
 
 
-def spread_text(values: Spread | None, scale: float = 1.0) -> str:
+def spread_text(values: Spread | None, show: Callable[[float], str] = short) -> str:
     """`5,120 (4,980–5,300)`; one number where there is no spread."""
     if values is None:
         return "–"
-    middle = short(values.median * scale)
     if values.least == values.most:
-        return middle
-    return f"{middle} ({short(values.least * scale)}–{short(values.most * scale)})"
+        return show(values.median)
+    return f"{show(values.median)} ({show(values.least)}–{show(values.most)})"
 
 
 def table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> str:

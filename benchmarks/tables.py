@@ -7,7 +7,7 @@ from statistics import median
 from typing import Any
 
 from benchmarks.ratios import COMPARISONS, WRITERS, Medians
-from benchmarks.stats import short, spread, spread_text, table
+from benchmarks.stats import format_ratio, short, spread, spread_text, table
 from benchmarks.store import Result
 
 MODES = {"closed": "5 × 1", "alone": "1 × 1", "pipelined": "5 × 256"}
@@ -37,7 +37,7 @@ def ratios(result: Result) -> str:
         cells = [comparison.title, MODES[comparison.mode]]
         for writer in WRITERS:
             ratio = comparison.ratio(medians, f"votesync-{writer}")
-            cells.append("not measured" if ratio is None else f"{short(ratio)} ×")
+            cells.append("not measured" if ratio is None else f"{format_ratio(ratio)} ×")
         rows.append(cells)
     columns = ("compared with", "clients × in flight", *(f"`{writer}`" for writer in WRITERS))
     return f"{table(columns, rows)}\n\n{_list_versions(result)}"
@@ -121,7 +121,8 @@ def facts(result: Result) -> str:
     rows = []
     for fact in result["facts"]:
         values = spread([float(value) for value in fact["values"]])
-        rows.append([fact["what"], spread_text(values), fact["unit"], str(len(fact["values"]))])
+        show = format_ratio if fact["unit"] == "×" else short
+        rows.append([fact["what"], spread_text(values, show), fact["unit"], str(len(fact["values"]))])
     notes = "".join(f"\n\n{note}" for note in result.get("notes", ()))
     return table(("what", "median (range)", "unit", "runs"), rows) + notes
 
@@ -154,7 +155,7 @@ def writers(result: Result) -> str:
 
 def _compare_medians(title: str, ours: list[float], theirs: list[float]) -> list[str]:
     """Return a row with both figures, and the ratio of the two medians that it shows."""
-    return [title, spread_text(spread(ours)), spread_text(spread(theirs)), f"{median(ours) / median(theirs):.2f} ×"]
+    return [title, spread_text(spread(ours)), spread_text(spread(theirs)), f"{format_ratio(median(ours) / median(theirs))} ×"]
 
 
 def jetstream(result: Result) -> str:
@@ -175,6 +176,20 @@ def jetstream(result: Result) -> str:
     return "\n\n".join(parts)
 
 
+def docker_up(result: Result) -> str:
+    """`up` and `down` beside those of Compose, and the processor time of the idle cluster."""
+    rows = []
+    for point in result["points"]:
+        runs = point["repetitions"]
+        row = [str(point["nodes"])]
+        for command in ("up", "down"):
+            _, *cells = _compare_medians(command, [run[command] for run in runs], [run[f"compose {command}"] for run in runs])
+            row += cells
+        rows.append([*row, f"{runs[0]['idle']:.2f}"])
+    columns = ("nodes", "`up`, s", "Compose, s", "ratio", "`down`, s", "Compose, s", "ratio", "idle, cores")
+    return f"{table(columns, rows)}\n\n{result['versions']}; {describe_runs(len(runs))}. The idle cost is measured once."
+
+
 RENDERERS: Mapping[str, Callable[[Result], str]] = {
     "compare": ratios,
     "writers": writers,
@@ -186,7 +201,10 @@ RENDERERS: Mapping[str, Callable[[Result], str]] = {
     "sessions": curve,
     "leader": facts,
     "long-log": long_log,
-    **dict.fromkeys(("start", "verify", "up", "failover", "send", "top", "live"), facts),
+    "start": facts,
+    "verify": facts,
+    "docker-up": docker_up,
+    **dict.fromkeys(("up", "failover", "send", "top", "live"), facts),
 }
 
 

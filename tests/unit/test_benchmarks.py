@@ -104,7 +104,7 @@ def test_a_missing_measurement_has_no_ratio():
 def test_the_tables_show_ratios_and_missing_systems():
     text = tables.render("compare", RESULT)
     assert "missing: there is no redis-server here" in text
-    assert "| a lock in etcd | 5 × 1 | 60.0 × | not measured |" in text
+    assert "| a lock in etcd | 5 × 1 | 60 × | not measured |" in text
 
 
 def test_a_figure_is_shown_with_its_range_and_its_number_of_runs():
@@ -116,7 +116,7 @@ def test_a_ratio_is_that_of_the_two_figures_beside_it():
     rates = {"votesync": [100.0, 162.0, 900.0], "synced": [102.0, 50.0, 300.0], "plain": [1.0, 1.0, 1.0]}
     fact = {"title": "one", "rates": rates, "cpu_us": rates}
     text = tables.jetstream({"facts": [fact, fact], "versions": "v", "seconds": 2})
-    assert "| one | 162 (100–900) | 102 (50.0–300) | 1.59 × |" in text
+    assert "| one | 162 (100–900) | 102 (50.0–300) | 1.6 × |" in text
 
 
 def test_a_single_run_is_not_called_a_median():
