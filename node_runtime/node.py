@@ -16,6 +16,7 @@ from node_runtime.backend import Backend
 from node_runtime.clock import Clock
 from node_runtime.core.consensus import Core
 from node_runtime.core.members import revoked_keys_in_effect
+from node_runtime.core.state import Timing
 from node_runtime.core.steps import (
     FileFailed,
     Input,
@@ -116,7 +117,9 @@ class Node:
         self._process_inbox()
 
     def connect(self, members: Iterable[Member]) -> None:
-        """Connect to members that are new, and to those that have moved."""
+        """Connect to members that are new, and to those that have moved. Adapt the timeouts to their number."""
+        state = self._core.state
+        state.set_timing(Timing.from_config(self._config, len(state.log.members)))
         self.backend.fault_controller.add_nodes([member.node_id for member in members])
         self.transport.connect(
             {member.node_id: Address.parse(member.address) for member in members if member.address},

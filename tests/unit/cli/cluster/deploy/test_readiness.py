@@ -2,7 +2,7 @@
 
 import pytest
 
-from votesync_cli.cluster.deploy.readiness import agreed_leader, unmet_conditions, unrepairable_nodes
+from votesync_cli.cluster.deploy.readiness import ClusterProgress, agreed_leader, unmet_conditions, unrepairable_nodes
 from votesync_cli.cluster.engines.base import NodeStatus
 
 
@@ -23,6 +23,19 @@ def test_nodes_that_agree_are_ready():
 
 def test_a_single_lost_link_does_not_prevent_readiness():
     assert unmet_conditions(nodes(status(), status(), status(up=1))) == ()
+
+
+def test_a_leader_that_comes_and_goes_is_progress_only_once():
+    progress = ClusterProgress()
+    answers = [None, None, status(None), status(healthy=False), status(None), status(2, healthy=False)]
+    assert [progress.update(nodes(answer)) for answer in answers] == [True, False, True, True, False, False]
+
+
+def test_catching_up_is_progress_but_new_rounds_are_not():
+    progress = ClusterProgress()
+    rounds = [(9, 1), (10, 5), (11, 5), (12, 12), (13, 13)]
+    updates = [progress.update(nodes(*(status() | {"decided": decided} for decided in pair))) for pair in rounds]
+    assert updates == [True, True, False, True, False]
 
 
 def test_one_node_alone_is_a_cluster():
