@@ -278,11 +278,9 @@ class Timeout(RoundEvent, ClusterEvent):
 
     @property
     def phrase(self) -> str:
-        return f"turn {self.turn} stalled: no answer from node {self.writer} for {format_duration(self.waited_us)}"
+        return "turn {e.turn} of round {e.round} stalled: no answer from node {e.writer} for " + format_duration(self.waited_us)
 
-    @property
-    def sentence(self) -> str:
-        return self.phrase.replace(" stalled", " of round {e.round} stalled")
+    sentence = phrase
 
 
 # --- cluster events ---
@@ -616,13 +614,9 @@ class Repaired(ClusterEvent):
 
     @property
     def phrase(self) -> str:
-        return f"repaired {describe_damaged_part(self.part, self.start, self.end)}"
-
-    @property
-    def sentence(self) -> str:
         if self.part == "file":
-            return "{who} repaired the file: bytes {e.start:,} to {e.end:,} were missing or wrong"
-        return super().sentence
+            return "repaired the file: bytes {e.start:,} to {e.end:,} were missing or wrong"
+        return f"repaired {describe_damaged_part(self.part, self.start, self.end)}"
 
 
 class Kept(ClusterEvent):

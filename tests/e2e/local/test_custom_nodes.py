@@ -79,7 +79,7 @@ def test_the_commands_work_as_far_as_the_nodes_tell(running):
         assert "times down" in report
         assert [part for part in ("without a leader", "NOT CHECKED", "terms led", "No round was") if part in report] == []
     run("down")
-    assert "node 0: fault injected: delay from 0 to" in run("tail", "--run", "latest").stdout
+    assert "fault injected: delay from 0 to 1,2 and from 1,2 to 0, 1 ms" in run("tail", "--run", "latest").stdout
     assert "was not written by this cluster" in run("up", code=1).stderr  # these nodes have kept nothing to go on with
     run("up", "--fresh")
 

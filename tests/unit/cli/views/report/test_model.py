@@ -147,7 +147,7 @@ def test_notable_moments_are_elections_stalls_rejections_and_slow_rounds(model):
     assert all(moment.svg.startswith("<svg") for moment in model.highlights)
     stalled = next(moment for moment in model.highlights if any(reason.kind == "stall" for reason in moment.reasons))
     assert stalled.first == 4
-    assert "turn 0 stalled: no answer from node 3 for 250ms" in [reason.text for reason in stalled.reasons]
+    assert "turn 0 of round 4 stalled: no answer from node 3 for 250ms" in [reason.text for reason in stalled.reasons]
 
 
 def test_only_the_most_interesting_moments_are_drawn_and_the_others_listed(tmp_path):
