@@ -13,7 +13,8 @@ ENV PATH=/opt/votesync/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sb
 # The official Python images have no bytecode, so a read-only container would compile the standard library at every start.
 RUN python -m compileall -q -x '/(site-packages|dist-packages|tests?|idlelib|lib2to3|tkinter|turtledemo)/' \
     "$(python -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')"
-COPY . .
+COPY Dockerfile .
+COPY node_runtime node_runtime
 RUN chmod -R a+rX . && python -m compileall -q -f --invalidation-mode unchecked-hash node_runtime
 # The entry point switches to the user who owns the project, and drops all privileges. Then it cannot enter /setup.
 RUN mkdir -p /setup/project && chmod 0 /setup

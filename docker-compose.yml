@@ -1,4 +1,4 @@
-# Written by votesync, digest df3046c877bd4752. Edit it as you like: `votesync up` and `docker compose up` run what it says.
+# Written by votesync, digest 7b1e867824cddc03. Edit it as you like: `votesync up` and `docker compose up` run what it says.
 # Nodes vote on the order of the messages; clients send them; the result is shared_data/output.txt.
 # More variables of a node: ELECTION_MIN_MS, ELECTION_MAX_MS, HEARTBEAT_MS, TURN_TIMEOUT_MS, ACK_TIMEOUT_MS,
 # ROUNDS_IN_FLIGHT, ROUND_MESSAGES, QUEUE_MESSAGES, SEGMENT_BYTES, CHECKPOINT_BYTES, FAULTS, SEED.
@@ -18,7 +18,7 @@ x-votesync:
   logs: "text"
   standalone: true
   pinned: true
-  round_window_ms: 10.0
+  round_window_ms: 200.0
   election_min_ms: 400.0
   election_max_ms: 800.0
   heartbeat_ms: 80.0
@@ -73,7 +73,7 @@ x-node-environment: &node-environment
   FAULTS: "1"
   LOGS: "text"
   OPEN_READS: "1"
-  ROUND_WINDOW_MS: "10"
+  ROUND_WINDOW_MS: "200"
 
 x-client: &client
   <<: *service

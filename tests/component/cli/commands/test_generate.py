@@ -15,7 +15,10 @@ from votesync_cli.cluster.project.node_source import hash_files, read_source
 from votesync_cli.cluster.project.spec import ClusterSpec
 
 DRY_RUN = "up", "--engine", "local", "--dry-run"
-REPOSITORY_SPEC = ClusterSpec(cluster="votesync", image=STANDALONE_IMAGE, standalone=True, pinned=True, logs="text")
+# With this round window, the five clients share a round on a busy machine too, as in the assignment's example.
+REPOSITORY_SPEC = ClusterSpec(
+    cluster="votesync", image=STANDALONE_IMAGE, standalone=True, pinned=True, logs="text", round_window_ms=200.0
+)
 
 
 def read_project(directory, **variables):

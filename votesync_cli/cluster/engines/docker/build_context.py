@@ -50,7 +50,8 @@ ENV PATH={SOURCE_DIR}/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbi
 # The official Python images have no bytecode, so a read-only container would compile the standard library at every start.
 RUN python -m compileall -q -x '/(site-packages|dist-packages|tests?|idlelib|lib2to3|tkinter|turtledemo)/' \
     "$(python -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')"
-COPY . .
+COPY Dockerfile .
+COPY node_runtime node_runtime
 RUN chmod -R a+rX . && python -m compileall -q -f --invalidation-mode unchecked-hash node_runtime
 """
 

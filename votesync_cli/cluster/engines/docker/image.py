@@ -85,11 +85,11 @@ def _ensure_built(api: APIClient, image: str, build: Build) -> None:
         _pull_base_and_build(api, image, build, "unknown", is_ours=False)
         return
     is_shared = source == context_files()
-    content = hash_files(source if is_shared else read_context(build.context))
+    is_ours = is_shared or source[DOCKERFILE] == STANDALONE_DOCKERFILE.encode()
+    content = hash_files(source if is_ours else read_context(build.context))
     name = image_name(base) if is_shared else image
     current = next((each for each in dict.fromkeys((image, name)) if _is_current(api, each, base, content)), None)
     if current is None:
-        is_ours = is_shared or source[DOCKERFILE] == STANDALONE_DOCKERFILE.encode()
         _pull_base_and_build(api, name, build, content, is_ours=is_ours)
     else:
         report_step(Step("image", name, "up to date", "done"))
