@@ -381,5 +381,6 @@ def _query_health(record: ServiceRecord) -> str:
     with contextlib.suppress(OSError, ValueError):
         if admin_client.send_request(record.environment["DATA_DIR"], {"op": "health"}, _HEALTH_TIMEOUT).get("healthy") is True:
             return "healthy"
-    is_starting = time.time() - record.started_at < (record.start_period or 0.0)
+    elapsed = time.time() - record.started_at  # negative if the clock was set back
+    is_starting = 0 <= elapsed < (record.start_period or 0.0)
     return "starting" if is_starting else "unhealthy"
