@@ -134,7 +134,7 @@ def test_nodes_on_the_project_s_files_never_run_beside_misplaced_ones(project):
     engine = MemoryEngine(project, project.nodes)
     names = list(engine.services)
     change(engine, *names, is_misplaced=True)
-    with pytest.raises(CheckFailed, match="moved or restored"):
+    with pytest.raises(CheckFailed, match="moved, restored or deleted"):
         prepare_start(engine, project, names[:1], engine.observe(project))
     prepare_start(engine, project, names, engine.observe(project))
     assert [call.split()[0] for call in engine.calls if call.startswith(("stop", "create"))][:3] == ["stop"] * 3
