@@ -75,7 +75,7 @@ def graded(directory, node, scenario, *words, code):
         (faulty("splits patient"), "minority-cut", "one-writer", "partition 0 / 1,2"),
         (faulty("splits for-good quiet"), "minority-cut", "no-duplicate", "partition 0 / 1,2"),
         (faulty(), "dead-node", "minority", "waiting for the one that has failed"),
-        (NAIVE, "equal-times", "answered", "waiting for each other"),
+        (NAIVE, "equal-times", "no-loss", "waiting for each other"),
         (f"{TEXT} forgets", "one-client", "no-loss", "was acknowledged but is not in the file"),
     ],
     ids=lambda value: value.rpartition("/")[2][:40],

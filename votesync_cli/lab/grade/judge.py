@@ -27,7 +27,8 @@ from votesync_cli.lab.grade.trial import PhaseOutcome, Trial, TrialMessage
 from votesync_cli.verify.verdict import Report, Status, Verdict
 
 _TEXT_PROTOCOL_REASON = "the text protocol cannot show it"
-_ACCEPTED_MESSAGE_RULE = "`committed` counts as an answer once the message is in the file"
+_ACCEPTED_MESSAGE_RULE = "an answer counts once the message is in the file"
+_EARLY_ANSWER_HINT = "If the nodes answer first and write later, they may be waiting for each other."
 
 
 class Grade(StrEnum):
@@ -68,6 +69,8 @@ def _judge(trial: Trial, promise: str) -> PromiseGrade:
         return PromiseGrade(promise, Grade.NOT_EXERCISED, reason=_TEXT_PROTOCOL_REASON)
     broken = next(_violations(trial, promise), None)
     if broken is not None:
+        if promise == named.NO_LOSS and any(_may_be_waiting(trial, awaited) for awaited in trial.phase_outcomes):
+            broken = replace(broken, hint=_EARLY_ANSWER_HINT)
         return PromiseGrade(promise, Grade.BROKEN, broken)
     if promise == named.ONE_WRITER and (doubt := explain_doubt(trial)):
         return PromiseGrade(promise, Grade.NOT_EXERCISED, reason=doubt, is_in_doubt=True)
@@ -139,9 +142,18 @@ def _unanswered(trial: Trial, awaited: PhaseOutcome) -> Iterator[FailureReport]:
 
 
 def _is_loss(trial: Trial, awaited: PhaseOutcome) -> bool:
-    """Return whether the late messages of a phase are lost. After `committed`, a node may still be waiting to write them."""
-    was_overwritten = any(violation.promise == named.PREFIX for violation in trial.reader_violations)
-    return bool(awaited.late) and awaited.has_all_answers and (trial.protocol == "json" or was_overwritten)
+    """Return whether the late messages of a phase count only as lost, and not against the promise of the phase."""
+    if not (awaited.late and awaited.has_all_answers):
+        return False
+    return (trial.protocol == "json" and awaited.proves == named.ANSWERED) or not _may_be_waiting(trial, awaited)
+
+
+def _may_be_waiting(trial: Trial, awaited: PhaseOutcome) -> bool:
+    """Return whether nodes that have answered may still be waiting to write: after `committed`, or if all have stopped."""
+    if not awaited.has_all_answers or any(violation.promise == named.PREFIX for violation in trial.reader_violations):
+        return False
+    last_seqs = {message.session: message.seq for message in trial.messages}
+    return bool(awaited.late) and (trial.protocol == "text" or last_seqs.items() <= set(awaited.late))
 
 
 def _describe_outcome(message: TrialMessage, awaited: PhaseOutcome) -> str:

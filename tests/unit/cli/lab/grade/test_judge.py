@@ -114,6 +114,14 @@ def test_a_lost_message_is_reported_only_as_a_loss(tmp_path, proves):
     assert (findings[proves].grade, findings[proves].is_in_doubt) == expected
 
 
+@pytest.mark.parametrize(("proves", "grade"), [(named.ANSWERED, Grade.KEPT), (named.MINORITY, Grade.BROKEN)])
+def test_nodes_that_answer_but_write_for_no_client_any_more_may_be_waiting(tmp_path, proves, grade):
+    awaited = PhaseOutcome(proves, 2, 10 * SECOND, 10.0, (("c0", 1), ("c1", 1)), has_all_answers=True)
+    run = replace(make_trial(tmp_path, b"", FIRST, SECOND_ONE), phase_outcomes=(awaited,))
+    assert "waiting for each other" in broken(run, named.NO_LOSS).hint
+    assert grades(run)[proves] is grade
+
+
 def test_a_node_that_said_committed_may_still_be_waiting_unless_the_file_was_overwritten(tmp_path):
     run = lose_first_message(tmp_path, named.ANSWERED, protocol="text")
     assert broken(run, named.ANSWERED).what == "message 1 of client c0 was accepted, but not written within 10 s"
