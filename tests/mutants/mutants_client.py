@@ -32,7 +32,7 @@ MUTANTS = (
         "net/clients/json_protocol.py",
         "if owner._writer != writer and owner.is_waiting():",
         "if False:",
-        (WRITERS,),
+        ("tests/unit/node/net/test_json_protocol.py",),
     ),
     Mutant(
         "a writer changes its name while messages are in flight",

@@ -154,7 +154,7 @@ MUTANTS = (
         "37",
         "core/turns.py",
         "written = min(core.upto.written, core.log.decided)",
-        "written = min(core.upto.written, core.log.stop.index)",
+        "written = min(core.upto.written, core.log.last.index)",
         (ACKS,),
     ),
     Mutant(

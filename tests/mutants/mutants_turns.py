@@ -33,7 +33,7 @@ MUTANTS = (
         "39",
         "core/turns.py",
         "while leader.chain is None and core.upto.written < core.log.decided:",
-        "while leader.chain is None and core.upto.written < core.log.is_last.index:",
+        "while leader.chain is None and core.upto.written < core.log.last.index:",
         (TURNS, BALLOTS),
     ),
     Mutant(

@@ -95,7 +95,7 @@ MUTANTS = (
         "core/election.py",
         "    if tally is not None and reply.requested_term",
         "    tally = role.pre_votes or role.votes\n"
-        "    term = core.term + role.pre\n"
+        "    term = core.term + (role.pre_votes is not None)\n"
         "    if tally is not None and reply.requested_term",
         (VOTES,),
     ),
@@ -125,7 +125,7 @@ MUTANTS = (
         "18",
         "core/replication.py",
         "leader.peers.values() if peer.is_voter]",
-        "leader.peers.values() if peer.up]",
+        "leader.peers.values() if peer.is_voter and peer.is_connected]",
         ("tests/scenarios/test_rounds_and_ballots.py",),
     ),
     Mutant(

@@ -13,7 +13,7 @@ import time
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from tests.mutants.mutant import Mutant
+from tests.mutants.mutant import Mutant, PatchError
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 COPIED = ("node_runtime", "votesync", "votesync_cli", "templates", "tests", "pyproject.toml")
@@ -21,6 +21,8 @@ TEST_SECONDS = 600  # only ends a test that hangs; a busy machine needs minutes 
 BASELINE_SECONDS = 1200  # all tests in one go, maybe on a busy machine
 HANG = "(hang)"  # in place of the name of a test or a checker
 _FAILED = re.compile(r"^(?:FAILED|ERROR) (\S+)", re.MULTILINE)
+# An attribute that is missing on None is left out, because a real defect can cause that error.
+_UNKNOWN_NAME = re.compile(r"name '\w+' is not defined|'(?!NoneType')[\w.]+' (?:object )?has no attribute '\w+'")
 
 
 @dataclass(frozen=True)
@@ -72,7 +74,7 @@ def check_baseline(mutants: list[Mutant], limits: Limits) -> None:
         root = Path(directory)
         _copy(root)
         tests = sorted({test for mutant in mutants for test in mutant.tests})
-        found = _run_tests(root, tests, BASELINE_SECONDS) if limits.tests else ""
+        found = _run_tests(root, tests, BASELINE_SECONDS)[0] if limits.tests else ""
         if found:
             raise BaselineError(f"without any patch {found} fails. Fix that first.")
         run = _run_seeds(root, 20, limits.seconds)
@@ -90,13 +92,23 @@ def run_mutant(mutant: Mutant, limits: Limits) -> Verdict:
         root = Path(directory)
         _copy(root)
         mutant.apply(root)
-        test = ""
+        test = output = ""
         if limits.tests and mutant.tests:
-            test = _run_tests(root, list(mutant.tests))
+            test, output = _run_tests(root, list(mutant.tests))
         found = Verdict()
         if limits.both or test in ("", HANG):
             found = _run_seeds(root, limits.seeds, limits.seconds)
+    reject_unknown_names(mutant, output + found.text)
     return replace(found, mutant=mutant, test=test, took_s=time.monotonic() - started)
+
+
+def reject_unknown_names(mutant: Mutant, output: str) -> None:
+    """Make sure that a run has not failed only because the patch uses a name that the code no longer has.
+
+    Raises: PatchError.
+    """
+    if match := _UNKNOWN_NAME.search(output):
+        raise PatchError(f"{mutant.name}: the patch uses an unknown name: {match[0]}. Fix the patch.")
 
 
 def _copy(root: Path) -> None:
@@ -109,18 +121,18 @@ def _copy(root: Path) -> None:
             shutil.copy(source, root / name)
 
 
-def _run_tests(root: Path, tests: list[str], seconds: float = TEST_SECONDS) -> str:
-    """Run tests. Return the name of the first that fails, HANG, or ""."""
+def _run_tests(root: Path, tests: list[str], seconds: float = TEST_SECONDS) -> tuple[str, str]:
+    """Run tests. Return the name of the first test that fails (or HANG, or ""), and the report of its failure."""
     try:
         result = _run_in_copy(root, seconds, "tests", *tests)
     except subprocess.TimeoutExpired:
-        return HANG
+        return HANG, ""
     if result.returncode == 0:
-        return ""
+        return "", ""
     match = _FAILED.search(result.stdout)
     if match is None:
         raise BaselineError(f"the tests {tests} could not be run: {(result.stdout + result.stderr)[-500:]}")
-    return match[1].removeprefix("tests/")
+    return match[1].removeprefix("tests/"), result.stdout
 
 
 def _run_seeds(root: Path, count: int, seconds: float) -> Verdict:

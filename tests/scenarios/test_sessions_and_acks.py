@@ -281,6 +281,14 @@ def test_invariant_37_a_follower_answers_once_the_leader_confirms_the_write():
     assert out.answers == [Accepted("x", "c", [(1, 2, 0)])]
 
 
+def test_invariant_37_the_write_of_an_earlier_round_does_not_acknowledge_a_later_decided_round():
+    rounds = chain_rounds((1, []), (1, [make_message("c", 1, 1, 2)]))
+    peer = single_node(2, term=1, journal=rounds)
+    peer.core.step(0, [Submitted([make_message("c", 1, 1, 2)], "x")])
+    out = step(peer, (0, heartbeat(make_log(rounds), 1, decided=2, written=1)))
+    assert (peer.state.log.decided, out.answers) == (2, [])
+
+
 def test_invariant_37_a_write_report_does_not_acknowledge_undecided_rounds():
     """The leader's `written` may be ahead of what this ballot confirmed: another round may stand here."""
     ours = chain_rounds((1, []), (1, [make_message("c", 1, 1, 2)]))

@@ -8,7 +8,7 @@ import pytest
 from tests.mutants.__main__ import row, summary
 from tests.mutants.catalogue import MUTANTS
 from tests.mutants.mutant import Mutant, PatchError
-from tests.mutants.runner import HANG, Verdict
+from tests.mutants.runner import HANG, Verdict, reject_unknown_names
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 
@@ -61,3 +61,10 @@ def test_the_table_shows_what_detected_each_mutant_and_which_survived():
 def test_a_mutant_that_only_makes_a_run_hang_survives():
     assert not Verdict(MUTANTS[0], HANG, HANG).caught
     assert Verdict(MUTANTS[0], HANG, "OneVote", 7, 8).caught
+
+
+@pytest.mark.parametrize("error", ["'Log' object has no attribute 'stop'", "name 'stop' is not defined"])
+def test_a_patch_that_fails_on_an_unknown_name_is_an_error_and_not_a_detection(error):
+    with pytest.raises(PatchError, match=error):
+        reject_unknown_names(MUTANTS[0], f"E   {error}")
+    reject_unknown_names(MUTANTS[0], "E   AttributeError: 'NoneType' object has no attribute 'index'")

@@ -98,6 +98,23 @@ def test_the_ack_is_the_documented_one():
     assert not gateway.handler.is_waiting()
 
 
+@pytest.mark.parametrize("is_waiting", [True, False])
+def test_invariant_58_a_session_is_in_use_exactly_while_its_writer_waits_for_an_answer(is_waiting):
+    owners = SessionOwners()
+    owner = FakeGateway(owners)
+    owner.say({"op": "hello", "session": "c2", "writer": "first"})
+    owner.asked.pop()(0)
+    owner.say(append(1))
+    if not is_waiting:
+        owner.handler.committed("c2", rows(1, 1))
+    rival = FakeGateway(owners)
+    rival.say({"op": "hello", "session": "c2", "writer": "second"})
+    rival.asked.pop()(1)
+    assert rival.replies[0].get("in_use", False) is is_waiting
+    owner.say(append(2))
+    assert [message.seq for message in owner.submitted] == ([1, 2] if is_waiting else [1])
+
+
 def test_an_old_duplicate_is_acknowledged_as_a_duplicate():
     gateway = FakeGateway()
     gateway.say(append(3))
