@@ -168,7 +168,7 @@ def test_an_empty_base_image_is_reported(make_image, make_cluster):
     name = make_image("empty", "FROM scratch\nLABEL empty=1\n")
     stderr = refused(make_cluster("empty"), *UP, "--base-image", name)
     assert f"The image {name} has no shell, which the build needs." in stderr
-    assert re.search(r"^Step 4/12: RUN for python in .* …$", stderr, re.MULTILINE), "truncated at a word, with an ellipsis"
+    assert re.search(r"^Step \d+/\d+: RUN for python in .* …$", stderr, re.MULTILINE), "truncated at a word, with an ellipsis"
 
 
 @pytest.mark.long
@@ -208,7 +208,7 @@ def test_ctrl_c_during_up_leaves_nothing(make_cluster, moment):
 
 @pytest.mark.long
 def test_ctrl_c_during_the_build_leaves_nothing(make_cluster, other_base):
-    _interrupt_up(make_cluster("unbuilt"), "Step 4/", "--base-image", other_base)
+    _interrupt_up(make_cluster("unbuilt"), "Step 5/", "--base-image", other_base)
     left = ("ps", "-aq", "--filter", f"ancestor={other_base}")
     until(lambda: docker(*left) == "", "the engine removes the container of the build that was interrupted")
 
