@@ -47,6 +47,11 @@ def test_changes_among_identical_messages_are_counted_from_the_right_line():
     assert (outcome.broken, outcome.counts["law 4, complete evidence"]) == ([], 3)
 
 
+def test_a_cut_right_before_a_newline_is_placed_in_the_right_line():
+    outcome = check_seeds([123, 2104])
+    assert (outcome.broken, outcome.counts["law 4, exact"]) == ([], 2)
+
+
 class Mutant(NamedTuple):
     """A defect of the checker that breaks a law: `old` becomes `new` in a file of `votesync_cli/verify`."""
 

@@ -242,6 +242,8 @@ def find_first_difference(data: bytes, original: bytes) -> int:
 
 def list_first_lines(data: bytes, original: bytes) -> set[int]:
     """Return the number of the first line that differs. If that line is a message, add the `Container` line of its block."""
+    if data + b"\n" == original:
+        return {original.count(b"\n")}  # only the newline of the last line is missing
     lines = original.split(b"\n")
     index = next(index for index, (left, right) in enumerate(zip_longest(data.split(b"\n"), lines)) if left != right)
     is_message = lines[index].startswith(b"Mensagem")
