@@ -130,7 +130,7 @@ long-tests: $(SERVERS) ## Run the tests marked as long
 	$(PYTEST) tests -m long --ignore tests/e2e/faults $(WORKERS)
 
 crashes: $(TESTS) ## Kill a node at every write, sync and rename of a run, fail its disk there, damage every record
-	$(PYTEST) tests/e2e/faults --numprocesses 2
+	$(PYTEST) tests/e2e/faults -m "" --numprocesses 2
 
 sim: $(TESTS) ## Simulate 2,000 seeds, or replay one: make sim SEED=7 (COPIES=1: with copies and compaction)
 	@$(BIN)/python -m tests.simulation $(if $(SEED),--seed $(SEED),--jobs $(JOBS)) $(if $(COPIES),--copies)

@@ -67,7 +67,9 @@ def main(arguments: list[str]) -> int:
     import pytest
 
     return int(
-        pytest.main(["-x", "-q", "--no-header", "-p", "no:cacheprovider", "--hypothesis-profile=mutants", *arguments[1:]])
+        pytest.main(
+            ["-x", "-q", "-m", "", "--no-header", "-p", "no:cacheprovider", "--hypothesis-profile=mutants", *arguments[1:]]
+        )
     )
 
 

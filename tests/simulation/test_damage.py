@@ -155,7 +155,6 @@ def test_invariant_102_a_patch_does_not_outlive_the_frames_that_it_points_to():
     world.end()
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("call", ["pwrite", "fdatasync", "rename", "fsync_dir"])
 def test_invariant_102_a_node_may_lose_power_at_every_write_of_a_repair(call):
     for number in range(100):

@@ -13,7 +13,6 @@ from tests.simulation.damage import Snapshot
 from tests.simulation.long_lived import CheckpointingWorld, RecordingConnection
 from tests.simulation.plan import SECOND
 from tests.simulation.shapes import all_links, directed_graphs
-from tests.support.long import mostly_long
 
 
 def cluster(**changes):
@@ -60,7 +59,7 @@ def fail_writes(world, node):
 GRAPHS = list(directed_graphs(3))
 
 
-@pytest.mark.parametrize("number", mostly_long(range(len(GRAPHS)), 4))
+@pytest.mark.parametrize("number", range(len(GRAPHS)))
 def test_invariant_99_on_every_network_the_healthy_nodes_are_those_that_write(number):
     world = cluster()
     world.network.cut(all_links(3) - GRAPHS[number])

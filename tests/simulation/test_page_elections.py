@@ -57,7 +57,7 @@ def tap(seed):
     return wiretap, [arrow for moment in moments for arrow in moment.arrows if arrow.kind in ("asks", "elects", "denies")]
 
 
-@pytest.mark.parametrize("seed", [5, 10, 19, 27, *(pytest.param(seed, marks=pytest.mark.long) for seed in (44, 102, 106, 109))])
+@pytest.mark.parametrize("seed", [5, 10, 19, 27, 44, 102, 106, 109])
 def test_the_page_draws_each_request_and_answer_and_invents_none(seed):
     wiretap, arrows = tap(seed)
     drawn = {arrow.route for arrow in arrows}

@@ -18,7 +18,7 @@ from votesync_cli.lab.live.feed import MAX_WAIT, WRITE_TIMEOUT, RoundFeed
 from votesync_cli.lab.live.watch import UPDATE_INTERVAL
 from votesync_cli.views.timeline.history import StateRows
 
-SEEDS = [3, 10, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(100, 130))]
+SEEDS = [3, 10, *range(100, 130)]
 OBSERVE_EVERY_US = 700 * MILLI
 
 

@@ -25,7 +25,6 @@ def test_there_are_enough_mutants_with_unique_names():
     assert len({mutant.name for mutant in MUTANTS}) == len(MUTANTS)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
 def test_each_patch_applies_and_its_tests_exist(mutant, tmp_path):
     path = copy_of(mutant, tmp_path)

@@ -81,18 +81,8 @@ ENDINGS = {
     "with server, socket.create_connection(server.server_address):\n    server.handle_request()",
 }
 
-SHORT = [
-    ("post", "return"),
-    ("post", "atexit"),
-    ("post in with", "sigterm"),
-    ("async post", "return"),
-    ("async post in with", "exception"),
-    ("record", "thread in fork"),
-    ("post", "own fork"),
-    ("post", "exit of a call in fork"),
-]
 CASES = [
-    pytest.param(writer, ending, marks=[] if (writer, ending) in SHORT else [pytest.mark.long])
+    (writer, ending)
     for writer in WRITERS
     for ending in ENDINGS
     if not (writer.startswith("async") and ending == "own fork")  # the event loop cannot run during `os._exit`

@@ -12,8 +12,6 @@ from votesync_cli.cluster.project.compose.file import load, render
 from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.cluster.project.spec import ClusterSpec
 
-pytestmark = pytest.mark.long
-
 
 @pytest.fixture(scope="module")
 def compose():
