@@ -11,7 +11,7 @@ import contextlib
 import socket
 import ssl
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, cast
 
 from node_runtime.clock import steady_ticks
@@ -30,7 +30,8 @@ STALLED_SWEEPS = 3  # a connection with queued data is closed after this many sw
 DIAL_SECONDS = 3.0
 MIN_BACKOFF_SECONDS = 0.05
 MAX_BACKOFF_SECONDS = 1.0
-LOOKUP_PAUSE_SECONDS = 0.25  # times the number of peers: the pause between two lookups of a peer that has not started
+LOOKUP_PAUSE_SECONDS = 0.1  # times the number of peers: the pause after looking up a peer that has not started
+LOOKUPS_PER_PAUSE = 8  # for all such peers together
 STABLE_TICKS = 1_000_000  # a link that lasted this long resets the backoff
 
 
@@ -46,6 +47,7 @@ class LinkContext:
     dirty: list[OutboundConnection]  # connections that wait for the next flush
     early_peers: set[NodeId]  # peers whose last hello used the early version of the protocol
     peers: set[NodeId]  # all other nodes that this one knows of
+    lookup_slots: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(LOOKUPS_PER_PAUSE))
 
 
 class PeerLink:
@@ -137,14 +139,15 @@ class PeerLink:
 
     async def _look_up_until_found(self) -> None:
         while True:
-            for address in self.addresses:
-                try:
-                    await resolve(address.host, address.port)
-                    return
-                except (OSError, UnicodeError) as error:
-                    self.dials += 1
-                    self.error = f"{type(error).__name__}: {error}"
-            await asyncio.sleep(LOOKUP_PAUSE_SECONDS * max(1, len(self.context.peers)))
+            async with self.context.lookup_slots:
+                for address in self.addresses:
+                    try:
+                        await resolve(address.host, address.port)
+                        return
+                    except (OSError, UnicodeError) as error:
+                        self.dials += 1
+                        self.error = f"{type(error).__name__}: {error}"
+                await asyncio.sleep(LOOKUP_PAUSE_SECONDS * max(1, len(self.context.peers)))
 
     def on_connection_lost(self, connection: OutboundConnection, error: str) -> None:
         """Take the link down if the connection that has closed is one of its current two."""

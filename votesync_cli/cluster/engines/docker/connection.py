@@ -51,6 +51,8 @@ def open_api(timeout: float) -> tuple[APIClient, Mapping[str, Any]]:
             raise EnvironmentFault(error.message, f"{error.hint} DOCKER_HOST points there.") from None
         raise
     tolerate_failing_helpers(api)
+    if api.base_url.startswith("http+docker://"):  # a socket, a pipe or ssh
+        api.trust_env = False  # no proxy applies, and each request would search the environment for one
     api.timeout = _REQUEST_TIMEOUT
     return api, info
 
