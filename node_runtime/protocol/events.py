@@ -157,7 +157,9 @@ class ClusterEvent(Event, is_base=True):
         """Fill in a template for the nodes that report the event; by default, for its own node."""
         reason = getattr(self, "reason", "")
         who = format_nodes(nodes or [self.node])
-        return template.format(e=self, who=who, s="" if len(nodes) > 1 else "s", because=f": {reason}" if reason else "")
+        verb_ending = "" if len(nodes) > 1 else "s"
+        because = f": {reason}" if reason else ""
+        return template.format(e=self, who=who, s=verb_ending, because=because)
 
     @property
     def involved_nodes(self) -> frozenset[int]:

@@ -147,7 +147,7 @@ class PeerLink:
                     except (OSError, UnicodeError) as error:
                         self.dials += 1
                         self.error = f"{type(error).__name__}: {error}"
-                await asyncio.sleep(LOOKUP_PAUSE_SECONDS * max(1, len(self.context.peers)))
+                await asyncio.sleep(max(MAX_BACKOFF_SECONDS, LOOKUP_PAUSE_SECONDS * len(self.context.peers)))
 
     def on_connection_lost(self, connection: OutboundConnection, error: str) -> None:
         """Take the link down if the connection that has closed is one of its current two."""

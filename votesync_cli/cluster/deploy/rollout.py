@@ -48,7 +48,7 @@ class Rollout:
     def poll(self) -> Iterator[None]:
         """Yield at once, and then repeatedly until the deadline. Use it as the head of a polling loop.
 
-        The pause is at least as long as the loop's body took, so that asking many nodes leaves them time to start.
+        The pause grows with the time that the loop's body took, so that asking many nodes leaves them time to start.
         """
         while True:
             began = time.monotonic()
