@@ -60,8 +60,6 @@ class Client(AsyncDriver):
         nodes: The ids of the nodes at `addresses`, for nodes that do not tell theirs. The default is their positions.
         last_seq: The highest sequence number that the session has used. By default the nodes are asked; if another client
             then takes the same number, even for the same text, one of them gets the error `conflict`.
-        match_time: Whether to detect such a conflict also if `last_seq` is given. A message that is sent again must then
-            keep its time.
         invoked: The highest sequence number that is already in the history.
         silence_s: How many seconds a node may take to answer before the client tries the next one.
         patience_s: How many seconds the client waits for the first node to start.
@@ -82,7 +80,6 @@ class Client(AsyncDriver):
         history: History | None = None,
         nodes: Sequence[NodeId] | None = None,
         last_seq: int | None = None,
-        match_time: bool = False,
         invoked: int = 0,
         silence_s: float = 3.0,
         patience_s: float = 3.0,
@@ -98,7 +95,7 @@ class Client(AsyncDriver):
             last_seq,
             window=window,
             invoked=invoked,
-            match_time=match_time or last_seq is None,
+            match_time=last_seq is None,
             silence_s=silence_s,
             patience_s=patience_s,
         )

@@ -185,7 +185,6 @@ async def _send_batch(
         window=config.in_flight,
         history=history,
         last_seq=progress.acked,
-        match_time=True,  # the lock does not stop a client with the same session and another directory
         invoked=progress.invoked,
         on_ack=latencies.stop,
         cluster=config.cluster,
@@ -310,7 +309,7 @@ def main(argv: Sequence[str]) -> int:
             )
         config = LoadConfig.from_env(os.environ)
         credentials = Credentials.from_env(os.environ)
-        with _lock_history(config):
+        with _lock_session(config):
             return _batch_main(replace(config, clients=take_group_size(config)), credentials)
     except (NodeError, OSError) as error:
         print(f"client: {error}", file=sys.stderr)  # noqa: T201 - a process says why it ends
@@ -318,15 +317,15 @@ def main(argv: Sequence[str]) -> int:
 
 
 @contextlib.contextmanager
-def _lock_history(config: LoadConfig) -> Iterator[None]:
-    """Keep replicas of this client from running during the block. They would use the same session and the same history.
+def _lock_session(config: LoadConfig) -> Iterator[None]:
+    """Keep other clients with this session, such as replicas, from running. Each would count the other's messages as its own.
 
-    Raises: NodeError if a replica runs already, OSError.
+    Raises: NodeError if such a client runs already, OSError.
     """
     lock = NameLock()
-    if not lock.acquire(config.history.with_suffix(".lock")):
+    if not lock.acquire(config.history.with_name(f"{config.session}.lock")):
         raise NodeError(
-            f"another client with ID={config.id} is running, so this one sends nothing. A client cannot have replicas:"
+            f"another client is using the session {config.session}, so this one sends nothing. A client cannot have replicas:"
             " for more clients, use the option --clients of votesync instead of --scale"
         )
     try:

@@ -32,17 +32,12 @@ def count_written(nodes):
     return (nodes.shared / "output.txt").read_text().count("Mensagem")
 
 
-def test_a_second_replica_is_refused(nodes):
+@pytest.mark.parametrize("variables", [{}, {"ID": "1", "SESSION": "0"}], ids=["a replica", "another ID"])
+def test_a_second_client_with_the_same_session_is_refused(nodes, variables):
     first = start_client(nodes)
     until((nodes.shared / "history/client_1.jsonl").exists, "the first replica waits for the node")
-    second = start_client(nodes)
-    assert "another client with ID=0 is running" in second.communicate(timeout=LIMIT)[1]
+    second = start_client(nodes, **variables)
+    assert "another client is using the session 0" in second.communicate(timeout=LIMIT)[1]
     assert second.returncode == 1
     nodes.start_all()
     assert count_acknowledged(first) == count_written(nodes) == 20
-
-
-def test_clients_that_share_a_session_but_no_lock_count_only_their_own_messages(nodes):
-    nodes.start_all()
-    clients = [start_client(nodes, ID=str(number), SESSION="same", CLIENTS="2") for number in range(2)]
-    assert sum(map(count_acknowledged, clients)) == count_written(nodes) > 0
