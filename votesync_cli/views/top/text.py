@@ -93,7 +93,7 @@ def event_lines(snapshot: ClusterSnapshot, zone: tzinfo | None) -> list[str]:
     """Return a line for each cluster event, the newest first."""
     return [
         f"{format_time_of_day(line.event.ts, zone)[:8]} {line.text}"
-        for line in reversed(merge_reports(snapshot.cluster_events))
+        for line in reversed(merge_reports(event for event in snapshot.cluster_events if not event.is_routine))
     ]
 
 
