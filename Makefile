@@ -76,7 +76,7 @@ $(TESTS): $(RUNS) requirements-dev.txt
 test: $(TESTS) ## Run the checks, the quick suites and a short real run of each main feature; about three minutes on two cores
 	@$(BIN)/python -m tests.run_all check $(QUICK_SUITES) smoke
 
-test-rest: $(TESTS) ## Run what else a change has to pass before it lands: scripts, simulation, component and e2e; about ten minutes
+test-rest: $(TESTS) ## Run what else a change has to pass before it lands: scripts, simulation, component and e2e; about 17 minutes
 	@MARKS="not long and not smoke" $(BIN)/python -m tests.run_all scripts $(SLOW_SUITES)
 
 check: $(TESTS) ## Lint, types, directions of imports, form of the code (alone: make lint, types, imports, form)
