@@ -44,10 +44,12 @@ def _repeat_ignored_interrupt(ignored: sys.UnraisableHookArgs) -> None:
     import signal
     import threading
 
-    if ignored.exc_type is KeyboardInterrupt:
-        threading.Timer(0.01, signal.raise_signal, [signal.SIGINT]).start()
-    else:
+    if ignored.exc_type is not KeyboardInterrupt:
         sys.__unraisablehook__(ignored)
+    elif sys.platform == "win32":
+        threading.Timer(0.01, signal.raise_signal, [signal.SIGINT]).start()
+    else:  # `raise_signal` would signal the timer's thread, which does not end a system call that the main thread waits in
+        threading.Timer(0.01, signal.pthread_kill, [threading.main_thread().ident, signal.SIGINT]).start()
 
 
 if __name__ == "__main__":

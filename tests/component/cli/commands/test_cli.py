@@ -56,7 +56,7 @@ CTRL_C = "import signal; signal.raise_signal(signal.SIGINT)"
     [
         ("typer", CTRL_C),
         ("typer", f"class A:\n def __set_name__(*_): {CTRL_C}\nclass B: a = A()"),
-        ("yaml", f"class A:\n def __del__(_): {CTRL_C}\nA()\nimport time; time.sleep(60)"),
+        ("yaml", f"class A:\n def __del__(_): {CTRL_C}\nA()\nimport os; os.read(os.pipe()[0], 1)"),
     ],
     ids=["in an import", "turned into another error", "in a finalizer"],
 )
