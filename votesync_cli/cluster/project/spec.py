@@ -10,7 +10,7 @@ import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields
 from itertools import dropwhile, permutations, takewhile
-from typing import Any, Literal
+from typing import Any, Literal, get_type_hints
 
 from node_runtime.errors import ConfigError
 from node_runtime.protocol.config import Address, NodeConfig, TlsFiles, Tunables, format_links, format_peers
@@ -368,10 +368,23 @@ def build_spec(
     try:
         return ClusterSpec(cluster=cluster, image=image, uid=uid, gid=gid, **values)
     except (TypeError, AttributeError, ValueError):
+        _check_option_types(options)
         raise UsageError(
             "The settings under x-votesync in the compose file are damaged.",
             f"Recreate the file with {format_command('generate --force')}.",
         ) from None
+
+
+def _check_option_types(options: Mapping[str, Any]) -> None:
+    """Raise a UsageError for the first option whose value has the wrong type, as a keyword of `Cluster` may."""
+    import msgspec
+
+    types = get_type_hints(ClusterSpec)
+    for name, value in options.items():
+        try:
+            msgspec.convert(value, types[name] | None)
+        except msgspec.ValidationError as error:
+            raise UsageError(f"The setting {name} cannot be {value!r}.", f"{error}.") from None
 
 
 def project_name(flag: str | None, environment: Mapping[str, str], directory: str) -> str:

@@ -137,6 +137,12 @@ def test_a_cluster_of_which_nothing_is_asked_can_be_watched(stored, asked, pace)
     assert again == spec
 
 
+@pytest.mark.parametrize(("name", "value"), [("writer", 7), ("nodes", "3"), ("listen", 0), ("rate", "fast")])
+def test_an_option_of_the_wrong_type_is_named_instead_of_the_compose_file(name, value):
+    with pytest.raises(UsageError, match=f"{name} cannot be {value!r}"):
+        build_spec({}, {"rate": 0, "tls": None, name: value}, cluster="c", image="i", uid=1, gid=2)
+
+
 def test_damaged_settings_are_a_usage_error():
     with pytest.raises(UsageError, match="x-votesync"):
         build_spec({"nodes": "five"}, {}, cluster="c", image="i", uid=1, gid=2)
