@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import codecs
 import os
+import re
 import sys
 import time
 from collections.abc import Iterator, Sequence
@@ -31,6 +32,8 @@ _BOMS = {
 }
 # Undecodable bytes become a lone surrogate, which is not valid UTF-8 either. So the sender refuses their line, and no other.
 _MARK_INVALID = "votesync.mark_invalid"
+# The lone surrogates that do not stand for an undecodable byte. A program can pass them, and so can a command line on Windows.
+_OTHER_SURROGATE = re.compile("[\ud800-\udc7f\udd00-\udfff]")
 
 
 def _mark_invalid(error: UnicodeError) -> tuple[str, int]:
@@ -53,7 +56,8 @@ class ArgumentLines:
         self._lines = lines
 
     def __iter__(self) -> Iterator[bytes]:
-        yield b"".join(line.encode(errors="surrogateescape") + b"\n" for line in self._lines)
+        text = "".join(f"{line}\n" for line in self._lines)
+        yield _OTHER_SURROGATE.sub("\udcff", text).encode(errors="surrogateescape")
 
 
 class StreamLines:

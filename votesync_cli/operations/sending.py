@@ -31,7 +31,7 @@ from votesync_cli.cluster.engines.cluster_id import read_cluster_id
 from votesync_cli.cluster.engines.context import running_nodes
 from votesync_cli.cluster.engines.selection import REMOTE_ENGINES
 from votesync_cli.cluster.engines.tunnels import NoTunnel
-from votesync_cli.cluster.project.project_files import make_directory
+from votesync_cli.cluster.project.project_files import chown_to_invoking_user, make_directory
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import CommandFailed, EnvironmentFault, UsageError, VotesyncError
 from votesync_cli.operations.access_file import load_access
@@ -118,6 +118,7 @@ class ProjectRoute:
         self._reopen = reopen
         self._reopened = contextlib.ExitStack()
         self._route: Route | None = None
+        self._history_dir: Path | None = None
         self._problem = ""  # why the last search for the nodes or the last connection through the engine failed
 
     def deliver(self, batch: LineBatch) -> SendFailure | None:
@@ -141,6 +142,17 @@ class ProjectRoute:
         with self._reopened:
             if self._route is not None:
                 self._route.close()
+                self._chown_histories()
+
+    def _chown_histories(self) -> None:
+        """Give the session's histories to the user who called sudo, so that a `send` without sudo can append to them."""
+        if self._history_dir is None:
+            return
+        session = self._job.session
+        for pattern in (f"{session}.jsonl", f"{session}.[0-9]*.jsonl"):  # a writer adds a number to a name that is in use
+            with contextlib.suppress(OSError):  # the history was pruned, or the writer has warned that it cannot keep one
+                for history in self._history_dir.glob(pattern):
+                    chown_to_invoking_user(history)
 
     def _open_route(self) -> Route:
         nodes = self._choose_nodes()
@@ -206,10 +218,10 @@ class ProjectRoute:
             if first is not None and first.is_misplaced:
                 # Keep no history. The node may write another file than the project's, and `verify` would miss the messages.
                 return ClusterLocation(access)
-        history = self._engine.find_history_dir(project)
+        self._history_dir = self._engine.find_history_dir(project)
         with contextlib.suppress(EnvironmentFault):  # the writer warns that it cannot keep a history
-            make_directory(history)
-        return ClusterLocation(access, None, history)
+            make_directory(self._history_dir)
+        return ClusterLocation(access, None, self._history_dir)
 
     def _find_direct_access(
         self, nodes: Sequence[Service], states: Mapping[str, ServiceState], credentials: Credentials

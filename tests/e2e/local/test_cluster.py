@@ -1,5 +1,6 @@
 """`Cluster`, which programs and tests use: a cluster in a `with` block."""
 
+import os
 import signal
 import traceback
 
@@ -46,6 +47,23 @@ def test_a_dash_is_a_message_and_a_role_selects_the_node_to_send_through():
         assert cluster.send("hello", node="all", failover=False)["node"] != dead
         with pytest.raises(CommandFailed, match="is not running"):
             cluster.send("hello", node="minority", failover=False)
+
+
+def test_a_lone_surrogate_is_refused_like_any_invalid_line():
+    with Cluster(nodes=1) as cluster:
+        for text in ("\ud800", "a\udc7f", "\udc80", "\udfffb"):
+            with pytest.raises(CommandFailed, match="UTF-8"):
+                cluster.send(text)
+        cluster.send("\U0001f600")
+        assert cluster.verify().blocks == 1
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a file to another user")
+def test_under_sudo_the_history_of_a_message_belongs_to_the_caller(monkeypatch):
+    with Cluster(nodes=1) as cluster, monkeypatch.context() as patch:
+        patch.setenv("SUDO_UID", "1234")
+        cluster.send("hello")
+        assert [file.stat().st_uid for file in cluster.directory.glob("shared_data/history/*.jsonl")] == [1234]
 
 
 def test_results_have_the_keys_that_their_types_declare():
