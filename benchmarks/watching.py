@@ -58,9 +58,7 @@ def _watched(
                 alone.append(_rate(nodes, seconds))
     lost = [100 * (1 - watched_rate / alone_rate) for alone_rate, watched_rate in zip(alone, watched, strict=True)]
     facts = [
-        fact(f"messages acknowledged without `votesync {command}`", "/s", alone),
-        fact("the same while it runs", "/s", watched),
-        fact("share of the rate that it costs, by pairs of measurements", "%", lost),
+        fact(f"share of the rate that `votesync {command}` costs, by pairs of measurements", "%", lost),
         fact(f"processor time of `votesync {command}` and of the commands that it runs", "% of one core", busy),
     ]
     return {"facts": facts}
