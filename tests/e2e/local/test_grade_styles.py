@@ -34,9 +34,8 @@ def hand_in(folder):
 @pytest.mark.parametrize("style", STYLES)
 def test_a_correct_node_passes_every_scenario(tmp_path, style):
     hand_in(tmp_path)
-    done = votesync(
-        tmp_path, "grade", f"python styled_raft.py none {style}", "--seed", "1", "--timeout", "5", "--json", code=None
-    )
+    # An election timeout of this node lasts up to 1.6 s, so a shorter --timeout than the default ends after three split votes.
+    done = votesync(tmp_path, "grade", f"python styled_raft.py none {style}", "--seed", "1", "--json", code=None)
     *rows, total = map(json.loads, done.stdout.splitlines())
     assert not (failures := [row for row in rows if "counterexample" in row]), json.dumps(failures, indent=1)
     assert total["outcome"] == "passes"
