@@ -14,6 +14,11 @@ from tests.support.waiting import LIMIT
 PAGE = (ROOT / "README.md").read_text("utf-8")
 BLOCK = re.compile(r"(?ms)^```sh\n(.*?)^```")
 NOWHERE = "unix:///nowhere/docker.sock"
+# What the reader of a command without end waits for before pressing Ctrl-C.
+AWAITED = {
+    "votesync tail": "of 5: majority",
+    "votesync tail --event leader": r"(?s)with the votes of.*with the votes of",  # the elections before and after the kill
+}
 
 
 def clone(target):
@@ -38,7 +43,6 @@ def test_no_page_or_example_installs_votesync_by_name():
     assert [file.name for file in files if by_name.search(file.read_text("utf-8"))] == []
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("engine_name", ["docker", "local"])
 def test_the_commands_of_the_readme_work_on_a_clean_clone(tmp_path, request, engine_name):
     project = f"vst{os.getpid()}-lab"  # clusters on Docker share their names with other users of this machine
@@ -53,10 +57,9 @@ def test_the_commands_of_the_readme_work_on_a_clean_clone(tmp_path, request, eng
         for command in commands():
             if command.startswith("votesync up"):
                 assert "There is no shared_data/output.txt" in shell.run("votesync verify"), "the demo has left nothing here"
-            follows = command.startswith("votesync tail")
-            watched = f"timeout --signal=INT 20 {command}" if follows else f"{command}\necho ended with $?"
-            printed[command] = shell.run(watched, seconds=5 * LIMIT)  # `make demo` also installs the packages
-            assert "ended with 0" in printed[command] or follows, printed[command]
+            # `make demo` needs the most time, because it also installs the packages.
+            printed[command] = shell.run(f"{command}\necho ended with $?", 5 * LIMIT, AWAITED.get(command))
+            assert f"ended with {130 if command in AWAITED else 0}" in printed[command], printed[command]
         assert f"5 nodes and 5 clients on the {engine_name} engine" in printed["votesync up --nodes 5"]
         assert "of 5: majority" in printed["votesync tail"]
         assert printed["votesync tail --event leader"].count("leads term") >= 2, "the elections before and after the kill"

@@ -50,6 +50,5 @@ def test_the_tour_tells_the_scenarios_of_the_demo_in_their_words():
     assert retold(PAGE) == PAGE, "UPDATE_TOUR=1 writes them into the page"
 
 
-@pytest.mark.long
 def test_the_tour_prints_what_the_page_shows(tmp_path):
     replay(TOUR, tmp_path)

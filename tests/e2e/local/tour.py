@@ -17,6 +17,8 @@ import textwrap
 import time
 from typing import NamedTuple
 
+import psutil
+
 from tests.support.cli import ROOT, install_script
 from tests.support.waiting import LIMIT
 from votesync_cli.lab.demo.scenarios import SCENARIOS
@@ -146,8 +148,11 @@ class Shell:
         os.close(terminal)
         self._blocks = 0
 
-    def run(self, commands, seconds=LIMIT):
-        """Run a block; returns what a person sees, without progress."""
+    def run(self, commands, seconds=LIMIT, interrupt_after=None):
+        """Run a block, and return what a person sees, without progress.
+
+        `interrupt_after` is a regular expression. As soon as the output matches it, the running command gets a Ctrl-C.
+        """
         self._blocks += 1
         end = f"--- end of block {self._blocks} ---"
         assert self._bash.stdin is not None
@@ -158,6 +163,10 @@ class Shell:
             assert time.monotonic() < limit, f"not done after {seconds:g} s: {commands}\n{seen.decode(errors='replace')}"
             if select.select([self._main], [], [], 0.2)[0]:
                 seen += os.read(self._main, 65536)
+            if interrupt_after and re.search(interrupt_after, seen.decode(errors="replace")):
+                interrupt_after = None
+                (running,) = psutil.Process(self._bash.pid).children()
+                running.send_signal(signal.SIGINT)
         lines = seen.decode().replace("\r\n", "\n").split(end)[0].splitlines()
         return "".join(line.rstrip(" ") + "\n" for line in lines if not _DROPPED.match(line))
 
