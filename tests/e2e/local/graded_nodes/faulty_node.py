@@ -38,6 +38,10 @@ def coordinate(server):
     while True:
         with server.accept()[0] as peer, contextlib.suppress(OSError):
             peer.sendall(b"go;" if mistake("no-lines") else b"go\n")
+            if mistake("patient"):
+                # A partition may cut off the release. If this side stopped too, no client would get an answer in time,
+                # and the run would end with `minority` broken before the lock could split.
+                peer.settimeout(2)
             peer.recv(1)
 
 
