@@ -8,6 +8,9 @@ import socket
 import psutil
 import pytest
 
+from node_runtime.protocol.config import Tunables
+from tests.support.waiting import until
+
 
 def test_a_running_cluster_grows_and_shrinks_and_nobody_restarts(make_cluster):
     cluster = make_cluster("grows", 3)
@@ -40,6 +43,24 @@ def test_an_added_node_is_found_although_its_port_is_occupied_at_the_next_start(
         cluster.cli("up", "--engine", "local")
         assert psutil.Process(cluster.pid(3)).environ()["CLUSTER_PORT"] != str(port)
         assert cluster.status(3)["healthy"]
+
+
+@pytest.mark.long
+def test_the_timeouts_of_the_first_nodes_grow_with_the_cluster(make_cluster):
+    cluster = make_cluster("large", 16)
+    cluster.up("--clients", "0")
+    cluster.cli("up", "--nodes", "24")
+    cluster.nodes = 24
+    leader = cluster.leader()
+    term = cluster.status(leader)["term"]
+    cluster.kill(leader)
+
+    def list_new_timeouts():
+        events = [event for node in range(16) for event in cluster.events(node, "follow")]
+        return [event["timeout_us"] for event in events if event["term"] > term]
+
+    until(lambda: len(list_new_timeouts()) >= 14, "the first nodes follow a new leader")
+    assert min(list_new_timeouts()) >= 2 * 1000 * Tunables().election_min_ms
 
 
 def test_a_node_that_lost_its_journal_is_replaced(make_cluster):
