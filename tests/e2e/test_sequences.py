@@ -16,6 +16,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule, run_state_machine_as_test
 
 from tests.e2e.sequences import LINKABLE, PARTS, SETUPS, Operator, operate
+from tests.support.long import mostly_long
 
 COMMANDS = ["up", "up --copies", "up --shared", "up --nodes 4", "start all", "restart 1", "stop all", "down", "down -v"]
 COMMANDS += ["recover --yes", "fault hold"]
@@ -142,8 +143,7 @@ ON_DOCKER = ["started after a move", "held before a reboot", "copied with a link
 CASES = [*(("local", name) for name in KNOWN), *(("docker", name) for name in ON_DOCKER)]
 
 
-@pytest.mark.long
-@pytest.mark.parametrize(("engine_name", "name"), CASES)
+@pytest.mark.parametrize(("engine_name", "name"), mostly_long(CASES, keep=2))
 def test_known_sequences_keep_the_laws(engine_name, name, tmp_path, request):
     setup, *steps = KNOWN[name]
     with operate(tmp_path, engine_name, setup, **variables_for(engine_name, request)) as operator:

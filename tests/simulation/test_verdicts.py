@@ -88,6 +88,13 @@ MUTANTS = {
 }
 
 
+@pytest.mark.parametrize("name", MUTANTS)
+def test_each_mutant_of_the_checker_applies(name):
+    mutant = MUTANTS[name]
+    source = (ROOT / "votesync_cli" / "verify" / mutant.file).read_text("utf-8")
+    assert source.count(mutant.old) == 1, "the code has changed: update the mutant"
+
+
 @pytest.mark.parametrize(
     "name", [pytest.param(name, marks=() if mutant.law == 4 else pytest.mark.long) for name, mutant in MUTANTS.items()]
 )
@@ -96,7 +103,6 @@ def test_a_defect_of_the_checker_breaks_a_law(tmp_path, name):
     shutil.copytree(ROOT / "votesync_cli", tmp_path / "votesync_cli", ignore=shutil.ignore_patterns("__pycache__"))
     path = tmp_path / "votesync_cli" / "verify" / mutant.file
     source = path.read_text("utf-8")
-    assert source.count(mutant.old) == 1, "the code has changed: update the mutant"
     path.write_text(source.replace(mutant.old, mutant.new), "utf-8")
     program = f"import runpy, sys; sys.path.insert(1, {str(ROOT)!r}); "  # after the directory with the mutant
     program += "runpy.run_module('tests.simulation.verdicts', run_name='__main__')"

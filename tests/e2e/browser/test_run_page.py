@@ -4,7 +4,6 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.e2e.browser.conftest import make_page
-from tests.support.long import mostly_long
 from tests.support.run_builders import FakeCluster, sample_run
 
 READY = "body[data-ready]"
@@ -185,7 +184,7 @@ def test_text_of_others_stays_text(open_page, tmp_path):
 
 
 @pytest.mark.parametrize(("width", "height"), [(1280, 720), (1440, 900), (390, 844)])
-@pytest.mark.parametrize("scheme", mostly_long(["dark", "light"], keep=1))
+@pytest.mark.parametrize("scheme", ["dark", "light"])
 def test_everything_fits_the_screen_and_can_be_read(open_page, made, width, height, scheme):
     page = open_page(made.as_uri(), width, height, color_scheme=scheme)
     page.wait_for_selector(READY)
@@ -213,7 +212,7 @@ COLLISIONS = """() => {
 }"""
 
 
-@pytest.mark.parametrize("nodes", mostly_long([9, 3, 4, 5, 6, 7, 8], keep=1))
+@pytest.mark.parametrize("nodes", [9, 3, 4, 5, 6, 7, 8])
 def test_no_label_collides_on_a_projector_or_a_phone(open_page, tmp_path, nodes):
     maker = FakeCluster(nodes)
     maker.round(0)

@@ -11,13 +11,14 @@ from tests.e2e.local.test_readme import clone
 from tests.support.cli import ROOT
 from tests.support.waiting import LIMIT, until
 
-pytestmark = [pytest.mark.long, pytest.mark.skipif(not shutil.which("docker-compose"), reason="needs docker-compose")]
+pytestmark = pytest.mark.skipif(not shutil.which("docker-compose"), reason="needs docker-compose")
 
 
 def verify(cluster, *words):
     return " ".join(cluster.cli("verify", *words).stdout.split())
 
 
+@pytest.mark.long
 def test_with_text_logs_compose_shows_sentences_and_leaves_the_votes(make_cluster):
     cluster = make_cluster("sentences")
     cluster.cli("generate", "--nodes", "3", "--messages", "2", "--round-window", "1000", "--logs", "text")
@@ -32,6 +33,7 @@ def test_with_text_logs_compose_shows_sentences_and_leaves_the_votes(make_cluste
         assert "passes 11 rules" in verify(cluster, "--strict")
 
 
+@pytest.mark.long
 def test_verify_says_that_compose_has_removed_the_vote_logs(make_cluster):
     cluster = make_cluster("lostvotes")
     cluster.cli("up", "--engine", "docker", "--nodes", "1", "--clients", "0")
@@ -46,6 +48,7 @@ def test_verify_says_that_compose_has_removed_the_vote_logs(make_cluster):
     assert "The vote logs up to round" in verify(cluster)
 
 
+@pytest.mark.long
 def test_tail_follows_nodes_with_and_without_text_logs_after_compose_has_recreated_one(make_cluster, tmp_path):
     cluster = make_cluster("mixedlogs")
     cluster.cli("up", "--engine", "docker", "--nodes", "2", "--clients", "0")

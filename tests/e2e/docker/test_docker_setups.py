@@ -15,8 +15,6 @@ from tests.support.waiting import LIMIT, until
 from tests.windows.desktop import desktop
 from votesync_cli.cluster.engines.docker.contexts import find_endpoint
 
-pytestmark = pytest.mark.long
-
 UP = ("up", "--engine", "docker", "--timeout", "120")
 
 
@@ -35,6 +33,7 @@ def ssh(tmp_path):
         yield server
 
 
+@pytest.mark.long
 def test_a_cluster_is_started_watched_and_verified_over_ssh(make_cluster, ssh):
     cluster = make_cluster("ssh")
     cluster.variables |= ssh.environment
@@ -60,6 +59,7 @@ def engine_on_a_port():
         yield address
 
 
+@pytest.mark.long
 def test_a_program_writes_through_loopback_where_containers_cannot_be_reached(make_cluster, engine_on_a_port):
     """An engine on a TCP port may be in a virtual machine, so it is treated like Docker Desktop."""
     cluster = make_cluster("hidden")
@@ -90,6 +90,7 @@ def test_ctrl_c_during_up_does_not_cut_the_ssh_connection_that_undoes_it(make_cl
     assert containers(cluster.name) == []
 
 
+@pytest.mark.long
 def test_the_first_up_builds_its_image_although_the_credential_helper_is_gone(make_cluster, make_image, base_image, tmp_path):
     cluster = make_cluster("creds")
     (tmp_path / "config.json").write_text('{"auths": {}, "credsStore": "uninstalled"}', "utf-8")
@@ -107,6 +108,7 @@ def run_in_subprocess(cluster, *words):
     assert process.returncode == 0, output
 
 
+@pytest.mark.long
 def test_a_log_that_rotates_while_it_is_followed_is_read_once_and_whole(make_cluster, engine):
     cluster = make_cluster("rotate")
     override_logging(cluster, {"cluster_sync_1": {"max-size": "32k", "max-file": "500"}})
@@ -124,6 +126,7 @@ def test_a_log_that_rotates_while_it_is_followed_is_read_once_and_whole(make_clu
     assert [line.line for line in followed.result()] == whole.splitlines()
 
 
+@pytest.mark.long
 def test_a_log_whose_beginning_was_deleted_is_not_checked_and_never_fails(make_cluster):
     cluster = make_cluster("deleted")
     small = {"max-size": "16k", "max-file": "2"}

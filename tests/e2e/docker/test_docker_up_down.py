@@ -155,7 +155,6 @@ def test_a_missing_base_image_is_reported_with_a_solution(make_cluster):
     assert "--engine local" in stderr
 
 
-@pytest.mark.long
 def test_a_base_image_with_an_old_python_is_reported_with_a_solution(make_image, make_cluster, base_image):
     # Its `python3` is 3.9, as far as the build can tell.
     script = r'printf "#!/bin/sh\nexit 1\n" > /usr/bin/python3 && chmod 755 /usr/bin/python3; rm -f /usr/local/bin/python*'
@@ -163,7 +162,6 @@ def test_a_base_image_with_an_old_python_is_reported_with_a_solution(make_image,
     assert f"The image {name} has no Python 3.11 or newer." in refused(make_cluster("oldpython"), *UP, "--base-image", name)
 
 
-@pytest.mark.long
 def test_an_empty_base_image_is_reported(make_image, make_cluster):
     name = make_image("empty", "FROM scratch\nLABEL empty=1\n")
     stderr = refused(make_cluster("empty"), *UP, "--base-image", name)
@@ -206,7 +204,6 @@ def test_ctrl_c_during_up_leaves_nothing(make_cluster, moment):
     _interrupt_up(make_cluster("interrupted"), moment)
 
 
-@pytest.mark.long
 def test_ctrl_c_during_the_build_leaves_nothing(make_cluster, other_base):
     _interrupt_up(make_cluster("unbuilt"), "Step 5/", "--base-image", other_base)
     left = ("ps", "-aq", "--filter", f"ancestor={other_base}")
@@ -220,7 +217,6 @@ def test_a_port_in_use_is_reported_and_up_rolled_back(make_cluster):
     assert f"Port {port} is already in use." in stderr
 
 
-@pytest.mark.long
 def test_a_name_conflict_with_a_foreign_container_is_reported(make_cluster, base_image):
     cluster = make_cluster("conflict")
     cluster.cli("generate", "--nodes", "1")

@@ -11,7 +11,6 @@ import pytest
 
 from node_runtime.client.history import read_events
 from tests.e2e.faults.trio import MESSAGES, VICTIM, Trio
-from tests.support.long import mostly_long
 from tests.support.waiting import until
 
 
@@ -62,7 +61,7 @@ def equal(trio: Trio) -> bool:
 
 
 @pytest.mark.parametrize("stopped", [False, True], ids=["running", "stopped"])
-@pytest.mark.parametrize("harm", mostly_long(list(HARM), keep=1))
+@pytest.mark.parametrize("harm", list(HARM))
 def test_invariant_73_a_damaged_copy_becomes_equal_to_the_others(trio, harm, stopped):
     before = trio.outputs[1].read_bytes()
     if stopped:

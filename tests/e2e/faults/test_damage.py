@@ -115,7 +115,7 @@ def test_invariants_20_21_a_damaged_journal_is_recovered_or_the_node_stops_with_
     trio.compare()
 
 
-@pytest.mark.parametrize("place", mostly_long([0.0, 0.5, 0.95], keep=1))
+@pytest.mark.parametrize("place", [0.0, 0.5, 0.95])
 def test_a_manipulated_output_is_detected_and_prevents_a_start(trio, place):
     trio.start(VICTIM)
     trio.agree()
@@ -148,7 +148,7 @@ def test_a_manipulated_output_is_detected_and_prevents_a_start(trio, place):
     trio.compare()
 
 
-@pytest.mark.parametrize("harm", mostly_long(["cut short", "emptied", "removed"], keep=1))
+@pytest.mark.parametrize("harm", ["cut short", "emptied", "removed"])
 def test_a_truncated_output_is_repaired_after_a_restart(trio, harm):
     trio.start(VICTIM)
     trio.agree()

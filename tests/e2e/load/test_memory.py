@@ -63,7 +63,6 @@ def peak(pid: int) -> int:
     return next(int(line.split()[1]) * 1024 for line in lines if line.startswith("VmHWM"))
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("count", [3, 7])
 def test_invariant_65_large_messages_poured_into_every_node_end_none(tmp_path, count):
     """It prints how much the nodes took, for docs/reference/limits.md."""

@@ -1,7 +1,5 @@
 """Clients that compete, and nodes that print sentences, on the local engine."""
 
-import pytest
-
 from node_runtime.protocol.config import KEPT_LOG_FILE
 from tests.support.waiting import until
 from votesync_cli.evidence.votelog.blocks import parse_file_rounds
@@ -20,7 +18,6 @@ def test_clients_that_start_one_after_the_other_share_their_rounds(make_cluster)
     assert "rounds without messages are not in the file" in cluster.cli("verify").stdout
 
 
-@pytest.mark.long
 def test_a_client_sends_although_the_others_never_start(make_cluster):
     cluster = make_cluster("alone", 1)
     cluster.up("--clients", "2", "--messages", "1")
@@ -45,7 +42,6 @@ def test_with_text_logs_the_vote_log_is_a_file_that_commands_read(make_cluster):
     assert len(cluster.rows("tail", "--event", "round")) == 2
 
 
-@pytest.mark.long
 def test_a_kept_vote_log_stays_within_its_limit(make_cluster):
     cluster = make_cluster("bounded", 1)
     (cluster.directory / "compose.override.yml").write_text('services: {cluster_sync_1: {environment: {LOG_BYTES: "262144"}}}')

@@ -8,7 +8,6 @@ PAGE = (ROOT / "docs/guides/backup.md").read_text("utf-8")
 NOWHERE = "unix:///nowhere/docker.sock"
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("copies", "is_linked"), [("", False), ("--copies", False), ("", True)])
 def test_a_backup_of_a_cluster_at_work_goes_on_elsewhere(tmp_path, copies, is_linked):
     shell = Shell(tmp_path, "lab")

@@ -106,7 +106,6 @@ def test_clients_of_loads_at_the_same_time_have_sessions_of_their_own():
         assert cluster.verify().sessions == 4
 
 
-@pytest.mark.long
 def test_the_example_of_the_docs_runs(capsys):
     page = (ROOT / "docs/guides/pytest.md").read_text("utf-8")
     exec(page.partition("```python\n")[2].partition("```")[0], {})

@@ -90,7 +90,6 @@ def test_chaos_needs_no_leader(running):
     assert "there is no leader" not in done.stderr
 
 
-@pytest.mark.long
 def test_votesync_s_own_node_runs_behind_links_too():
     with Cluster(nodes=3, node="python -m node_runtime node") as cluster:
         with cluster.load(clients=3, messages=None) as load:

@@ -79,7 +79,6 @@ def test_on_a_terminal_nothing_begins_before_enter_is_pressed():
     os.close(terminal)
 
 
-@pytest.mark.long
 def test_a_terminal_that_is_closed_takes_the_cluster_with_it():
     pid, terminal = on_terminal(["vote"])
     read_until(terminal, "--election-max 2500")
@@ -92,7 +91,6 @@ def test_a_terminal_that_is_closed_takes_the_cluster_with_it():
     assert not place.exists()
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("moment", ["Creating cluster_sync_3", "is the leader", "Killed node"])
 def test_ctrl_c_takes_the_cluster_with_it(tmp_path, moment):
     cluster = Cluster(tmp_path / "interrupted", 5)
@@ -175,7 +173,6 @@ def test_the_demo_leaves_nothing_running_when_its_reader_goes_away(tmp_path):
     assert cluster.processes() == []
 
 
-@pytest.mark.long
 def test_the_demo_leaves_a_cluster_alone_that_is_running_already(tmp_path):
     cluster = Cluster(tmp_path / "mine", 1)
     cluster.up("--messages", "0")

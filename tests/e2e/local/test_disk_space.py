@@ -9,7 +9,6 @@ from tests.e2e.workspace import Workspace
 from tests.support.files import find_files
 from tests.support.waiting import LIMIT, until
 
-pytestmark = pytest.mark.long
 LOG_BYTES = 131_072
 
 
@@ -24,6 +23,7 @@ def up(project, *options):
     return project.cli("up", "--engine", "local", "--nodes", "3", "--timeout", str(LIMIT), *options)
 
 
+@pytest.mark.long
 def test_vote_logs_stay_within_their_limit_and_fail_no_rule(project):
     nodes = {f"cluster_sync_{number}": {"environment": {"LOG_BYTES": str(LOG_BYTES)}} for number in (1, 2, 3)}
     (project.directory / "compose.override.yml").write_text(json.dumps({"services": nodes}))
@@ -38,6 +38,7 @@ def test_vote_logs_stay_within_their_limit_and_fail_no_rule(project):
     assert all(b"\0" not in log.read_bytes() for log in find_files(project.directory, ".votesync/runs/latest/votes/*.log"))
 
 
+@pytest.mark.long
 def test_a_second_down_records_no_second_copy_of_the_file(project):
     for _ in range(2):
         up(project, "--clients", "0")
@@ -49,6 +50,7 @@ def test_a_second_down_records_no_second_copy_of_the_file(project):
         assert f"({blocks} blocks" in " ".join(project.cli("verify", "--run", run.name).stdout.split())
 
 
+@pytest.mark.long
 def test_up_warns_of_files_that_no_node_writes_any_more(project):
     assert "No node writes" not in up(project, "--clients", "1", "--messages", "3").stderr
     project.cli("wait")

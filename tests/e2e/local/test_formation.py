@@ -2,10 +2,8 @@
 
 import pytest
 
-from tests.support.long import mostly_long
 
-
-@pytest.mark.parametrize("nodes", mostly_long([1, 2, 3, 5, 7, 9], keep=1))
+@pytest.mark.parametrize("nodes", [1, 2, 3, 5, 7, 9])
 def test_a_cluster_of_any_size_works(make_cluster, nodes):
     cluster = make_cluster(f"size{nodes}", nodes)
     cluster.up("--messages", "10")

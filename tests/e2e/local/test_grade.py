@@ -15,6 +15,7 @@ import pytest
 
 from tests.e2e.local.raft_bugs import CAUGHT_BY, SCENARIOS, breaks_a_promise, raft_with
 from tests.support.cli import ROOT, votesync
+from tests.support.long import mostly_long
 from tests.support.ports import free_port
 from votesync_cli.cluster.engines.local.ports import PortReservations
 
@@ -44,40 +45,42 @@ def graded(directory, node, scenario, *words, code):
     return grades, {name: json.dumps(story).replace('\\"', '"') for name, story in stories.items()}, total
 
 
-@pytest.mark.long
+CLASSIC_MISTAKES = [
+    (faulty("python-dict"), "one-client", "answered", "encode it with json.dumps"),
+    (faulty("no-newline"), "one-client", "answered", "End each answer with a newline"),
+    (faulty("bare-ok"), "one-client", "answered", '{"ok": true}'),
+    (faulty("never-flushes"), "one-client", "answered", "flush the answer"),
+    (faulty("hangs logs-traceback"), "one-client", "answered", ' s", "lines"'),
+    (faulty("hangs"), "one-client", "answered", "No node has sent anything to an address in PEERS"),
+    (faulty("other-port"), "one-client", "answered", "but not on the one in PORT"),
+    (faulty("returns"), "one-client", "answered", "has to keep running"),
+    (faulty("needs-five-nodes"), "one-client", "answered", "use --nodes"),
+    (faulty("fixed-directory"), "one-client", "answered", "the directory in SHARED_DIR"),
+    (faulty("writes-nothing"), "one-client", "no-loss", "nothing was written to output.txt"),
+    (faulty("wrong-body"), "one-client", "order", "Mensagem: client c0 time: 368186 - message: 1"),
+    (faulty("short-separator"), "one-client", "contract", "56 number signs, not 50"),
+    (faulty("last-seq-zero"), "one-client", "contract", "last_seq 0, but the file has message 1"),
+    (faulty("last-seq-in-memory"), "restart", "contract", "last_seq 0, but the file has message"),
+    (faulty("raises-later"), "one-client", "answered", "node 0 printed KeyError: 'mesage'"),
+    (faulty("exits-later"), "one-client", "answered", "giving up"),
+    (faulty("answers-first"), "one-client", "no-loss", "was answered before it was in the file"),
+    (faulty("overwrites"), "one-client", "prefix", "that readers had seen are gone"),
+    (faulty("mangles-text"), "any-text", "no-invention", "Ol?, cora??o"),
+    (faulty("no-duplicate-check"), "retry", "no-duplicate", "is a duplicate"),
+    (faulty("no-lock quiet"), "twins", "no-duplicate", "is a duplicate"),
+    (faulty("splits"), "minority-cut", "one-writer", "partition 0 / 1,2"),
+    (faulty("splits opens-once"), "minority-cut", "one-writer", "partition 0 / 1,2"),
+    (faulty("splits patient"), "minority-cut", "one-writer", "partition 0 / 1,2"),
+    (faulty("splits for-good quiet"), "minority-cut", "no-duplicate", "partition 0 / 1,2"),
+    (faulty(), "dead-node", "minority", "waiting for the one that has failed"),
+    (NAIVE, "equal-times", "no-loss", "waiting for each other"),
+    (f"{TEXT} forgets", "one-client", "no-loss", "was acknowledged but is not in the file"),
+]
+
+
 @pytest.mark.parametrize(
     ("node", "scenario", "promise", "cause"),
-    [
-        (faulty("python-dict"), "one-client", "answered", "encode it with json.dumps"),
-        (faulty("no-newline"), "one-client", "answered", "End each answer with a newline"),
-        (faulty("bare-ok"), "one-client", "answered", '{"ok": true}'),
-        (faulty("never-flushes"), "one-client", "answered", "flush the answer"),
-        (faulty("hangs logs-traceback"), "one-client", "answered", ' s", "lines"'),
-        (faulty("hangs"), "one-client", "answered", "No node has sent anything to an address in PEERS"),
-        (faulty("other-port"), "one-client", "answered", "but not on the one in PORT"),
-        (faulty("returns"), "one-client", "answered", "has to keep running"),
-        (faulty("needs-five-nodes"), "one-client", "answered", "use --nodes"),
-        (faulty("fixed-directory"), "one-client", "answered", "the directory in SHARED_DIR"),
-        (faulty("writes-nothing"), "one-client", "no-loss", "nothing was written to output.txt"),
-        (faulty("wrong-body"), "one-client", "order", "Mensagem: client c0 time: 368186 - message: 1"),
-        (faulty("short-separator"), "one-client", "contract", "56 number signs, not 50"),
-        (faulty("last-seq-zero"), "one-client", "contract", "last_seq 0, but the file has message 1"),
-        (faulty("last-seq-in-memory"), "restart", "contract", "last_seq 0, but the file has message"),
-        (faulty("raises-later"), "one-client", "answered", "node 0 printed KeyError: 'mesage'"),
-        (faulty("exits-later"), "one-client", "answered", "giving up"),
-        (faulty("answers-first"), "one-client", "no-loss", "was answered before it was in the file"),
-        (faulty("overwrites"), "one-client", "prefix", "that readers had seen are gone"),
-        (faulty("mangles-text"), "any-text", "no-invention", "Ol?, cora??o"),
-        (faulty("no-duplicate-check"), "retry", "no-duplicate", "is a duplicate"),
-        (faulty("no-lock quiet"), "twins", "no-duplicate", "is a duplicate"),
-        (faulty("splits"), "minority-cut", "one-writer", "partition 0 / 1,2"),
-        (faulty("splits opens-once"), "minority-cut", "one-writer", "partition 0 / 1,2"),
-        (faulty("splits patient"), "minority-cut", "one-writer", "partition 0 / 1,2"),
-        (faulty("splits for-good quiet"), "minority-cut", "no-duplicate", "partition 0 / 1,2"),
-        (faulty(), "dead-node", "minority", "waiting for the one that has failed"),
-        (NAIVE, "equal-times", "no-loss", "waiting for each other"),
-        (f"{TEXT} forgets", "one-client", "no-loss", "was acknowledged but is not in the file"),
-    ],
+    mostly_long(CLASSIC_MISTAKES, keep=4),
     ids=lambda value: value.rpartition("/")[2][:40],
 )
 def test_a_classic_mistake_is_named_with_its_cause(tmp_path, node, scenario, promise, cause):
@@ -223,7 +226,6 @@ def test_a_node_behind_a_script_is_killed_and_starts_again(tmp_path):
     assert (grades["minority"], grades["recovery"], total["notes"]) == ("kept", "kept", [])
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("mistake", "outcome"),
     [("needs-five-nodes", "does not start"), ("bare-ok", "breaks the contract"), ("overwrites", "breaks a promise")],
@@ -246,7 +248,6 @@ def test_the_finished_runs_are_reported_when_the_time_is_up(tmp_path):
     assert f"stopped with {total['runs_left']} runs left" in (tmp_path / "grade.xml").read_text("utf-8")
 
 
-@pytest.mark.long
 def test_a_node_of_the_text_protocol_runs_with_clients(tmp_path):
     run = partial(votesync, tmp_path)
     try:

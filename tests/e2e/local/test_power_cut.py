@@ -76,7 +76,6 @@ def test_up_brings_back_every_acknowledged_message_after_a_power_cut(disk, optio
     cluster.cli("verify", "--run", "latest")
 
 
-@pytest.mark.long
 def test_the_file_is_on_the_disk_before_its_journals_are_removed(disk):
     cluster = Cluster(disk.root / "power", 1)
     cluster.up("--clients", "0")
@@ -89,7 +88,6 @@ def test_the_file_is_on_the_disk_before_its_journals_are_removed(disk):
     assert payments(cluster) == ["paid"]
 
 
-@pytest.mark.long
 def test_verify_says_what_to_do_about_zero_bytes(make_cluster):
     cluster = make_cluster("zeros", 1)
     cluster.up("--clients", "0")
@@ -104,7 +102,6 @@ def test_verify_says_what_to_do_about_zero_bytes(make_cluster):
     assert payments(cluster) == ["paid", "paid again"]
 
 
-@pytest.mark.long
 def test_a_cluster_whose_port_was_taken_during_a_power_cut_comes_back_on_another(disk):
     cluster, port = Cluster(disk.root / "power", 1), free_port()
     cluster.cli("generate", "--nodes", "1", "--clients", "0")

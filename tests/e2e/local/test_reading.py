@@ -127,7 +127,7 @@ def test_file_prints_the_same_from_the_nodes_as_from_the_disk(cluster, access):
     assert "votesync access > FILE" in cluster.cli("file", "--access", "compose.yml", code=2).stderr
 
 
-@pytest.mark.parametrize("is_remote", [False, pytest.param(True, marks=pytest.mark.long)], ids=["local", "remote"])
+@pytest.mark.parametrize("is_remote", [False, True], ids=["local", "remote"])
 def test_file_ends_on_a_quiet_log_when_its_pipe_is_closed(cluster, access, is_remote):
     cluster.cli("send", "READY")
     last = cluster.rows("file", "--messages")[-1]["offset"]
@@ -140,7 +140,7 @@ def test_file_ends_on_a_quiet_log_when_its_pipe_is_closed(cluster, access, is_re
         assert process.stderr.read() == ""
 
 
-@pytest.mark.parametrize("how", ["restore", pytest.param("fresh", marks=pytest.mark.long)])
+@pytest.mark.parametrize("how", ["restore", "fresh"])
 def test_readers_are_told_when_the_log_was_replaced(make_cluster, tmp_path, how):
     cluster = start(make_cluster("replaced", 1))
     cluster.cli("send", "kept")

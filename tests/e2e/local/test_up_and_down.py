@@ -11,7 +11,6 @@ import pytest
 
 from tests.e2e.local.cluster import end
 from tests.support.cli import votesync
-from tests.support.long import mostly_long
 from tests.support.waiting import LIMIT, until
 
 UP = ("up", "--engine", "local", "--nodes", "3", "--messages", "5")
@@ -93,7 +92,7 @@ def test_a_node_that_exits_at_once_is_not_reported_as_started(cluster, command):
     assert "cluster_sync_2 exited with exit code" in done.stderr
 
 
-@pytest.mark.parametrize("moment", mostly_long(["Creating cluster_sync_2", "Waiting for", "Creating client_1"], keep=1))
+@pytest.mark.parametrize("moment", ["Creating cluster_sync_2", "Waiting for", "Creating client_1"])
 def test_ctrl_c_during_up_leaves_nothing_behind(make_cluster, moment):
     cluster = make_cluster("interrupted", 3)
     with cluster.begin(*UP) as process:
@@ -107,7 +106,7 @@ def test_ctrl_c_during_up_leaves_nothing_behind(make_cluster, moment):
     cluster.judge()
 
 
-@pytest.mark.parametrize("moment", mostly_long(["Creating cluster_sync_2", "Waiting for"], keep=1))
+@pytest.mark.parametrize("moment", ["Creating cluster_sync_2", "Waiting for"])
 def test_down_removes_the_services_of_a_killed_up(make_cluster, moment):
     cluster = make_cluster("crashed", 3)
     with cluster.begin(*UP) as process:
@@ -174,7 +173,6 @@ def test_a_terminal_gets_a_display_and_the_cluster_outlives_it(make_cluster):
     cluster.judge()
 
 
-@pytest.mark.long
 def test_down_and_up_continue_with_the_same_file(make_cluster):
     cluster = make_cluster("resumed", 3)
     cluster.up("--messages", "5")

@@ -52,7 +52,6 @@ def test_a_shared_file_comes_back_whether_the_nodes_run_or_not(make_cluster):
     assert b"TWO" in (cluster.directory / "damaged-1.txt").read_bytes()
 
 
-@pytest.mark.long
 def test_the_copy_of_one_node_comes_back(make_cluster):
     cluster = start_with_messages(make_cluster, "advicecopy", "--copies")
     cluster.cli("down")

@@ -22,7 +22,6 @@ def test_wait_lets_clients_with_the_default_rate_finish(make_cluster):
     assert run["settings"]["cluster"]["rate"] == 1
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("chosen_with", ["option", "override"])
 def test_wait_keeps_a_rate_that_the_user_chose(make_cluster, chosen_with):
     cluster = make_cluster("chosen-rate", 1)

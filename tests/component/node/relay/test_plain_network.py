@@ -20,7 +20,6 @@ from tests.support.peers import free_addresses
 from tests.support.waiting import eventually
 
 on_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs socket options of Linux")
-SLOW = {"callers_of_a_busy_node", "a_connection_per_message"}
 
 
 @contextlib.contextmanager
@@ -34,13 +33,8 @@ def small_server(address):
                 sock.shutdown(socket.SHUT_RDWR)
 
 
-def list_cases():
-    for check in network_checks.EXPECTED:
-        yield pytest.param(check, True)
-        yield pytest.param(check, False, marks=[pytest.mark.long] if check in SLOW else [])
-
-
-@pytest.mark.parametrize(("check", "has_links"), list(list_cases()))
+@pytest.mark.parametrize("has_links", [True, False])
+@pytest.mark.parametrize("check", network_checks.EXPECTED)
 async def test_a_program_gives_the_same_result_with_and_without_the_links(check, has_links):
     async with Link() as link:
         with small_server(link.peers[1]):
