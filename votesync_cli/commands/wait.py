@@ -14,7 +14,7 @@ from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, ServiceState, no_such_service_error
 from votesync_cli.cluster.engines.context import last_lines, open_project
 from votesync_cli.cluster.engines.node_status import not_working_reason
-from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
+from votesync_cli.cluster.engines.polling import POLL_INTERVAL, poll_for, query_in_parallel
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.options import parse_timeout
 from votesync_cli.errors import Inconclusive, TimedOut
@@ -61,7 +61,9 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float) -> l
     reported: set[str] = set()
     has_looked_again = False
     slow = {client.name for client in project.clients if has_default_rate(client.environment)}
-    for _ in poll_for(deadline - time.monotonic()):
+    # Each poll inspects every service. Longer pauses in a large cluster leave the processors to its nodes.
+    interval = POLL_INTERVAL * max(1, len(project.services) / 10)
+    for _ in poll_for(deadline - time.monotonic(), interval):
         seen = {service.service: service for service in engine.observe(project)}
         missing = [client.name for client in project.clients if client.name not in seen]
         if missing:
