@@ -5,6 +5,7 @@ Run with a release first in PYTHONPATH, `offered.py python` prints its `python-n
 """
 
 import ast
+import functools
 import importlib
 import importlib.util
 import inspect
@@ -47,6 +48,7 @@ UNDOCUMENTED = {"AsyncLog": {"writer", "locator"}, "Client": {"is_connected", "s
 OURS = ("votesync.", "votesync_cli.", "node_runtime.")
 
 
+@functools.cache  # `getsource` parses the whole module
 def members(owner):
     """The public names of a class: its own and inherited ones, fields, and what its `__init__` sets."""
     names = set()
