@@ -63,6 +63,13 @@ CHECK_FRAMES = r"""() => {
   };
   player.drawn.listen(check);
 }"""
+DESCRIBE_PAGE = """() => JSON.stringify({
+  frames: seen.frames,
+  header: document.getElementById('now').textContent,
+  end: votesync.run.end,
+  moments: votesync.run.moments.map(({ kind, start }) => [kind, start]),
+  captions: [...new Set(captions)].slice(0, 30),
+})"""
 BUTTONS = ("Kill the leader", "Split the cluster", "Split the vote")
 
 
@@ -85,7 +92,10 @@ def press_and_heal(page, cluster, button):
     """Press a button that leads to an election, wait until the page has played that, and heal the cluster."""
     before = leading_term(cluster)
     click_action(page, button)
-    page.wait_for_function("(before) => seen.wins.some((term) => term > before)", arg=before, timeout=PATIENCE)
+    try:
+        page.wait_for_function("(before) => seen.wins.some((term) => term > before)", arg=before, timeout=PATIENCE)
+    finally:
+        print(page.evaluate(DESCRIBE_PAGE))  # after a failure, it tells a skipped election from a page without updates
     click_action(page, "Heal")
     until(lambda: all(row.get("healthy") for row in cluster.status()), "the cluster to be whole")
     is_whole = "() => !document.querySelector('#ring :is(.node.off, .link.cut, .link.slow)')"
