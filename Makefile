@@ -73,10 +73,10 @@ $(TESTS): $(RUNS) requirements-dev.txt
 
 ##@ For every change
 
-test: $(TESTS) ## Run the checks, the quick suites and a short real run of each main feature; about three minutes on two cores
+test: $(TESTS) ## Run the checks, the quick suites and a short real run of each main feature; about four minutes on two cores
 	@$(BIN)/python -m tests.run_all check $(QUICK_SUITES) smoke
 
-test-rest: $(TESTS) ## Run what else a change has to pass before it lands: scripts, simulation, component and e2e; about 17 minutes
+test-rest: $(TESTS) ## Run what else a change has to pass before it lands: scripts, simulation, component and e2e; about 20 minutes
 	@MARKS="not long and not smoke" $(BIN)/python -m tests.run_all scripts $(SLOW_SUITES)
 
 check: $(TESTS) ## Lint, types, directions of imports, form of the code (alone: make lint, types, imports, form)
@@ -118,7 +118,7 @@ smoke: $(TESTS) ## Run the tests of the slow suites that are marked as smoke
 
 ##@ Before a release
 
-long: $(TESTS) ## Run all that a change need not pass: the targets below, one after the other; about two and a half hours on two cores
+long: $(TESTS) ## Run all that a change need not pass: the targets below, one after the other; several hours on two cores
 	@$(BIN)/python -m tests.run_all $(LONG)
 
 $(SERVERS): $(TESTS) requirements-servers.txt
