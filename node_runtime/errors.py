@@ -3,6 +3,10 @@
 from __future__ import annotations
 
 RECOVER_HINT = "If a majority of the nodes is gone for good, see `votesync recover`."  # added to every `no_quorum` error
+# Ends the reason of a node that has known no leader for long. It cannot tell whether the others have one.
+QUORUM_ADVICE = (
+    "start any stopped nodes and check the network; if a majority of the nodes is lost for good, run `votesync recover`"
+)
 # For a node that cannot use its journal. It cannot tell whether the others can.
 LOST_JOURNAL_HINT = "run `votesync recover`, which shows how to continue with what is left"
 

@@ -10,9 +10,6 @@ from node_runtime.core.members import is_uninvited, members_below_level, silent_
 from node_runtime.core.state import Candidate, CoreState, Leader
 from node_runtime.protocol.messages import ANY_JOURNAL, NodeId
 
-QUORUM_ADVICE = (
-    "start any stopped nodes and check the network; if a majority of the nodes is lost for good, run `votesync recover`"
-)
 HOLD_ADVICE = "its election timer is held: run `votesync fault timeout NODE` or `votesync fault heal hold`"
 
 _STARTUP_TICKS = 10_000_000  # how long the nodes of a cluster may take to start and elect their first leader

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from node_runtime.errors import RECOVER_HINT
 from node_runtime.protocol.fault_tracker import list_faults
 from node_runtime.protocol.faults import FaultRule
-from votesync_cli.advice import add_project_flags, format_command
-from votesync_cli.cluster.engines.base import EXITED_STATES, NodeStatus
+from votesync_cli.advice import add_project_flags
+from votesync_cli.cluster.engines.base import NodeStatus
 from votesync_cli.cluster.project.kept_files import describe_kept_files
 from votesync_cli.cluster.project.state import ORDINARY_STATES, Intent
 from votesync_cli.commands.options import TimeoutOption
@@ -18,6 +17,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.inspection import STATUS_TIMEOUT, query_cluster
 from votesync_cli.operations.rows import build_status_row
 from votesync_cli.result import CommandResult, Table
+from votesync_cli.views.cluster_advice import advise_on_cluster, explain_health
 
 _NUMBERS = ("term", "leader", "decided", "written", "lag", "queue")
 _UNITS = "DECIDED and LAG count rounds, WRITTEN counts bytes, and QUEUE counts messages."
@@ -57,11 +57,8 @@ def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "", p
             "These nodes report no details. To see their roles and progress, "
             "implement `status` (docs/reference/node-contract.md)."
         )
-    if problem:
-        notes.append(problem)
-    elif not has_majority and all(node.get("leader") is None for node in nodes):
-        stopped = [node for node in nodes if node.state in {*EXITED_STATES, "absent"}]
-        notes.append(f"Start the nodes with {format_command('up')}." if stopped else add_project_flags(RECOVER_HINT))
+    if advice := problem or advise_on_cluster(nodes):
+        notes.append(advice)
     if warning:
         notes.append(warning)
     rows = [build_status_row(project, node) for node in nodes]
@@ -86,7 +83,7 @@ def _node_problems(node: NodeStatus) -> Iterator[str]:
         yield node.problem.rstrip(".")
         return
     if not node.status.get("healthy"):
-        yield str(node.status.get("why", "not healthy"))
+        yield explain_health(node) or "not healthy"
     for damage in node.status.get("damage", ()):
         yield f"damaged, not repaired yet: {describe_damaged_part(damage['part'], damage['start'], damage['end'])}"
     if node.status.get("role") == "leader" and (waited_for := node.status.get("level_waits_for")):

@@ -67,7 +67,8 @@ def test_status_shows_why_a_node_does_not_respond():
     assert isinstance(table, Table)
     assert [row[1] for row in table.rows] == ["follower", "exited", "unreachable"]
     assert "WRITTEN counts bytes" in notes[0]
-    assert notes[1:] == ["node 1: not running.", "node 2: it did not answer within 2 s."]
+    assert notes[1:3] == ["node 1: not running.", "node 2: it did not answer within 2 s."]
+    assert notes[3:] == ["Start the nodes with `votesync up`."]
     assert [row["reachable"] for row in shown.rows] == [True, False, False]
     assert shown.rows[0]["decided"] == 7
     assert table.rows[0][table.columns.index("lag")] == "-", "no leader answers"

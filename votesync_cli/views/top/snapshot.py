@@ -16,6 +16,7 @@ from votesync_cli.evidence.votelog.rounds import RoundView, StreamItem, VoteView
 from votesync_cli.evidence.votelog.text import describe_role
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.result import CommandResult
+from votesync_cli.views.cluster_advice import advise_on_cluster, explain_health
 from votesync_cli.views.stats import Distribution, compute_distribution
 
 RATE_WINDOW = 10.0  # seconds over which rates are measured
@@ -122,7 +123,8 @@ class CurrentTurn(NamedTuple):
 class ClusterSnapshot:
     """Everything that `top` shows. `waiting` lists the writers after the current turn; rates are per second.
 
-    `idle_hint` says why no client sends anything, if none does, and how to change that.
+    `idle_hint` says why no client sends anything, if none does, and how to change that. `advice` says what to do if no
+    majority works.
     """
 
     project: str
@@ -143,6 +145,7 @@ class ClusterSnapshot:
     cluster_events: tuple[ClusterEvent, ...]
     rounds: tuple[RoundView, ...] = ()
     idle_hint: str = ""
+    advice: str = ""
     view: str = "top.text"
 
     @property
@@ -262,6 +265,7 @@ def build_snapshot(
         cluster_events=tuple(meter.cluster_events),
         rounds=tuple(meter.rounds),
         idle_hint=idle_hint,
+        advice=advise_on_cluster(nodes),
     )
 
 
@@ -280,7 +284,7 @@ def _build_node_line(node: NodeStatus, lag: int | None, meter: RoundMeter) -> No
         last=status.get("last"),
         written=status.get("written"),
         healthy=bool(status.get("healthy")) if status else None,
-        why=str(status.get("why") or "") if status else node.problem,
+        why=explain_health(node) if status else node.problem,
         links={int(peer): bool(link.get("connected")) for peer, link in status.get("peers", {}).items()},
         shown_role=describe_role(status),
     )

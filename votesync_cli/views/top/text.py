@@ -80,9 +80,10 @@ def headline_lines(snapshot: ClusterSnapshot) -> list[str]:
 
 
 def problem_lines(snapshot: ClusterSnapshot) -> list[str]:
-    """Return a line for each unhealthy node and each active fault."""
+    """Return a line for each unhealthy node and each active fault, and the advice if no majority works."""
     unhealthy = [f"node {node.node}: {node.why or 'not healthy'}" for node in snapshot.nodes if not node.healthy]
-    return [*unhealthy, *(f"fault: {fault}" for fault in _describe_faults(snapshot.faults))]
+    faults = [f"fault: {fault}" for fault in _describe_faults(snapshot.faults)]
+    return [*unhealthy, *faults, *filter(None, [snapshot.advice])]
 
 
 def _describe_faults(rules: Iterable[tuple[int, FaultRule]]) -> list[str]:
@@ -105,8 +106,7 @@ def _describe_state(snapshot: ClusterSnapshot) -> Iterator[str]:
         yield f"node {node.node}: {_describe_role(node)}, {health}"
     faults = _describe_faults((node, replace(rule, left_ms=None)) for node, rule in snapshot.faults)
     yield from page.page_in_words(f"fault: {fault}" for fault in faults or ["none"])
-    if snapshot.idle_hint:
-        yield from page.page_in_words([snapshot.idle_hint])
+    yield from page.page_in_words(filter(None, [snapshot.advice, snapshot.idle_hint]))
 
 
 def _describe_leader(snapshot: ClusterSnapshot) -> str:

@@ -1,0 +1,63 @@
+"""`status` and `top` advise from the state of the whole cluster, and suggest `recover` only as the last resort."""
+
+import re
+from itertools import product
+
+import pytest
+
+from node_runtime.errors import QUORUM_ADVICE
+from votesync_cli.cluster.engines.base import NodeStatus
+from votesync_cli.commands.status import status_table
+from votesync_cli.views.top import text as top
+from votesync_cli.views.top.snapshot import RoundMeter, build_snapshot
+
+CUT = {"kind": "cut", "from": [0], "to": [1]}
+STATES = ("lonely", "electing", "cut off", "exited", "paused", "silent")
+
+
+def make_node(number, state):
+    """`lonely` is connected to nobody, `electing` to everybody, and `silent` runs without answering."""
+    if state in ("exited", "paused", "silent"):
+        return NodeStatus(f"n{number}", number, "running" if state == "silent" else state, None, "no answer")
+    peers = {str(peer): {"connected": state != "lonely"} for peer in range(3) if peer != number}
+    status = {"role": "candidate", "healthy": False, "why": f"no leader known; {QUORUM_ADVICE}", "peers": peers}
+    if state in ("leader", "follower"):
+        status |= {"role": state, "healthy": True, "why": "", "leader": 0}
+    return NodeStatus(f"n{number}", number, "running", status | {"faults": [CUT] if state == "cut off" else []})
+
+
+def list_advised_commands(*states):
+    nodes = tuple(make_node(number, state) for number, state in enumerate(states))
+    snapshot = build_snapshot("p", nodes, RoundMeter(), 0.0)
+    in_status, in_top = (
+        re.findall(r"`votesync ([^`]*)`", " ".join(lines))
+        for lines in (status_table("p", nodes).page[1:], top.problem_lines(snapshot))
+    )
+    assert in_status == in_top
+    return in_status
+
+
+@pytest.mark.parametrize("state", STATES)
+def test_a_working_majority_needs_no_advice(state):
+    assert list_advised_commands("leader", "follower", state) == []
+
+
+@pytest.mark.parametrize(
+    ("states", "commands"),
+    [
+        (("electing", "electing", "exited"), []),
+        (("lonely", "exited", "exited"), ["up"]),
+        (("electing", "paused", "exited"), ["up", "unpause all"]),
+        (("cut off", "cut off", "cut off"), ["fault heal"]),
+        (("lonely", "silent", "silent"), ["recover"]),
+        (("lonely", "lonely", "lonely"), ["recover"]),
+    ],
+)
+def test_the_advice_undoes_what_took_the_majority_away(states, commands):
+    assert list_advised_commands(*states) == commands
+
+
+def test_recover_is_never_advised_while_a_command_can_undo_the_outage():
+    for states in product(STATES, repeat=3):
+        if {"cut off", "exited", "paused"} & set(states):
+            assert "recover" not in list_advised_commands(*states), states

@@ -1,0 +1,55 @@
+"""What `status` and `top` advise, from the answers of all nodes. Does no I/O.
+
+A node that knows no leader cannot tell whether it is cut off or the others are gone, so its own advice is left out.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from node_runtime.errors import QUORUM_ADVICE, RECOVER_HINT
+from node_runtime.protocol.faults import FaultRule
+from votesync_cli.advice import add_project_flags, format_command
+from votesync_cli.cluster.engines.base import EXITED_STATES, NodeStatus
+from votesync_cli.evidence.lag import find_leader
+
+_BLOCKING_KINDS = frozenset({"cut", "drop", "delay", "rate"})  # these faults can keep nodes from electing a leader
+
+
+def explain_health(node: NodeStatus) -> str:
+    """Return why a node that answers is not healthy, without the advice that it gives from its own view."""
+    return str(node.get("why") or "").removesuffix(f"; {QUORUM_ADVICE}")
+
+
+def advise_on_cluster(nodes: Sequence[NodeStatus]) -> str:
+    """Return what to do about a cluster in which no majority works. Return nothing if one works, or is electing a leader."""
+    leader, _ = find_leader(nodes)
+    if not nodes or leader is not None or _is_majority([node for node in nodes if node.is_healthy], nodes):
+        return ""
+    stopped = [node for node in nodes if node.state in {*EXITED_STATES, "absent"}]
+    paused = [node for node in nodes if node.state == "paused"]
+    has_faults = any(FaultRule.parse(row).kind in _BLOCKING_KINDS for node in nodes for row in node.faults)
+    can_elect = _is_majority([node for node in nodes if _reaches_majority(node, nodes)], nodes)
+    steps = []
+    if stopped and not can_elect:
+        steps.append(f"Start the nodes with {format_command('up')}.")
+    if paused and not can_elect:
+        steps.append(f"Resume the nodes with {format_command('unpause all')}.")
+    if has_faults:
+        steps.append(f"Heal the faults with {format_command('fault heal')}.")
+    if steps or can_elect or any(node.get("leader") is not None for node in nodes):
+        return " ".join(steps)
+    return add_project_flags(RECOVER_HINT)
+
+
+def _reaches_majority(node: NodeStatus, nodes: Sequence[NodeStatus]) -> bool:
+    """Return whether a node can vote, and is connected to enough nodes that answer to form a majority with them."""
+    if node.status is None or node.get("role") == "recovering":
+        return False
+    links = node.get("peers") or {}
+    peers = [peer for peer in nodes if peer.status is not None and links.get(str(peer.node), {}).get("connected")]
+    return _is_majority([node, *peers], nodes)
+
+
+def _is_majority(part: Sequence[NodeStatus], nodes: Sequence[NodeStatus]) -> bool:
+    return 2 * len(part) > len(nodes)
