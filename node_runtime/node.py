@@ -38,7 +38,7 @@ from node_runtime.net.faults.rules import LinkFaults
 from node_runtime.net.peers.faulty_transport import create_transport
 from node_runtime.protocol import votelog
 from node_runtime.protocol.config import Address, NodeConfig
-from node_runtime.protocol.messages import Member, NodeId, PeerMessage
+from node_runtime.protocol.messages import ANY_JOURNAL, Member, NodeId, PeerMessage
 
 PAUSE_THRESHOLD_TICKS = 100_000  # a longer delay means that the process was paused or waited for its disk
 JOURNAL_CHECK_SECONDS = 1.0  # how often to check that the journal still exists
@@ -121,9 +121,11 @@ class Node:
         state = self._core.state
         state.set_timing(Timing.from_config(self._config, len(state.log.members)))
         self.backend.fault_controller.add_nodes([member.node_id for member in members])
+        # A removed node may be added again with a new journal, so its old one is no longer expected.
+        removed = state.links.known_nodes - {member.node_id for member in state.log.members}
         self.transport.connect(
             {member.node_id: Address.parse(member.address) for member in members if member.address},
-            {member.node_id: member.journal for member in members},
+            dict.fromkeys(removed, ANY_JOURNAL) | {member.node_id: member.journal for member in members},
         )
 
     async def close(self, reason: str) -> None:

@@ -197,8 +197,10 @@ class PeerLink:
             journal = pair[0].journal
             if self._is_replaced(journal):
                 _abort_all(pair)
-                error = ConnectionRefusedError(f"a former node {self.peer} still runs at {address}: stop it")
-                self.report_refusal(f"a former node still runs at {address}")
+                # It may be the node that was replaced, or its successor, of which this node has not heard yet.
+                problem = f"the node at {address} has another journal than the list of members names"
+                error = ConnectionRefusedError(problem)
+                self.report_refusal(problem)
             elif journal == self._expected_journal or len(self.addresses) == 1:
                 best = pair
                 self._connected_journal = journal

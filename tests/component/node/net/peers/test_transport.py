@@ -132,7 +132,8 @@ async def test_invariant_88_a_former_node_at_the_old_address_is_passed_over():
     async with one, former:
         await eventually(one.linked)
         one.transport.connect({1: moved}, {1: b"s" * 16})
-        await eventually(lambda: "node 1: a former node still runs at " + str(addresses[1]) in one.refused)
+        refusal = f"node 1: the node at {addresses[1]} has another journal than the list of members names"
+        await eventually(lambda: refusal in one.refused)
         async with Peer(1, {0: addresses[0], 1: moved}, journal=b"s" * 16) as successor:
             await eventually(one.linked)
             one.say(1, vote(1))
