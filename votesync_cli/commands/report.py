@@ -106,7 +106,7 @@ def compute_report(run_evidence: RunEvidence) -> RunReport:
 
 
 def _report_notes(run_evidence: RunEvidence, recording: Recording, client_stats: ClientSummary | None) -> Iterator[str]:
-    if names := run_evidence.name_earlier_runs():
+    if names := run_evidence.name_earlier_runs(skipped=len(run_evidence.list_continued_parts())):
         yield f"The file was started in {names}. The rounds, votes and elections below are only those of this run."
     if run_evidence.directory is not None:
         yield from run_evidence.notes

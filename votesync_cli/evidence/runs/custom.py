@@ -25,7 +25,7 @@ from votesync_cli.evidence.votelog.custom_run import CustomRun
 from votesync_cli.evidence.votelog.events import Fault, Heal
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.node_output import NodeOutput
-from votesync_cli.evidence.votelog.recording import Recording, add_histories, find_downtimes
+from votesync_cli.evidence.votelog.recording import Recording, add_histories, find_downtimes, find_stops
 from votesync_cli.evidence.votelog.sections import is_section_marker, read_sections
 from votesync_cli.jsonlines import parse_json_lines
 
@@ -73,6 +73,7 @@ def read_custom_run(evidence: RunEvidence, index: VoteLogIndex) -> Recording | N
     members = {*outputs, *range(evidence.run.nodes if evidence.run else 0), *(line.node for line in printed)}
     recording.members = sorted(members.union(*((message.source, message.target) for message in messages)))
     recording.paused = find_downtimes(actions, clock_origin_us, end, ("pause",))
+    recording.stops = find_stops(actions, clock_origin_us)
     down = find_downtimes(actions, clock_origin_us, end, ("kill", "stop"))
     recording.custom = CustomRun(
         rounds=list(parse_file_rounds(evidence.file_lines())),

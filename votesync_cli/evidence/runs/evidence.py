@@ -10,7 +10,7 @@ import contextlib
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import chain
+from itertools import chain, takewhile
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -22,7 +22,13 @@ from votesync_cli.cluster.project.project_files import HISTORY_DIR, relative_to_
 from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject
 from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
 from votesync_cli.evidence.runs import store
-from votesync_cli.evidence.runs.earlier_runs import find_project_history, find_runs_before, read_vote_logs
+from votesync_cli.evidence.runs.earlier_runs import (
+    EarlierPart,
+    find_earlier_parts,
+    find_project_history,
+    find_runs_before,
+    read_vote_logs,
+)
 from votesync_cli.evidence.runs.extent import file_size, files_in, measure_extent
 from votesync_cli.evidence.runs.logs import LINKS_LOG, ClusterLogs, LogFiles, read_file_lines
 from votesync_cli.evidence.runs.lost_votes import explain_lost_votes
@@ -30,7 +36,7 @@ from votesync_cli.evidence.runs.sharing import unshare_files
 from votesync_cli.evidence.runs.verdicts import RunVerdict, hash_checked_bytes, read_verdict, write_verdict
 from votesync_cli.evidence.votelog.clocks import Clocks
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
-from votesync_cli.evidence.votelog.recording import ManualAction, find_downtimes, parse_manual_actions
+from votesync_cli.evidence.votelog.recording import ManualAction, find_downtimes, find_stops, parse_manual_actions
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
 from votesync_cli.result import shorten_path
@@ -123,6 +129,7 @@ class RunEvidence:
     notes: list[str] = field(default_factory=list)  # where evidence comes from, and what was not recorded
     problems: list[str] = field(default_factory=list)  # what the engine could not deliver
     lost_vote_notes: list[str] = field(default_factory=list)  # shown only if the vote logs do not cover the file
+    _continued_parts: list[EarlierPart] | None = field(default=None, init=False, repr=False)
 
     # --- finding the evidence ---
 
@@ -207,9 +214,9 @@ class RunEvidence:
         if cluster is not None and self.size:
             self.lost_vote_notes = list(explain_lost_votes(project, cluster, self.earlier_runs))
 
-    def name_earlier_runs(self) -> str:
-        """Return the names of the earlier runs for a sentence. If there are many, name only the first and the last."""
-        names = [run.name for run in self.earlier_runs]
+    def name_earlier_runs(self, skipped: int = 0) -> str:
+        """Return the names of the earlier runs but the `skipped` newest, for a sentence; of many, the first and the last."""
+        names = [run.name for run in self.earlier_runs[: len(self.earlier_runs) - skipped]]
         if len(names) > 2:
             return f"runs {names[0]} to {names[-1]} ({len(names):,} runs)"
         return " and ".join(f"run {name}" for name in names)
@@ -256,14 +263,38 @@ class RunEvidence:
     # --- for display ---
 
     def index_votes(self, *, with_earlier_runs: bool = False, since: float | None = None) -> VoteLogIndex:
-        """Index the vote logs. `earlier` adds those of earlier runs; `since` (Unix seconds) skips older lines."""
+        """Index the vote logs, with those of nodes that were removed or replaced while the others kept running.
+
+        `with_earlier_runs` adds the logs of all earlier runs; `since` (Unix seconds) skips older lines.
+        """
         for problem in self.problems:
             print_progress(problem)
-        index = VoteLogIndex(chain(self.earlier_lines() if with_earlier_runs else (), self._vote_lines(since)))
+        parts: list[EarlierPart] = []
+        if with_earlier_runs:
+            parts = list(self._find_earlier_parts())
+        elif since is None:
+            parts = self.list_continued_parts()
+        earlier_lines = chain.from_iterable(part.read_lines() for part in reversed(parts))
+        index = VoteLogIndex(chain(earlier_lines, self._vote_lines(since)))
         outline = index.read_outline()
         if outline.events and not self.overrides.votes:  # other logs may be those of another run
-            index.paused = find_downtimes(self.manual_actions(outline.clocks), outline.base, outline.events[-1].t)
+            actions = self._read_actions(parts, outline.clocks)
+            index.paused = find_downtimes(actions, outline.base, outline.events[-1].t)
+            index.stops = find_stops(actions, outline.base)
         return index
+
+    def list_continued_parts(self) -> list[EarlierPart]:
+        """Return the earlier runs that belong to the displays of this one because nodes kept running, newest first."""
+        if self._continued_parts is None:
+            self._continued_parts = list(takewhile(lambda part: part.is_continued, self._find_earlier_parts()))
+        return self._continued_parts
+
+    def _find_earlier_parts(self) -> Iterator[EarlierPart]:
+        first_lines: list[bytes] = []
+        if self.earlier_runs:
+            with contextlib.suppress(VotesyncError):  # reported when the logs themselves are read
+                first_lines = self.logs.list_first_lines()
+        return find_earlier_parts(self.earlier_runs, first_lines)
 
     def history_lines(self) -> Iterator[Iterator[bytes]]:
         """Return the lines of each client's history."""
@@ -283,11 +314,13 @@ class RunEvidence:
         return read_file_lines(self.file) if self.file.is_file() else iter(())
 
     def manual_actions(self, clocks: Clocks) -> list[ManualAction]:
-        """Return the commands that were run on the nodes, such as `kill` and `pause`."""
-        run_dir = self.run.path if self.run else self.directory
-        if run_dir:
-            return parse_manual_actions(read_file_lines(*files_in(run_dir / store.MANUAL_ACTIONS)), clocks)
-        return []
+        """Return the commands that were run on the nodes since their logs began, such as `kill` and `pause`."""
+        return self._read_actions(self.list_continued_parts(), clocks)
+
+    def _read_actions(self, parts: Sequence[EarlierPart], clocks: Clocks) -> list[ManualAction]:
+        directories = [*(part.run.path for part in reversed(parts)), self.run.path if self.run else self.directory]
+        files = [file for directory in filter(None, directories) for file in files_in(directory / store.MANUAL_ACTIONS)]
+        return parse_manual_actions(read_file_lines(*files), clocks)
 
     def saved_verdict(self) -> list[dict[str, Any]]:
         """Return the verdict in the form of `verify --json`. While the file may still change, return only a failure."""

@@ -26,6 +26,11 @@ def read_file_lines(*paths: Path) -> Iterator[bytes]:
             yield from stream
 
 
+def find_first_event_line(lines: Iterable[bytes]) -> bytes:
+    """Return the first line of a log that is an event, without its line end; nothing if there is none."""
+    return next((line.rstrip() for line in lines if line.startswith(b'{"ts"')), b"")
+
+
 @dataclass(frozen=True, slots=True)
 class LogFiles:
     """Vote logs in files. `links` is the log of the links, if it is stored elsewhere."""
@@ -50,6 +55,10 @@ class LogFiles:
     def lines_by_time(self, since: float | None = None) -> Iterator[LogLine]:
         """Return the lines of all logs in the order of time, from `since` (Unix seconds) on."""
         return read_logs({str(path): path for path in (*self.paths, *self.links)}, since, None)
+
+    def list_first_lines(self) -> list[bytes]:
+        """Return the first event of each node's log."""
+        return [find_first_event_line(lines_from_chunks(read_log_file(path))) for path in self.paths]
 
     def node_ids(self) -> list[int]:
         """Return the nodes of the cluster, according to the first event of each log."""
@@ -86,6 +95,10 @@ class ClusterLogs:
     def lines_by_time(self, since: float | None = None) -> Iterator[LogLine]:
         """Return the lines of all logs in the order of time, from `since` (Unix seconds) on."""
         return self._engine.logs(self._project, self._project.vote_loggers, follow=False, since=since)
+
+    def list_first_lines(self) -> list[bytes]:
+        """Return the first event of each node's log."""
+        return [find_first_event_line(read_log_lines(self._engine, self._project, node.service)) for node in self.nodes]
 
     def find_last_earlier_round(self) -> int:
         """Return the last round that all nodes had in their journals when their logs began; 0 if the logs do not say."""

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from votesync_cli.evidence.votelog.events import RoundEvent
-from votesync_cli.evidence.votelog.recording import Recording, build_recording, find_clock_base, read_events
+from votesync_cli.evidence.votelog.recording import ManualStop, Recording, build_recording, find_clock_base, read_events
 from votesync_cli.evidence.votelog.rounds import MAX_LOST_ROUNDS
 
 CHUNK_LINES = 256
@@ -45,7 +45,9 @@ class VoteLogIndex:
     """The lines of all vote logs, in which those of each node are in order."""
 
     def __init__(self, lines: Iterable[str | bytes]) -> None:
-        self.paused: list[tuple[int, int, int]] = []  # as in `Recording`; no log has them, so the caller sets them
+        # As in `Recording`. No log has these, so the caller sets them.
+        self.paused: list[tuple[int, int, int]] = []
+        self.stops: list[ManualStop] = []
         self._entries: list[bytes | _Chunk] = []
         matches: list[re.Match[bytes]] = []
         for text in lines:
@@ -109,6 +111,7 @@ class VoteLogIndex:
     def _limit_recording(self, recording: Recording, rounds: range) -> Recording:
         limited = recording.limited_to(rounds)
         limited.paused = self.paused
+        limited.stops = self.stops
         return limited
 
     def _select_lines(self, rounds: range) -> Iterator[bytes]:

@@ -52,12 +52,22 @@ class SentMessage:
         return f"{self.session}:{self.seq}"
 
 
+class ManualStop(NamedTuple):
+    """A recorded `kill`, `stop` or `restart`. `until` is when the next command started that node, or None if none did."""
+
+    t: int
+    until: int | None
+    node: int
+    command: str
+
+
 @dataclass(slots=True)
 class Recording:
     """All evidence of a run. Events are sorted by time, and those of a node are also in the order of its log.
 
     `base` is the start of the axis in Unix microseconds, or None without vote logs. `paused` lists (start, end, node) for nodes
-    that were paused, which no node can log. `rounds` are the rows that `tail` shows, `traces` the events behind them by round.
+    that were paused, and `stops` when they were killed or stopped, which no node can log. `rounds` are the rows that `tail`
+    shows, `traces` the events behind them by round.
     """
 
     events: list[Event] = field(default_factory=list)
@@ -65,6 +75,7 @@ class Recording:
     wall_clock_events: int = 0
     base: int | None = None
     paused: list[tuple[int, int, int]] = field(default_factory=list)
+    stops: list[ManualStop] = field(default_factory=list)
     traces: dict[int, RoundTrace] = field(default_factory=dict)
     rounds: list[RoundView] = field(default_factory=list)
     members: Sequence[int] = ()  # nodes that count even if they logged nothing
@@ -257,6 +268,26 @@ def parse_manual_actions(lines: Iterable[bytes], clocks: Clocks | None = None) -
                 zero = clocks.find_zero(row.get("boot"), measure_zero(ts, t))
                 actions.append(ManualAction(t, (zero + t) / 1e6, command, target))
     return actions
+
+
+def find_stops(actions: Iterable[ManualAction], base: int | None) -> list[ManualStop]:
+    """Return each command that ended the process of a node."""
+    stops: list[ManualStop] = []
+    unfinished: dict[int, int] = {}  # the index of the stop, by node
+    for action in actions:
+        t = action.time_on_axis(base)
+        node = action.node
+        if node is None:
+            continue
+        if node in unfinished:
+            index = unfinished.pop(node)
+            stops[index] = stops[index]._replace(until=t)
+        if action.command == "restart":
+            stops.append(ManualStop(t, t, node, action.command))
+        elif action.command in ("kill", "stop"):
+            unfinished[node] = len(stops)
+            stops.append(ManualStop(t, None, node, action.command))
+    return stops
 
 
 def find_downtimes(

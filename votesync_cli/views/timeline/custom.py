@@ -17,7 +17,7 @@ from votesync_cli.evidence.votelog.custom_run import CustomRun
 from votesync_cli.evidence.votelog.recording import Recording, SentMessage
 from votesync_cli.evidence.votelog.sections import CriticalSection, find_overlaps
 from votesync_cli.evidence.votelog.timing import RoundSpan
-from votesync_cli.views.timeline.diagram import WHOLE_RUN, Band, Bar, DiagramScope, Timeline, Violation, draw_without_votes
+from votesync_cli.views.timeline.diagram import WHOLE_RUN, Bar, DiagramScope, Timeline, Violation, draw_without_votes
 
 OVERLAP_RULE = "one-writer"
 MAX_OVERLAPS = 50  # further overlaps are not drawn
@@ -46,7 +46,6 @@ def draw_custom_run(recording: Recording, run: CustomRun, scope: DiagramScope) -
     diagram.rounds = [span._replace(start=span.start - start, end=span.end - start) for span in spans]
     sections = [section for section in run.sections if start <= section.start <= end]
     diagram.bars = [_section_bar(diagram, section, round_of_section[section]) for section in sections]
-    diagram.bands += _down_bands(diagram, run, end)
     _add_overlaps(diagram, sections, round_of_section)
     _add_activity(diagram, run, end)
     diagram.notes += [*run.error_notes, *run.notes]
@@ -130,18 +129,6 @@ def _take_section(sections: deque[CriticalSection], sent: SentMessage | None) ->
 def _section_bar(diagram: Timeline, section: CriticalSection, round_: int) -> Bar:
     (lane,) = diagram.lanes_of([section.node])
     return Bar(lane, section.start - diagram.origin, section.end - diagram.origin, round_, 0, 0, 0, section.has_left)
-
-
-def _down_bands(diagram: Timeline, run: CustomRun, end: int) -> list[Band]:
-    bands = []
-    for since, until, node in run.down:
-        if since <= end and until >= diagram.origin and f"node {node}" in diagram.lanes:
-            (lane,) = diagram.lanes_of([node])
-            start = max(0, since - diagram.origin)
-            bands.append(
-                Band(lane, start, min(until, end) - diagram.origin, "down", f"node {node} was down", (), until >= run.end)
-            )
-    return bands
 
 
 def _add_overlaps(

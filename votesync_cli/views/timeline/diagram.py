@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from votesync_cli.evidence.votelog.activity import PeerMessage, PrintedLine
+from votesync_cli.evidence.votelog.downtimes import Downtime, find_node_downtimes
 from votesync_cli.evidence.votelog.elections import find_elections
 from votesync_cli.evidence.votelog.events import Event, Follow, RoundEvent, Voted
 from votesync_cli.evidence.votelog.fault_intervals import find_fault_intervals
@@ -81,7 +82,7 @@ class Bar(NamedTuple):
 
 
 class Band(NamedTuple):
-    """A `FaultInterval` on a lane: the time in which a fault is active, or a node is down or paused."""
+    """On a lane, the time in which a fault is active, or a node is down or paused."""
 
     lane: int
     start: int
@@ -90,7 +91,7 @@ class Band(NamedTuple):
     text: str
     links: tuple[tuple[int, int], ...] = ()
     is_open: bool = False
-    unnoticed: int = 0  # for how long no peer reported a node that is down as lost
+    downtime: Downtime | None = None  # of a node that is down or paused
 
 
 class Violation(NamedTuple):
@@ -160,7 +161,7 @@ class Timeline:
             *((line.t, "printed", line) for line in self.printed),
         ]
         for _, element_type, element in sorted(rows, key=lambda row: row[0]):
-            values = {name: value for name, value in element._asdict().items() if name not in ("event", "stale", "unnoticed")}
+            values = {name: value for name, value in element._asdict().items() if name not in ("event", "stale", "downtime")}
             for name in ("lane", "to", "source", "target", "node"):
                 if name in values:
                     values[name] = self.lanes[values[name]]
@@ -383,13 +384,20 @@ class _DiagramBuilder:
                     self._add_arrow("elects", voter, _Endpoint(win.node, win.t, win))
 
     def _add_bands(self) -> None:
+        bands = self._diagram.bands
         for interval in find_fault_intervals(self._recording, self._start, self._end):
-            lane = self._lanes[interval.node]
-            start = interval.start - self._start
-            end = interval.end - self._start
-            links = interval.fault.links if interval.fault else ()
-            unnoticed = 0 if interval.noticed is None else max(0, min(interval.noticed, interval.end) - interval.start)
-            self._diagram.bands.append(Band(lane, start, end, interval.kind, interval.text, links, interval.is_open, unnoticed))
+            if interval.fault is not None:
+                start, end = self._clip(interval.start, interval.end)
+                lane = self._lanes[interval.node]
+                bands.append(Band(lane, start, end, interval.kind, interval.text, interval.fault.links, interval.is_open))
+        for down in find_node_downtimes(self._recording, self._end):
+            if down.start <= self._end and down.end >= self._start and down.node in self._lanes:
+                start, end = self._clip(down.start, down.end)
+                bands.append(Band(self._lanes[down.node], start, end, down.kind, down.text, (), down.is_open, down))
+
+    def _clip(self, start: int, end: int) -> tuple[int, int]:
+        """Return the part of a period that the diagram covers, in its times."""
+        return max(start, self._start) - self._start, min(end, self._end) - self._start
 
     def _add_clients(self, rounds: Collection[int]) -> None:
         """Draw the messages of these rounds, and those that were sent in the diagram's time but are in no round."""

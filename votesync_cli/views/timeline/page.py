@@ -100,8 +100,8 @@ def describe_between_rounds(diagram: Timeline) -> dict[str, Any]:
     return {
         "marks": [[point.t, point.lane, point.kind, point.term, point.text] for point in points],
         "bands": [
-            [lane, start + unnoticed, end - start - unnoticed, kind, text, links, int(is_open)]
-            for lane, start, end, kind, text, links, is_open, unnoticed in diagram.bands
+            [lane, start, end - start, kind, text, links, int(is_open)]
+            for lane, start, end, kind, text, links, is_open, _ in diagram.bands
         ],
         "repairs": _list_repairs(diagram.lanes, points),
     }

@@ -106,10 +106,10 @@ def _find_process_changes(diagram: Timeline) -> Iterator[ProcessChange]:
         yield from (ProcessChange(diagram.origin - 1, diagram.node_of(lane), "running") for lane in range(diagram.nodes))
     for band in diagram.bands:
         node = diagram.node_of(band.lane)
-        start = diagram.origin + band.start + band.unnoticed
+        start = diagram.origin + band.start
         if band.kind == "paused" or (band.kind == "down" and not diagram.has_votes):
             yield ProcessChange(start, node, "paused" if band.kind == "paused" else "down")
             if not band.is_open:
                 yield ProcessChange(diagram.origin + band.end, node, "running")
         elif band.kind == "down" and not band.is_open:
-            yield ProcessChange(start, node, "down" if band.unnoticed else "unknown")
+            yield ProcessChange(start, node, "down" if band.downtime and band.downtime.is_dated else "unknown")

@@ -96,8 +96,8 @@ def list_diagram_items(timeline: Timeline) -> list[DiagramItem]:
     granting_lanes = {(arrow.round, arrow.to, arrow.arrives): arrow.lane for arrow in grant_arrows}
     entries += [_item_for_bar(bar, granting_lanes.get((bar.round, bar.lane, bar.start)), timeline) for bar in timeline.bars]
     for band in timeline.bands:
-        if band.kind == "paused" or (band.kind == "down" and not timeline.has_votes):
-            text = f"{band.text}, for {format_duration(band.end - band.start)}"
+        if band.downtime is not None and band.downtime.command:  # no event of a node tells of a command
+            text = band.text if band.is_open else f"{band.text}, for {format_duration(band.end - band.start)}"
             entries.append(DiagramItem(band.start, 4, band.lane, "✗", text, is_fault=True))
     entries += [
         DiagramItem(violation.start, 0, -1, "", f"{violation.rule}: {violation.text}", violation.round)

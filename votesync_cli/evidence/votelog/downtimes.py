@@ -1,0 +1,184 @@
+"""Finds when nodes were down, paused or removed, from their logs and from the commands that were recorded. Does no I/O.
+
+A node that is killed logs nothing, and an idle one has logged nothing for a long time before. So the time comes from the
+recorded command, or from the first peer that lost the node. Times are on the axis of the `Recording`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from math import inf
+from typing import NamedTuple
+
+from votesync_cli.evidence.votelog.events import Event, Fault, Heal, Members, PeerDown, Start, Stop
+from votesync_cli.evidence.votelog.recording import ManualStop, Recording
+
+RECORDING_DELAY_US = 2_000_000  # a command is recorded when it has finished, which may be this long after its effect
+_PAST_TENSE = {"kill": "killed", "stop": "stopped", "restart": "restarted", "remove": "removed", "pause": "paused"}
+
+
+class Downtime(NamedTuple):
+    """A time in which a node did not work. `command` is the cause, if known: kill, stop, restart, pause or remove.
+
+    `is_open` means that it had not ended when the logs end. Without `is_dated`, `start` is only the node's last event.
+    """
+
+    node: int
+    start: int
+    end: int
+    command: str = ""
+    is_open: bool = False
+    is_dated: bool = True
+
+    @property
+    def kind(self) -> str:
+        """The state of the process: `paused` or `down`."""
+        return "paused" if self.command == "pause" else "down"
+
+    @property
+    def verb(self) -> str:
+        """What happened to the node, after "was": `killed`, `paused`, `removed`, or `down` if the cause is unknown."""
+        return _PAST_TENSE.get(self.command, "down")
+
+    @property
+    def text(self) -> str:
+        """What happened, as a sentence."""
+        if not self.is_dated:
+            return f"node {self.node} went down at an unknown time after its last event"
+        return f"node {self.node} was {self.verb}"
+
+
+@dataclass(slots=True)
+class _Silence:
+    """The time from an event of a node to its next start. `restarted_at` is None if that is the last event of its log."""
+
+    last_event: Event
+    restarted_at: int | None
+    noticed_at: int | None  # when a peer first reported the node as lost
+    stop: ManualStop | None = None
+
+    def measure_distance(self, t: int) -> float:
+        """Return how far a time lies outside it."""
+        return max(0, self.last_event.t - t, t - (inf if self.restarted_at is None else self.restarted_at))
+
+    def find_start(self) -> int | None:
+        """Return when the node went down, or None if nothing says so."""
+        if isinstance(self.last_event, Stop):
+            return self.last_event.t
+        if self.stop is None or self.stop.command == "restart":
+            return self.noticed_at
+        if self.noticed_at is not None and 0 <= self.stop.t - self.noticed_at < RECORDING_DELAY_US:
+            return self.noticed_at
+        return max(self.stop.t, self.last_event.t)
+
+
+def find_node_downtimes(recording: Recording, end: int) -> list[Downtime]:
+    """Return the downtimes of all nodes in the order of their starts. Those that are open last until `end`."""
+    silences = list(_find_silences(recording.events))
+    pauses = list(_find_pauses(recording, end))
+    downtimes = pauses.copy()
+    logging_nodes = {event.node for event in recording.events if isinstance(event, Start)}
+    for stop in recording.stops:
+        if not _assign_stop(stop, silences) and stop.node not in logging_nodes:
+            until = max(stop.t, end) if stop.until is None else stop.until
+            downtimes.append(Downtime(stop.node, stop.t, until, stop.command, is_open=stop.until is None))
+    still_paused = {pause.node for pause in pauses if pause.is_open}  # their peers may report them as lost, too
+    removals = _find_removals(recording.events)
+    for silence in silences:
+        node = silence.last_event.node
+        start = silence.find_start()
+        is_open = silence.restarted_at is None
+        if is_open and (start is None or node in still_paused):
+            continue
+        until = max(end, start or 0) if silence.restarted_at is None else silence.restarted_at
+        since = min(until, silence.last_event.t if start is None else start)
+        command = silence.stop.command if silence.stop else ""
+        downtimes += _split_at_removal(Downtime(node, since, until, command, is_open, start is not None), removals)
+    return sorted(downtimes, key=lambda downtime: (downtime.start, downtime.node))
+
+
+def _find_silences(events: Iterable[Event]) -> Iterator[_Silence]:
+    last_events: dict[int, Event] = {}
+    lost_at: dict[int, int] = {}  # since the last event of that node
+    for event in events:
+        if isinstance(event, Start) and event.node in last_events:
+            yield _Silence(last_events[event.node], event.t, lost_at.get(event.node))
+        elif isinstance(event, PeerDown):
+            lost_at.setdefault(event.peer, event.t)
+        last_events[event.node] = event
+        if lost_at.get(event.node, event.t) < event.t:
+            del lost_at[event.node]
+    for node, last_event in last_events.items():
+        yield _Silence(last_event, None, lost_at.get(node))
+
+
+def _assign_stop(stop: ManualStop, silences: Sequence[_Silence]) -> bool:
+    """Note a command in the silence that it began. Return False if the logs have none."""
+    candidates = [silence for silence in silences if silence.last_event.node == stop.node and silence.stop is None]
+    if stop.command == "restart":  # it is recorded when the node runs again
+        candidates = [silence for silence in candidates if silence.restarted_at is not None and silence.last_event.t <= stop.t]
+    else:
+        candidates = [silence for silence in candidates if silence.measure_distance(stop.t) <= RECORDING_DELAY_US]
+        if stop.until is not None and not any(silence.restarted_at for silence in candidates):
+            return False  # the node was started again and has not logged that, so it writes no vote log
+    if candidates:
+        min(candidates, key=lambda silence: silence.measure_distance(stop.t)).stop = stop
+    return bool(candidates)
+
+
+def _find_pauses(recording: Recording, end: int) -> Iterator[Downtime]:
+    """Yield the recorded pauses. `up` and `down` end a pause without recording that, but the node then logs again."""
+    known_nodes = recording.nodes if recording.paused else ()  # listing them reads all events
+    for since, until, node in recording.paused:
+        if node not in known_nodes:
+            continue
+        # The links log faults in the name of custom nodes, even while those are paused.
+        own_events = (event for event in recording.events if event.node == node and not isinstance(event, Fault | Heal))
+        later_events = (event for event in own_events if since < event.t < until)
+        signs_of_life = (event.t for event in later_events if event.t > since + RECORDING_DELAY_US or isinstance(event, Stop))
+        resumed_at = next(signs_of_life, until)
+        yield Downtime(node, since, resumed_at, "pause", is_open=resumed_at >= end)
+
+
+class _Removal(NamedTuple):
+    """The time in which a node was no member."""
+
+    node: int
+    start: int
+    end: float
+
+
+def list_members(events: Iterable[Event]) -> list[tuple[int, frozenset[int], frozenset[int]]]:
+    """Return (time, voters, learners) for the first members of a cluster, and for each list that a leader proposed."""
+    lists: list[tuple[int, frozenset[int], frozenset[int]]] = []
+    for event in events:
+        if isinstance(event, Members):
+            lists.append((event.t, frozenset(event.voters), frozenset(event.learners)))
+        elif isinstance(event, Start) and not lists and not event.joins:
+            lists.append((event.t, frozenset(event.members), frozenset()))
+    return lists
+
+
+def _find_removals(events: Iterable[Event]) -> list[_Removal]:
+    removals = []
+    removed_at: dict[int, int] = {}
+    members: frozenset[int] = frozenset()
+    for t, voters, learners in list_members(events):
+        listed = voters | learners
+        removals += [_Removal(node, removed_at.pop(node), t) for node in listed & removed_at.keys()]
+        removed_at |= dict.fromkeys(members - listed, t)
+        members = listed
+    return removals + [_Removal(node, t, inf) for node, t in removed_at.items()]
+
+
+def _split_at_removal(downtime: Downtime, removals: Iterable[_Removal]) -> list[Downtime]:
+    """Mark the part of a downtime in which the node was no member."""
+    for node, start, end in removals:
+        if node != downtime.node or start > downtime.end or end < downtime.end:
+            continue
+        removed = downtime._replace(start=max(start, downtime.start), command="remove", is_dated=True)
+        if start <= downtime.start or not downtime.is_dated:
+            return [removed]
+        return [downtime._replace(end=start, is_open=False), removed]
+    return [downtime]
