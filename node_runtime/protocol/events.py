@@ -85,7 +85,7 @@ class Event:
     seq = 0  # numbers the events in a node's log
     position_before = LogPosition()  # of that log
     read_at = 0.0  # by the reader's clock
-    is_duplicate = False  # another line of the same node tells of this occurrence
+    is_duplicate = False  # another line tells of this occurrence
 
     def __init_subclass__(cls, *, is_base: bool = False) -> None:
         dataclass(cls, init=False, repr=False, eq=False)  # generating these methods would slow down every start
@@ -731,27 +731,48 @@ class Fault(ClusterEvent):
     detail: FaultRule
     fault: str = ""
     resumed: bool = False
-    active_rules = cast("tuple[FaultRule, ...]", ())  # of the node after this event; `FaultTracker` sets them
     phrase = "{e.detail}"
+
+    # `FaultTracker` sets these:
+    active_rules = cast("tuple[FaultRule, ...]", ())  # of the node after this event
+    replaces = cast("tuple[FaultRule, ...]", ())  # a rule of each fault that this partition ends
+
+    @property
+    def is_repetition(self) -> bool:
+        """Whether it only replaces a partition with the same sides."""
+        return bool(self.replaces) and all(old.groups == self.detail.groups for old in self.replaces)
+
+    @property
+    def replaced_titles(self) -> str:
+        """The faults that it replaces, in words."""
+        return " and ".join(old.title for old in self.replaces)
 
     @property
     def sentence(self) -> str:
-        return "{who}: fault continues after the restart: {e.detail}" if self.resumed else "{who}: fault injected: {e.detail}"
+        if self.resumed:
+            return "{who}: fault continues after the restart: {e.detail}"
+        if self.is_repetition:
+            return "fault injected again: {e.detail}"
+        return "fault injected: {e.detail}; it replaces {e.replaced_titles}" if self.replaces else "fault injected: {e.detail}"
 
     @property
     def occurrence(self) -> Hashable:
-        return (self.kind, self.resumed, self.detail.injection)
+        return (self.kind, self.node if self.resumed else None, self.detail.injection)
 
 
 class Heal(ClusterEvent):
-    """A rule was healed or has expired. Versions up to 0.6.0 log only its kind."""
+    """A rule was healed or replaced, or has expired. Versions up to 0.6.0 log only its kind."""
 
     fault: str = ""
     detail: FaultRule | None = None
-    active_rules = Fault.active_rules
     severity = "good"
     phrase = "{e.title} healed"
-    sentence = past = "{who}: fault healed: {e.title}"
+    sentence = past = "fault healed: {e.title}"
+
+    # `FaultTracker` sets these:
+    active_rules = Fault.active_rules
+    replaced_by = cast("FaultRule | None", None)
+    has_expired = False
 
     @property
     def title(self) -> str:

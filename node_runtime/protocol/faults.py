@@ -13,6 +13,15 @@ from typing import Any
 
 LOCAL_KINDS = frozenset({"skew", "fsync", "eio", "move", "hold", "timeout"})  # disturb the node itself, not its links
 _UNITS = {"delay": "ms", "rate": "Mbit/s", "skew": "ms", "fsync": "ms", "drop": "%", "dup": "%", "reorder": "%"}
+# What a fault of the nodes themselves affects. `{}` stands for the nodes.
+NODE_PLACES = {
+    "skew": "the clock of {}",
+    "fsync": "the journal of {}",
+    "eio": "when {} syncs the shared file",
+    "move": "the clients of {}",
+    "hold": "the election timer of {}",
+    "timeout": "of {}",
+}
 
 Nodes = tuple[int, ...]
 Route = tuple[Nodes, Nodes]  # the links from some nodes to others
@@ -20,22 +29,36 @@ Route = tuple[Nodes, Nodes]  # the links from some nodes to others
 
 @dataclass(slots=True, unsafe_hash=True)
 class Injection:
-    """The identity of a fault, with its `routes`, or with the `groups` of a partition."""
+    """The identity of a fault, with its `routes`, or with the `groups` of a partition.
+
+    `title` is what `votesync fault` called it. A partition that `replaces` ends the partitions before it. Versions up to
+    0.7.0 report neither.
+    """
 
     id: str
     routes: tuple[Route, ...] = field(default=(), compare=False)
     groups: tuple[Nodes, ...] = field(default=(), compare=False)
+    title: str = field(default="", compare=False)
+    replaces: bool = field(default=False, compare=False)
 
     @classmethod
     def parse(cls, row: Mapping[str, Any]) -> Injection:
         """Raises: KeyError, TypeError, ValueError."""
         identity = str(row["id"])
         routes = tuple((_parse_ids(sources), _parse_ids(targets)) for sources, targets in row.get("routes", ()))
-        return cls(identity, routes, tuple(sorted(map(_parse_ids, row.get("groups", ())))))
+        groups = tuple(sorted(map(_parse_ids, row.get("groups", ()))))
+        title = row.get("title")
+        is_title = isinstance(title, str) and title.isprintable()
+        return cls(identity, routes, groups, str(title) if is_title else "", row.get("replaces") is True)
 
     def to_json(self) -> dict[str, Any]:
         """Return what `parse` reads."""
-        return {"id": self.id, "groups": self.groups} if self.groups else {"id": self.id, "routes": self.routes}
+        row: dict[str, Any] = {"id": self.id, "groups": self.groups} if self.groups else {"id": self.id, "routes": self.routes}
+        if self.title:
+            row["title"] = self.title
+        if self.replaces:
+            row["replaces"] = True
+        return row
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,6 +132,19 @@ class FaultRule:
         return tuple(sorted({(a, b) for route in self.routes for a, b in product(*route) if a != b}))
 
     @property
+    def named_nodes(self) -> frozenset[int]:
+        """The sources and the targets of this rule."""
+        return frozenset(self.sources + self.targets)
+
+    @property
+    def nodes(self) -> Nodes:
+        """The nodes that apply the whole fault: those that send over its links, and for a cut also those that receive."""
+        if self.kind in LOCAL_KINDS:
+            return self.sources
+        ends = 2 if self.kind == "cut" else 1
+        return tuple(sorted({node for link in self.links for node in link[:ends]}))
+
+    @property
     def links_text(self) -> str:
         """The links as `from 0 to 1,2 and from 1,2 to 0`, or a partition as `0 / 1,2`."""
         if self.groups:
@@ -117,21 +153,38 @@ class FaultRule:
 
     @property
     def amount_text(self) -> str:
-        """The amount with its unit: `80 ± 20 ms`, `10 %`, or nothing for a cut."""
-        unit = _UNITS.get(self.kind)
-        if unit is None:
-            return ""
-        if self.kind in ("skew", "fsync"):
-            return f"{self.amount:+,.10g} {unit}"
-        jitter = f" ± {self.jitter:,.10g}" if self.jitter else ""
-        scope = " (transport only)" if self.is_transport else ""
-        return f"{self.amount:,.10g}{jitter} {unit}{scope}"
+        """The amount with its unit: `80 ms ± 20 ms`, `10 %`, or nothing for a cut."""
+        return format_amount(self.kind, self.amount, self.jitter)
 
     @property
     def title(self) -> str:
-        """The whole fault in words: `delay from 0 to 1, 40 ms`."""
-        text = f"{self.name} {self.links_text}".rstrip()
-        return f"{text}, {self.amount_text}" if self.amount_text else text
+        """The whole fault in the words of `votesync fault`: `delay 40 ms on 0 -> 1`."""
+        if self.injection and self.injection.title:
+            return self.injection.title
+        return format_title(self.name, self.amount_text, self._find_place(), is_transport=self.is_transport)
+
+    def is_replaced_by(self, partition: FaultRule) -> bool:
+        """Return whether a new partition ends this fault. It ends partitions, and cuts that name all of its nodes."""
+        if self.kind != "cut" or self.injection == partition.injection is not None:
+            return False
+        return bool(self.groups) or self.named_nodes >= partition.named_nodes
+
+    def _find_place(self) -> str:
+        """Return the nodes or the links as `votesync fault` names those that it turns into these routes."""
+        if self.kind in LOCAL_KINDS:
+            return NODE_PLACES[self.kind].format(join_ids(self.sources))
+        if self.groups:
+            return " / ".join(map(join_ids, self.groups))
+        routes = (self.injection and self.injection.routes) or ((self.sources, self.targets),)
+        if len(routes) == 1 and routes[0][0] == routes[0][1]:
+            return "every link"
+        if len(routes) == 2:
+            for (group, targets), (rest, back) in (routes, routes[::-1]):
+                if (rest, back) == (targets, group):
+                    return f"{join_ids(group)} <-> {join_ids(targets)}"
+                if back == group and {*targets} == {*group, *rest}:
+                    return f"every link of {join_ids(group)}"
+        return " and ".join(f"{join_ids(sources)} -> {join_ids(targets)}" for sources, targets in self.routes)
 
     @property
     def expiry_text(self) -> str:
@@ -140,6 +193,22 @@ class FaultRule:
 
     def __str__(self) -> str:
         return self.title if self.left_ms is None else f"{self.title}, ends {self.expiry_text}"
+
+
+def format_amount(kind: str, amount: float, jitter: float = 0.0) -> str:
+    """Return the amount of a fault with its unit, or nothing if its kind has no amount."""
+    unit = _UNITS.get(kind)
+    if unit is None:
+        return ""
+    sign = "+" if kind in LOCAL_KINDS else ""
+    text = f"{amount:{sign},.10g} {unit}"
+    return f"{text} ± {jitter:,.10g} {unit}" if jitter else text
+
+
+def format_title(name: str, amount_text: str, place: str, *, is_transport: bool = False) -> str:
+    """Return the name of a fault, such as `cut 0 -> 1` or `delay 50 ms on every link`. `place` names its nodes or links."""
+    title = f"{name} {amount_text} on {place}" if amount_text else f"{name} {place}"
+    return f"{title} (transport only)" if is_transport else title
 
 
 def join_ids(nodes: Iterable[int]) -> str:

@@ -113,7 +113,7 @@ def test_the_previous_release_is_upgraded_and_can_take_over_again(project, versi
         assert "older version of votesync on nodes 0, 1 and 2" in project.cli("fault", "hold", code=1).stderr
     elif not options:  # but they do not know the identity of a fault
         project.cli("fault", "delay", "0:1", "1ms")
-        assert "node 0: faults: delay from 0 to 1, 1 ms." in project.cli("status").stdout
+        assert "Active fault: delay 1 ms on 0 -> 1." in project.cli("status").stdout
         project.cli("fault", "heal")
     project.checkpoint_often()
     project.upgrade()

@@ -180,7 +180,7 @@ def sample_results() -> dict[str, Result]:
             (
                 _status(0),
                 _status(1, role="leader", last=1050),
-                _status(2, healthy=False, why="it hears no leader", faults=[{"kind": "cut"}]),
+                _status(2, healthy=False, why="it hears no leader", faults=[{"kind": "cut", "from": [0], "to": [2]}]),
                 NodeStatus("cluster_sync_4", 3, "exited", None, "not running"),
             ),
         ),

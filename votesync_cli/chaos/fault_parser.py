@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
+from node_runtime.protocol.faults import NODE_PLACES, format_amount, format_title
 from votesync_cli.advice import format_command_line
 from votesync_cli.cluster.project.spec import parse_node_id
 from votesync_cli.durations import parse_duration
@@ -110,14 +111,13 @@ class _FaultParser:
         if len(groups) < 2 or not texts:
             raise self._usage_error("a partition needs at least two groups")
         requests = tuple(self._link_request(group, [node for node in self.nodes if node not in group]) for group in groups)
-        return Injection(self.kind, requests, "partition " + " / ".join(["{}"] * len(groups)), tuple(groups))
+        return Injection(self.kind, requests, format_title(self.kind, "", " / ".join(["{}"] * len(groups))), tuple(groups))
 
     def parse_cut(self, words: list[str]) -> Injection:
         """Parse one link expression."""
         if len(words) != 1:
             raise self._usage_error("a cut takes one link")
-        links, wording, groups = self._parse_links(words[0])
-        return Injection(self.kind, tuple(links), f"cut {wording}", groups)
+        return self._make_link_fault(words[0])
 
     def parse_delay(self, words: list[str]) -> Injection:
         """Parse links and a duration, optionally with a jitter."""
@@ -126,8 +126,8 @@ class _FaultParser:
         if not 0 <= amount <= _MAX_DELAY_MS or jitter > _MAX_DELAY_MS:
             raise self._usage_error("a delay must be between 0 and 60 s")
         if jitter:
-            return self._make_link_fault(links_text, f"{amount:,.10g} ms ± {jitter:,.10g} ms", amount=amount, jitter=jitter)
-        return self._make_link_fault(links_text, f"{amount:,.10g} ms", amount=amount)
+            return self._make_link_fault(links_text, amount=amount, jitter=jitter)
+        return self._make_link_fault(links_text, amount=amount)
 
     def parse_rate(self, words: list[str]) -> Injection:
         """Parse links and a rate."""
@@ -137,21 +137,19 @@ class _FaultParser:
         amount = float(match[1]) * _MEGABITS[match[2].lower()]
         if not _MIN_RATE_MBIT <= amount <= _MAX_RATE_MBIT:
             raise self._usage_error("a rate must be between 10kbit and 10Gbit per second")
-        return self._make_link_fault(links_text, f"{amount:,.10g} Mbit/s", amount=amount)
+        return self._make_link_fault(links_text, amount=amount)
 
     def parse_drop(self, words: list[str]) -> Injection:
         """Parse links and a percentage. Both are optional, as is the word `transport`."""
-        if "transport" in words:
-            plain = self.parse_drop([word for word in words if word != "transport"])
-            requests = tuple(request | {"transport": True} for request in plain.requests)
-            return Injection(self.kind, requests, f"{plain.template} (transport only)", plain.groups)
+        scope = {"transport": True} if "transport" in words else {}
+        words = [word for word in words if word != "transport"]
         usage = f"{self.kind} takes nodes or a link, and a percentage such as 10%"
         links_text, text = self._split_arguments(
             words, lambda word: word if word.endswith("%") else None, usage, _DEFAULT_PERCENTAGE
         )
         with contextlib.suppress(ValueError):
             if 0 < (percent := float(text[:-1])) <= 100:
-                return self._make_link_fault(links_text, f"{percent:g} %", amount=percent)
+                return self._make_link_fault(links_text, amount=percent, **scope)
         raise self._usage_error(f"{text!r} is not a percentage between 0 and 100")
 
     parse_dup = parse_reorder = parse_drop
@@ -161,30 +159,24 @@ class _FaultParser:
         amount = parse_milliseconds(words[1]) if len(words) == 2 else None
         if not amount:
             raise self._usage_error("a skew takes nodes and a clock offset such as +2s or -300ms")
-        return self._make_node_fault(words[:1], f"{amount:+,.10g} ms on the clock of {{}}", amount=amount)
+        return self._make_node_fault(words[:1], amount=amount)
 
     def parse_fsync(self, words: list[str]) -> Injection:
         """Parse nodes and a duration."""
         amount = parse_milliseconds(words[1]) if len(words) == 2 else None
         if amount is None or not 0 < amount <= _MAX_FSYNC_MS:
             raise self._usage_error("this fault takes nodes, and a delay of up to 1 s for each fsync")
-        return self._make_node_fault(words[:1], f"+{amount:,.10g} ms on the journal of {{}}", amount=amount)
+        return self._make_node_fault(words[:1], amount=amount)
 
     def parse_eio(self, words: list[str]) -> Injection:
         """Parse nodes."""
-        return self._make_node_fault(words, "when {} syncs the shared file")
+        return self._make_node_fault(words)
 
-    def parse_move(self, words: list[str]) -> Injection:
-        """Parse nodes."""
-        return self._make_node_fault(words, "the clients of {}")
+    parse_move = parse_timeout = parse_eio
 
     def parse_hold(self, words: list[str]) -> Injection:
         """Parse nodes. The default is all."""
-        return self._make_node_fault(words or ["all"], "the election timer of {}")
-
-    def parse_timeout(self, words: list[str]) -> Injection:
-        """Parse nodes."""
-        return self._make_node_fault(words, "of {}")
+        return self._make_node_fault(words or ["all"])
 
     def _split_arguments(
         self, words: list[str], read: Callable[[str], T | None], usage: str, default: T | None = None
@@ -206,21 +198,26 @@ class _FaultParser:
             raise self._usage_error(usage)
         return links[0], amounts[0]
 
-    def _make_link_fault(self, text: str, amount_text: str, **amounts: float) -> Injection:
+    def _make_link_fault(self, text: str, **fields: float) -> Injection:
         """Return a fault on the links that `text` names."""
-        links, wording, groups = self._parse_links(text)
-        return Injection(self.kind, tuple(link | amounts for link in links), f"{self.kind} {amount_text} on {wording}", groups)
+        links, place, groups = self._parse_links(text)
+        return Injection(self.kind, tuple(link | fields for link in links), self._make_template(place, fields), groups)
 
-    def _make_node_fault(self, words: list[str], wording: str, **amounts: float) -> Injection:
+    def _make_node_fault(self, words: list[str], **fields: float) -> Injection:
         """Return a fault inside the nodes that `words` name."""
         if len(words) != 1:
             raise self._usage_error("this fault takes nodes")
         group = self._parse_nodes(words[0])
-        request = {"op": "fault", "kind": self.kind, "from": group, **amounts}
-        return Injection(self.kind, (request,), f"{self.kind} {wording}", (group,))
+        request = {"op": "fault", "kind": self.kind, "from": group, **fields}
+        return Injection(self.kind, (request,), self._make_template(NODE_PLACES[self.kind], fields), (group,))
+
+    def _make_template(self, place: str, fields: Mapping[str, float]) -> str:
+        """Return the title of a fault whose requests have these fields, with a `{}` for each group of nodes."""
+        amount_text = format_amount(self.kind, fields.get("amount", 0), fields.get("jitter", 0))
+        return format_title(self.kind, amount_text, place, is_transport="transport" in fields)
 
     def _parse_links(self, text: str) -> tuple[list[Request], str, tuple[Sequence[int], ...]]:
-        """Return the requests, the template and the groups of an `Injection` for a link expression.
+        """Return the requests for a link expression, its words with a `{}` for each group of nodes, and those groups.
 
         `1:3` and `1->3` are one direction, `1<->3` is both, `1` is every link of node 1, and `all` is every link.
         """

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import re
 import secrets
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, TypeVar
 
 from node_runtime.clock import steady_ticks
 from node_runtime.net.faults.store import FAULTS_FILE, load_faults, remove_faults
-from node_runtime.protocol.fault_tracker import list_faults
+from node_runtime.protocol.fault_tracker import FaultTracker, list_faults
 from node_runtime.protocol.faults import FaultRule, join_ids
 from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.chaos.fault_parser import FAULT_KINDS, TIMER_KINDS, Injection, Request, parse_fault
@@ -24,6 +25,7 @@ from votesync_cli.evidence.votelog.text import format_nodes
 from votesync_cli.result import CommandResult, PagePart, Table
 
 T = TypeVar("T")
+RuleTest = Callable[[FaultRule], bool]
 
 RESPONSE_TIMEOUT_S = 2.0  # seconds that a node may take to respond
 
@@ -79,8 +81,8 @@ def inject_fault(
     options: Request = {} if seed is None else {"seed": seed}
     if seconds is not None:
         options["for_ms"] = seconds * 1000
-    requests = add_identity(injection.kind, [request | options for request in injection.requests])
-    applied, unreached = send_to_all_nodes(engine, project, requests, replace_partition=injection.kind == "partition")
+    requests = [request | options for request in identify_requests(injection)]
+    applied, unreached = send_to_all_nodes(engine, project, requests)
     if injection.kind in TIMER_KINDS:  # only the named nodes matter
         unreached = {name: why for name, why in unreached.items() if project.service(name).id in injection.groups[0]}
     duration = "" if seconds is None else f" for {seconds:g} s"
@@ -141,9 +143,17 @@ def _describe_partition(partition: Injection, titles: Mapping[int, str], down: s
         yield f"No side has {quorum} running nodes, so nothing can be decided until {format_command('fault heal')}."
 
 
-def add_identity(kind: str, requests: Sequence[Request]) -> list[Request]:
+def identify_requests(fault: Injection) -> list[Request]:
+    """Return the requests of a fault that a person has named, with its identity and its title."""
+    details: Request = {"title": fault.describe()}
+    if fault.kind == "partition":
+        details["replaces"] = True
+    return add_identity(fault.kind, fault.requests, **details)
+
+
+def add_identity(kind: str, requests: Sequence[Request], **details: object) -> list[Request]:
     """Return the requests of one fault, each with the same new `injection`, by which displays recognize that fault."""
-    injection: dict[str, Any] = {"id": secrets.token_hex(6)}
+    injection: dict[str, Any] = {"id": secrets.token_hex(6), **details}
     if kind == "partition":  # a single request isolates every node
         groups = [request["from"] for request in requests]
         injection["groups"] = groups if len(groups) > 1 else [[node] for node in groups[0]]
@@ -153,16 +163,18 @@ def add_identity(kind: str, requests: Sequence[Request]) -> list[Request]:
 
 
 def send_to_all_nodes(
-    engine: Engine, project: ComposeProject, requests: Sequence[Request], *, replace_partition: bool = False
+    engine: Engine, project: ComposeProject, requests: Sequence[Request]
 ) -> tuple[tuple[int, ...], dict[str, str]]:
     """Send all requests to every running node. Return the affected nodes, and why others were not reached.
 
-    With `replace_partition`, heal earlier partitions after the new one is in place, so that a link that both cut never works
-    in between.
+    If they belong to a partition that `replaces`, heal earlier partitions after the new one is in place, so that a link that
+    both cut never works in between.
 
     Raises: CommandFailed if a node refuses.
     """
-    everyone = {node.id for node in project.nodes}
+    is_replaced: RuleTest | None = None
+    if requests[0].get("injection", {}).get("replaces"):
+        is_replaced = partial(FaultRule.is_replaced_by, partition=FaultRule.parse(requests[0]))
 
     def send(name: str, request: Request) -> dict[str, Any]:
         reply = ask_node(engine, project, name, dict(request), RESPONSE_TIMEOUT_S)
@@ -171,13 +183,10 @@ def send_to_all_nodes(
         return reply
 
     def ask(name: str) -> list[dict[str, Any]]:
-        heal = []
-        if replace_partition:
-            rules = _fetch_rules(engine, project, name)
-            heal = [{"op": "heal", "id": rule["id"]} for rule in rules if _is_partition(rule, everyone)]
+        heal = _list_heal_requests(engine, project, name, is_replaced) if is_replaced else []
         return [send(name, request) for request in (*requests, *heal)]
 
-    answers, unreached = _ask_running(engine, project, ask, {"cut"} if replace_partition else None)
+    answers, unreached = _ask_running(engine, project, ask, is_replaced)
     affected = set()
     for node, replies in answers.items():
         for reply in replies:
@@ -191,9 +200,9 @@ def send_to_all_nodes(
     return tuple(sorted(affected)), unreached
 
 
-def _is_partition(rule: Mapping[str, Any], everyone: set[int]) -> bool:
-    """Return True if a rule separates some nodes from all others, as a partition does, unlike a cut of single links."""
-    return rule["kind"] == "cut" and {*rule["from"], *rule["to"]} == everyone
+def _list_heal_requests(engine: Engine, project: ComposeProject, name: str, is_healed: RuleTest) -> list[Request]:
+    """Return a request to heal each rule of a node that passes a test."""
+    return [{"op": "heal", "id": row["id"]} for row in _fetch_rules(engine, project, name) if is_healed(FaultRule.parse(row))]
 
 
 def _fetch_rules(engine: Engine, project: ComposeProject, name: str) -> list[Mapping[str, Any]]:
@@ -231,13 +240,11 @@ def active_faults(engine: Engine, project: ComposeProject) -> CommandResult:
 
 
 def fault_table(rules: Sequence[tuple[int, Mapping[str, Any]]]) -> Table:
-    """Return a table with a row for each partition, and for each direction of any other fault."""
-    rows = []
-    for fault, nodes in list_faults((node, FaultRule.parse(row)) for node, row in rules):
-        ends = [(join_ids(sources), join_ids(targets)) for sources, targets in fault.routes or [(fault.sources, ())]]
-        for sources, targets in [(fault.links_text, "-")] if fault.groups else ends:
-            rows.append((fault.name, sources, targets, fault.amount_text or "-", join_ids(nodes), fault.expiry_text))
-    return Table(("fault", "from", "to", "amount", "nodes", "ends"), tuple(rows))
+    """Return a table with a row for each fault, and the nodes that apply it."""
+    faults = list_faults((node, FaultRule.parse(row)) for node, row in rules)
+    return Table(
+        ("fault", "nodes", "ends"), tuple((fault.title, join_ids(nodes), fault.expiry_text) for fault, nodes in faults)
+    )
 
 
 def heal_nodes(engine: Engine, project: ComposeProject, kinds: Sequence[str]) -> FaultDone:
@@ -248,22 +255,42 @@ def heal_nodes(engine: Engine, project: ComposeProject, kinds: Sequence[str]) ->
     if unknown := [kind for kind in kinds if kind not in FAULT_KINDS]:
         raise UsageError(f"Unknown fault {unknown[0]!r}.", f"Use {', '.join(FAULT_KINDS)}, or omit it to heal all faults.")
     wanted = {"cut" if kind == "partition" else kind for kind in kinds}
+    return _heal_rules(
+        engine, project, ", ".join(kinds) or "all faults", (lambda rule: rule.kind in wanted) if wanted else _is_any
+    )
+
+
+def _is_any(_: FaultRule) -> bool:
+    """Pass every rule. A node heals all of its rules with a single request."""
+    return True
+
+
+def heal_one_fault(engine: Engine, project: ComposeProject, identity: str, title: str) -> FaultDone:
+    """Heal the fault whose injection has this id. Nodes up to 0.6.0 know no ids, so their faults are found by the title."""
+    answers, _ = _ask_running(engine, project, lambda name: _fetch_rules(engine, project, name))
+    tracker = FaultTracker()
+    reports = [(node, FaultRule.parse(row)) for node, rows in answers.items() for row in rows]
+    unnamed = [(rule, tracker.identify(node, rule)) for node, rule in reports if rule.injection is None]
+    titled = {rule for rule, identified in unnamed if identified.title == title}
+    return _heal_rules(engine, project, title, lambda rule: rule.injection.id == identity if rule.injection else rule in titled)
+
+
+def _heal_rules(engine: Engine, project: ComposeProject, subject: str, is_healed: RuleTest) -> FaultDone:
+    """Heal the rules that pass a test, on running and on stopped nodes. `subject` names them."""
 
     def ask(name: str) -> bool:
-        rule_ids = [None]  # heals all faults
-        if wanted:
-            rule_ids = [rule["id"] for rule in _fetch_rules(engine, project, name) if rule["kind"] in wanted]
-        replies = [ask_node(engine, project, name, {"op": "heal", "id": rule_id}, RESPONSE_TIMEOUT_S) for rule_id in rule_ids]
+        heal_all: list[Request] = [{"op": "heal"}]
+        requests = heal_all if is_healed is _is_any else _list_heal_requests(engine, project, name, is_healed)
+        replies = [ask_node(engine, project, name, request, RESPONSE_TIMEOUT_S) for request in requests]
         return any(reply.get("healed") for reply in replies)
 
     stored = read_stored_faults(project, engine.observe(project))
-    answers, unreached = _ask_running(engine, project, ask, wanted)
+    answers, unreached = _ask_running(engine, project, ask, is_healed)
     for node, rules in stored.items():  # `_ask_running` has deleted them
-        answers[node] = any(not wanted or rule["kind"] in wanted for rule in rules)
+        answers[node] = any(is_healed(FaultRule.parse(rule)) for rule in rules)
         unreached.pop(project.find_service(str(node)).name, None)
     healed = tuple(sorted(answers))
     changed = any(answers.values())
-    subject = ", ".join(kinds) or "all faults"
     text = f"healed {subject}" if changed else "nothing to heal"
     sentence = f"{text[0].upper()}{text[1:]}." if healed else "No node is reachable."
     return FaultDone(text, healed, unreached, (sentence, *_describe_unreached(project, unreached)), changed=changed)
@@ -318,12 +345,11 @@ def nodes_with_role(role: str, nodes: Sequence[NodeStatus]) -> list[int]:
 
 
 def _ask_running(
-    engine: Engine, project: ComposeProject, ask: Callable[[str], T], healed: Collection[str] | None = None
+    engine: Engine, project: ComposeProject, ask: Callable[[str], T], is_healed: RuleTest | None = None
 ) -> tuple[dict[int, T], dict[str, str]]:
     """Call `ask` for each running node. Return the answers by node id, and why the others have none by service.
 
-    A node that is down would restart with its stored faults, so the `healed` kinds are deleted from its disk (all kinds if
-    `healed` is empty).
+    A node that is down would restart with its stored faults, so those that pass `is_healed` are deleted from its disk.
     """
     # The links to a node can be disturbed even while it is down.
     down = {
@@ -332,8 +358,8 @@ def _ask_running(
         if node.state == "absent" or (node.state != "running" and not project.has_custom_nodes)
     }
     for node in project.nodes:
-        if healed is not None and node.name in down and node.data_dir is not None:
-            remove_faults(f"{node.data_dir}/{FAULTS_FILE}", healed)
+        if is_healed is not None and node.name in down and node.data_dir is not None:
+            remove_faults(f"{node.data_dir}/{FAULTS_FILE}", is_healed)
     answers, errors = query_in_parallel((node.name for node in project.nodes if node.name not in down), ask)
     unreached = down | {name: error.message for name, error in errors.items()}
     return {project.service(name).id: answer for name, answer in answers.items()}, unreached

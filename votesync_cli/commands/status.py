@@ -42,7 +42,7 @@ def status(global_options: GlobalOptions, timeout: TimeoutOption = STATUS_TIMEOU
 
 
 def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "", problem: str = "") -> CommandResult:
-    """Return a row for each node, a line for each one with problems or faults, and the project's `problem` and `warning`."""
+    """Return a row for each node, a line for each unhealthy node and each fault, and the `problem` and `warning`."""
     columns = ("node", "role", *_NUMBERS)
     table = Table(columns, tuple(_cells(node, count_lag(node, nodes)) for node in nodes), right=frozenset({"node", *_NUMBERS}))
     notes = [_UNITS] if any(node.get("decided") is not None for node in nodes) else []
@@ -50,6 +50,8 @@ def status_table(project: str, nodes: Sequence[NodeStatus], warning: str = "", p
         problems = list(_node_problems(node))
         if problems:
             notes.append(add_project_flags(f"{node.name}: {'; '.join(problems)}."))
+    rules = ((node.node, FaultRule.parse(row)) for node in nodes for row in node.faults)
+    notes += [f"Active fault: {fault}." for fault, _ in list_faults(rules)]
     healthy = sum(1 for node in nodes if node.get("healthy"))
     has_majority = 2 * healthy > len(nodes)
     if any(node.status is not None and "role" not in node.status for node in nodes):
@@ -78,7 +80,7 @@ def _cells(node: NodeStatus, lag: int | None) -> tuple[str, ...]:
 
 
 def _node_problems(node: NodeStatus) -> Iterator[str]:
-    """Yield why a node is not healthy, its damage, and its active faults."""
+    """Yield why a node is not healthy, and its damage."""
     if node.status is None:
         yield node.problem.rstrip(".")
         return
@@ -88,5 +90,3 @@ def _node_problems(node: NodeStatus) -> Iterator[str]:
         yield f"damaged, not repaired yet: {describe_damaged_part(damage['part'], damage['start'], damage['end'])}"
     if node.status.get("role") == "leader" and (waited_for := node.status.get("level_waits_for")):
         yield f"journals are not compacted until {format_nodes(waited_for)} can follow"
-    if faults := list_faults((node.node, FaultRule.parse(row)) for row in node.faults):
-        yield f"faults: {'; '.join(fault.title for fault, _ in faults)}"

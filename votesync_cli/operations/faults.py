@@ -29,6 +29,12 @@ def heal_faults(global_options: GlobalOptions, kinds: Sequence[str] = ()) -> Fau
         return record_fault(project, inject.heal_nodes(engine, project, kinds))
 
 
+def heal_one_fault(global_options: GlobalOptions, identity: str, title: str) -> FaultDone:
+    """Heal the fault whose injection has this id and this title, and leave all others."""
+    with open_project(global_options) as (engine, project):
+        return record_fault(project, inject.heal_one_fault(engine, project, identity, title))
+
+
 def record_fault(project: ComposeProject, done: FaultDone) -> FaultDone:
     """Note an injection or a healing in the current run's recording, if it reached a node and changed something there."""
     if done.applied and done.changed:

@@ -9,8 +9,10 @@ import contextlib
 import json
 import os
 import socket
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
+
+from node_runtime.protocol.faults import FaultRule
 
 FAULTS_FILE = "faults"  # the file in a node's data directory
 Requests = Sequence[dict[str, Any]]
@@ -49,10 +51,10 @@ def load_faults(path: str, now: int, machine: str | None = None) -> Requests:
         return []
 
 
-def remove_faults(path: str, kinds: Collection[str] = ()) -> None:
-    """Remove the stored faults of a node that is not running: those of the given kinds, or all if none are given."""
+def remove_faults(path: str, is_healed: Callable[[FaultRule], bool]) -> None:
+    """Remove stored faults of a node that is not running."""
     with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
         with open(path, encoding="utf-8") as file:
             stored = json.load(file)
-        remaining = [request for request in stored["faults"] if kinds and request["kind"] not in kinds]
+        remaining = [request for request in stored["faults"] if not is_healed(FaultRule.parse(request))]
         save_faults(path, remaining, stored["at"])

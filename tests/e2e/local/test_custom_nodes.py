@@ -65,9 +65,9 @@ def test_the_commands_work_as_far_as_the_nodes_tell(running):
     assert "only on votesync's own nodes" in run("chaos", "--kinds", "skew", code=2).stderr
     run("kill", "2")
     run("fault", "delay", "0", "1ms")
-    assert "faults: delay" in run("status").stdout
-    assert "links | node 0: fault injected: delay from 0 to" in run("tail", "--no-follow").stdout
-    assert "node 0: fault injected: delay from 0 to" in run("timeline").stdout
+    assert "Active fault: delay 1 ms on every link of 0." in run("status").stdout
+    assert "links | fault injected: delay 1 ms on every link of 0" in run("tail", "--no-follow").stdout
+    assert "fault injected: delay 1 ms" in run("timeline").stdout
     run("up")
     assert [row["state"] for row in Workspace(running).rows("ps") if row["role"] == "node"] == ["running"] * 3
     checked = run("verify").stdout
@@ -79,7 +79,7 @@ def test_the_commands_work_as_far_as_the_nodes_tell(running):
         assert "times down" in report
         assert [part for part in ("without a leader", "NOT CHECKED", "terms led", "No round was") if part in report] == []
     run("down")
-    assert "fault injected: delay from 0 to 1,2 and from 1,2 to 0, 1 ms" in run("tail", "--run", "latest").stdout
+    assert "fault injected: delay 1 ms on every link of 0" in run("tail", "--run", "latest").stdout
     assert "was not written by this cluster" in run("up", code=1).stderr  # these nodes have kept nothing to go on with
     run("up", "--fresh")
 

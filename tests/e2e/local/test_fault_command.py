@@ -1,6 +1,7 @@
 """`votesync fault` against real nodes: faults take effect, a majority keeps working, and faults expire."""
 
 import json
+import re
 
 import pytest
 
@@ -40,7 +41,7 @@ def test_a_partition_stops_the_minority_and_shows_in_status(faulty):
     until(lambda: unwell(faulty, {0, 1}), "the two know that they are too few, the three go on")
     size = len(faulty.data())
     until(lambda: len(faulty.data()) > size + 1000, "the three write")
-    assert "faults: partition 0,1 / 2,3,4" in faulty.cli("status").stdout
+    assert "Active fault: partition 0,1 / 2,3,4" in faulty.cli("status").stdout
     rows = faulty.rows("fault", "list")
     assert {row["node"] for row in rows} == {0, 1, 2, 3, 4}
     assert all(0 < row["left_ms"] <= 3_600_000 for row in rows)
@@ -183,11 +184,15 @@ def test_a_partition_stays_one_fault_through_a_cut_and_a_restart(make_cluster):
     cluster.cli("kill", "2")
     cluster.cli("start", "2")
     until(lambda: "fault continues" in log.read_text(), "the node has its fault again")
-    assert [line.partition(", ends")[0] for line in log.read_text().splitlines() if ": fault" in line] == [
-        "node 2: fault injected: partition 0,1 / 2",
-        "node 2: fault injected: cut from 2 to 0,1 and from 0,1 to 2",
-        "node 2: fault healed: cut from 2 to 0,1 and from 0,1 to 2",
-        "node 2: fault continues after the restart: partition 0,1 / 2",
+    assert [
+        line.partition(", ends")[0]
+        for line in log.read_text().splitlines()
+        if re.search("fault (injected|healed|continues)", line)
+    ] == [
+        "fault injected: partition 2 / 0,1",
+        "fault injected: cut every link of 2",
+        "fault healed: cut every link of 2",
+        "node 2: fault continues after the restart: partition 2 / 0,1",
     ]
     (report,) = cluster.rows("report")
     assert sorted(span["kind"] for span in report["stretches"] if span["kind"] != "down") == ["cut", "partition"]

@@ -6,8 +6,9 @@ Times are on the axis of the `Recording`.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
-from typing import NamedTuple
+from collections.abc import Iterator, Sequence
+from operator import attrgetter
+from typing import Literal, NamedTuple
 
 from node_runtime.protocol.faults import FaultRule, Injection
 from votesync_cli.evidence.votelog.events import Event, Fault, Heal, PeerDown, Start, Stop
@@ -29,6 +30,89 @@ class FaultInterval(NamedTuple):
     is_open: bool = False
     command: str = ""  # that took the node down, if known
     noticed: int | None = None  # when a peer reported the node as lost; an idle node logs nothing long before it crashes
+
+
+class FaultPeriod(NamedTuple):
+    """The time in which a fault was active at any node. `fault` is its first rule, and `nodes` are those that reported it.
+
+    The `ending` is `down` if the nodes that had it went down, or lost it in a restart.
+    """
+
+    fault: FaultRule
+    start: int
+    end: int
+    nodes: tuple[int, ...]
+    ending: Literal["healed", "expired", "replaced", "down", "open"]
+    replaced_by: FaultRule | None = None
+
+    @property
+    def title(self) -> str:
+        """The fault in the words of `votesync fault`."""
+        return self.fault.title
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the fault was still active when the logs end."""
+        return self.ending == "open"
+
+
+def find_fault_periods(recording: Recording, start: int | None = None, end: int | None = None) -> list[FaultPeriod]:
+    """Return a period for each fault between two times, clipped to them. By default, these are the ends of the run.
+
+    A fault that is replaced ends when its successor starts. A partition that is injected again continues its period.
+    """
+    events = recording.events
+    if not events:
+        return []
+    start = events[0].t if start is None else start
+    end = events[-1].t if end is None else end
+    intervals: dict[Injection | None, list[FaultInterval]] = defaultdict(list)
+    for interval in _find_logged_intervals(recording, max(end, events[-1].t)):
+        if interval.fault:
+            intervals[interval.fault.injection].append(interval)
+    reports: dict[Injection | None, list[Fault | Heal]] = defaultdict(list)
+    for event in events:
+        if isinstance(event, Fault | Heal) and event.detail:
+            reports[event.detail.injection].append(event)
+    periods = {injection: _build_period(intervals[injection], reports[injection]) for injection in intervals}
+    _apply_replacements(periods, [event for event in events if isinstance(event, Fault)])
+    return [
+        period._replace(start=max(period.start, start), end=min(period.end, end))
+        for period in sorted(periods.values(), key=attrgetter("start"))
+        if period.start <= end and period.end >= start
+    ]
+
+
+def _build_period(intervals: Sequence[FaultInterval], reports: Sequence[Fault | Heal]) -> FaultPeriod:
+    first = next(report for report in reports if isinstance(report, Fault))
+    heals = [report for report in reports if isinstance(report, Heal)]
+    end = max(interval.end for interval in intervals)
+    period = FaultPeriod(first.detail, first.t, end, tuple(sorted({interval.node for interval in intervals})), "down")
+    if expired := [heal.t for heal in heals if heal.has_expired]:  # a frozen node logs that only when it runs again
+        return period._replace(end=expired[0], ending="expired")
+    if any(interval.is_open for interval in intervals):
+        return period._replace(ending="open")
+    return period._replace(ending="healed") if heals else period
+
+
+def _apply_replacements(periods: dict[Injection | None, FaultPeriod], reports: Sequence[Fault]) -> None:
+    """End each period that a partition replaces, or join the two if the partition is the same."""
+    ended: set[Injection | None] = set()
+    starts = {injection: period.start for injection, period in periods.items()}
+    for report in reports:
+        new = report.detail
+        for old in report.replaces:
+            if old.injection in ended or old.injection not in periods or new.injection not in periods:
+                continue
+            ended.add(old.injection)
+            earlier = periods[old.injection]
+            later = periods[new.injection]
+            if old.groups == new.groups:
+                del periods[old.injection]
+                nodes = tuple(sorted({*earlier.nodes, *later.nodes}))
+                periods[new.injection] = later._replace(fault=earlier.fault, start=earlier.start, nodes=nodes)
+            else:
+                periods[old.injection] = earlier._replace(end=starts[new.injection], ending="replaced", replaced_by=new)
 
 
 def find_fault_intervals(recording: Recording, start: int, end: int) -> list[FaultInterval]:
@@ -66,7 +150,7 @@ def _find_logged_intervals(recording: Recording, end: int) -> Iterator[FaultInte
                 yield _down_interval(last_event, event.t, lost_at.get(event.node))
             case Fault():
                 faults.setdefault(event.detail.injection, event)
-            case Heal(detail=FaultRule(injection=injection), is_duplicate=False) if injection in faults:
+            case Heal(detail=FaultRule(injection=injection)) if injection in faults and _is_last_rule(event, injection):
                 healed.add(injection)
                 yield _fault_interval(faults.pop(injection), event.t)
             case PeerDown():
@@ -84,6 +168,10 @@ def _find_logged_intervals(recording: Recording, end: int) -> Iterator[FaultInte
             yield _fault_interval(fault, end if is_open else lost_at.get(node, last_event.t))._replace(is_open=is_open)
         if is_down:
             yield _down_interval(last_event, end, lost_at.get(node))._replace(is_open=True)
+
+
+def _is_last_rule(heal: Heal, injection: Injection | None) -> bool:
+    return all(rule.injection != injection for rule in heal.active_rules)
 
 
 def _find_pauses(recording: Recording, end: int) -> Iterator[FaultInterval]:

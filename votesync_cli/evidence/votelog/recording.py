@@ -13,6 +13,7 @@ from operator import attrgetter
 from typing import Any, NamedTuple
 
 from node_runtime.protocol.config import HISTORY_VERSION
+from node_runtime.protocol.fault_tracker import FaultNews
 from votesync_cli.cluster.project.spec import parse_node_service_name
 from votesync_cli.errors import check_format
 from votesync_cli.evidence.votelog.clocks import Clocks, measure_zero
@@ -181,7 +182,9 @@ def _align_events(events: Sequence[Event], base: int, recording: Recording) -> l
         t = event.t + shift
         t = latest[node] = max(t, latest.get(node, t))
         aligned.append(event if t == event.t else event.copy_with(t=t))
-    return sorted(aligned, key=attrgetter("t"))
+    fault_news = FaultNews()
+    ordered = sorted(aligned, key=attrgetter("t"))
+    return [event.copy_with(is_duplicate=True) if fault_news.is_repeated(event) else event for event in ordered]
 
 
 def _read_history(lines: Iterable[bytes], recording: Recording) -> None:

@@ -9,6 +9,7 @@ from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import groupby, pairwise
 
+from node_runtime.protocol.fault_tracker import FaultNews
 from votesync_cli.evidence.votelog import events
 from votesync_cli.evidence.votelog.events import ClusterEvent, Event
 from votesync_cli.evidence.votelog.text import format_duration, format_nodes
@@ -125,7 +126,8 @@ def merge_reports(items: Iterable[ClusterEvent]) -> list[EventLine]:
     """Return a line for each occurrence, in order. When a node reports something again, that is a new occurrence."""
     occurrences: list[EventLine] = []
     newest: dict[Hashable, EventLine] = {}
-    for item in _merge_file_repairs([item for item in items if not item.is_duplicate]):
+    fault_news = FaultNews()
+    for item in _merge_file_repairs([item for item in items if not fault_news.is_repeated(item)]):
         line = newest.get(item.occurrence)
         if line is None or item.node in line.nodes or not _is_simultaneous(item, line.event):
             line = newest[item.occurrence] = EventLine(item, [])

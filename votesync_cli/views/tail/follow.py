@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from node_runtime import platform
+from node_runtime.protocol.fault_tracker import FaultNews
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.evidence.runs.following import VIEWER_NICENESS, ClusterFollower
 from votesync_cli.evidence.votelog.events import Event
@@ -126,16 +127,20 @@ class TailPipeline:
     live_from: float = field(default_factory=time.time)
     is_empty: bool = True
     printed_rounds: int = 0
+    fault_news: FaultNews = field(default_factory=FaultNews)
 
     def print_selected(self, items: Iterable[StreamItem]) -> None:
         """Print the items that are selected, unless the backlog holds them back."""
         wanted = []
         for item in items:
             self.voters.observe(item)
-            is_hidden = isinstance(item, Event) and item.is_duplicate and not isinstance(self.output, JsonOutput)
-            if self.selection.matches(item) and not is_hidden:
+            if self.selection.matches(item) and not self._is_told(item):
                 wanted.append(item)
         self._write(self.backlog.filter_items(wanted, self.live_from))
+
+    def _is_told(self, item: StreamItem) -> bool:
+        """Return whether an item repeats what another node reported of a fault. JSON has the reports of all nodes."""
+        return isinstance(item, Event) and not isinstance(self.output, JsonOutput) and self.fault_news.is_repeated(item)
 
     def release_backlog(self) -> None:
         """Print the items that the backlog still holds."""

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from node_runtime import platform
+from node_runtime.protocol.fault_tracker import FaultNews
 from node_runtime.protocol.link_records import RECORD_START
 from node_runtime.protocol.votelog import decode
 from votesync_cli.advice import format_command_line
@@ -203,6 +204,7 @@ def _print_raw_logs(engine: Engine, project: ComposeProject, display: DisplayOpt
     else:
         lines = engine.logs(project, project.vote_loggers, follow=False, since=since)
     reader = LogReader()
+    fault_news = FaultNews()
     print_progress("These nodes print no vote-log events (docs/reference/vote-log.md). This is what they print:")
     with contextlib.suppress(KeyboardInterrupt):
         for line in lines:
@@ -212,7 +214,7 @@ def _print_raw_logs(engine: Engine, project: ComposeProject, display: DisplayOpt
                 text = json.dumps({"service": line.service, "line": line.line}, ensure_ascii=False)
             else:
                 event = reader.read(line.line)
-                if event and event.is_duplicate:
+                if event and fault_news.is_repeated(event):
                     continue
                 message = event.fill(event.sentence) if isinstance(event, ClusterEvent) else line.line
                 text = f"{line.service} | {message}"

@@ -12,7 +12,7 @@ from rich.console import Console
 from node_runtime.protocol.fault_tracker import list_faults
 from node_runtime.protocol.faults import FaultRule
 from votesync_cli.evidence.votelog.rounds import VoteView
-from votesync_cli.evidence.votelog.text import format_count, format_duration, format_nodes, format_time_of_day, sparkline
+from votesync_cli.evidence.votelog.text import format_count, format_duration, format_time_of_day, sparkline
 from votesync_cli.evidence.votelog.wording import merge_reports
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.result import PagePart, Table
@@ -87,7 +87,7 @@ def problem_lines(snapshot: ClusterSnapshot) -> list[str]:
 
 
 def _describe_faults(rules: Iterable[tuple[int, FaultRule]]) -> list[str]:
-    return [str(fault) if fault.routes else f"{format_nodes(nodes)}: {fault}" for fault, nodes in list_faults(rules)]
+    return [str(fault) for fault, _ in list_faults(rules)]
 
 
 def event_lines(snapshot: ClusterSnapshot, zone: tzinfo | None) -> list[str]:

@@ -44,11 +44,11 @@ def test_a_recreated_container_has_none(tmp_path):
 def test_a_node_that_is_down_is_healed_too(tmp_path):
     path = tmp_path / "faults"
     save_faults(str(path), FAULTS, 0)
-    remove_faults(str(path), {"cut", "eio"})
+    remove_faults(str(path), lambda rule: rule.kind in ("cut", "eio"))
     assert [fault["kind"] for fault in load_faults(str(path), 0)] == ["delay", "skew"]
-    remove_faults(str(path))
+    remove_faults(str(path), lambda rule: True)
     assert not path.exists()
-    remove_faults(str(path))
+    remove_faults(str(path), lambda rule: True)
 
 
 def test_what_another_version_wrote_harms_nobody(tmp_path):

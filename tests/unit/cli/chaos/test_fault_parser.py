@@ -7,8 +7,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from node_runtime.net.faults.rules import KINDS, FaultRequest, LinkFaults
+from node_runtime.protocol.faults import FaultRule
 from votesync_cli.chaos.fault_parser import EXAMPLES, FAULT_KINDS, Injection, parse_fault, parse_milliseconds
-from votesync_cli.chaos.inject import fault_table
+from votesync_cli.chaos.inject import add_identity, fault_table, identify_requests
 from votesync_cli.errors import UsageError
 
 FIVE = range(5)
@@ -213,16 +214,16 @@ def test_the_list_merges_equal_faults_of_several_nodes():
     rule = {"kind": "cut", "from": [1], "to": [3], "amount": 0.0, "jitter": 0.0, "left_ms": 1500}
     skew = {"kind": "skew", "from": [0], "to": [0, 1], "amount": -300.0, "jitter": 0.0, "left_ms": None}
     shown = fault_table([(1, rule), (3, rule | {"left_ms": 1400}), (0, skew)])
-    assert shown.rows == (("cut", "1", "3", "-", "1,3", "in 1.5 s"), ("skew", "0", "-", "-300 ms", "0", "never"))
+    assert shown.rows == (("cut 1 -> 3", "1,3", "in 1.5 s"), ("skew -300 ms on the clock of 0", "0", "never"))
 
 
 def test_the_cuts_of_a_partition_are_listed_as_a_partition():
     ways = [([0], [1, 2]), ([1, 2], [0])]
     rules = [{"kind": "cut", "from": one, "to": other, "left_ms": None} for one, other in ways]
     (row,) = fault_table([(node, rule) for node in range(3) for rule in rules]).rows
-    assert row == ("partition", "0 / 1,2", "-", "-", "0,1,2", "never")
+    assert row == ("partition 0 / 1,2", "0,1,2", "never")
     one_way = fault_table([(0, rules[0]), (1, rules[0])])
-    assert one_way.rows[0][:3] == ("cut", "0", "1,2")
+    assert one_way.rows[0][0] == "cut 0 -> 1,2"
 
 
 def test_the_command_line_knows_the_same_kinds_as_the_nodes():
@@ -241,4 +242,20 @@ def test_the_list_of_faults_tells_those_of_the_transport_apart():
     for words in "drop 0:1", "drop 0:1 transport":
         faults.add(FaultRequest.parse(parse(words).requests[0], FIVE), 0)
     shown = fault_table([(0, rule.describe(0)) for rule in faults.rules(0)])
-    assert [row[3] for row in shown.rows] == ["10 %", "10 % (transport only)"]
+    assert [row[0] for row in shown.rows] == ["drop 10 % on 0 -> 1", "drop 10 % on 0 -> 1 (transport only)"]
+
+
+@pytest.mark.parametrize(
+    "words", [*(example.removeprefix("fault ") for example in EXAMPLES.values()), "cut 3<->0,1", "cut all", "drop 2 transport"]
+)
+def test_the_rules_of_a_release_that_logs_no_title_get_the_words_of_the_command(words):
+    fault = parse(words, 3 if "/" in words else 5)
+    assert {FaultRule.parse(request).title for request in add_identity(fault.kind, fault.requests)} == {fault.describe()}
+
+
+@pytest.mark.parametrize("words", ["partition 4/2", "cut 0,1:0,1", "delay 1:all 5ms"])
+def test_a_rule_keeps_the_words_that_its_routes_do_not_determine(words):
+    fault = parse(words)
+    faults = LinkFaults(1, FIVE)
+    rule = faults.add(FaultRequest.parse(identify_requests(fault)[0], FIVE), 0)
+    assert FaultRule.parse(rule.describe(0)).title == fault.describe()

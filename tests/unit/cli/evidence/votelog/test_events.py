@@ -55,8 +55,8 @@ def test_every_event_of_the_log_has_a_wording(kind):
     event = LogReader().read(line(1.0, kind, 1, **sample_fields(kind)))
     assert describe_event(event)
     if isinstance(event, ClusterEvent):
-        assert merge_reports([event])[0].text.startswith(("node 0", "turn"))
-        assert event.fill(event.past).startswith(("node 0", "turn")) or not event.past
+        assert merge_reports([event])[0].text.startswith(("node 0", "turn", "fault"))
+        assert event.fill(event.past).startswith(("node 0", "turn", "fault")) or not event.past
         assert event.severity in {"good", "bad", "event"}
 
 

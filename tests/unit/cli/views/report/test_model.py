@@ -182,7 +182,7 @@ def test_events_are_chronological_and_merged_over_all_nodes(model):
     texts = [event.text for event in model.events]
     assert texts[0] == "nodes 0, 1, 2, 3 and 4 started with an empty journal"
     assert "node 2 voted no on round 3: session" in texts
-    assert "node 3: fault injected: cut from 3 to 0" in texts
+    assert "fault injected: cut 3 -> 0" in texts
     assert [event.t for event in model.events] == sorted(event.t for event in model.events)
     assert model.fault_spans[0].kind == "cut"
 

@@ -144,7 +144,7 @@ def picture(shown: ClusterSnapshot, width: int = 100, height: int = 40) -> list[
 def test_a_partition_is_one_fault_and_one_event_and_cuts_its_links():
     shown = picture(partitioned())
     assert [line for line in shown if line.startswith("fault")] == ["fault: partition 0 / 1,2"]
-    assert shown[-1] == "22:13:20 nodes 0, 1 and 2: fault injected: partition 0 / 1,2"
+    assert shown[-1] == "22:13:20 fault injected: partition 0 / 1,2"
     start = shown.index(next(line for line in shown if line.startswith("NODE"))) + 1
     assert [line.partition(" to ")[2] for line in shown[start : start + 3]] == ["1,2", "0,2", "0"]
 
