@@ -191,6 +191,12 @@ class TemporaryCluster(Cluster):
                 parts = _decode_whole_lines(engine.raw_log(project, node_service_name(node.id)))
                 yield node.id, map(partial(self._shorten_paths, node.id), parts)
 
+    def read_link_records(self) -> Iterator[str]:
+        """Yield the lines in which the links have recorded the messages between custom nodes. Raises: VotesyncError."""
+        with open_project(self._global_options) as (engine, project):
+            for part in _decode_whole_lines(engine.raw_log(project, LINKS_SERVICE)):
+                yield from (line for line in part.split("\n") if '"printed":' not in line)
+
     def read_printed_lines(self) -> list[PrintedLine]:
         """Return what custom nodes have printed, with Unix times. Raises: VotesyncError."""
         with open_project(self._global_options) as (engine, project):

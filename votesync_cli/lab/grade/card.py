@@ -8,10 +8,11 @@ from pathlib import Path
 
 from votesync_cli.errors import Interrupted
 from votesync_cli.lab.grade.failure_report import FailureReport
-from votesync_cli.lab.grade.judge import Grade, PromiseGrade
-from votesync_cli.lab.grade.promises import PROMISES, REPORT_ORDER
-from votesync_cli.lab.grade.scenarios import SCENARIOS
+from votesync_cli.lab.grade.judge import TEXT_PROTOCOL_REASON, Grade, PromiseGrade
+from votesync_cli.lab.grade.promises import NO_DUPLICATE, PROMISES, REPORT_ORDER
+from votesync_cli.lab.grade.scenarios import SCENARIOS, list_scenarios_testing
 from votesync_cli.lab.grade.setup import GradeSetup
+from votesync_cli.verify.findings import join_names
 
 CONTRACT = "contract"  # the name of the check that precedes the scenarios
 SILENT_NODES_NOTE = "The nodes never exchanged a message over the addresses in PEERS, so their coordination was not tested."
@@ -68,19 +69,29 @@ class ScenarioResult:
         """Return the run as it counts in a full grade: if it had line faults, it neither keeps nor breaks anything."""
         if not self.has_line_faults:
             return self
-        findings = tuple(PromiseGrade(finding.promise, Grade.NOT_EXERCISED) for finding in self.findings)
+        reason = "the fault acted on single lines, which TCP never does"
+        findings = tuple(PromiseGrade(finding.promise, Grade.NOT_EXERCISED, reason=reason) for finding in self.findings)
         return replace(self, findings=findings, breaches=(), run=None, uncounted=tuple(self.broken))
 
     def finding_for(self, promise: str) -> PromiseGrade:
         """Return the finding for a promise."""
         return next(finding for finding in self.findings if finding.promise == promise)
 
+    def is_about(self, promise: str) -> bool:
+        """Return whether its scenario can exercise a promise. A failed check of the contract concerns all."""
+        return self.scenario == CONTRACT or promise in SCENARIOS[self.scenario].promises
+
+    def explain_not_exercised(self, promise: str) -> str:
+        """Say why it did not exercise a promise."""
+        return self.finding_for(promise).reason if self.is_about(promise) else "this scenario does not test it"
+
 
 @dataclass(frozen=True, slots=True)
 class CardRow:
     """A promise over all runs: the runs that exercised it, and those that broke it.
 
-    `doubt` says why no run can show that it is kept, if one has raised a doubt. `reason` says why others did not exercise it.
+    `doubt` says why no run can show that it is kept, if one has raised a doubt. `reason` is the commonest one for which
+    the runs that were about the promise did not exercise it.
     """
 
     promise: str
@@ -122,6 +133,17 @@ class ScoreCard:
         """A row for each promise."""
         return tuple(build_row(promise, self.played) for promise in PROMISES)
 
+    def explain_not_exercised(self, row: CardRow) -> str:
+        """Say why a promise is neither kept nor broken."""
+        if row.doubt or row.reason:
+            return row.doubt or row.reason
+        if self.setup.protocol == "text" and row.promise == NO_DUPLICATE:
+            return TEXT_PROTOCOL_REASON
+        if self.runs_left:
+            return "grading was stopped before a scenario had tested it"
+        playable = [name for name in list_scenarios_testing(row.promise) if SCENARIOS[name].is_playable(self.setup)]
+        return f"needs another scenario: {join_names(playable, limit=2)}"
+
     @property
     def contract_breaches(self) -> tuple[FailureReport, ...]:
         """The breaches that the contract check found, or else those of the first run that has any."""
@@ -147,12 +169,19 @@ class ScoreCard:
             notes.append(TEXT_PROTOCOL_NOTE)
         if self.are_nodes_silent:
             notes.append(SILENT_NODES_NOTE)
+        if deadlocked := self._list_deadlocked_scenarios():
+            notes.append(f"Possible deadlock in {', '.join(deadlocked)}: clients waited while the nodes were silent.")
         notes += [f"Not exercised: {row.promise}, because {row.doubt}." for row in self.rows if row.doubt and not row.broken]
         for reason, names in self._group_unexercised_scenarios().items():
             notes.append(f"Not exercised: {', '.join(names)}, because {reason}.")
         uncounted = {played.scenario: played for played in reversed(self.played) if played.uncounted}
         notes += map(_describe_uncounted, reversed(uncounted.values()))
         return list(dict.fromkeys(notes))
+
+    def _list_deadlocked_scenarios(self) -> list[str]:
+        runs = [played for played in self.played if any(report.suggests_deadlock for report in played.broken.values())]
+        names = ("the check of the contract" if played.scenario == CONTRACT else played.scenario for played in runs)
+        return list(dict.fromkeys(names))
 
     def _group_unexercised_scenarios(self) -> dict[str, list[str]]:
         """Return the scenarios whose fault had no effect in any run, by the reason."""
@@ -198,5 +227,6 @@ def build_row(promise: str, runs: tuple[ScenarioResult, ...]) -> CardRow:
     broken = tuple(played for played in exercised if played.finding_for(promise).grade is Grade.BROKEN)
     findings = [played.finding_for(promise) for played in runs]
     doubt = next((finding.reason for finding in findings if finding.is_in_doubt), "")
-    reasons = Counter(finding.reason for finding in findings if finding.reason)
+    reasons = Counter(played.finding_for(promise).reason for played in runs if played.is_about(promise))
+    del reasons[""]
     return CardRow(promise, exercised, broken, doubt, max(reasons, key=reasons.__getitem__, default=""))

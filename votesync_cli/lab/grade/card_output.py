@@ -54,7 +54,7 @@ class CardOutput:
             return f"by {list_of(names)}"
         if row.doubt:
             return "in doubt: see below"
-        return f"in {plural(len(names), 'scenario')}" if names else row.reason
+        return f"in {plural(len(names), 'scenario')}" if names else self.card.explain_not_exercised(row)
 
     def _counterexample(self, row: CardRow) -> Iterator[PagePart]:
         played = row.smallest
@@ -72,6 +72,8 @@ class CardOutput:
     def sentence(self) -> str:
         """The result in one sentence."""
         name = "votesync's own node" if self.card.setup.command is None else f"`{self.card.setup.command}`"
+        if self.card.is_unplayable and self.card.breaches[0].suggests_deadlock:
+            return f"{name} seems to deadlock on its first messages, so no scenario was played."
         if self.card.is_unplayable:
             return f"{name} does not keep the contract (docs/reference/node-contract.md), so no scenario was played."
         grades = [row.grade for row in self.card.rows]
@@ -105,13 +107,15 @@ class CardOutput:
                 }
                 if finding.counterexample is not None:
                     line["counterexample"] = finding.counterexample.to_json()
+                if finding.grade is Grade.NOT_EXERCISED:
+                    line["reason"] = played.explain_not_exercised(finding.promise)
                 yield line
         for row in self.card.rows:
             line = {"promise": row.promise, "means": PROMISES[row.promise], "grade": row.grade.json_value}
             if row.broken and row.smallest.run is not None:
                 line["run"] = str(row.smallest.run)
-            if row.grade is Grade.NOT_EXERCISED and (row.doubt or row.reason):
-                line["reason"] = row.doubt or row.reason
+            if row.grade is Grade.NOT_EXERCISED:
+                line["reason"] = self.card.explain_not_exercised(row)
             yield line
         yield {
             "node": self.card.setup.command,
@@ -154,7 +158,8 @@ class CardOutput:
         if row.broken:
             _add_failure(case, row.smallest.broken[promise], format_repeat_command(self.card.setup, row.smallest))
         elif row.grade is Grade.NOT_EXERCISED:
-            Xml.SubElement(case, "skipped", message="not exercised")
+            skipped = Xml.SubElement(case, "skipped", message="not exercised")
+            skipped.text = row.doubt or runs[0].explain_not_exercised(promise)
 
 
 def format_repeat_command(setup: GradeSetup, played: ScenarioResult) -> str:

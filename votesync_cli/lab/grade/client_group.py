@@ -205,6 +205,8 @@ class ClientGroup:
         attempt = client.try_node(client.nodes[0], message, self.halt, pause=self._others_done)
         if attempt is Attempt.ACKNOWLEDGED or (attempt is Attempt.REFUSED and client.deliver(message, self.halt)):
             return None
+        if attempt is Attempt.UNANSWERED and self.halt.is_set() and not self._others_done.is_set():
+            return None  # it never finished its line, because the other clients lack an answer
         return message
 
     def _send_again(self, index: int, client: TrialClient) -> TrialMessage | None:

@@ -100,12 +100,14 @@ class TrialClient(ABC):
                 self._history.invoke(message.seq, message.time, message.text, node, mono)
             self._history.flush_before_send()
             message.sent.append((mono, node))
+            message.awaited_nodes.add(node)
 
     def _record_acknowledged(self, message: TrialMessage, node: int) -> None:
         mono = now_mono()
         self._reader.check_answer(message)
         with self._lock:
             self._history.ok(message.seq, None, None, mono)
+            message.awaited_nodes.discard(node)
             if message.answered is None:
                 message.answered = mono
                 message.answerer = node

@@ -32,7 +32,7 @@ from votesync_cli.lab.grade.play import play_scenario
 from votesync_cli.lab.grade.promises import PROMISES
 from votesync_cli.lab.grade.retry import retry_run
 from votesync_cli.lab.grade.run_store import RunStore
-from votesync_cli.lab.grade.scenarios import SCENARIOS, scenarios_up_to
+from votesync_cli.lab.grade.scenarios import SCENARIOS, select_scenarios
 from votesync_cli.lab.grade.setup import DEFAULT_NODES, DEFAULT_TIMEOUT, GradeSetup
 from votesync_cli.progress import print_progress
 
@@ -97,7 +97,7 @@ def grade(
       votesync grade python my_node.py --nodes 5 --timeout 30
       votesync grade python my_node.py --scenario twins --repeat 100
     """
-    names = [scenario] if scenario is not None else list(scenarios_up_to(only))
+    names = select_scenarios(only, scenario)
     check_known("scenario", names, SCENARIOS)
     check_range("--nodes", nodes, MIN_NODES, MAX_CUSTOM_NODES)
     check_range("--timeout", timeout, 1, 3600)
@@ -147,7 +147,8 @@ def _grade(
 def _contract_failure_as_run(checked: ContractResult) -> ScenarioResult:
     """Return a failed contract check as a run, so that programs find the promise that it broke."""
     broken = {breach.promise: PromiseGrade(breach.promise, Grade.BROKEN, breach.failure_report) for breach in checked.breaches}
-    findings = tuple(broken.get(promise, PromiseGrade(promise, Grade.NOT_EXERCISED)) for promise in PROMISES)
+    reason = "no scenario was played, because the check of the contract failed"
+    findings = tuple(broken.get(promise, PromiseGrade(promise, Grade.NOT_EXERCISED, reason=reason)) for promise in PROMISES)
     return ScenarioResult(CONTRACT, 1, findings, messages=checked.messages, run=checked.run)
 
 

@@ -12,16 +12,18 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from node_runtime.client.history import History, now_mono
+from node_runtime.protocol.block_parser import BODY_START
 from node_runtime.protocol.blocks import SEPARATOR, native_body
 from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.protocol.text_lines import COMMITTED, SLEEP, split_reply, text_request
 from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.lab.grade import contract_rules as rules
-from votesync_cli.lab.grade.connection import NodeConnection, split_line
+from votesync_cli.lab.grade.connection import TICK, NodeConnection, split_line
 from votesync_cli.lab.grade.contract_rules import Breach, Exchange
 from votesync_cli.lab.grade.reader import FileWatcher
 from votesync_cli.lab.grade.run_store import RunStore
 from votesync_cli.lab.grade.setup import GradeSetup
+from votesync_cli.lab.grade.stall import Stall
 from votesync_cli.lab.grade.trial import TrialMessage, WrongLastSeq
 from votesync_cli.lab.grade.trial_cluster import TrialCluster
 from votesync_cli.lab.grade.waiting import Deadline, Waiter, await_clients
@@ -29,6 +31,7 @@ from votesync_cli.progress import print_progress
 
 STEP = 0.3  # seconds to wait for one node before looking at the others
 ERROR_GRACE = 1.0  # seconds to keep waiting after a node has exited or sent half an answer
+MAX_TURN = 3.0  # seconds to wait for one message to be written before the next node gets one
 FIRST_TIME = 368186  # the timestamp of the first message
 LARGE_FOLDER_NOTE = "This directory is too large to be copied for each node, so all runs have shared some of its files."
 
@@ -114,6 +117,7 @@ class _Probe:
         self.setup = setup
         self._trial_cluster = trial_cluster
         self._started = time.monotonic()
+        self._origin = now_mono()  # from which a counterexample counts its seconds
         self._never_set = threading.Event()
         self._waiter = Waiter(trial_cluster.lag, self._never_set)
         self._reader = FileWatcher(trial_cluster.output)
@@ -160,6 +164,7 @@ class _Probe:
         if breach is not None:
             raise _Unplayable(breach)
         self._has_started = True
+        self._origin = now_mono()
 
     def _try_to_connect(self, node: int) -> bool:
         connection = self._connections[node]
@@ -182,13 +187,25 @@ class _Probe:
         return greetings
 
     def send_messages(self) -> list[Exchange]:
-        """Send a message to one node after the other. Some algorithms answer only when every node has one."""
+        """Send a message to one node after the other, since what happens if they compete is a matter for the scenarios.
+
+        Some algorithms write only when every node has a message, so if one is late, the others follow at once.
+        """
         if not self._appends:
+            patience = min(MAX_TURN, self.setup.timeout / 3)
             for node, message in self._messages.items():
                 message.sent.append((now_mono(), node))
                 self._appends.append(self._send(self._request_for(node, message)))
-                self._read(self._appends[-1], STEP)
+                if not self._waiter.wait_until(lambda: self._is_settled(self._appends[-1]), patience):
+                    patience = 0.0
+                self._reader.check_prefix()
         return self._appends
+
+    def _is_settled(self, append: Exchange) -> bool:
+        """Read for a moment. Return whether the message is acknowledged and written, or the answer is a different one."""
+        if not self._read(append, STEP):
+            return bool(append.fragment)
+        return not self._is_as_expected(append) or not self._reader.missing([self._messages[append.client]])
 
     def _request_for(self, node: int, message: TrialMessage) -> Exchange:
         if self.setup.protocol == "text":
@@ -226,11 +243,22 @@ class _Probe:
     def require_answers(self, exchanges: list[Exchange]) -> None:
         """Wait for the expected answer to each request."""
         for exchange in exchanges:
+            began = time.monotonic()
             self._await_answer(exchange)
             if not self._is_as_expected(exchange):
                 time.sleep(STEP)  # the traceback may follow the end of the connection
                 outputs = self._trial_cluster.outputs()
-                raise _Unplayable(rules.judge_exchange(exchange, outputs, self._explain_silence(exchange)))
+                stall = self._observe_stall(exchange, exchanges, time.monotonic() - began)
+                raise _Unplayable(rules.judge_exchange(exchange, outputs, self._explain_silence(exchange), stall))
+
+    def _observe_stall(self, exchange: Exchange, exchanges: list[Exchange], seconds: float) -> Stall | None:
+        """Return what was seen while a client waited in vain; None if it got a wrong answer, or lost its connection."""
+        if not exchange.is_waiting:
+            return None
+        for other in exchanges:
+            self._read(other, TICK)
+        nodes = {other.node for other in exchanges if other.is_waiting}
+        return Stall(nodes, self._origin, now_mono(), seconds, self._trial_cluster.read_peer_log())
 
     def _explain_silence(self, exchange: Exchange) -> str:
         """Look for evidence of why a request got no answer. This ends its connection."""
@@ -246,7 +274,8 @@ class _Probe:
             return "The message is in the file, so only the answer is missing."
         assert traffic is not None  # only custom nodes are checked
         difference = traffic.name_address_difference(is_local=self._trial_cluster.cluster.is_local)
-        return difference or f"{traffic.explain_waiting()} {rules.SLOW_HINT}".strip()
+        waiting = traffic.explain_waiting()
+        return difference or (waiting and f"{waiting} {rules.SLOW_HINT}")
 
     def _await_answer(self, exchange: Exchange) -> None:
         # Twice the timeout, since a node may listen long before it is ready.
@@ -315,6 +344,7 @@ class _Probe:
 
     def _require_blocks(self) -> None:
         messages = list(self._messages.values())
+        began = time.monotonic()
         deadline = Deadline(2 * self.setup.timeout, self._trial_cluster.lag)
         while missing := self._reader.missing(messages):
             file = self._reader.read()
@@ -324,9 +354,20 @@ class _Probe:
                 deadline.shorten(self.setup.timeout / 3 + self.setup.nodes * ERROR_GRACE)
             if deadline.has_passed():
                 append = self._appends[messages.index(missing[0])]
-                breach = rules.judge_missing_block(missing[0], append.node, file, self._trial_cluster.outputs())
+                outputs = self._trial_cluster.outputs()
+                stall = self._observe_unwritten(missing, file, time.monotonic() - began)
+                breach = rules.judge_missing_block(missing[0], append.node, file, outputs, stall)
                 raise _Unplayable(replace(breach, client=append.client))
             time.sleep(STEP / 3)
+
+    def _observe_unwritten(self, missing: list[TrialMessage], file: bytes, seconds: float) -> Stall | None:
+        """Return what was seen while acknowledged messages were not written; None if the file is malformed or overwritten."""
+        self._reader.check_prefix()
+        written = len(self._messages) - len(missing)
+        if self._reader.violations or file.count(BODY_START) != written or (file and not written):
+            return None
+        nodes = {append.node for append in self._appends if self._messages[append.client] in missing}
+        return Stall(nodes, self._origin, now_mono(), seconds, self._trial_cluster.read_peer_log(), has_answers=True)
 
     def _check_last_seq(self) -> None:
         """Ask every node about the session that wrote through node 0."""

@@ -1,6 +1,4 @@
-"""Checks a node's answers and file against the contract of docs/reference/node-contract.md, with a hint for each breach. No
-I/O.
-"""
+"""Checks a node's answers and file against docs/reference/node-contract.md, with a hint for each breach. No I/O."""
 
 from __future__ import annotations
 
@@ -22,8 +20,9 @@ from votesync_cli.evidence.votelog.node_output import (
     quote_output,
 )
 from votesync_cli.jsonlines import parse_json_object
-from votesync_cli.lab.grade.failure_report import FailureReport
+from votesync_cli.lab.grade.failure_report import FailureReport, format_steps
 from votesync_cli.lab.grade.promises import ANSWERED, NO_LOSS, ORDER
+from votesync_cli.lab.grade.stall import DEADLOCK_HINT, EARLY_ANSWER_HINT, Stall
 from votesync_cli.lab.grade.trial import TrialMessage, WrongLastSeq
 
 SHOWN_LINES = 4  # of a file that lacks a message
@@ -86,6 +85,11 @@ class Exchange:
     seconds: float = 0.0
     node: int = 0
 
+    @property
+    def is_waiting(self) -> bool:
+        """Whether the client has got nothing yet, or only requests to try again."""
+        return asks_for_retry(self.reply) or (self.reply is None and not self.fragment and not self.is_closed)
+
 
 def asks_for_retry(reply: bytes | None) -> bool:
     """Return whether a reply tells the client to send its request again, in either protocol."""
@@ -104,8 +108,13 @@ def is_acknowledgement(reply: Mapping[str, Any], session: str, seq: int) -> bool
     return reply.get("ok") is True and reply.get("session") == session and reply.get("seq") == seq
 
 
-def judge_exchange(exchange: Exchange, outputs: Mapping[int, NodeOutput], silence_hint: str = "") -> Breach:
-    """Describe an exchange that did not get the expected answer. `silence_hint` is what is known about a lack of any."""
+def judge_exchange(
+    exchange: Exchange, outputs: Mapping[int, NodeOutput], silence_hint: str = "", stall: Stall | None = None
+) -> Breach:
+    """Describe an exchange that did not get the expected answer.
+
+    `silence_hint` is the known cause of a lack of any answer, and `stall` what was seen while the client waited.
+    """
     answered = "nothing"
     if exchange.reply is not None and asks_for_retry(exchange.reply):
         answered = _printable_line(exchange.reply)
@@ -124,7 +133,7 @@ def judge_exchange(exchange: Exchange, outputs: Mapping[int, NodeOutput], silenc
         hint = "Keep the connection open, and answer one request after the other on it."
     else:
         what = f"node {exchange.node} did not answer {exchange.name} within {exchange.seconds:.0f} s"
-        hint = silence_hint or SLOW_HINT
+        hint = silence_hint or (stall and stall.hint) or SLOW_HINT
     has_visible_cause = bool(exchange.fragment) or hint == FLUSH_HINT
     if exchange.reply is None and not has_visible_cause and (failure := describe_failure(outputs, [exchange.node])):
         what += f"; {failure}"
@@ -132,7 +141,15 @@ def judge_exchange(exchange: Exchange, outputs: Mapping[int, NodeOutput], silenc
         hint = hint or silence_hint.removesuffix(SLOW_HINT).strip()
     expected = exchange.expected if isinstance(exchange.expected, bytes) else _encode_json(exchange.expected)
     lines = [("sent", _printable_line(exchange.request)), ("answered", answered), ("expected", _printable_line(expected))]
-    return Breach(FailureReport(what, (*lines, *quote_output(outputs, [exchange.node])), hint), ANSWERED, exchange.client)
+    if not has_visible_cause:
+        lines += _describe_stall(stall)
+    lines += quote_output(outputs, [exchange.node])
+    failure_report = FailureReport(what, tuple(lines), hint, suggests_deadlock=hint == DEADLOCK_HINT)
+    return Breach(failure_report, ANSWERED, exchange.client)
+
+
+def _describe_stall(stall: Stall | None) -> list[QuotedLine]:
+    return [] if stall is None else format_steps(stall.list_steps(), stall.origin)
 
 
 def _hint_for_reply(line: bytes, expected: Mapping[str, Any] | bytes) -> str:
@@ -207,21 +224,28 @@ def judge_last_seq(wrong: WrongLastSeq) -> Breach:
     return Breach(FailureReport(what, lines, hint))
 
 
-def judge_missing_block(message: TrialMessage, node: int, file: bytes, outputs: Mapping[int, NodeOutput]) -> Breach:
-    """Describe why an acknowledged message cannot be found in the file."""
+def judge_missing_block(
+    message: TrialMessage, node: int, file: bytes, outputs: Mapping[int, NodeOutput], stall: Stall | None = None
+) -> Breach:
+    """Describe why an acknowledged message cannot be found in the file. With a `stall`, what the file has is right."""
     expected = [("expected", line) for line in f"Container {node} {message.line}\n{SEPARATOR.decode()}".splitlines()]
-    if file:
+    is_malformed = bool(file) and stall is None
+    if is_malformed:
         what = f"node {node} acknowledged a message, but output.txt does not have it in the required form"
         hint = _hint_for_file(message, file)
+    elif file:
+        what = f"node {node} acknowledged a message, but it was not written to output.txt"
+        hint = "Write each message, and flush or close the file, before you answer."
     else:
         what = f"node {node} acknowledged a message, but nothing was written to output.txt"
         hint = "Append to output.txt in the directory SHARED_DIR, and flush or close the file before you answer."
     if failure := describe_failure(outputs, [node]):
         what += f"; {failure}"
         hint = _hint_for_error(failure) or hint
-    lines = (*expected, *_quote_file(file, 0), *quote_output(outputs, [node]))
-    # If something was written, the file is malformed, which counts against the order. An empty file has lost the message.
-    return Breach(FailureReport(what, lines, hint), ORDER if file else NO_LOSS)
+    elif stall is not None and stall.messages:
+        hint += f" {EARLY_ANSWER_HINT}"
+    lines = (*expected, *_quote_file(file, 0), *_describe_stall(stall), *quote_output(outputs, [node]))
+    return Breach(FailureReport(what, lines, hint), ORDER if is_malformed else NO_LOSS)
 
 
 def _hint_for_file(message: TrialMessage, file: bytes) -> str:

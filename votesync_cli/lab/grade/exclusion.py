@@ -9,6 +9,7 @@ from votesync_cli.lab.grade.trial import Trial
 
 SPLIT_DELAY = 0.2  # seconds for which a writer is held while both sides of a cut answer
 CALM_DELAY = 0.02  # the same in a phase that `stalls`
+NO_PROGRESS_REASON = "the run stopped making progress before it was tested"
 NOT_SLOWED_NOTE = (
     "No node could be slowed down in its critical section, so two writers were less likely to meet. "
     "That needs Linux, and nodes that open the file each time, between ENTER and LEAVE."
@@ -34,6 +35,20 @@ def explain_missing_sections(trial: Trial) -> str:
         return "the nodes print ENTER, but no LEAVE"
     if len({section.node for section in left if section.end > section.start}) < 2:
         return "ENTER and LEAVE have the same time: print microseconds"
+    return ""
+
+
+def explain_untested_exclusion(trial: Trial) -> str:
+    """Say why a run without an overlap does not show that the nodes' messages keep them apart; "" if it does."""
+    entered = {section.node for section in trial.sections}
+    has_written_without_entering = bool(trial.blocks) and not entered
+    if trial.is_stuck and len(entered) < 2 and not has_written_without_entering:
+        return NO_PROGRESS_REASON
+    if missing := explain_missing_sections(trial):
+        return missing
+    # Nodes that stop when their network is cut do coordinate by messages, although not over the links.
+    if trial.peer_messages == 0 and not any(split.has_stopped for split in trial.splits):
+        return "the nodes sent each other nothing: coordinate by messages to the addresses in PEERS, not by a file lock"
     return ""
 
 

@@ -6,7 +6,7 @@ import json
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import Any
 
 from node_runtime.protocol.block_parser import BODY_START
 from node_runtime.protocol.blocks import parse_body
@@ -20,6 +20,7 @@ from votesync_cli.evidence.votelog.node_output import (
 )
 from votesync_cli.evidence.votelog.sections import Overlap
 from votesync_cli.jsonlines import parse_json_object
+from votesync_cli.lab.grade.stall import Stall, Step
 from votesync_cli.lab.grade.trial import Trial, TrialMessage
 from votesync_cli.verify.verdict import Place
 
@@ -37,6 +38,7 @@ class FailureReport:
     """A counterexample: `what` is wrong, the labeled `lines` that show it, and a `hint` at the solution.
 
     `moment` is when it went wrong, and `subject` the line or message to ask `votesync explain` about.
+    `suggests_deadlock`: clients waited while the nodes were silent, and no fault or error explains that.
     """
 
     what: str
@@ -44,17 +46,12 @@ class FailureReport:
     hint: str = ""
     moment: int | None = None
     subject: str = ""
+    suggests_deadlock: bool = False
 
     def to_json(self) -> dict[str, Any]:
         """Return it as an object for `--json`."""
         hint = {"hint": self.hint} if self.hint else {}
         return {"what": self.what, "lines": [{"kind": kind, "text": text} for kind, text in self.lines], **hint}
-
-
-class _Step(NamedTuple):
-    moment: int
-    kind: str
-    text: str
 
 
 def describe_violation(
@@ -64,16 +61,19 @@ def describe_violation(
     places: Iterable[Place] = (),
     *,
     expected: str,
-    until: int | None = None,
+    stall: Stall | None = None,
     moment: int | None = None,
 ) -> FailureReport:
     """Describe what happened to these messages in order of time, and quote their blocks and `places` from the file.
 
-    `until` is when the clients stopped waiting for an answer. `moment` is when it went wrong, if the messages do not show that.
+    `stall` is what was seen while the clients waited in vain. `moment` is when it went wrong, if the messages do not show that.
     """
     steps = [step for message in messages for step in _steps_of(message)]
     start = min((step.moment for step in steps), default=moment or 0)
-    end = until or max((step.moment for step in steps), default=moment or 2**63)
+    end = max((step.moment for step in steps), default=moment or 2**63)
+    if stall is not None:
+        end = stall.until
+        steps += stall.list_steps()
     in_file = [place for place in trial.blocks if any(_is_about(place, message) for message in messages)]
     missing = [message for message in messages if not any(_is_about(place, message) for place in in_file)]
     shown = sorted({*in_file, *(place for place in places if not place.source)}, key=lambda place: place.line)
@@ -81,9 +81,9 @@ def describe_violation(
     moment = moment or max(
         (max(message.answered or 0, message.sent[-1][0]) for message in messages if message.sent), default=None
     )
-    failure, output = _describe_output(trial, nodes or list(trial.outputs), moment, is_waiting=until is not None)
+    failure, output = _describe_output(trial, nodes or list(trial.outputs), moment, is_waiting=stall is not None)
     lines = (
-        *_timed_lines(trial, [*steps, *_fault_steps(trial, start, end)]),
+        *format_steps([*steps, *_fault_steps(trial, start, end)], trial.origin),
         *_numbered_lines(shown),
         *(("file", f"no block for message {message.seq} of client {message.session}") for message in missing),
         ("expected", expected),
@@ -98,13 +98,13 @@ def describe_overlap(trial: Trial, overlap: Overlap, count: int) -> FailureRepor
     """Describe how two nodes were in the critical section at once. It happened `count` times in all."""
     steps = []
     for section in overlap:
-        steps.append(_Step(section.start, "enter", f"node {section.node}"))
+        steps.append(Step(section.start, "enter", f"node {section.node}"))
         if section.has_left:
-            steps.append(_Step(section.end, "leave", f"node {section.node}"))
+            steps.append(Step(section.end, "leave", f"node {section.node}"))
     moment = overlap.intruder.start
     failure, output = _describe_output(trial, [section.node for section in overlap], moment)
     lines = (
-        *_timed_lines(trial, [*steps, *_fault_steps(trial, overlap.holder.start, moment)], digits=6),
+        *format_steps([*steps, *_fault_steps(trial, overlap.holder.start, moment)], trial.origin, digits=6),
         ("expected", f"node {overlap.holder.node} leaves before node {overlap.intruder.node} enters"),
         *output,
     )
@@ -172,9 +172,9 @@ def expected_answer(trial: Trial, message: TrialMessage) -> str:
     return json.dumps({"ok": True, "session": message.session, "seq": message.seq}, separators=(",", ":"))
 
 
-def _timed_lines(trial: Trial, steps: Iterable[_Step], digits: int = 2) -> list[QuotedLine]:
-    start = trial.origin
-    return [(step.kind, f"{_format_moment(step.moment - start, digits)}  {step.text}") for step in sorted(steps)]
+def format_steps(steps: Iterable[Step], origin: int, digits: int = 2) -> list[QuotedLine]:
+    """Return the steps in the order of time, each with its seconds since `origin`."""
+    return [(step.kind, f"{_format_moment(step.moment - origin, digits)}  {step.text}") for step in sorted(steps)]
 
 
 def _numbered_lines(places: Iterable[Place]) -> Iterator[QuotedLine]:
@@ -207,25 +207,25 @@ def _is_about(place: Place, message: TrialMessage) -> bool:
     return place.text.endswith(message.line)
 
 
-def _steps_of(message: TrialMessage) -> Iterator[_Step]:
+def _steps_of(message: TrialMessage) -> Iterator[Step]:
     """Yield the first times that a message was sent, and the answers."""
     for number, (moment, node) in enumerate(message.sent[:MAX_SENT]):
         detail = " again" if number else f': "{_shorten(message.text, TEXT_LENGTH)}", time {message.time}'
         if number == MAX_SENT - 1 and len(message.sent) > MAX_SENT:
             detail += f" (and {len(message.sent) - MAX_SENT} more times)"
-        yield _Step(moment, "sent", f"client {message.session} to node {node}, message {message.seq}{detail}")
+        yield Step(moment, "sent", f"client {message.session} to node {node}, message {message.seq}{detail}")
     for reply in message.replies[:MAX_REPLIES]:
-        yield _Step(reply.moment, "answered", f"node {reply.node}: {reply.text}")
+        yield Step(reply.moment, "answered", f"node {reply.node}: {reply.text}")
     for silence in message.silences[:MAX_SENT]:
-        yield _Step(silence.moment, "no answer", f"node {silence.node} {silence.text}")
+        yield Step(silence.moment, "no answer", f"node {silence.node} {silence.text}")
     if message.answered is not None:
-        yield _Step(message.answered, "answered", f"node {message.answerer} says that message {message.seq} is in the file")
+        yield Step(message.answered, "answered", f"node {message.answerer} says that message {message.seq} is in the file")
 
 
-def _fault_steps(trial: Trial, start: int, end: int) -> Iterator[_Step]:
+def _fault_steps(trial: Trial, start: int, end: int) -> Iterator[Step]:
     """Yield the faults that were active between two moments, or else the last one before them."""
     active = [fault for fault in trial.faults if fault.is_active(start, end)]
     for fault in active or [fault for fault in trial.faults if fault.began < start][-1:]:
-        yield _Step(fault.began, "fault", fault.what)
+        yield Step(fault.began, "fault", fault.what)
         if fault.ended is not None and fault.ended <= end:
-            yield _Step(fault.ended, "fault", f"{fault.what}: ended")
+            yield Step(fault.ended, "fault", f"{fault.what}: ended")

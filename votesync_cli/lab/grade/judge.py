@@ -14,7 +14,7 @@ from node_runtime.protocol.block_parser import find_blocks
 from votesync_cli.evidence.votelog.node_output import describe_failure, quote_output
 from votesync_cli.evidence.votelog.sections import find_overlaps
 from votesync_cli.lab.grade import promises as named
-from votesync_cli.lab.grade.exclusion import explain_doubt, explain_missing_sections
+from votesync_cli.lab.grade.exclusion import NO_PROGRESS_REASON, explain_doubt, explain_untested_exclusion
 from votesync_cli.lab.grade.failure_report import (
     FailureReport,
     describe_overlap,
@@ -23,12 +23,12 @@ from votesync_cli.lab.grade.failure_report import (
     messages_at,
     session_of,
 )
+from votesync_cli.lab.grade.stall import EARLY_ANSWER_HINT, MORE_TIME_HINT, Stall
 from votesync_cli.lab.grade.trial import PhaseOutcome, Trial, TrialMessage
 from votesync_cli.verify.verdict import Report, Status, Verdict
 
-_TEXT_PROTOCOL_REASON = "the text protocol cannot show it"
+TEXT_PROTOCOL_REASON = "the text protocol cannot show it"
 _ACCEPTED_MESSAGE_RULE = "an answer counts once the message is in the file"
-_EARLY_ANSWER_HINT = "If the nodes answer first and write later, they may be waiting for each other."
 
 
 class Grade(StrEnum):
@@ -48,7 +48,7 @@ class Grade(StrEnum):
 class PromiseGrade:
     """The grade of one promise in one run, with a counterexample if it was broken.
 
-    `reason` says why it was not exercised, if there is more to say than that the scenario is about something else.
+    `reason` says why it was not exercised.
     `is_in_doubt`: the run looks as if it was broken, without proof, so that other runs cannot show that it is kept.
     """
 
@@ -66,19 +66,16 @@ def judge_trial(trial: Trial) -> tuple[PromiseGrade, ...]:
 
 def _judge(trial: Trial, promise: str) -> PromiseGrade:
     if not _can_express(trial, promise):
-        return PromiseGrade(promise, Grade.NOT_EXERCISED, reason=_TEXT_PROTOCOL_REASON)
+        return PromiseGrade(promise, Grade.NOT_EXERCISED, reason=TEXT_PROTOCOL_REASON)
     broken = next(_violations(trial, promise), None)
     if broken is not None:
-        if promise == named.NO_LOSS and any(_may_be_waiting(trial, awaited) for awaited in trial.phase_outcomes):
-            broken = replace(broken, hint=_EARLY_ANSWER_HINT)
         return PromiseGrade(promise, Grade.BROKEN, broken)
     if promise == named.ONE_WRITER and (doubt := explain_doubt(trial)):
         return PromiseGrade(promise, Grade.NOT_EXERCISED, reason=doubt, is_in_doubt=True)
     if promise != named.ANSWERED and any(awaited.proves == promise and awaited.late for awaited in trial.phase_outcomes):
         return PromiseGrade(promise, Grade.NOT_EXERCISED, reason="a lost message ended its scenario", is_in_doubt=True)
-    if _is_exercised(trial, promise):
-        return PromiseGrade(promise, Grade.KEPT)
-    return PromiseGrade(promise, Grade.NOT_EXERCISED, reason=_explain_not_exercised(trial, promise))
+    reason = _explain_not_exercised(trial, promise)
+    return PromiseGrade(promise, Grade.NOT_EXERCISED if reason else Grade.KEPT, reason=reason)
 
 
 def _can_express(trial: Trial, promise: str) -> bool:
@@ -102,18 +99,29 @@ def _violations(trial: Trial, promise: str) -> Iterator[FailureReport]:
         if awaited.proves == promise and not _is_loss(trial, awaited):
             yield from _unanswered(trial, awaited)
     yield from _foreign_blocks(trial, promise)
+    yield from _failed_rules(trial, promise)
+    for violation in trial.reader_violations:
+        if violation.promise == promise and not (trial.protocol == "text" and promise == named.NO_LOSS):
+            messages = [message for message in trial.messages if (message.session, message.seq) == violation.message]
+            yield describe_violation(trial, violation.what, messages, expected=named.EXPECTED[promise], moment=violation.moment)
+
+
+def _failed_rules(trial: Trial, promise: str) -> Iterator[FailureReport]:
+    """Yield the violations that `verify` has found. Messages may be missing only because the nodes still wait to write them."""
+    waits = [awaited for awaited in trial.phase_outcomes if promise == named.NO_LOSS and _may_be_waiting(trial, awaited)]
+    stall = _observe_stall(trial, waits[0]) if waits else None
     for verdict in _verdicts(trial, promise):
         if verdict.status is Status.FAIL and verdict.counterexample is not None:
             places = verdict.counterexample.places
             what = verdict.counterexample.what
             failure_report = describe_violation(
-                trial, what, messages_at(trial, places), places, expected=named.EXPECTED[promise]
+                trial, what, messages_at(trial, places), places, expected=named.EXPECTED[promise], stall=stall
             )
+            if stall is not None:
+                is_unexplained = waits[0].proves == named.ANSWERED and not (trial.hint or describe_failure(trial.outputs, ()))
+                suggests_deadlock = stall.is_silent and is_unexplained
+                failure_report = replace(failure_report, hint=EARLY_ANSWER_HINT, suggests_deadlock=suggests_deadlock)
             yield _with_verdict(failure_report, trial.report)
-    for violation in trial.reader_violations:
-        if violation.promise == promise and not (trial.protocol == "text" and promise == named.NO_LOSS):
-            messages = [message for message in trial.messages if (message.session, message.seq) == violation.message]
-            yield describe_violation(trial, violation.what, messages, expected=named.EXPECTED[promise], moment=violation.moment)
 
 
 def _with_verdict(failure_report: FailureReport, report: Report | None) -> FailureReport:
@@ -124,21 +132,38 @@ def _with_verdict(failure_report: FailureReport, report: Report | None) -> Failu
 
 
 def _unanswered(trial: Trial, awaited: PhaseOutcome) -> Iterator[FailureReport]:
-    late = [message for message in trial.messages if (message.session, message.seq) in awaited.late]
+    late = _late_messages(trial, awaited)
     if not late:
         return
     message = max(late, key=lambda message: (len(message.replies) > 0, -message.began))
     what = f"message {message.seq} of client {message.session} {_describe_outcome(message, awaited)}"
     expected = _ACCEPTED_MESSAGE_RULE if awaited.has_all_answers else expected_answer(trial, message)
-    failure_report = describe_violation(trial, what, [message], expected=expected, until=awaited.until)
-    if message.is_rejected:
-        yield failure_report
+    stall = _observe_stall(trial, awaited)
+    if message.is_rejected:  # the answer itself is wrong, so the messages between the nodes would only distract
+        yield describe_violation(trial, what, [message], expected=expected, stall=replace(stall, nodes=(), log=None))
         return
+    failure_report = describe_violation(trial, what, [message], expected=expected, stall=stall)
     if describe_failure(trial.outputs, ()):
         yield replace(failure_report, hint=trial.hint)
-        return
-    hint = trial.hint or named.WAITING_HINTS[awaited.proves]
-    yield replace(failure_report, hint=f"{hint} If the nodes only need more time, use --timeout.")
+    elif awaited.proves == named.ANSWERED and not trial.hint and stall.hint:
+        yield replace(failure_report, hint=stall.hint, suggests_deadlock=stall.is_silent)
+    else:
+        hint = trial.hint or named.WAITING_HINTS[awaited.proves]
+        yield replace(failure_report, hint=hint if stall.is_silent else f"{hint} {MORE_TIME_HINT}")
+
+
+def _late_messages(trial: Trial, awaited: PhaseOutcome) -> list[TrialMessage]:
+    return [message for message in trial.messages if (message.session, message.seq) in awaited.late]
+
+
+def _observe_stall(trial: Trial, awaited: PhaseOutcome) -> Stall:
+    """Return what was seen while the clients of a phase waited in vain."""
+    late = _late_messages(trial, awaited)
+    if awaited.has_all_answers:
+        nodes = {message.answerer for message in late if message.answerer is not None}
+    else:
+        nodes = {node for message in late if not message.is_rejected for node in message.awaited_nodes}
+    return Stall(nodes, trial.origin, awaited.until, awaited.patience, trial.peer_log, has_answers=awaited.has_all_answers)
 
 
 def _is_loss(trial: Trial, awaited: PhaseOutcome) -> bool:
@@ -196,46 +221,57 @@ def _verdicts(trial: Trial, promise: str) -> Iterator[Verdict]:
 # --- exercised ---
 
 
-def _is_exercised(trial: Trial, promise: str) -> bool:
-    """Return whether the run could have broken the promise."""
-    if trial.no_effect:
-        return False
-    if promise == named.PREFIX:
-        return trial.changes_seen > 1
-    if promise == named.ONE_WRITER and trial.sections:
-        return not explain_missing_sections(trial)
-    if promise in named.RULES:  # `verify` had enough evidence for the promise's first rule, and something to check
-        verdict = next(_verdicts(trial, promise), None)
-        return verdict is not None and verdict.status is Status.PASS and _could_have_failed(trial, promise)
-    if promise == named.MINORITY and trial.peer_messages == 0:
-        return False  # nodes that never talk do not notice that one of them has failed
-    if promise == named.MINORITY and trial.splits and not find_overlaps(trial.sections):
-        return False  # the partition may not have separated them
-    if promise in (named.MINORITY, named.RECOVERY) and not any(fault.had_effect for fault in trial.faults):
-        return False
-    return any(awaited.proves == promise and awaited.messages for awaited in trial.phase_outcomes)
-
-
 def _explain_not_exercised(trial: Trial, promise: str) -> str:
-    if promise == named.ONE_WRITER and trial.peer_messages is not None:
-        return explain_missing_sections(trial)
+    """Say why the run could not have broken the promise; "" if it could."""
+    if trial.problem:
+        return "the nodes did not start"
+    if trial.no_effect:
+        return trial.no_effect
+    if promise == named.ONE_WRITER and (trial.sections or trial.peer_messages is not None):
+        reason = explain_untested_exclusion(trial)
+        # Custom nodes that print a vote log need no sections: `verify` checks their permissions.
+        return reason if trial.sections or _explain_unchecked_rule(trial, promise) else ""
     if promise == named.NO_DUPLICATE and trial.protocol == "text":
-        return _TEXT_PROTOCOL_REASON
+        return TEXT_PROTOCOL_REASON
     if promise == named.MINORITY and trial.peer_messages == 0:
-        return "the nodes never talked"
+        return "the nodes never talked"  # so they do not notice that one of them has failed
+    if promise in named.RULES:
+        reason = _explain_unchecked_rule(trial, promise)
+    elif promise == named.PREFIX:
+        reason = "" if trial.changes_seen > 1 else "the file changed at most once"
+    else:
+        reason = _explain_untested_phase(trial, promise)
+    return NO_PROGRESS_REASON if reason and trial.is_stuck else reason
+
+
+def _explain_untested_phase(trial: Trial, promise: str) -> str:
+    """Say why the answers in no phase show that the promise is kept; "" if those in one do."""
+    if promise == named.MINORITY and trial.splits and not find_overlaps(trial.sections):
+        return "both sides of a partition kept writing, so it may not have separated the nodes"
+    if promise in (named.MINORITY, named.RECOVERY) and not any(fault.had_effect for fault in trial.faults):
+        return "no fault had an effect"
+    if not any(awaited.proves == promise and awaited.messages for awaited in trial.phase_outcomes):
+        return "no message was sent that could show it"
     return ""
 
 
-def _could_have_failed(trial: Trial, promise: str) -> bool:
+def _explain_unchecked_rule(trial: Trial, promise: str) -> str:
+    """Say why `verify` had nothing to check for the first rule of the promise, or too little evidence; "" if it had both."""
     answers = [(message.session, message.answered) for message in trial.messages if message.answered is not None]
-    match promise:
-        case named.NO_DUPLICATE:
-            return trial.protocol == "json" and any(len(message.sent) - len(message.replies) > 1 for message in trial.messages)
-        case named.REAL_TIME:  # a client sent a message after another client had got an answer
-            for session, answered_at in answers:
-                if any(answered_at < message.began and session != message.session for message in trial.messages):
-                    return True
-            return False
-        case named.ORDER | named.ONE_WRITER:
-            return len({session for session, _ in answers}) > 1
-    return bool(answers)
+    if not answers and promise != named.NO_DUPLICATE:
+        return "no message was acknowledged"
+    if promise == named.NO_DUPLICATE and all(len(message.sent) - len(message.replies) <= 1 for message in trial.messages):
+        return "no client had to send a message twice"
+    if promise in (named.ORDER, named.ONE_WRITER) and len({session for session, _ in answers}) < 2:
+        return "only one client got an answer"
+    if promise == named.REAL_TIME and not any(_has_sent_after(trial, session, moment) for session, moment in answers):
+        return "no client sent a message after another one had got its answer"
+    verdict = next(_verdicts(trial, promise), None)
+    if verdict is None or verdict.status is not Status.PASS:
+        return "`verify` had too little evidence for it"
+    return ""
+
+
+def _has_sent_after(trial: Trial, session: str, moment: int) -> bool:
+    """Return whether a client other than `session` began a message after this moment."""
+    return any(moment < message.began and session != message.session for message in trial.messages)

@@ -203,7 +203,8 @@ def _play_once(setup: GradeSetup, name: str, seed: int, stop: Event, runs: RunSt
         trial = TrialPlayer(setup, name, seed, trial_cluster, stop).play()
         findings = judge_trial(trial)
         if any(finding.counterexample for finding in findings):  # only then is it worth reading the logs once more
-            findings = judge_trial(replace(trial, printed=trial_cluster.read_printed_lines()))
+            peer_log = trial_cluster.read_peer_log() if trial.is_stuck and not trial.problem else None
+            findings = judge_trial(replace(trial, printed=trial_cluster.read_printed_lines(), peer_log=peer_log))
         played = ScenarioResult(
             scenario=name,
             seed=seed,

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from string import Template
 
+from votesync_cli.lab.grade import promises as named
 from votesync_cli.lab.grade.promises import ANSWERED, CLOCKS, MINORITY, RECOVERY
 from votesync_cli.lab.grade.setup import GradeSetup
 
@@ -37,6 +38,17 @@ class Phase:
     def has_faults(self) -> bool:
         """Whether it injects or ends any fault."""
         return bool(self.faults or self.script)
+
+    @property
+    def promises(self) -> set[str]:
+        """The promises that it can exercise."""
+        promises = {named.NO_LOSS, named.NO_INVENTION, named.PREFIX, self.proves} - {""}
+        if self.behavior != "alone":
+            promises |= {named.ORDER, named.REAL_TIME, named.ONE_WRITER}
+        interrupts_clients = self.script or (self.faults and not self.faults_first)
+        if interrupts_clients or self.behavior in ("again", "twins"):
+            promises.add(named.NO_DUPLICATE)
+        return promises
 
 
 BEHAVIORS = {
@@ -66,6 +78,11 @@ class Scenario:
     seeds: int = 3
     needs_json: bool = False
     needs_links: bool = False
+
+    @property
+    def promises(self) -> tuple[str, ...]:
+        """The promises that it can exercise, in the order of `PROMISES`."""
+        return tuple(promise for promise in named.PROMISES if any(promise in phase.promises for phase in self.phases))
 
     def seeds_for(self, setup: GradeSetup) -> range:
         """Return the seeds to play. If a node is the victim, there is one for each node."""
@@ -223,6 +240,16 @@ SCENARIOS = {
         ),
     ),
 }
+
+
+def select_scenarios(level: str | None, scenario: str | None) -> list[str]:
+    """Return the names of the scenarios that `--only` and `--scenario` select."""
+    return [scenario] if scenario is not None else list(scenarios_up_to(level))
+
+
+def list_scenarios_testing(promise: str) -> list[str]:
+    """Return the names of the scenarios that can exercise a promise, the easiest first."""
+    return [name for name, scenario in SCENARIOS.items() if promise in scenario.promises]
 
 
 def scenarios_up_to(level: str | None) -> Iterator[str]:

@@ -12,6 +12,7 @@ from votesync_cli.evidence.votelog.activity import PrintedLine
 from votesync_cli.evidence.votelog.node_output import NodeOutput
 from votesync_cli.evidence.votelog.sections import CriticalSection
 from votesync_cli.lab.grade.setup import DEFAULT_NODES, Protocol
+from votesync_cli.lab.grade.stall import PeerLog
 from votesync_cli.verify.findings import locate_block
 from votesync_cli.verify.reader import BlockBatch, read_blocks
 from votesync_cli.verify.verdict import Place, Report
@@ -54,6 +55,7 @@ class TrialMessage:
     silences: list[Reply] = field(default_factory=list)
     is_rejected: bool = False  # it got an error that a retry cannot fix
     is_abandoned: bool = False  # it got no answer, and the protocol does not allow sending it again
+    awaited_nodes: set[int] = field(default_factory=set)  # they got it, and have not acknowledged it since
 
     @property
     def line(self) -> str:
@@ -150,6 +152,7 @@ class Trial:
     hint: str = ""
     outputs: Mapping[int, NodeOutput] = field(default_factory=dict)
     printed: tuple[PrintedLine, ...] = ()  # the output with its times, as far as they were recorded
+    peer_log: PeerLog | None = None  # None if it was not read, or the nodes have no links
     sections: tuple[CriticalSection, ...] = ()
     splits: tuple[SplitWriting, ...] = ()
     nodes: int = DEFAULT_NODES

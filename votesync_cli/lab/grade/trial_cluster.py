@@ -25,6 +25,7 @@ from votesync_cli.evidence.votelog.node_output import NodeOutput, excerpt_output
 from votesync_cli.evidence.votelog.sections import CriticalSection, read_sections
 from votesync_cli.lab.capacity import measure_process_memory
 from votesync_cli.lab.grade.setup import GradeSetup
+from votesync_cli.lab.grade.stall import PeerLog
 from votesync_cli.lab.grade.traffic import Traffic
 from votesync_cli.lab.testbed import TemporaryCluster
 from votesync_cli.progress import print_progress
@@ -118,7 +119,7 @@ class TrialCluster:
 
     def read_sections(self) -> tuple[CriticalSection, ...]:
         """Return the critical sections that the nodes have printed so far, on the clock of the clients."""
-        clock_offset = now_mono() - time.time_ns() // 1000
+        clock_offset = _measure_clock_offset()
         outputs = self.cluster.read_output()
         return tuple(section for node, parts in outputs for section in read_sections(node, parts, clock_offset))
 
@@ -143,9 +144,13 @@ class TrialCluster:
 
     def read_printed_lines(self) -> tuple[PrintedLine, ...]:
         """Return what custom nodes have printed, in the order of time, on the clock of the clients."""
-        clock_offset = now_mono() - time.time_ns() // 1000
+        clock_offset = _measure_clock_offset()
         lines = self.cluster.read_printed_lines() if self._has_links else []
         return tuple(sorted((line._replace(t=line.t + clock_offset) for line in lines), key=attrgetter("t")))
+
+    def read_peer_log(self) -> PeerLog | None:
+        """Return the messages between custom nodes, on the clock of the clients; None for votesync's own nodes."""
+        return PeerLog.parse(self.cluster.read_link_records(), _measure_clock_offset()) if self._has_links else None
 
     def unexpected_ports(self, node: int) -> list[int]:
         """Return the ports on which a local node listens besides PORT and CLUSTER_PORT."""
@@ -283,6 +288,11 @@ class TrialCluster:
                 _, hard_limit = resource.prlimit(pid, resource.RLIMIT_FSIZE)
                 resource.prlimit(pid, resource.RLIMIT_FSIZE, (size + free_bytes, hard_limit))
         return f"the disk is full {free_bytes} bytes past the end of the file"
+
+
+def _measure_clock_offset() -> int:
+    """Return the microseconds that turn a Unix time into a moment on the clock of the clients."""
+    return now_mono() - time.time_ns() // 1000
 
 
 def _list_process_tree(pid: int) -> list[int]:

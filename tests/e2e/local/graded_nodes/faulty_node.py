@@ -43,6 +43,8 @@ def coordinate(server):
                 # and the run would end with `minority` broken before the lock could split.
                 peer.settimeout(2)
             peer.recv(1)
+            if mistake("never-releases"):
+                threading.Event().wait()
 
 
 def ask(host, port, timeout=None):

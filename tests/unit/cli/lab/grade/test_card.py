@@ -202,3 +202,29 @@ def test_a_level_includes_those_below_it():
     calm, rough, cruel = (list(scenarios_up_to(level)) for level in LEVELS)
     assert len(calm) < len(rough) < len(cruel) == len(SCENARIOS)
     assert list(scenarios_up_to(None)) == cruel
+
+
+def idle_run(scenario, reason):
+    return ScenarioResult(scenario, 1, tuple(PromiseGrade(promise, Grade.NOT_EXERCISED, reason=reason) for promise in PROMISES))
+
+
+@pytest.mark.parametrize(
+    ("card", "reason"),
+    [
+        (ScoreCard(GradeSetup("node"), (idle_run("one-client", "other"),)), "needs another scenario: retry, twins and "),
+        (ScoreCard(GradeSetup("node", protocol="text"), (idle_run("one-client", "other"),)), "the text protocol"),
+        (ScoreCard(GradeSetup("node"), (), runs_left=3), "grading was stopped"),
+        (ScoreCard(GradeSetup("node"), (*[idle_run("clocks", "other")] * 3, idle_run("retry", "its own"))), "its own"),
+        (
+            ScoreCard(GradeSetup("node"), (replace(played("retry", 1), has_line_faults=True).discount_line_faults(),)),
+            "the fault acted on single lines",
+        ),
+    ],
+)
+def test_every_output_says_why_a_promise_was_not_exercised(card, reason):
+    output = CardOutput(card)
+    rows = [row for row in output.to_json() if "grade" in row]
+    assert all(row["reason"] for row in rows)
+    assert next(row["reason"] for row in rows if "means" in row and row["promise"] == NO_DUPLICATE).startswith(reason)
+    assert reason in render_page_text(output.page)
+    assert all(skipped.text for skipped in Xml.fromstring(output.to_junit()).iter("skipped"))

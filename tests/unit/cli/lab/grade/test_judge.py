@@ -286,3 +286,31 @@ def test_an_overlap_or_a_cut_network_settles_the_doubt(tmp_path):
     assert one_writer(run, sections=(*HELD, CriticalSection(60, 70, 1)), splits=(SPLIT,)).grade is Grade.BROKEN
     stopped = replace(SPLIT, is_network_cut=True, has_stopped=True)
     assert one_writer(run, sections=SHORT, splits=(stopped,)).grade is Grade.KEPT
+
+
+def test_sections_of_nodes_that_never_talk_do_not_show_that_messages_keep_them_apart(tmp_path):
+    run = replace(make_trial(tmp_path, GOOD, FIRST, SECOND_ONE), sections=SHORT)
+    assert one_writer(run, peer_messages=4).grade is Grade.KEPT
+    silent = one_writer(run, peer_messages=0)
+    assert (silent.grade, silent.is_in_doubt) == (Grade.NOT_EXERCISED, False)
+    assert "not by a file lock" in silent.reason
+    stopped = replace(SPLIT, is_network_cut=True, has_stopped=True)
+    assert one_writer(run, peer_messages=0, splits=(stopped,)).grade is Grade.KEPT
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {},
+        {"problem": "node 0 exited"},
+        {"no_effect": "nothing was dropped"},
+        {"protocol": "text"},
+        {"peer_messages": 0},
+        {"messages": (), "changes_seen": 0},
+        {"report": None},
+        {"splits": (SPLIT,)},
+    ],
+)
+def test_whatever_is_not_exercised_has_a_reason_and_nothing_else_has(tmp_path, changes):
+    for finding in judge_trial(replace(make_trial(tmp_path, GOOD, FIRST, SECOND_ONE), **changes)):
+        assert bool(finding.reason) == (finding.grade is Grade.NOT_EXERCISED), finding

@@ -1,0 +1,58 @@
+"""Which promises each scenario can exercise, and the tables of docs/reference/grading.md that say so."""
+
+import os
+import re
+
+import pytest
+
+from tests.support.cli import ROOT
+from votesync_cli.lab.grade.promises import PROMISES
+from votesync_cli.lab.grade.scenarios import SCENARIOS, list_scenarios_testing, select_scenarios
+from votesync_cli.lab.grade.setup import GradeSetup
+
+PAGE = ROOT / "docs/reference/grading.md"
+GENERATED = re.compile(r"(<!-- generated from .*? -->\n)(.*?)(<!-- end of the generated tables -->)", re.DOTALL)
+
+
+def describe_needs(scenario):
+    needs = []
+    if not scenario.is_playable(GradeSetup("node", protocol="text")):
+        needs.append("JSON clients")
+    if not scenario.is_playable(GradeSetup()):
+        needs.append("a node of your own")
+    return f" Needs {' and '.join(needs)}." if needs else ""
+
+
+def format_tables():
+    lines = ["", "| scenario | level | what happens | promises that it tests |", "| --- | --- | --- | --- |"]
+    for name, scenario in SCENARIOS.items():
+        what = scenario.summary + describe_needs(scenario)
+        lines.append(f"| `{name}` | {scenario.level} | {what} | {', '.join(scenario.promises)} |")
+    lines += ["", "| promise | meaning | lowest level that tests it |", "| --- | --- | --- |"]
+    for promise, meaning in PROMISES.items():
+        lines.append(f"| `{promise}` | {meaning} | {SCENARIOS[list_scenarios_testing(promise)[0]].level} |")
+    return "\n".join([*lines, "", ""])
+
+
+def test_the_reference_has_every_scenario_with_its_level_and_promises():
+    if os.environ.get("UPDATE_SNAPSHOTS"):
+        PAGE.write_text(GENERATED.sub(lambda match: match[1] + format_tables() + match[3], PAGE.read_text("utf-8")), "utf-8")
+    assert GENERATED.search(PAGE.read_text("utf-8"))[2] == format_tables(), "run this test with UPDATE_SNAPSHOTS=1"
+
+
+@pytest.mark.parametrize(
+    ("level", "untested"), [("calm", {"no-duplicate", "minority", "clocks", "recovery"}), ("rough", set()), (None, set())]
+)
+def test_only_the_calm_level_leaves_promises_untested(level, untested):
+    tested = {promise for name in select_scenarios(level, None) for promise in SCENARIOS[name].promises}
+    assert set(PROMISES) - tested == untested
+
+
+def test_one_client_cannot_show_what_needs_two():
+    assert SCENARIOS["one-client"].promises == ("answered", "no-loss", "no-invention", "prefix")
+
+
+def test_duplicates_are_tested_where_clients_resend_or_a_fault_interrupts_them():
+    names = set(list_scenarios_testing("no-duplicate"))
+    assert {"retry", "twins", "dead-node", "old-entries"} <= names
+    assert names.isdisjoint({"clocks", "late-node", "equal-times"})

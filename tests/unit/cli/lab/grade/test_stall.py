@@ -1,0 +1,139 @@
+"""A run without progress is described by what was seen, and only a silence that nothing explains suggests a deadlock."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from tests.support.grade_builders import SECOND, make_trial, round_bytes, sent_message
+from votesync_cli.evidence.votelog.activity import PeerMessage
+from votesync_cli.evidence.votelog.node_output import NodeOutput
+from votesync_cli.evidence.votelog.sections import CriticalSection
+from votesync_cli.lab.grade.card import CONTRACT, ScenarioResult, ScoreCard
+from votesync_cli.lab.grade.card_output import CardOutput
+from votesync_cli.lab.grade.contract_rules import Exchange, judge_exchange, judge_missing_block
+from votesync_cli.lab.grade.judge import Grade, PromiseGrade, judge_trial
+from votesync_cli.lab.grade.promises import PROMISES
+from votesync_cli.lab.grade.setup import GradeSetup
+from votesync_cli.lab.grade.stall import MAX_MESSAGES, PeerLog, Stall
+from votesync_cli.lab.grade.trial import PhaseOutcome
+
+
+def peer_message(seconds, source, target, kind, fate=""):
+    moment = int(seconds * SECOND)
+    return PeerMessage(moment, moment, source, target, kind, f"{kind} 1", 9, fate)
+
+
+REQUESTS = (peer_message(0.1, 0, 1, "request"), peer_message(0.2, 1, 0, "request"))
+HEARTBEATS = tuple(peer_message(tenth / 10, 0, 1, "ping") for tenth in range(3, 100))
+STALL = Stall({0, 1}, 0, 10 * SECOND, 10.0, PeerLog(REQUESTS))
+
+
+def stalled_trial(directory, proves="answered", **changes):
+    messages = [replace(sent_message(f"c{node}", 1, 0.0, node=node), awaited_nodes={node}) for node in (0, 1)]
+    awaited = PhaseOutcome(proves, 2, 10 * SECOND, 10.0, (("c0", 1), ("c1", 1)))
+    trial = replace(make_trial(directory, b"", *messages), phase_outcomes=(awaited,), peer_log=STALL.log, peer_messages=2)
+    return replace(trial, changes_seen=0, **changes)
+
+
+def judge(trial, promise="answered"):
+    return next(finding for finding in judge_trial(trial) if finding.promise == promise)
+
+
+def text_of(failure_report):
+    return "\n".join(f"{kind}: {text}" for kind, text in failure_report.lines)
+
+
+def test_a_deadlock_is_shown_with_the_last_messages_the_silence_and_the_waiting_nodes(tmp_path):
+    too_late = peer_message(10.5, 0, 1, "sent when the clients had left")
+    shown = judge(stalled_trial(tmp_path, peer_log=PeerLog((*REQUESTS, too_late)))).counterexample
+    assert text_of(shown).splitlines()[1:5] == [
+        "message: 0.10 s  node 0 to node 1: request 1",
+        "message: 0.20 s  node 1 to node 0: request 1",
+        "silence: 0.20 s  from here on, the nodes sent each other nothing for 9.8 s",
+        "waiting: 10.00 s  nodes 0 and 1 each have an unanswered client",
+    ]
+    assert shown.suggests_deadlock
+    assert "looks like a deadlock" in shown.hint
+    assert "use --timeout" not in shown.hint
+
+
+@pytest.mark.parametrize(
+    ("changes", "seen"),
+    [
+        ({"peer_log": PeerLog((*REQUESTS, *HEARTBEATS))}, "did not fall silent"),
+        ({"peer_log": PeerLog(REQUESTS, is_complete=False)}, "the last ones are unknown"),
+        ({"peer_log": PeerLog()}, "no message has passed"),
+        ({"peer_log": None}, "an unanswered client"),
+        ({"proves": "minority"}, "nothing for 9.8 s"),
+        ({"hint": "The links dropped 1."}, "nothing for 9.8 s"),
+        ({"outputs": {1: NodeOutput(("KeyError: 'x'",), 1)}}, "nothing for 9.8 s"),
+    ],
+)
+def test_no_deadlock_is_claimed_without_a_silence_or_if_something_else_explains_it(tmp_path, changes, seen):
+    shown = judge(stalled_trial(tmp_path, **changes), changes.get("proves", "answered")).counterexample
+    assert seen in text_of(shown)
+    assert "nodes 0 and 1 each have an unanswered client" in text_of(shown)
+    assert (shown.suggests_deadlock, "deadlock" in shown.hint) == (False, False)
+
+
+def test_heartbeats_do_not_displace_the_other_messages():
+    steps = replace(STALL, log=PeerLog((*REQUESTS, *HEARTBEATS))).list_steps()
+    assert [step.text.partition(": ")[2] for step in steps if step.kind == "message"] == ["request 1", "request 1", "ping 1"]
+
+
+def test_quoted_messages_are_few_short_and_harmless_to_a_terminal():
+    wild = peer_message(0.5, 0, 1, "\x1b[2J\n" + "x" * 900, "dropped")
+    *_, last = quoted = [step.text for step in replace(STALL, log=PeerLog((wild,) * 50)).list_steps() if step.kind == "message"]
+    assert len(quoted) == MAX_MESSAGES
+    assert last == "node 0 to node 1 (dropped): \\x1b[2J\\n" + "x" * 75 + "…"
+
+
+def test_the_log_is_incomplete_only_if_its_end_was_left_out():
+    fields = {"message": 1, "from": 0, "to": 1, "sent": 7, "arrives": [7], "size": 2, "text": "ok"}
+    message = json.dumps({"ts": 5.5, "mono": 7, **fields}, separators=(",", ":"))
+    gap = '{"ts":6.5,"mono":9,"unrecorded":3}'
+    log = PeerLog.parse([gap, "something else", message], clock_offset=-SECOND)
+    assert ([(item.t, item.content) for item in log.messages], log.is_complete) == ([(4_500_000, "ok")], True)
+    assert not PeerLog.parse([message, gap]).is_complete
+
+
+@pytest.mark.parametrize("sections", [(), (CriticalSection(10, 20, 0),)])
+def test_nodes_that_never_got_to_enter_are_not_told_to_print_enter(tmp_path, sections):
+    assert "stopped making progress" in judge(stalled_trial(tmp_path, sections=sections), "one-writer").reason
+
+
+def test_nodes_that_wrote_without_entering_are_told_to_print_enter(tmp_path):
+    blocks = make_trial(tmp_path, round_bytes(sent_message("c0", 1, 0.0))).blocks
+    assert "needs ENTER" in judge(stalled_trial(tmp_path, blocks=blocks), "one-writer").reason
+
+
+def test_nodes_that_answer_first_and_then_deadlock_are_shown_in_the_same_way(tmp_path):
+    messages = [sent_message(f"c{node}", 1, 0.0, 0.01, node=node) for node in (0, 1)]
+    awaited = PhaseOutcome("answered", 2, 10 * SECOND, 10.0, (("c0", 1), ("c1", 1)), has_all_answers=True)
+    trial = replace(make_trial(tmp_path, b"", *messages), phase_outcomes=(awaited,), peer_log=STALL.log)
+    shown = judge(trial, "no-loss").counterexample
+    assert "nodes 0 and 1 each have acknowledged a message that is not in the file" in text_of(shown)
+    assert shown.suggests_deadlock
+
+
+def test_the_card_notes_a_possible_deadlock(tmp_path):
+    runs = [ScenarioResult("equal-times", seed, judge_trial(stalled_trial(tmp_path))) for seed in (1, 2)]
+    (note,) = ScoreCard(GradeSetup("node"), tuple(runs)).all_notes
+    assert note.startswith("Possible deadlock in equal-times:")
+
+
+def test_a_deadlock_in_the_check_of_the_contract_is_called_one():
+    shown = judge_exchange(Exchange(0, "`append`", b"{}\n", {"ok": True}), {0: NodeOutput()}, "", STALL).failure_report
+    assert "node 1 to node 0: request 1" in text_of(shown)
+    findings = [PromiseGrade(promise, Grade.NOT_EXERCISED) for promise in PROMISES if promise != "answered"]
+    run = ScenarioResult(CONTRACT, 1, (PromiseGrade("answered", Grade.BROKEN, shown), *findings))
+    assert "seems to deadlock" in CardOutput(ScoreCard(GradeSetup("node"), (run,), (shown,))).sentence
+
+
+def test_a_message_that_is_never_written_behind_right_ones_is_lost_and_not_malformed():
+    file = round_bytes(sent_message("c0", 1, 0.0))
+    breach = judge_missing_block(sent_message("c1", 1, 0.0), 1, file, {}, replace(STALL, nodes={1}, has_answers=True))
+    assert breach.promise == "no-loss"
+    assert "deadlock" in breach.failure_report.hint
+    assert "node 1 has acknowledged a message that is not in the file" in text_of(breach.failure_report)
