@@ -1,8 +1,8 @@
 """Grade a folder of submissions, one subfolder per student, into a CSV file, and a report and Gradescope's JSON for each.
 
-    python grade_submissions.py submissions results --command "python node.py" --require one-writer,no-loss --jobs 4
+    python grade_submissions.py submissions results --command "python node.py" --require answered,no-loss,one-writer --only calm
 
-Other options go to `votesync grade`, such as `--only rough`. See docs/guides/teaching.md.
+Other options go to `votesync grade`, as `--only` does. docs/guides/teaching.md has sets of options for two assignments.
 """
 
 import argparse
@@ -18,9 +18,10 @@ from pathlib import Path
 from typing import Any
 
 from votesync_cli.lab.grade.promises import PROMISES, REPORT_ORDER
+from votesync_cli.lab.grade.scenarios import LEVELS, SCENARIOS, list_scenarios_testing, select_scenarios
 
 CLEANUP_SECONDS = 120  # for `grade` to remove its clusters and print its results after the time limit
-COLUMNS = ("student", "outcome", "runs", "runs_left", *PROMISES, "missing", "notes")
+COLUMNS = ("student", "outcome", "runs", "runs_left", *PROMISES, "missing", "notes", "score")
 QUOTED_LINES = 5  # of the error message of `grade`
 # `grade` gives up root itself, and not through `su`. Linux then keeps the nodes, although they have the same user, from its
 # memory and from its output.
@@ -134,15 +135,15 @@ def decide_outcome(summary: Row, required_grades: list[str]) -> str:
     return "not exercised" if "not exercised" in required_grades else "passes"
 
 
-def build_gradescope_results(rows: list[Row], required: list[str], verdict: str) -> Row:
-    """Return Gradescope's results.json: a point for the contract, and one for each required promise that is kept.
+def build_gradescope_results(rows: list[Row], counted: list[str], verdict: str) -> Row:
+    """Return Gradescope's results.json: a point for the contract, and one for each of the `counted` promises that is kept.
 
-    Without required promises, all count. An unfinished grading gives no points: the missing runs might break any promise.
+    An unfinished grading gives no points: the missing runs might break any promise.
     """
     summary = rows[-1]
     checks = [("The node keeps the contract", not summary["contract"], format_breaches(summary))]
     for promise in rows:
-        if "means" in promise and (promise["promise"] in required or not required):
+        if "means" in promise and promise["promise"] in counted:
             grade = ": ".join(filter(None, [promise["grade"], promise.get("reason")]))
             details = [grade, *format_counterexample(rows, promise)]
             checks.append((promise["means"], promise["grade"] == "kept", details))
@@ -153,6 +154,39 @@ def build_gradescope_results(rows: list[Row], required: list[str], verdict: str)
         tests.append({"name": name, **score, "output": "\n".join(details).strip()})
     output = "\n".join(filter(None, [summary["sentence"], verdict, *summary["notes"]]))
     return {"output": output, "output_format": "text", "test_output_format": "text", "tests": tests}
+
+
+def list_testable_promises(arguments: list[str]) -> list[str]:
+    """Return the promises that `grade` can exercise with these arguments; all, if it is going to refuse its arguments."""
+    parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
+    for option in "--only", "--scenario", "--engine":
+        parser.add_argument(option)
+    options, _ = parser.parse_known_args(arguments[1:])
+    if options.only not in (None, *LEVELS) or options.scenario not in (None, *SCENARIOS):
+        return list(PROMISES)
+    names = select_scenarios(options.only, options.scenario)
+    if options.engine == "docker":
+        names = [name for name in names if name != "full-disk"]  # the disk of a container cannot be filled
+    return [promise for promise in PROMISES if any(promise in SCENARIOS[name].promises for name in names)]
+
+
+def list_counted_promises(grades: dict[str, str], arguments: list[str]) -> list[str]:
+    """Return the promises that are worth a point if none is required: those that could be exercised, and any broken one."""
+    testable = list_testable_promises(arguments)
+    return [promise for promise, grade in grades.items() if promise in testable or grade == "broken"]
+
+
+def explain_untestable(required: list[str], arguments: list[str]) -> str:
+    """Name the required promises that no selected scenario can exercise, with the scenarios that can; "" if there is none."""
+    testable = list_testable_promises(arguments)
+    lines = []
+    for promise in required:
+        if promise not in testable:
+            names = list_scenarios_testing(promise)
+            lines.append(f"No selected scenario can exercise {promise}, so every student would lose its point.")
+            lines.append(f"Take it out of --require, or play one of these scenarios: {', '.join(names)}.")
+            lines.append(f"--only {SCENARIOS[names[0]].level} includes {names[0]}.")
+    return "\n".join(lines)
 
 
 def write_results(result: Path, content: Row) -> None:
@@ -196,7 +230,7 @@ def find_program(submission: Path, command: str) -> Path:
 def grade_student(
     submission: Path, result: Path, arguments: list[str], minutes: float, required: list[str], user: str | None
 ) -> Row:
-    """Write a student's reports, and return the row of the table."""
+    """Write a student's reports, and return the row of the table. `arguments` are those of `votesync grade`."""
     result.mkdir(parents=True, exist_ok=True)
     (result / "report.txt").unlink(missing_ok=True)
     write_not_graded(result, "the grading was stopped before it had a result, for example by a limit on time or memory.")
@@ -217,8 +251,11 @@ def grade_student(
     grades = {row["promise"]: row["grade"] for row in rows if "means" in row}
     outcome = decide_outcome(summary, [grades[promise] for promise in required])
     verdict = f"The assignment requires {', '.join(required)}. Outcome: {outcome}." if required else ""
+    results = build_gradescope_results(rows, required or list_counted_promises(grades, arguments), verdict)
+    score = sum(test["score"] for test in results["tests"])
+    verdict = f"{verdict} Score: {score} of {len(results['tests'])}.".strip()
     (result / "report.txt").write_text(format_report(rows, verdict), "utf-8")
-    write_results(result, build_gradescope_results(rows, required, verdict))
+    write_results(result, results)
     return {
         "student": student,
         "outcome": outcome,
@@ -227,6 +264,7 @@ def grade_student(
         **grades,
         "missing": " ".join(promise for promise in required if grades[promise] != "kept"),
         "notes": " ".join(summary["notes"]),
+        "score": score,
     }
 
 
@@ -252,6 +290,10 @@ def main() -> int:
     options, others = parser.parse_known_args()
     if options.jobs < 1:
         parser.error("--jobs has to be at least 1.")
+    arguments = [options.command, "--engine", options.engine, *others]
+    required = list(dict.fromkeys(options.require))
+    if problem := explain_untestable(required, arguments):
+        parser.exit(2, f"{problem}\n")
     results = options.results.resolve()
     folders = []
     for path in sorted(options.submissions.resolve().glob("*")):
@@ -261,8 +303,6 @@ def main() -> int:
             print(f"{path.name}: left out, since it is not a student's folder")
     if not folders:
         parser.error(f"{options.submissions} has no subfolders. Unpack each submission into a folder of its own.")
-    arguments = [options.command, "--engine", options.engine, *others]
-    required = list(dict.fromkeys(options.require))
     table: dict[Path, Row] = {}
     pool = ThreadPoolExecutor(options.jobs)
     try:

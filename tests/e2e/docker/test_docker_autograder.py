@@ -17,7 +17,7 @@ python3 -m venv --without-pip /opt/votesync
 printf '/code\\n/packages\\n' >"$(echo /opt/votesync/lib/*/site-packages)/mounted.pth"
 mkdir -p /autograder/source /autograder/results
 cp /code/examples/grade_submissions.py /autograder/source
-sed 's/--seed 1/& --scenario all-at-once/' /code/examples/gradescope/run_autograder >/autograder/run_autograder
+sed 's/--only calm/--scenario all-at-once --seed 1/' /code/examples/gradescope/run_autograder >/autograder/run_autograder
 bash /autograder/run_autograder >&2
 /opt/votesync/bin/python -c 'from votesync_cli.lab.capacity import *; print(list(measure_capacity()))'
 cat /autograder/results/results.json
@@ -49,4 +49,4 @@ def test_a_correct_node_gets_all_points_and_cannot_write_them(tmp_path, base_ima
     processors, memory = json.loads(capacity)
     assert processors == 0.5
     assert 600 << 20 < memory < 768 << 20
-    assert [test["score"] for test in json.loads(results).get("tests", ())] == [1, 1, 1], results
+    assert [test["score"] for test in json.loads(results).get("tests", ())] == [1, 1, 1, 1], results

@@ -74,7 +74,7 @@ def test_students_are_graded_at_once_by_the_required_promises(tmp_path):
     assert [(name, row["outcome"], row["missing"]) for name, row in rows.items()] == [
         ("al", "passes", ""),
         ("bo", "not exercised", "one-writer"),
-        ("cy", "passes", ""),
+        ("cy", "not exercised", "one-writer"),
     ]
     assert rows["al"]["minority"] == "broken"
     assert ["never exchanged a message" in row["notes"] for row in rows.values()] == [False, False, True]
@@ -105,6 +105,41 @@ def test_only_a_required_promise_that_is_kept_in_a_whole_grading_passes(changes,
 def test_a_mistyped_promise_is_refused_before_anybody_is_graded(tmp_path):
     done = subprocess.run([sys.executable, SCRIPT, "a", "b", "--require", "one-writter"], cwd=tmp_path, capture_output=True)
     assert (done.returncode, b"one-writer" in done.stderr) == (2, True)
+
+
+def test_a_promise_that_no_selected_scenario_tests_is_refused_before_anybody_is_graded(tmp_path):
+    submit(tmp_path, "al", "raft.py")
+    command = [sys.executable, SCRIPT, "submissions", "results", "--require", "no-loss,no-duplicate", "--only", "calm"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+    assert (done.returncode, (tmp_path / "results").exists()) == (2, False)
+    for part in "can exercise no-duplicate", "retry, twins", "--only rough includes retry":
+        assert part in done.stderr
+    assert "no-loss" not in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("promise", "options", "is_refused"),
+    [
+        ("minority", "", False),
+        ("minority", "--only rough", False),
+        ("minority", "--only=calm", True),
+        ("minority", "--only calm --scenario dead-node", False),
+        ("answered", "--scenario dead-node --seed 1", True),
+        ("one-writer", "--scenario one-client", True),
+        ("recovery", "--engine local --scenario full-disk", False),
+        ("recovery", "--engine docker --scenario full-disk", True),
+        ("minority", "--scenario dead-nod", False),  # `grade` refuses it, and suggests the right name
+    ],
+)
+def test_the_options_of_grade_decide_which_promises_can_be_required(promise, options, is_refused):
+    explain_untestable = runpy.run_path(str(SCRIPT))["explain_untestable"]
+    assert bool(explain_untestable([promise], ["python node.py", *options.split()])) == is_refused
+
+
+def test_without_required_promises_only_those_count_that_are_tested_or_broken():
+    grades = {"no-loss": "kept", "one-writer": "not exercised", "no-duplicate": "broken", "minority": "not exercised"}
+    counted = runpy.run_path(str(SCRIPT))["list_counted_promises"](grades, ["python node.py", "--only", "calm"])
+    assert counted == ["no-loss", "one-writer", "no-duplicate"]
 
 
 def read_reason(directory):
