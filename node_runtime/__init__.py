@@ -21,4 +21,4 @@ and `supervisor` are the other programs in the node's image.
 
 from __future__ import annotations
 
-__version__ = "0.7.0"
+__version__ = "0.8.0"

@@ -55,7 +55,7 @@ class Version:
     def run_python(self, *words):
         environment = {name: value for name, value in os.environ.items() if not name.startswith(("VOTESYNC_", "COMPOSE_"))}
         environment["PYTHONPATH"] = str(self.code)
-        command = [sys.executable, *words]
+        command = [sys.executable, "-P", *words]  # without -P, a standalone project's `node_runtime` would be imported
         return subprocess.run(command, cwd=self.project, env=environment, capture_output=True, text=True, check=False)
 
     def read_output(self, *words):
@@ -251,7 +251,26 @@ def play_text_logs(version):
     version.pack_project()
 
 
-PLAYS = (play_compacted, play_defaults, play_recovered, play_secured, play_foreign, play_text_logs)
+def play_standalone(version):
+    """A project with its own source, in which a fault was replaced by another one of its kind."""
+    version.enter("standalone")
+    version.run_each("""
+        generate --standalone --nodes 3 --clients 2 --messages 5 --faults --json
+        up --build --engine local --json
+        wait --timeout 90 --json
+        fault partition 0/1,2 --json
+        fault partition 0,1/2 --json
+        fault heal --json
+        send --node leader 'through the leader' --json
+        tail --no-follow -n all --json
+        verify --json
+        down --json
+        runs pack -o ../standalone-run.tar.gz --json
+    """)
+    version.pack_project()
+
+
+PLAYS = (play_compacted, play_defaults, play_recovered, play_secured, play_foreign, play_text_logs, play_standalone)
 
 
 def record_conversations(version):

@@ -17,11 +17,15 @@ RUNS += ["c070be3/compacted-run", "c070be3/defaults-run", "c070be3/recovered-run
 RUNS += ["1bf6994/compacted-run", "1bf6994/defaults-run", "1bf6994/recovered-run", "1bf6994/foreign", "1bf6994/secured"]
 RUNS += ["ea60145/compacted-run", "ea60145/defaults-run", "ea60145/recovered-run", "ea60145/foreign", "ea60145/secured"]
 RUNS += ["ea60145/text-logs-run"]
+RUNS += ["5b816d0/compacted-run", "5b816d0/defaults-run", "5b816d0/recovered-run", "5b816d0/foreign", "5b816d0/secured"]
+RUNS += ["5b816d0/text-logs-run", "5b816d0/standalone-run"]
 NEED_HISTORIES = ("session-order", "no-loss", "no-duplicate", "real-time")
 KILLED = ["1274c96/killed", "549f58a/copies", "229abfe/compacted", "ee370d4/compacted", "c070be3/compacted"]  # all at once
-KILLED += ["1bf6994/compacted", "ea60145/compacted"]
+KILLED += ["1bf6994/compacted", "ea60145/compacted", "5b816d0/compacted"]
 REMOVED = ["1274c96/turns", "549f58a/members", "229abfe/defaults", "ee370d4/defaults", "c070be3/defaults"]  # with `down`
 REMOVED += ["ee370d4/recovered", "c070be3/recovered", "1bf6994/defaults", "ea60145/defaults", "ea60145/recovered"]
+REMOVED += ["5b816d0/defaults", "5b816d0/recovered", "5b816d0/text-logs"]
+QUICK = ["1bf6994/recovered", "ea60145/text-logs", "5b816d0/standalone"]  # removed too, and tested for every change
 
 
 @pytest.mark.parametrize("name", RUNS)
@@ -43,7 +47,7 @@ def test_a_recorded_run_is_verified_explained_drawn_and_reported(name, tmp_path)
 
 @pytest.mark.parametrize(
     "name",
-    [*KILLED, "1bf6994/recovered", "ea60145/text-logs", *(pytest.param(name, marks=pytest.mark.long) for name in REMOVED)],
+    [*KILLED, *QUICK, *(pytest.param(name, marks=pytest.mark.long) for name in REMOVED)],
 )
 def test_a_stored_project_goes_on(name, tmp_path):
     directory = unpack(name, tmp_path)
