@@ -1,4 +1,4 @@
-# Written by votesync, digest 7b1e867824cddc03. Edit it as you like: `votesync up` and `docker compose up` run what it says.
+# Written by votesync, digest bc10f10f1a859515. Edit it as you like: `votesync up` and `docker compose up` run what it says.
 # Nodes vote on the order of the messages; clients send them; the result is shared_data/output.txt.
 # More variables of a node: ELECTION_MIN_MS, ELECTION_MAX_MS, HEARTBEAT_MS, TURN_TIMEOUT_MS, ACK_TIMEOUT_MS,
 # ROUNDS_IN_FLIGHT, ROUND_MESSAGES, QUEUE_MESSAGES, SEGMENT_BYTES, CHECKPOINT_BYTES, FAULTS, SEED.
@@ -31,13 +31,14 @@ x-logging: &logging
     max-size: "100m"
     max-file: "5"
 
-# Only the first service builds the image, since parallel builds of one tag can fail. The others depend on it.
+# Every service has the same build, but a tag of its own, because parallel builds of one tag can fail.
 x-build: &build
   context: .
   args:
     BASE_IMAGE: "${VOTESYNC_BASE_IMAGE:-python:3.12-slim}"
 
 x-service: &service
+  build: *build
   image: "votesync-node:standalone-${COMPOSE_PROJECT_NAME:-votesync}"
   pull_policy: never
   # The image's entry point needs these capabilities and /setup/project to give the data directories to the owner of
@@ -56,7 +57,7 @@ x-node: &node
   <<: *service
   command: ["python", "-m", "node_runtime", "node"]
   healthcheck:
-    test: ["CMD", "python", "-S", "-m", "node_runtime", "ctl", "health"]
+    test: ["CMD", "python", "-m", "node_runtime", "ctl", "health"]
     # A check costs about 0.1 s of processor time, so each node of a large cluster is checked less often.
     interval: 5s
     timeout: 5s
@@ -93,7 +94,6 @@ x-client-environment: &client-environment
 services:
   cluster_sync_1:
     <<: *node
-    build: *build
     environment:
       <<: *node-environment
       ID: "0"
@@ -103,8 +103,7 @@ services:
 
   cluster_sync_2:
     <<: *node
-    depends_on:
-      cluster_sync_1: {condition: service_started}
+    image: "votesync-node:standalone-${COMPOSE_PROJECT_NAME:-votesync}.cluster_sync_2"
     environment:
       <<: *node-environment
       ID: "1"
@@ -114,8 +113,7 @@ services:
 
   cluster_sync_3:
     <<: *node
-    depends_on:
-      cluster_sync_1: {condition: service_started}
+    image: "votesync-node:standalone-${COMPOSE_PROJECT_NAME:-votesync}.cluster_sync_3"
     environment:
       <<: *node-environment
       ID: "2"
@@ -125,8 +123,7 @@ services:
 
   cluster_sync_4:
     <<: *node
-    depends_on:
-      cluster_sync_1: {condition: service_started}
+    image: "votesync-node:standalone-${COMPOSE_PROJECT_NAME:-votesync}.cluster_sync_4"
     environment:
       <<: *node-environment
       ID: "3"
@@ -136,8 +133,7 @@ services:
 
   cluster_sync_5:
     <<: *node
-    depends_on:
-      cluster_sync_1: {condition: service_started}
+    image: "votesync-node:standalone-${COMPOSE_PROJECT_NAME:-votesync}.cluster_sync_5"
     environment:
       <<: *node-environment
       ID: "4"
@@ -147,6 +143,7 @@ services:
 
   client_1:
     <<: *client
+    image: "votesync-node:standalone-${COMPOSE_PROJECT_NAME:-votesync}.client_1"
     environment:
       <<: *client-environment
       ID: "0"
@@ -155,6 +152,7 @@ services:
 
   client_2:
     <<: *client
+    image: "votesync-node:standalone-${COMPOSE_PROJECT_NAME:-votesync}.client_2"
     environment:
       <<: *client-environment
       ID: "1"
@@ -163,6 +161,7 @@ services:
 
   client_3:
     <<: *client
+    image: "votesync-node:standalone-${COMPOSE_PROJECT_NAME:-votesync}.client_3"
     environment:
       <<: *client-environment
       ID: "2"
@@ -171,6 +170,7 @@ services:
 
   client_4:
     <<: *client
+    image: "votesync-node:standalone-${COMPOSE_PROJECT_NAME:-votesync}.client_4"
     environment:
       <<: *client-environment
       ID: "3"
@@ -179,6 +179,7 @@ services:
 
   client_5:
     <<: *client
+    image: "votesync-node:standalone-${COMPOSE_PROJECT_NAME:-votesync}.client_5"
     environment:
       <<: *client-environment
       ID: "4"

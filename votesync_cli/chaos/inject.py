@@ -15,7 +15,7 @@ from node_runtime.protocol.fault_tracker import FaultTracker, list_faults
 from node_runtime.protocol.faults import FaultRule, join_ids
 from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.chaos.fault_parser import FAULT_KINDS, TIMER_KINDS, Injection, Request, parse_fault
-from votesync_cli.cluster.deploy.plan import is_outdated
+from votesync_cli.cluster.deploy.recreation import Cause, find_recreation
 from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState
 from votesync_cli.cluster.engines.node_status import ask_node, no_response_reason, observe_nodes, query_node_statuses
 from votesync_cli.cluster.engines.polling import query_in_parallel
@@ -219,7 +219,10 @@ def read_stored_faults(project: ComposeProject, observed: Sequence[ServiceState]
     stored: dict[int, list[Mapping[str, Any]]] = {}
     for node in project.nodes:
         service = stopped.get(node.name)
-        if service is None or is_outdated(node, service):
+        if service is None:
+            continue
+        recreation = find_recreation(node, service)
+        if recreation is not None and recreation.cause is not Cause.UNKNOWN:
             continue
         for request in load_faults(f"{node.data_dir}/{FAULTS_FILE}", steady_ticks(), service.container):
             rule = FaultRule.parse({**request, "left_ms": request.get("for_ms")})

@@ -7,13 +7,12 @@ from typing import Annotated
 import typer
 
 from votesync_cli.advice import advise_for
-from votesync_cli.cluster.deploy.plan import plan
 from votesync_cli.cluster.engines.context import in_current_directory, open_engine, warn_of_project_above
 from votesync_cli.cluster.project.state import Intent, ProjectState
 from votesync_cli.commands.options import ClusterOptions, ForceOption, parse_timeout, starting_option
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import draft_compose_file
-from votesync_cli.operations.start import choose_intent, start_cluster
+from votesync_cli.operations.start import choose_intent, plan_start, start_cluster
 from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult, Said
@@ -60,15 +59,15 @@ def up(
     if cluster or force or fresh:
         global_options = in_current_directory(global_options)
     if dry_run:
-        project = draft_compose_file(global_options, cluster, force=force, fresh=fresh).project
+        draft = draft_compose_file(global_options, cluster, force=force, fresh=fresh)
+        project = draft.project
         with open_engine(global_options, project) as engine:
             diagnosis = diagnose_project(engine, project)
             if diagnosis.state is ProjectState.OTHER_ENGINE:  # the plan would be for the wrong engine
                 diagnosis.require(Intent.DISCARD)
             if diagnosis.prevents(choose_intent(engine, fresh=fresh, wait=wait)):
                 print_progress(f"note: `up` would refuse. {diagnosis}")
-            steps = plan(project, engine.observe(project), engine.describe_placement(project))
-            return describe_plan(project.name, engine.name, steps)
+            return describe_plan(project.name, engine.name, plan_start(engine, global_options, draft))
     warn_of_project_above(global_options)
     with show_steps(global_options), advise_for(global_options.project_flags):
         started = start_cluster(

@@ -34,7 +34,7 @@ from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
 from votesync_cli.cluster.project.spec import project_name
 from votesync_cli.commands.options import ClusterOptions
-from votesync_cli.errors import VotesyncError, check_range
+from votesync_cli.errors import UsageError, VotesyncError
 from votesync_cli.evidence.runs.evidence import EvidenceOverrides
 from votesync_cli.evidence.runs.locate import find_evidence_source
 from votesync_cli.global_options import GlobalOptions
@@ -67,7 +67,7 @@ Node = int | str
 __tracebackhide__ = True  # pytest shows the line of the test, not of this module
 PROGRESS = logging.getLogger("votesync")
 """The logger that gets, at the level INFO, the progress that the command line prints on stderr."""
-_MAX_ROUNDS = 10**12
+_MAX_ROUND_DIGITS = 12
 
 
 class _TerminalBuffer(io.StringIO):
@@ -97,6 +97,19 @@ class _OperationScope:
         if isinstance(error, VotesyncError):
             error.add_note(error.hint)
             raise error.with_traceback(None) from None  # the message explains the error, so hide the frames of votesync
+
+
+def _parse_last_rounds(last: object) -> int | None:
+    """Return the number of rounds that an argument of `Cluster.tail` asks for, or None for all.
+
+    Raises: UsageError.
+    """
+    text = str(int(last)) if isinstance(last, int | float) and last % 1 == 0 else str(last)
+    if text == "all":
+        return None
+    if not (text.isascii() and text.isdigit() and len(text) <= _MAX_ROUND_DIGITS):
+        raise UsageError(f"last cannot be {last!r}.", 'It must be a number of rounds, or "all".')
+    return int(text)
 
 
 class Cluster:
@@ -214,11 +227,14 @@ class Cluster:
             The acknowledgement of the first line.
 
         Raises:
+            TypeError: The text is not a `str`.
             UsageError: There is no such node.
             CommandFailed: No suitable node is running, a line is invalid, or a line was not acknowledged in time. In the last
                 case, the line may still be written.
             Interrupted: The user pressed Ctrl-C while the message was being sent.
         """
+        if not isinstance(text, str):
+            raise TypeError(f"The text of a message must be a str, not {type(text).__name__}.")
         name = None if node is None else str(node)
         with _OperationScope(self._global_options) as options:
             return send_text(options, text, name, failover=failover, timeout=timeout)
@@ -447,12 +463,10 @@ class Cluster:
             The text that `votesync tail --no-follow` prints on this terminal, without colors.
 
         Raises:
-            UsageError: The number of rounds is negative.
+            UsageError: `last` is neither a number of rounds nor `all`.
         """
-        rounds = None if last == "all" else int(last)
         with _OperationScope(self._global_options) as options, contextlib.redirect_stdout(_TerminalBuffer()) as printed:
-            check_range("last", rounds or 0, 0, _MAX_ROUNDS)
-            show_last_rounds(options, rounds)
+            show_last_rounds(options, _parse_last_rounds(last))
         return printed.getvalue()
 
     def verify(self) -> Report:

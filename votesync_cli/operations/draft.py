@@ -6,13 +6,14 @@ import contextlib
 import os
 import re
 import shutil
-from collections.abc import Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
 from node_runtime.file_system import find_relative_path
 from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.context import compose_file_path, compose_sources, read_project, resolve_project_name
 from votesync_cli.cluster.engines.docker.build_context import STANDALONE_IMAGE, find_shared_name, image_name, write_context
 from votesync_cli.cluster.project.compose.document import ComposeDocument
@@ -32,7 +33,7 @@ from votesync_cli.cluster.project.project_files import (
 )
 from votesync_cli.cluster.project.recovery import recorded_generation
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
-from votesync_cli.cluster.project.spec import MAX_CLUSTER_NAME, OPTIONS, ClusterSpec, build_spec, flag_of
+from votesync_cli.cluster.project.spec import MAX_CLUSTER_NAME, OPTIONS, SETTINGS, ClusterSpec, build_spec, flag_of
 from votesync_cli.cluster.project.unmet_options import find_unmet_options
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
 from votesync_cli.evidence.runs import store
@@ -66,6 +67,11 @@ class ComposeDraft:
     def needs_write(self) -> bool:
         """Whether the file has to be written."""
         return self.text != self.old_text
+
+    @property
+    def backup(self) -> Path:
+        """Where a file that the user wrote or edited is kept when it is replaced."""
+        return self.project.file.with_name(self.project.file.name + ".old")
 
 
 def draft_compose_file(
@@ -101,7 +107,7 @@ def draft_compose_file(
     text, project = _render_project(global_options, sources, spec, fresh=fresh)
     if old_text is not None and is_protected:
         if not is_edit_of(old_text, text):
-            raise _refuse_to_replace(", ".join(map(flag_of, sorted(options.keys() & OPTIONS))), sources.main, old_text)
+            raise _refuse_to_replace(_format_flags(options.keys() & OPTIONS), sources.main, old_text)
         print_progress(f"note: Kept your edits in {sources.main.name}, which was generated with the same options.")
         return ComposeDraft(old_text, _read_unchanged(global_options, old_text, stored, {}), old_text, author)
     if stored.get("pinned") and text != old_text:
@@ -116,25 +122,41 @@ def draft_compose_file(
 def _read_unchanged(
     global_options: GlobalOptions, text: str, stored: Mapping[str, Any], requested: Mapping[str, Any]
 ) -> ComposeProject:
-    """Return the project of a file that the user wrote or edited.
+    """Return the project of a file that the user wrote or edited. An edit wins over an option that is only repeated.
 
-    Raises: UsageError if its services are not as the options ask; ComposeFileError.
+    Raises: UsageError if an option asks for something new; ComposeFileError.
     """
     sources = compose_sources(global_options)
     try:
         project = load(sources, global_options.project, text)
     except ComposeFileError:
         if requested and not stored:  # the file describes something else than a cluster
-            raise _refuse_to_replace(", ".join(map(flag_of, sorted(requested))), sources.main, text) from None
+            raise _refuse_to_replace(_format_flags(requested), sources.main, text) from None
         raise
-    if requested:
-        sizes = {"nodes": len(project.nodes), "clients": len(project.clients)}
-        spec = _build_spec(global_options, {**stored, **sizes}, requested, invoking_user())
-        if flags := _find_unmet_flags(project, spec, requested):
-            raise _refuse_to_replace(flags, sources.main, text)
     _print_notes(project)
-    _warn_of_other_version(project)
+    if not requested:
+        return project
+    sizes = {"nodes": len(project.nodes), "clients": len(project.clients)}
+    spec = _build_spec(global_options, {**stored, **sizes}, requested, invoking_user())
+    unmet = _find_unmet_options(project, spec, requested)
+    unmet_in_file = unmet
+    if unmet and project.overrides:
+        with contextlib.suppress(ComposeFileError):  # the file may be incomplete without its overrides
+            alone = load(replace(sources, files=(sources.main,)), global_options.project, text)
+            unmet_in_file = _find_unmet_options(alone, spec, unmet)
+    if new := [name for name in unmet_in_file if not _is_repeated(name, requested[name], stored)]:
+        raise _refuse_to_replace(_format_flags(new), sources.main, text)
+    edit = f"an edit of {project.file.name}"
+    _accept_unmet_options(project, unmet_in_file, [edit, *(file.name for file in project.overrides)])
+    _accept_unmet_options(project, set(unmet).difference(unmet_in_file), [file.name for file in project.overrides])
     return project
+
+
+def _is_repeated(name: str, value: object, stored: Mapping[str, Any]) -> bool:
+    """Return whether a file was generated with this value of an option. The number of nodes has to be the real one."""
+    if name == "nodes" or not stored:
+        return False
+    return bool(value == stored.get(name, SETTINGS[name].default))
 
 
 def _refuse_to_replace(flags: str, path: Path, text: str) -> UsageError:
@@ -144,18 +166,37 @@ def _refuse_to_replace(flags: str, path: Path, text: str) -> UsageError:
     )
 
 
-def _find_unmet_flags(project: ComposeProject, spec: ClusterSpec, requested: Mapping[str, Any]) -> str:
-    """Return the options with which the project's services disagree, as a list for a message."""
+def _format_flags(names: Iterable[str]) -> str:
+    return ", ".join(map(flag_of, sorted(names)))
+
+
+def _find_unmet_options(project: ComposeProject, spec: ClusterSpec, names: Iterable[str]) -> list[str]:
+    """Return those of these options with which the project's services disagree."""
     wanted = load(ComposeSources((project.file,), {}), project.name, render(spec))
-    return ", ".join(map(flag_of, find_unmet_options(requested, project, wanted)))
+    return find_unmet_options(names, project, wanted)
+
+
+def _accept_unmet_options(project: ComposeProject, names: Collection[str], causes: Sequence[str]) -> None:
+    """Warn that one of the `causes` takes precedence over these options.
+
+    Raises: UsageError for --nodes, because nobody should take a cluster for one of another size.
+    """
+    cause = " or ".join(causes)
+    if "nodes" in names:
+        raise UsageError(
+            f"--nodes cannot be followed: with {cause}, the cluster has {plural(len(project.nodes), 'node')}.",
+            "Change that file, or omit --nodes.",
+        )
+    if names:
+        print_progress(f"warning: Not all services follow {_format_flags(names)}, because {cause} takes precedence.")
 
 
 def _warn_of_overridden_options(project: ComposeProject, spec: ClusterSpec, requested: Mapping[str, Any]) -> None:
     causes = [file.name for file in project.overrides]
     if spec.standalone and "base_image" in requested:
         causes.append("VOTESYNC_BASE_IMAGE")
-    if causes and requested and (flags := _find_unmet_flags(project, spec, requested)):
-        print_progress(f"warning: Not all services follow {flags}, because {' or '.join(causes)} takes precedence.")
+    if causes and requested:
+        _accept_unmet_options(project, _find_unmet_options(project, spec, requested), causes)
 
 
 def _render_project(
@@ -163,12 +204,31 @@ def _render_project(
 ) -> tuple[str, ComposeProject]:
     """Return the text of the compose file, and the project that it describes together with the override files."""
     has_compacted = not fresh and is_compacted(sources.directory / ".votesync")
-    text = render(spec, is_compacted=has_compacted)
+    has_one_builder = _overrides_the_only_build(global_options)
+    text = render(spec, is_compacted=has_compacted, has_one_builder=has_one_builder)
     project = load(sources, global_options.project, text)
     if project.exposed_service is not None and not project.is_secured:  # an override file may publish the ports, too
-        text = render(spec, is_exposed=True, is_compacted=has_compacted)
+        text = render(spec, is_exposed=True, is_compacted=has_compacted, has_one_builder=has_one_builder)
         project = load(sources, global_options.project, text)
     return text, project
+
+
+def _overrides_the_only_build(global_options: GlobalOptions) -> bool:
+    """Return whether the existing file has `build` only in its first service, as in 0.7.0, and an override file changes it.
+
+    That change is meant for all services, and would reach only one if each service had a build of its own.
+    """
+    sources = compose_sources(global_options)
+    if len(sources.files) == 1 or not sources.main.exists():
+        return False
+    try:
+        merged = load(sources, global_options.project)
+        alone = load(replace(sources, files=(sources.main,)), global_options.project)
+    except ComposeFileError:  # the new file does not depend on an old one that cannot be used
+        return False
+    is_shared = any(service.image == merged.image for service in merged.services[1:])
+    is_only_build = all(service.build is None for service in (*merged.services[1:], *alone.services[1:]))
+    return is_shared and is_only_build and merged.build not in (None, alone.build)
 
 
 def _choose_file_beside(global_options: GlobalOptions, sources: ComposeSources) -> ComposeSources:
@@ -223,13 +283,13 @@ def _find_cluster_name(directory: Path) -> object:
     return read_last_run_settings(state_dir).get("cluster") if any(state_dir.glob("data/*/state")) else None
 
 
-def _warn_of_other_version(project: ComposeProject) -> None:
-    """Print a note if an edited file names another version's image, which makes outdated nodes look up to date."""
+def warn_of_other_version(engine: Engine, project: ComposeProject) -> None:
+    """Print a note if an edited file names another version's image, and the engine has only that name to compare."""
     named = find_shared_name(project.image)
-    if named is not None and named != (current := image_name(project.base_image)):
-        image = f"{current}-{project.name[:MAX_CLUSTER_NAME]}"
+    if not engine.builds_images and named is not None and named != (current := image_name(project.base_image)):
         print_progress(
-            f"note: {project.file.name} names the image of another votesync. To upgrade running nodes, set `image` to {image}."
+            f"note: {project.file.name} names the image of another votesync."
+            f" To upgrade running nodes, replace each {named} in it with {current}."
         )
 
 
@@ -269,7 +329,7 @@ def write_compose_file(draft: ComposeDraft) -> None:
     path = project.file
     if draft.needs_write:
         if draft.author in _NOT_OURS:
-            backup = path.with_name(path.name + ".old")
+            backup = draft.backup
             with translate_os_errors(backup):
                 shutil.copyfile(path, backup)
                 chown_to_invoking_user(backup)
@@ -290,8 +350,8 @@ def create_service_files(project: ComposeProject) -> None:
         print_progress(f"note: {note}")
     _make_certificates(project)
     create_mounted_directories(project)
-    if project.build is not None and project.has_managed_context:
-        write_context(project.build.context)
+    if project.has_managed_context:
+        write_context(project.managed_context)
 
 
 def create_mounted_directories(project: ComposeProject) -> None:

@@ -6,13 +6,15 @@ import contextlib
 import math
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple
 
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.deploy.client_groups import announce_client_group
 from votesync_cli.cluster.deploy.membership import change_members
-from votesync_cli.cluster.deploy.plan import Operation, effective_operations, is_outdated, plan, plan_recreation
+from votesync_cli.cluster.deploy.plan import Operation, effective_operations, plan, plan_recreation
+from votesync_cli.cluster.deploy.recreation import Cause, find_recreation
 from votesync_cli.cluster.deploy.rolling_update import disruptive_steps, roll_update
 from votesync_cli.cluster.deploy.rollout import Rollout
 from votesync_cli.cluster.engines import selection
@@ -23,7 +25,7 @@ from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.kept_files import describe_kept_files
 from votesync_cli.cluster.project.needed_calls import require_needed_calls
 from votesync_cli.cluster.project.ownership import require_own_data
-from votesync_cli.cluster.project.project_files import relative_to_cwd, write_file
+from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.recovery import discard_plan
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import node_service_name, parse_node_service_name
@@ -37,7 +39,9 @@ from votesync_cli.operations.draft import (
     create_service_files,
     draft_compose_file,
     save_draft,
+    warn_of_other_version,
 )
+from votesync_cli.operations.file_rollback import prepare_file_rollback
 from votesync_cli.operations.hard_links import separate_hard_links
 from votesync_cli.operations.remove import stop_all
 from votesync_cli.operations.survey import diagnose_project
@@ -83,16 +87,16 @@ def start_cluster(
             rollout = Rollout(engine, project, time.monotonic() + PATIENCE_SECONDS, patience=PATIENCE_SECONDS)
         else:
             rollout = Rollout(engine, project, time.monotonic() + timeout)
-        before = engine.observe(project)
-        steps = plan(project, before)
-        if wait and rollback and not fresh:
-            refuse_outage(steps, before)
-        _prepare_data(engine, project, before, choose_intent(engine, fresh=fresh, wait=wait))
         previous = previous_project(global_options, project)
+        before = observe_draft(engine, draft, previous)
+        if wait and rollback and not fresh:
+            refuse_outage(plan(project, before), before)
+        _prepare_data(engine, project, before, choose_intent(engine, fresh=fresh, wait=wait))
         rollout.is_upgrade = previous.image != project.image and previous.is_secured == project.is_secured
+        rollout.after_undo = prepare_file_rollback(draft, previous, fresh=fresh)
         save_draft(draft)
-        if before:
-            rollout.after_undo = partial(_restore_compose_file, draft, previous)
+        warn_of_other_version(engine, project)
+        steps = plan(project, before, image_ids=_prepare_images(rollout, rollback=rollback) if before else None)
         recorded_options = {**options, "fresh": True} if fresh else options
         with _explain_failure(engine, project), _record_run(rollout, previous, steps, before, recorded_options):
             nodes = execute_plan(rollout, steps, before, wait=wait, rollback=rollback)
@@ -100,6 +104,46 @@ def start_cluster(
         if warning := describe_kept_files(project):
             print_progress(warning)
         return StartResult(project, engine.name, effective_operations(steps), nodes, is_new=not before)
+
+
+def plan_start(engine: Engine, global_options: GlobalOptions, draft: ComposeDraft) -> tuple[Operation, ...]:
+    """Return the steps that `start_cluster` would execute for a draft, without changing anything.
+
+    Raises: VotesyncError.
+    """
+    project = draft.project
+    observed = observe_draft(engine, draft, previous_project(global_options, project))
+    warn_of_other_version(engine, project)
+    image_ids = engine.prepare_images(project, dry_run=True) if observed else None
+    return plan(project, observed, engine.describe_placement(project), image_ids)
+
+
+def observe_draft(engine: Engine, draft: ComposeDraft, previous: ComposeProject) -> Sequence[ServiceState]:
+    """Return the services of a project whose compose file has not been written yet. `previous` is from the file that exists.
+
+    Compose can only tell whether one of its containers matches the existing file. If it does, it has that file's settings.
+    """
+    observed = engine.observe(draft.project)
+    if not draft.needs_write or not any(each.container_facts.is_from_compose for each in observed):
+        return observed
+    hashes = {} if previous is draft.project else {each.service: each.config_hash for each in engine.observe(previous)}
+    return [
+        replace(each, config_hash=hashes.get(each.service, "")) if each.container_facts.is_from_compose else each
+        for each in observed
+    ]
+
+
+def _prepare_images(rollout: Rollout, *, rollback: bool) -> Mapping[str, str]:
+    """Build the images, so that the plan can compare existing containers with them. Return their IDs by their names."""
+    started = time.monotonic()
+    try:
+        return rollout.engine.prepare_images(rollout.project)
+    except (VotesyncError, KeyboardInterrupt):
+        if rollback:
+            _roll_back(rollout, is_new_project=False)
+        raise
+    finally:
+        rollout.deadline += time.monotonic() - started  # the time to build an image does not count toward --timeout
 
 
 def choose_intent(engine: Engine, *, fresh: bool, wait: bool) -> Intent:
@@ -123,12 +167,7 @@ def prepare_start(engine: Engine, project: ComposeProject, names: Collection[str
         if leaves_misplaced_node or diagnosis.prevents(Intent.START):
             raise CheckFailed(diagnosis.explanation, diagnosis.next_step)
     separate_hard_links(engine, project, before)
-    wanted = {service.name: service for service in project.services}
-    outdated = [each for each in before if each.service in wanted and is_outdated(wanted[each.service], each)]
-    if any(each.role == "node" and each.state in ACTIVE_STATES for each in outdated):
-        outdated = [each for each in outdated if each.is_misplaced]
-    stale = [each for each in before if each.service in names and (each in outdated or each.drift)]
-    steps = [plan_recreation(wanted[each.service], each) for each in stale]
+    steps = [step for step in _plan_recreations(project, before) if step.service in names]
     recreated = {step.service for step in steps}
     announce_client_group(engine, project, names)
     if not recreated:
@@ -140,6 +179,20 @@ def prepare_start(engine: Engine, project: ComposeProject, names: Collection[str
         _prepare_engine(rollout, before)
         rollout.execute(steps)
     return recreated
+
+
+def _plan_recreations(project: ComposeProject, observed: Sequence[ServiceState]) -> list[Operation]:
+    """Return the steps that `start` would need for each service. Updates are left to `up` while an outdated node runs."""
+    existing = {each.service: each for each in observed}
+    recreations = [(each, find_recreation(each, existing[each.name])) for each in project.services if each.name in existing]
+    running = {each.service for each in observed if each.role == "node" and each.state in ACTIVE_STATES}
+    runs_outdated_node = any(found and found.is_update and service.name in running for service, found in recreations)
+    steps = []
+    for service, found in recreations:
+        if found is None or found.cause in {Cause.UNKNOWN, Cause.UNUSABLE} or (found.is_update and runs_outdated_node):
+            continue
+        steps.append(plan_recreation(service, found))
+    return steps
 
 
 def _find_misplaced_nodes(observed: Sequence[ServiceState]) -> list[ServiceState]:
@@ -171,14 +224,6 @@ def _explain_failure(engine: Engine, project: ComposeProject) -> Iterator[None]:
             if diagnosis.prevents(Intent.WAIT) or diagnosis.state is ProjectState.FAULTS_STORED:
                 error.hint = str(diagnosis)
         raise
-
-
-def _restore_compose_file(draft: ComposeDraft, previous: ComposeProject) -> None:
-    """After a rollback, make the compose file describe the services that are left."""
-    if draft.needs_write and draft.old_text:
-        write_file(draft.project.file.resolve(), draft.old_text)
-        journals.record_member_count(previous)
-        print_progress(f"Restored the previous {previous.file.name}. To try again, repeat the options.")
 
 
 def _warn_of_frozen_outputs(project: ComposeProject) -> None:
@@ -299,9 +344,7 @@ def _split_into_phases(rollout: Rollout, steps: Sequence[Operation], before: Seq
     leaving = []
     if rollout.project.members_changed:
         leaving = [step for step in steps if step.role == "node" and step.kind == "remove"]
-    # A node that has just lost its network still reports that it is healthy, and a rolling update would wait for it in vain.
-    drifted = {service.service for service in before if service.drift}
-    rolling = disruptive_steps(rollout, [step for step in steps if step.service not in drifted])
+    rolling = disruptive_steps(rollout, steps, before)
     clients = [step for step in steps if step.role == "client" and step.kind != "remove"]
     immediate = [step for step in steps if step not in (*leaving, *rolling, *clients)]
     return _Phases(immediate, rolling, leaving, clients)

@@ -15,7 +15,7 @@ from node_runtime.output_lock import REFUSING
 from node_runtime.recovery.quorum import Quorum
 from votesync_cli.advice import format_command
 from votesync_cli.chaos.inject import read_stored_faults
-from votesync_cli.cluster.deploy.plan import is_outdated
+from votesync_cli.cluster.deploy.recreation import Cause, Recreation, find_recreation
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, NodeStatus, ServiceState
 from votesync_cli.cluster.engines.node_status import query_node_statuses
@@ -134,6 +134,13 @@ def _ran_custom_nodes(project: ComposeProject, observed: Sequence[ServiceState])
     return bool(settings.get("node") or settings.get("node_image"))
 
 
+def _find_recreations(project: ComposeProject, observed: Sequence[ServiceState]) -> dict[str, Recreation]:
+    """Return why services other than clients have to be recreated, by their names. Their images are not compared."""
+    existing = {each.service: each for each in observed if each.role != "client"}
+    found = {each.name: find_recreation(each, existing[each.name]) for each in project.services if each.name in existing}
+    return {name: recreation for name, recreation in found.items() if recreation is not None}
+
+
 def _survey_services(
     survey: Survey, engine: Engine, project: ComposeProject, observed: Sequence[ServiceState], statuses: Sequence[NodeStatus]
 ) -> Survey:
@@ -146,7 +153,8 @@ def _survey_services(
     held = {node for node, rules in faults.items() for rule in rules if rule["kind"] == "hold" and not rule.get("left_ms")}
     has_election = any(node.get("role") in {"leader", "candidate"} for node in statuses)
     misplaced = tuple(service.service for service in observed if service.is_misplaced)
-    running = {service.service: service for service in observed if service.state == "running"}
+    running = {service.service for service in observed if service.state == "running"}
+    recreations = _find_recreations(project, observed)
     healthy = [node for node in statuses if node.is_healthy and _reaches_majority(node)]
     refusing = tuple(node.node for node in statuses if node.get("role") == REFUSING)
     writers = {each.id for each in observed if each.role == "node" and each.state in ACTIVE_STATES}.difference(refusing)
@@ -161,8 +169,8 @@ def _survey_services(
         healthy=tuple(node.node for node in healthy if node.service not in misplaced),
         available=len({node.id for node in project.nodes} | _find_nodes(observed, {"running"})),
         misplaced=misplaced,
-        drifted=tuple((each.service, each.drift) for each in observed if each.drift and each.role != "client"),
-        outdated=tuple(node.name for node in project.nodes if node.name in running and is_outdated(node, running[node.name])),
+        drifted=tuple((name, each.reason) for name, each in recreations.items() if each.cause is Cause.CHANGED),
+        outdated=tuple(name for name, each in recreations.items() if each.is_update and name in running),
         stored_faults=tuple(sorted({rule["kind"] for rules in stored.values() for rule in rules})),
         are_elections_held=len(held) == len(project.nodes) and not has_election,
     )

@@ -1,6 +1,7 @@
 """Clusters on a real Docker Engine, controlled through the command line and inspected with the docker command."""
 
 import json
+import re
 import subprocess
 
 from tests.e2e.workspace import Workspace
@@ -25,13 +26,19 @@ def networks(project):
     return docker("network", "ls", "--filter", f"label={LABEL}={project}", "--format", "{{.Name}}").split()
 
 
+def project_tags(project):
+    """The tags of the images of a project's services."""
+    tags = docker("images", "--format", "{{.Repository}}:{{.Tag}}", f"votesync-node:*-{project}*").split()
+    return [tag for tag in tags if re.search(rf"-{re.escape(project)}(\.\w+)?$", tag)]
+
+
 def wipe(project):
     """Remove what a test left of its own project, by label."""
     for name in containers(project):
         docker("rm", "-f", "-v", name)
     for name in networks(project):
         docker("network", "rm", name)
-    for tag in docker("images", "--format", "{{.Repository}}:{{.Tag}}", f"votesync-node:*-{project}").split():
+    for tag in project_tags(project):
         docker("rmi", "--force", "--no-prune", tag)  # other tests may be using the same layers
 
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from itertools import groupby
 from typing import Literal
 
+from votesync_cli.cluster.deploy.recreation import Cause, Recreation, find_recreation
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.project.services import ComposeProject, Service
 
@@ -19,12 +20,13 @@ OperationKind = Literal["create", "start", "unpause", "recreate", "remove", "sto
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """One step: what to do with which service, and why."""
+    """One step: what to do with which service, and why. A step that recreates a service has its cause in `recreation`."""
 
     kind: OperationKind
     service: str
     role: str
     reason: str = ""
+    recreation: Recreation | None = None
 
     @property
     def activity(self) -> str:
@@ -41,9 +43,15 @@ class Operation:
 
 
 def plan(
-    project: ComposeProject, observed: Iterable[ServiceState], placement: Mapping[str, str] | None = None
+    project: ComposeProject,
+    observed: Iterable[ServiceState],
+    placement: Mapping[str, str] | None = None,
+    image_ids: Mapping[str, str] | None = None,
 ) -> tuple[Operation, ...]:
-    """Return the operations that turn the observed services into the project's. `placement` is from `describe_placement`."""
+    """Return the operations that turn the observed services into the project's.
+
+    `placement` is from the engine's `describe_placement`, and `image_ids` from its `prepare_images`.
+    """
     by_name = {existing.service: existing for existing in observed}
     wanted = {service.name for service in project.services}
     orphans = [existing for name, existing in sorted(by_name.items()) if name not in wanted]
@@ -55,35 +63,29 @@ def plan(
             reason += f"; it is on {orphan.host}"
         operations.append(Operation("remove", orphan.service, orphan.role, reason))
     placement = placement or {}
+    image_ids = image_ids or {}
     for service in project.services:
-        operations.append(_plan_service(service, by_name.get(service.name), placement.get(service.name, "")))
+        host = placement.get(service.name, "")
+        operations.append(_plan_service(service, by_name.get(service.name), host, image_ids.get(service.image, "")))
     return tuple(operations)
 
 
-def is_outdated(service: Service, existing: ServiceState) -> bool:
-    """Return whether a service was created with other settings or directories than it would get now."""
-    return existing.is_misplaced or existing.config_hash not in {"", service.config_hash}
+def plan_recreation(service: Service, recreation: Recreation) -> Operation:
+    """Return the step that recreates a service."""
+    return Operation("recreate", service.name, service.role, recreation.reason, recreation)
 
 
-def plan_recreation(service: Service, existing: ServiceState) -> Operation:
-    """Return the step that recreates a service which is outdated or has drifted."""
-    reason = "the project was moved or restored" if existing.is_misplaced else "configuration changed"
-    return Operation("recreate", service.name, service.role, existing.drift or reason)
-
-
-def _plan_service(service: Service, existing: ServiceState | None, placement: str) -> Operation:
+def _plan_service(service: Service, existing: ServiceState | None, placement: str, image_id: str) -> Operation:
     def step(kind: OperationKind, reason: str) -> Operation:
         return Operation(kind, service.name, service.role, reason)
 
     if existing is None:
         return step("create", f"not created yet; {placement}" if placement else "not created yet")
-    if existing.state == "dead":
-        return step("recreate", existing.problem or "left over from a failed removal")
-    if not existing.is_recorded:
-        return step("recreate", "running, but votesync's record of it is missing")
     has_finished = service.role == "client" and existing.exit_code == 0
-    if is_outdated(service, existing) or (existing.drift and not has_finished):
-        return plan_recreation(service, existing)
+    recreation = find_recreation(service, existing, image_id)
+    # A new client would send another batch, which is wanted only if the client would be another one.
+    if recreation is not None and not (has_finished and recreation.cause in {Cause.CHANGED, Cause.UNKNOWN}):
+        return plan_recreation(service, recreation)
     match existing.state:
         case "running" | "restarting":
             return step("nothing", f"already {existing.state}")

@@ -8,20 +8,39 @@ from collections.abc import Sequence
 from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.deploy.rollout import Rollout
-from votesync_cli.cluster.engines.base import NodeStatus
+from votesync_cli.cluster.engines.base import NodeStatus, ServiceState
+from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.errors import TimedOut, VotesyncError
 from votesync_cli.progress import print_progress
 
 REJOIN_SECONDS = 5.0  # after this, a node with new settings is assumed to be unable to talk to those with the old ones
 
 
-def disruptive_steps(run: Rollout, steps: Sequence[Operation]) -> list[Operation]:
-    """Return the steps that recreate a healthy node. Empty for custom nodes, which cannot report that they have caught up."""
+def disruptive_steps(run: Rollout, steps: Sequence[Operation], observed: Sequence[ServiceState]) -> list[Operation]:
+    """Return the steps that recreate a node which the cluster is working with, whatever their reason is.
+
+    Empty for custom nodes, which cannot report that they have caught up.
+    """
     recreated = [step for step in steps if (step.role, step.kind) == ("node", "recreate")]
     if not recreated or run.project.has_custom_nodes:
         return []
-    healthy = {node.service for node in run.query_nodes() if node.is_healthy}
-    return [step for step in recreated if step.service in healthy]
+    working = _find_working_nodes(run, observed)
+    return [step for step in recreated if step.service in working]
+
+
+def _find_working_nodes(run: Rollout, observed: Sequence[ServiceState]) -> set[str]:
+    """Return the healthy nodes. If too few are healthy although enough of them run, allow them time for an election."""
+    nodes = [each for each in observed if each.role == "node"]
+    # A node that has just lost its network still reports that it is healthy. Misplaced nodes have been stopped.
+    running = [each for each in nodes if each.state == "running" and not each.is_misplaced]
+    connected = {each.service for each in running if not each.container_facts.is_cut_off}
+    healthy = set[str]()
+    for _ in poll_for(REJOIN_SECONDS):
+        statuses = [node for node in run.query_nodes() if node.service in connected]
+        healthy = {node.service for node in statuses if node.is_healthy}
+        if 2 * len(healthy) > len(statuses) or 2 * len(connected) <= len(nodes):
+            break
+    return healthy
 
 
 def roll_update(run: Rollout, steps: Sequence[Operation], *, wait: bool) -> None:
@@ -53,13 +72,13 @@ def _wait_for_members(run: Rollout, *, wait: bool) -> Sequence[NodeStatus]:
 
     Raises: TimedOut, and CommandFailed or EnvironmentFault if a node has exited.
     """
-    recreated = {step.service for step in run.done if step.kind == "recreate"}
+    updated = {step.service for step in run.done if step.recreation is not None and step.recreation.is_update}
     target_round = None
     give_up_at = time.monotonic() + REJOIN_SECONDS
     for _ in run.poll():
         members = _current_members(run.query_nodes())
         lagging = [member for member in members if not member.is_healthy]
-        is_cut_off = any(member.status and member.service in recreated for member in lagging)
+        is_cut_off = any(member.status and member.service in updated for member in lagging)
         if not lagging:
             # The target is set only once, since clients keep writing.
             target_round = target_round or max(member.get("decided", 0) for member in members)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any, Literal, Protocol
 
 from node_runtime.protocol.config import HISTORY_DIR
 from votesync_cli.advice import format_command
@@ -20,19 +20,46 @@ ACTIVE_STATES = frozenset({"running", "restarting", "paused"})  # states of a se
 EXITED_STATES = frozenset({"exited", "dead"})  # states of a service that no longer runs
 
 
+Connection = Literal["connected", "disconnected", "removed", "unknown"]
+
+
+@dataclass(frozen=True, slots=True)
+class ContainerFacts:
+    """What a container is like now, whatever it was created with. The defaults describe a service that is no container.
+
+    `replicas` is the number of containers that its service has. `connection` is its relation to the project's `network`, in
+    which it has the names in `aliases`. A limit of 0 is no limit. `replaced_mounts` are the paths that no longer lead to the
+    directories that it has mounted. `is_from_compose` is True if Compose has created it.
+    """
+
+    image_id: str = ""
+    replicas: int = 1
+    network: str = ""
+    connection: Connection = "unknown"
+    aliases: tuple[str, ...] = ()
+    mem_limit: int = 0
+    pids_limit: int = 0
+    replaced_mounts: tuple[Path, ...] = ()
+    is_from_compose: bool = False
+
+    @property
+    def is_cut_off(self) -> bool:
+        """Whether it has lost the project's network."""
+        return self.connection in {"disconnected", "removed"}
+
+
 @dataclass(frozen=True, slots=True)
 class ServiceState:
     """The current state of a service, as the engine reports it.
 
     `state` is one of Docker's: created, running, paused, restarting, exited, dead. `health` is starting, healthy, unhealthy, or
-    "" without a healthcheck. `config_hash` identifies the configuration that the service was started with; it is "" if another
-    tool started it. `oom_killed` is True if it ran out of memory. `is_recorded` is False if the service runs but the engine has
+    "" without a healthcheck. `config_hash` identifies the configuration that the service was started with; it is "" if that is
+    unknown. `oom_killed` is True if it ran out of memory. `is_recorded` is False if the service runs but the engine has
     lost its record of it. With several hosts, `host` is the one that it runs on, and `problem` says what is wrong there.
 
     `is_misplaced` is True if it uses other directories than the project's, because those were moved, restored or deleted.
     `has_other_files` is True if these are known to be other files, not the project's under an old path.
-    `cluster_id` is the identity that a node was started with. `drift` says what was changed since the service was created, such
-    as "its network lab_default was removed"; only recreating the service repairs that.
+    `cluster_id` is the identity that a node was started with.
     """
 
     service: str
@@ -52,7 +79,7 @@ class ServiceState:
     is_misplaced: bool = False
     has_other_files: bool = False
     cluster_id: str | None = None
-    drift: str = ""
+    container_facts: ContainerFacts = ContainerFacts()
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,6 +145,7 @@ class Engine(Protocol):
 
     name: str
     parallel_limit: int = 1  # how many services may be changed at a time; above 1, the engine needs `create_stopped`
+    builds_images: bool = False  # whether it builds the images that the compose file describes
 
     def close(self) -> None:
         """Release connections and locks. Services keep running."""
@@ -126,6 +154,13 @@ class Engine(Protocol):
 
     def prepare(self, project: ComposeProject) -> None:
         """Create what all services need, unless it exists: an image and a network, or ports."""
+
+    def prepare_images(self, project: ComposeProject, *, dry_run: bool = False) -> Mapping[str, str]:
+        """Build or pull the images that are not up to date, and return the ID of each image by its name.
+
+        With `dry_run`, change nothing, and return a made-up ID for an image that would be new. Empty unless `builds_images`.
+        """
+        return {}
 
     def observe(self, project: ComposeProject) -> Sequence[ServiceState]:
         """Return all services of the project that exist, including those that the compose file no longer names."""

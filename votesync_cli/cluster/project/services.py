@@ -20,6 +20,7 @@ from votesync_cli.errors import UsageError
 Role = Literal["links", "node", "client"]
 OUTPUT_FILE = "output.txt"
 JOURNAL_DIR = "journal"  # in a node's data directory
+IMAGE_REPOSITORY = "votesync-node"  # of all images that votesync names
 
 # How Docker keeps the vote log of a service. Other drivers drop lines under load, or cannot be read back.
 LOG_DRIVER = "json-file"
@@ -185,6 +186,7 @@ class ComposeProject:
     `settings` is the content of `x-votesync`; `notes` are warnings about parts of the file that votesync ignores. The files in
     `overrides` take precedence over `file`. Paths are as in docker compose: absolute, with symlinks not resolved.
     `other_services` names the services that are not part of the cluster. They are not in `services`, so no command sees them.
+    `with_own_image` names the services to which the user has given an `image`, but no `build` for it.
     """
 
     name: str
@@ -196,6 +198,7 @@ class ComposeProject:
     overrides: tuple[Path, ...] = ()
     converts_windows_paths: bool = False  # COMPOSE_CONVERT_WINDOWS_PATHS, from the shell or from `.env`
     other_services: tuple[str, ...] = ()
+    with_own_image: frozenset[str] = frozenset()
 
     @property
     def files(self) -> tuple[Path, ...]:
@@ -259,7 +262,7 @@ class ComposeProject:
 
     @property
     def image(self) -> str:
-        """The image of votesync's own services."""
+        """The image of the first of votesync's own services. The tags of the others add a dot and the service's name."""
         return (self.links or self.nodes[0]).image
 
     @property
@@ -280,9 +283,14 @@ class ComposeProject:
         return self.build.context
 
     @property
+    def managed_context(self) -> Path:
+        """The build context that votesync writes: `.votesync/image`."""
+        return self.state_dir / "image"
+
+    @property
     def has_managed_context(self) -> bool:
-        """Whether the image is built from `.votesync/image`, which votesync writes."""
-        return self.build is not None and self.build.context == self.state_dir / "image"
+        """Whether the image of any service is built from `managed_context`."""
+        return any(service.build is not None and service.build.context == self.managed_context for service in self.services)
 
     @property
     def members_changed(self) -> bool:

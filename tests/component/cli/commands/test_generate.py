@@ -116,13 +116,14 @@ def test_other_settings_go_beside_the_committed_file(tmp_path):
 
 
 @pytest.mark.parametrize("options", [[], ["--standalone"], ["--node", "python node.py"]], ids=str)
-def test_one_service_builds_the_image_under_a_tag_of_the_project(tmp_path, options):
+def test_every_service_has_the_same_build_and_a_tag_of_its_own(tmp_path, options):
     votesync(tmp_path, "generate", *options)
-    first, *others = read_project(tmp_path, COMPOSE_PROJECT_NAME="copy").services
+    project = read_project(tmp_path, COMPOSE_PROJECT_NAME="copy")
+    first, *others = project.services
     assert first.build is not None
     assert first.image.endswith("-copy")
-    assert {(service.image, service.build) for service in others} == {(first.image, None)}
-    assert all(first.name in service.depends_on for service in others if service.role == "node")
+    assert all((service.image, service.build) == (f"{first.image}.{service.name}", first.build) for service in others)
+    assert all(set(node.depends_on) <= {"links"} for node in project.nodes)
 
 
 @pytest.mark.parametrize("name", ["Dockerfile", "node_runtime/core/rounds.py", "notes.txt"])
@@ -178,8 +179,29 @@ def test_up_compares_options_with_the_services_of_an_edited_file(tmp_path):
     votesync(tmp_path, "generate", "--nodes", "1", "--messages", "5")
     edit(tmp_path / "compose.yml", "  nodes: 1", "  nodes: 3")
     edit(tmp_path / "compose.yml", 'MESSAGES: "5"', 'MESSAGES: "10"')
-    assert "--messages, --nodes would replace" in votesync(tmp_path, *DRY_RUN, "--nodes", "3", "--messages", "5", code=2).stderr
-    votesync(tmp_path, *DRY_RUN, "--nodes", "1", "--messages", "10")
+    assert "--messages, --nodes would replace" in votesync(tmp_path, *DRY_RUN, "--nodes", "3", "--messages", "6", code=2).stderr
+    assert "votesync: --nodes would replace" in votesync(tmp_path, *DRY_RUN, "--nodes", "3", "--messages", "5", code=2).stderr
+    assert "warning" not in votesync(tmp_path, *DRY_RUN, "--nodes", "1", "--messages", "10").stderr
+    repeated = votesync(tmp_path, *DRY_RUN, "--nodes", "1", "--messages", "5")
+    assert "follow --messages, because an edit of compose.yml takes precedence" in repeated.stderr
+
+
+def test_an_override_wins_over_an_option_that_an_edited_file_follows(tmp_path):
+    votesync(tmp_path, "generate", "--nodes", "2", "--messages", "5")
+    edit(tmp_path / "compose.yml", 'MESSAGES: "5"', 'MESSAGES: "10"')
+    (tmp_path / "compose.override.yml").write_text("services: {client_1: {environment: {MESSAGES: 1}}}", "utf-8")
+    assert "follow --messages, because compose.override.yml" in votesync(tmp_path, *DRY_RUN, "--messages", "10").stderr
+
+
+def test_up_refuses_a_number_of_nodes_that_an_override_changes(tmp_path):
+    override = """
+    services:
+      cluster_sync_1: {environment: {PEERS: "0=cluster_sync_1:6000"}}
+      cluster_sync_2: {profiles: [off]}
+    """
+    (tmp_path / "compose.override.yml").write_text(override, "utf-8")
+    done = votesync(tmp_path, *DRY_RUN, "--nodes", "2", "--clients", "0", code=2)
+    assert "with compose.override.yml, the cluster has 1 node" in done.stderr
 
 
 def test_an_option_that_an_override_file_contradicts_gets_a_warning(tmp_path):

@@ -22,11 +22,11 @@ from votesync_cli.cluster.project.project_files import (
     relative_to_cwd,
     translate_os_errors,
 )
+from votesync_cli.cluster.project.services import IMAGE_REPOSITORY
 from votesync_cli.cluster.project.spec import DEFAULT_BASE_IMAGE
 from votesync_cli.progress import print_progress
 
-REPOSITORY = "votesync-node"
-STANDALONE_IMAGE = f"{REPOSITORY}:standalone"
+STANDALONE_IMAGE = f"{IMAGE_REPOSITORY}:standalone"
 NO_PYTHON_EXIT_CODE = 78  # exit code of the build step that looks for a suitable Python
 
 # The Dockerfile in `.votesync/image` states the hash of the context as votesync wrote it. Up to 0.6.0, that was a LABEL.
@@ -82,12 +82,12 @@ def context_files() -> dict[str, bytes]:
 
 def image_name(base_image: str) -> str:
     """Return the name for the image of this votesync on that base: `votesync-node:<hash of both>`."""
-    return f"{REPOSITORY}:{hash_files({**context_files(), 'base': base_image.encode()})}"
+    return f"{IMAGE_REPOSITORY}:{hash_files({**context_files(), 'base': base_image.encode()})}"
 
 
 def find_shared_name(image: str) -> str | None:
     """Return the `image_name` of any version of votesync that a project's image is named after, or None."""
-    match = re.match(rf"{REPOSITORY}:[0-9a-f]{{12}}(?=-|\Z)", image)
+    match = re.match(rf"{IMAGE_REPOSITORY}:[0-9a-f]{{12}}(?=-|\Z)", image)
     return match[0] if match else None
 
 

@@ -16,7 +16,7 @@ from node_runtime.file_system import is_same_path
 from votesync_cli.cluster.engines.base import EXITED_STATES, ServiceState
 from votesync_cli.cluster.engines.cluster_id import cluster_id_variables
 from votesync_cli.cluster.engines.docker import labels
-from votesync_cli.cluster.engines.docker.drift import is_mounted
+from votesync_cli.cluster.engines.docker.container_facts import is_mounted
 from votesync_cli.cluster.engines.docker.security import security_config
 from votesync_cli.cluster.project.path_text import decode_path, encode_path
 from votesync_cli.cluster.project.services import (

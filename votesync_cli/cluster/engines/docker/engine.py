@@ -27,6 +27,7 @@ from votesync_cli.cluster.engines.base import (
 from votesync_cli.cluster.engines.docker import labels
 from votesync_cli.cluster.engines.docker.config_hash import ComposeHashes
 from votesync_cli.cluster.engines.docker.connection import has_feature, open_api, remote_engine_address
+from votesync_cli.cluster.engines.docker.container_facts import read_container_facts
 from votesync_cli.cluster.engines.docker.containers import ContainerFinder, Summary, get_container_name
 from votesync_cli.cluster.engines.docker.create import (
     Isolation,
@@ -35,10 +36,8 @@ from votesync_cli.cluster.engines.docker.create import (
     has_data_dir,
     parse_container_state,
 )
-from votesync_cli.cluster.engines.docker.drift import describe_drift, describe_mount_drift
 from votesync_cli.cluster.engines.docker.execute import ask_directly, ask_through_exec, exec_in_container
-from votesync_cli.cluster.engines.docker.image import ensure_images, find_image, remove_project_tag
-from votesync_cli.cluster.engines.docker.image_content import SourceCheck
+from votesync_cli.cluster.engines.docker.image import ensure_images, find_image, predict_images, remove_project_tags
 from votesync_cli.cluster.engines.docker.labels import labelled_service
 from votesync_cli.cluster.engines.docker.logs import ContainerLogs, LogSource, raw_log, read_log
 from votesync_cli.cluster.engines.docker.preflight import check_mounts, describe_arp_shortage, plain_compose_warnings
@@ -63,12 +62,13 @@ class DockerEngine(Engine):
 
     name = "docker"
     parallel_limit = 8
+    builds_images = True
 
     def __init__(self, api: APIClient, isolation: Isolation, *, shares_kernel: bool) -> None:
         """`shares_kernel`: containers run directly on this machine, not in a virtual machine or elsewhere."""
         self._isolation = isolation
         self._api: Any = api  # the stubs have no types for much of it
-        self._source_check = SourceCheck(api)
+        self._prepared_images: tuple[ComposeProject, Mapping[str, str]] | None = None
         self.rootless = isolation.rootless
         self._shares_kernel = shares_kernel
         self._has_direct_access = False  # whether a node's admin socket was reached without `docker exec`
@@ -107,19 +107,30 @@ class DockerEngine(Engine):
 
         Raises: EnvironmentFault.
         """
-        self._check_name_conflict(project)
-        check_mounts(self._api, project, is_snap=self._isolation.is_snap)
-        if not self._containers.list_ours(project):
-            for line in plain_compose_warnings(project, self._isolation):
-                print_progress(line)
-        ensure_images(self._api, project)
-        self._compose_hashes = None  # the compose file or the image may have changed
+        self.prepare_images(project)
         if self._shares_kernel and (warning := describe_arp_shortage(project)):
             print_progress(warning)
         if not self._list_networks(project):
             network = {"name": labels.network_name(project), "driver": "bridge", "labels": labels.network_labels(project)}
             with translate_sdk_errors("create the network"):
                 _run_uninterrupted(lambda: self._api.create_network(**network, check_duplicate=True))
+
+    def prepare_images(self, project: ComposeProject, *, dry_run: bool = False) -> Mapping[str, str]:
+        """Build or pull the images, once for each project. What would make the work useless is checked first.
+
+        Raises: EnvironmentFault.
+        """
+        if dry_run:
+            return predict_images(self._api, project)
+        if self._prepared_images is None or self._prepared_images[0] is not project:
+            self._check_name_conflict(project)
+            check_mounts(self._api, project, is_snap=self._isolation.is_snap)
+            if not self._containers.list_ours(project):
+                for line in plain_compose_warnings(project, self._isolation):
+                    print_progress(line)
+            self._prepared_images = project, ensure_images(self._api, project)
+            self._compose_hashes = None  # the compose file or an image may have changed
+        return self._prepared_images[1]
 
     def create(self, project: ComposeProject, service: Service) -> None:
         """Create and start a service; if it cannot be started, its container is removed again.
@@ -171,13 +182,13 @@ class DockerEngine(Engine):
             self._remove(str(summary["Id"]), name)
 
     def teardown(self, project: ComposeProject) -> Sequence[str]:
-        """Remove what is left: one-off containers, the image's tag, and the network unless somebody else uses it."""
+        """Remove what is left: one-off containers, the image's tags, and the network unless somebody else uses it."""
         containers = self._containers.list_labelled(project)
         ours = [summary for summary in containers if labels.is_ours(project, summary)]
         removed = [get_container_name(summary) for summary in ours]
         for summary in ours:
             self._remove(str(summary["Id"]), labelled_service(summary))
-        remove_project_tag(self._api, project)
+        remove_project_tags(self._api, project)
         if ours != containers:
             return removed
         for network in self._list_networks(project):
@@ -212,15 +223,12 @@ class DockerEngine(Engine):
         inspected = self._api.inspect_container(summary["Id"])
         hashes = self._find_compose_hashes(project, name)
         state = parse_container_state(project, inspected, reachable=reachable, compose_hashes=hashes)
-        service = next((service for service in project.services if service.name == name), None)
-        if state is None or service is None or state.config_hash not in {"", service.config_hash}:
-            return state
-        drift = describe_drift(project, service, inspected, replicas=len(replicas), network_ids=network_ids)
-        if reachable and not drift:
-            drift = describe_mount_drift(service, inspected)
-        if not drift and self._source_check.has_other_source(project, service, inspected):
-            drift = "its image was built from other source code"
-        return replace(state, drift=drift)
+        if state is None:
+            return None
+        mounts = [mount for service in project.services if service.name == name and reachable for mount in service.volumes]
+        network = labels.network_name(project)
+        facts = read_container_facts(inspected, replicas=len(replicas), network=network, network_ids=network_ids, mounts=mounts)
+        return replace(state, container_facts=facts)
 
     def logs(
         self,

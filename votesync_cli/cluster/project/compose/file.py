@@ -24,6 +24,7 @@ from votesync_cli.cluster.project.compose.variables import UnsetVariable, substi
 from votesync_cli.cluster.project.node_source import hash_files, read_source
 from votesync_cli.cluster.project.old_versions import add_version_guard
 from votesync_cli.cluster.project.services import (
+    IMAGE_REPOSITORY,
     LOG_DRIVER,
     LOG_OPTIONS,
     ComposeProject,
@@ -101,11 +102,12 @@ def _renderer() -> Callable[..., str]:
     return environment.from_string(template_file().read_text(encoding="utf-8")).render
 
 
-def render(spec: ClusterSpec, *, is_exposed: bool = False, is_compacted: bool = False) -> str:
+def render(spec: ClusterSpec, *, is_exposed: bool = False, is_compacted: bool = False, has_one_builder: bool = False) -> str:
     """Return the text of the compose file for this cluster.
 
     If other machines can reach the cluster (`is_exposed`), reads without a token are turned off. `is_compacted` says that the
-    journals have already deleted their first rounds, whatever `spec.keep` is now.
+    journals have already deleted their first rounds, whatever `spec.keep` is now. With `has_one_builder`, only the first
+    service has `build`, and all services run its image, as in the files of 0.7.0.
     """
     settings = spec.settings()
     if is_compacted or spec.keep == "recent" or spec.generation > 0:
@@ -123,6 +125,7 @@ def render(spec: ClusterSpec, *, is_exposed: bool = False, is_compacted: bool = 
     body = _renderer()(
         spec=spec,
         image=_format_project_image(spec),
+        has_one_builder=has_one_builder,
         log_driver=LOG_DRIVER,
         log_options=LOG_OPTIONS,
         settings=settings,
@@ -168,7 +171,8 @@ def load(sources: ComposeSources, project: str | None = None, text: str | None =
     try:
         files = zip((path.name for path in sources.files), texts, strict=True)
         source = ComposeDocument(*files, environment=environment)
-        return _add_source_hash(_disable_faults_if_exposed(_build_project(source, sources, name, environment)))
+        built = _mark_own_images(source, _build_project(source, sources, name, environment))
+        return _add_source_hash(_disable_faults_if_exposed(built))
     except ComposeFileError as error:
         if error.hint == fix_line_hint() and error.file != sources.main.name:
             error.hint = "Fix that line."  # `generate` rewrites only the first file
@@ -259,12 +263,30 @@ def _build_project(
     )
 
 
+def _mark_own_images(source: ComposeDocument, project: ComposeProject) -> ComposeProject:
+    """Mark the services to which the user has given an image, and which have `build` only because every service has it."""
+
+    def names_own_image(service: Service) -> bool:
+        if service.build is None or service.image.startswith(f"{IMAGE_REPOSITORY}:"):
+            return False
+        if not source.merge_service(service.name, {"image": True}).get("image"):
+            return False  # the image is named after the service
+        image_file, _ = source.locate(("services", service.name, "image"))
+        build_file, _ = source.locate(("services", service.name, "build"))
+        return service.build.context == project.managed_context or build_file == project.file.name != image_file
+
+    return replace(project, with_own_image=frozenset(service.name for service in project.services if names_own_image(service)))
+
+
 def _add_source_hash(project: ComposeProject) -> ComposeProject:
     """Make the source and the base image of a standalone project part of the configuration of the services that run them."""
     if project.source_dir is None:
         return project
     source_hash = hash_files({**read_source(project.source_dir), "base": project.base_image.encode()})
-    services = (replace(each, source_hash=source_hash) if each.image == project.image else each for each in project.services)
+    services = []
+    for service in project.services:
+        runs_source = service.image == project.image or (service.build and service.build.context == project.source_dir)
+        services.append(replace(service, source_hash=source_hash) if runs_source else service)
     return replace(project, services=tuple(services))
 
 

@@ -53,10 +53,11 @@ def test_a_failed_create_leaves_nothing(engine, project, place):
     assert [call.split()[1] for call in engine.calls if call.startswith("remove")] == made[::-1]
 
 
-@pytest.mark.parametrize(("config_hash", "calls"), [("", 1), ("old", 0)])
+@pytest.mark.parametrize(("config_hash", "calls"), [(None, 1), ("old", 0)])
 def test_a_rollback_reports_whether_the_services_are_as_before(engine, project, config_hash, calls):
     up(engine, project)
-    engine.services["cluster_sync_2"] = replace(engine.services["cluster_sync_2"], state="exited", config_hash=config_hash)
+    node = engine.services["cluster_sync_2"]
+    engine.services["cluster_sync_2"] = replace(node, state="exited", config_hash=config_hash or node.config_hash)
     engine.remove(project, "cluster_sync_3")
     engine.faults["create cluster_sync_3"] = KeyboardInterrupt()
     before = engine.observe(project)

@@ -17,12 +17,13 @@ from tests.support.memory_engine import MemoryEngine
 from tests.support.projects import generated
 from tests.support.stopped_cluster import OUTPUT, has_run
 from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.docker.build_context import find_shared_name
 from votesync_cli.cluster.project import journals, project_files, services
 from votesync_cli.cluster.project.state import Intent, ProjectState
 from votesync_cli.commands.options import ClusterOptions
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.draft import draft_compose_file
+from votesync_cli.operations.draft import draft_compose_file, warn_of_other_version
 from votesync_cli.operations.remove import remove_cluster
 from votesync_cli.operations.survey import diagnose_project
 
@@ -267,7 +268,8 @@ def test_the_last_engine_of_a_project_is_preferred_but_not_required(project, pro
 def test_an_edited_file_of_another_version_names_the_image_to_upgrade_to(tmp_path, capfd):
     common = GlobalOptions(file=tmp_path / "compose.yml", engine="local")
     draft = draft_compose_file(common, {}, force=False)
-    for image, is_outdated in (draft.project.image, False), ("votesync-node:0123456789ab", True), ("mine:1", False):
-        common.file.write_text(re.sub(r"votesync-node:[^\"]+", image, draft.text) + "# edited\n")
-        draft_compose_file(common, {}, force=False)
-        assert (f"set `image` to {draft.project.image}" in capfd.readouterr().err) is is_outdated
+    current = find_shared_name(draft.project.image)
+    for image, is_outdated in (current, False), ("votesync-node:0123456789ab", True), ("mine:1", False):
+        common.file.write_text(draft.text.replace(current, image) + "# edited\n")
+        warn_of_other_version(MemoryEngine(), draft_compose_file(common, {}, force=False).project)
+        assert (f"replace each {image} in it with {current}" in capfd.readouterr().err) is is_outdated

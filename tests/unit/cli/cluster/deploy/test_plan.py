@@ -3,12 +3,14 @@
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support.projects import generated
 from votesync_cli.cluster.deploy.plan import Operation, effective_operations, plan, plan_rollback
-from votesync_cli.cluster.engines.base import ServiceState
+from votesync_cli.cluster.deploy.recreation import Cause
+from votesync_cli.cluster.engines.base import ContainerFacts, ServiceState
 
 
 def project(nodes=2, messages=50):
@@ -98,9 +100,39 @@ def test_an_edit_recreates_only_the_affected_services():
     )
 
 
-def test_a_service_created_by_compose_is_left_alone():
+def test_a_service_with_unknown_settings_is_recreated_unless_it_has_finished():
     unlabelled = [replace(observed, config_hash="") for observed in all_seen()]
-    assert effective_operations(plan(project(messages=7), unlabelled)) == ()
+    steps = effective_operations(plan(TWO, unlabelled))
+    assert [step.service for step in steps] == ["cluster_sync_1", "cluster_sync_2"]
+    assert {step.recreation.cause for step in steps} == {Cause.UNKNOWN}
+
+
+def test_a_service_is_recreated_if_its_tag_leads_to_another_image():
+    observed = [replace(each, container_facts=ContainerFacts(image_id="old")) for each in all_seen()]
+    image_ids = {service.image: "old" for service in TWO.services}
+    assert effective_operations(plan(TWO, observed, image_ids=image_ids)) == ()
+    image_ids |= {TWO.service(name).image: "new" for name in ("cluster_sync_2", "client_1")}
+    assert text(effective_operations(plan(TWO, observed, image_ids=image_ids))) == (
+        "recreate cluster_sync_2: its image has changed\nrecreate client_1: its image has changed"
+    )
+
+
+@pytest.mark.parametrize(
+    ("facts", "reason"),
+    [
+        (ContainerFacts(replicas=2), "it has 2 containers instead of one"),
+        (ContainerFacts(network="x", connection="disconnected"), "it was disconnected from the network x"),
+        (ContainerFacts(network="x", connection="removed"), "its network x was removed"),
+        (ContainerFacts(network="x", connection="connected"), "it does not have the name cluster_sync_1 in the network x"),
+        (ContainerFacts(pids_limit=9), "its pids_limit is 9 instead of 128"),
+        (ContainerFacts(replaced_mounts=(Path("locks"),)), "locks was deleted or replaced"),
+    ],
+)
+def test_a_changed_container_is_recreated_unless_it_is_a_client_that_has_finished(facts, reason):
+    observed = all_seen()
+    for index in 0, 2:
+        observed[index] = replace(observed[index], container_facts=facts)
+    assert text(effective_operations(plan(TWO, observed))) == f"recreate cluster_sync_1: {reason}"
 
 
 def test_orphans_are_removed_first_clients_before_nodes():

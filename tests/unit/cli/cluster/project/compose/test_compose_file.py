@@ -99,7 +99,7 @@ def test_services_are_hardened():
         assert service.user == "1000:1000"
         assert service.ports == ()
     check = read(THREE).nodes[0].healthcheck
-    assert check.test == ("python", "-S", "-m", "node_runtime", "ctl", "health")
+    assert check.test == ("python", "-m", "node_runtime", "ctl", "health")  # -S would hide site-packages
     assert (check.interval, check.timeout, check.start_period) == (5.0, 5.0, 60.0)
 
 

@@ -1,0 +1,84 @@
+"""Decides whether a service has to be recreated, and why. Engines only report facts, and no other module decides this.
+
+A service is up to date if its settings and its image are those that it would get now, whoever created it, and if nobody has
+changed its container since. The cause never decides how a node is replaced: the state of the cluster does.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from enum import Enum, auto
+
+from votesync_cli.cluster.engines.base import ContainerFacts, ServiceState
+from votesync_cli.cluster.project.services import Service
+
+
+class Cause(Enum):
+    """The kinds of reasons to recreate a service."""
+
+    UNUSABLE = auto()  # the engine cannot control it any more
+    MISPLACED = auto()  # it uses other directories than the project's
+    SETTINGS = auto()  # the compose file gives it other settings
+    IMAGE = auto()  # it would get another image
+    CHANGED = auto()  # its container was changed after its creation, for example with `docker update`
+    UNKNOWN = auto()  # nothing can tell which settings it has
+
+
+@dataclass(frozen=True, slots=True)
+class Recreation:
+    """Why a service has to be recreated. `reason` says it to the user, such as "its image has changed"."""
+
+    cause: Cause
+    reason: str
+
+    @property
+    def is_update(self) -> bool:
+        """Whether the new service will have other settings or other code than the old one."""
+        return self.cause in {Cause.SETTINGS, Cause.IMAGE}
+
+
+def find_recreation(service: Service, existing: ServiceState, image_id: str = "") -> Recreation | None:
+    """Return the most important reason to recreate a service, or None if it is up to date.
+
+    `image_id` identifies the image that it would get now. Without one, images are not compared.
+    """
+    container = existing.container_facts
+    if existing.state == "dead":
+        return Recreation(Cause.UNUSABLE, existing.problem or "left over from a failed removal")
+    if not existing.is_recorded:
+        return Recreation(Cause.UNUSABLE, "running, but votesync's record of it is missing")
+    if existing.is_misplaced:
+        return Recreation(Cause.MISPLACED, next(_describe_replaced_mounts(container), "the project was moved or restored"))
+    if existing.config_hash not in {"", service.config_hash}:
+        return Recreation(Cause.SETTINGS, "configuration changed")
+    if image_id and container.image_id != image_id:
+        return Recreation(Cause.IMAGE, "its image has changed")
+    if change := next(_describe_changes(service, container), ""):
+        return Recreation(Cause.CHANGED, change)
+    if not existing.config_hash:
+        return Recreation(Cause.UNKNOWN, "Compose created it, and no Compose on this machine can compare its settings")
+    return None
+
+
+def _describe_changes(service: Service, container: ContainerFacts) -> Iterator[str]:
+    """Yield a phrase for each thing that was done to a container after it had been created with the right settings."""
+    if container.replicas > 1:
+        yield f"it has {container.replicas} containers instead of one"
+    if container.connection == "disconnected":
+        yield f"it was disconnected from the network {container.network}"
+    if container.connection == "removed":
+        yield f"its network {container.network} was removed"
+    for name in (service.name, *service.aliases):
+        if container.connection == "connected" and name not in container.aliases:
+            yield f"it does not have the name {name} in the network {container.network}"
+    limits = ("mem_limit", container.mem_limit, service.mem_limit), ("pids_limit", container.pids_limit, service.pids_limit)
+    for key, actual, wanted in limits:
+        if actual and wanted and actual != wanted:  # 0 does not count, because an engine drops limits that its kernel lacks
+            yield f"its {key} is {actual:,} instead of {wanted:,}"
+    yield from _describe_replaced_mounts(container)
+
+
+def _describe_replaced_mounts(container: ContainerFacts) -> Iterator[str]:
+    for source in container.replaced_mounts:
+        yield f"{source} was deleted or replaced"

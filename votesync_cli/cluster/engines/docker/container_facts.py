@@ -1,0 +1,95 @@
+"""Reads what the labels of a container cannot tell, because they describe it as it was created.
+
+Since then, somebody may have removed its network, disconnected it, changed its limits with `docker update`, or deleted a
+directory that it has mounted. `inspected` is the result of `docker inspect`. Nothing here changes the container or its files.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import posixpath
+from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from votesync_cli.cluster.engines.base import Connection, ContainerFacts
+from votesync_cli.cluster.engines.docker import labels
+from votesync_cli.cluster.project.services import Mount
+
+_MAX_LINKS = 40  # in one path, as in Linux
+
+
+def read_container_facts(
+    inspected: Mapping[str, Any], *, replicas: int, network: str, network_ids: Collection[str], mounts: Sequence[Mount]
+) -> ContainerFacts:
+    """Return the facts about a container that is one of `replicas` containers of its service.
+
+    `network` is the name of the project's network, and `network_ids` are the networks that have this name now. Each of the
+    `mounts` is compared with what the container sees.
+    """
+    host_config = inspected.get("HostConfig") or {}
+    endpoint = ((inspected.get("NetworkSettings") or {}).get("Networks") or {}).get(network)
+    connection: Connection = "unknown"  # Compose may have created it for a network that the user defined
+    if host_config.get("NetworkMode") == network:
+        connection = _read_connection(endpoint, network_ids)
+    return ContainerFacts(
+        image_id=inspected.get("Image", ""),
+        replicas=replicas,
+        network=network,
+        connection=connection,
+        aliases=tuple((endpoint or {}).get("Aliases") or ()),
+        mem_limit=host_config.get("Memory") or 0,
+        pids_limit=host_config.get("PidsLimit") or 0,
+        replaced_mounts=tuple(mount.source for mount in mounts if is_mounted(mount.source, inspected, mount.target) is False),
+        is_from_compose=labels.HASH not in (inspected["Config"].get("Labels") or {}),
+    )
+
+
+def _read_connection(endpoint: Mapping[str, Any] | None, network_ids: Collection[str]) -> Connection:
+    if endpoint is None:
+        return "disconnected"
+    # A container that was never started has no ID of a network yet.
+    if not network_ids or endpoint.get("NetworkID", "") not in ("", *network_ids):
+        return "removed"
+    return "connected"
+
+
+def is_mounted(source: Path, inspected: Mapping[str, Any], target: str) -> bool | None:
+    """Return whether a running container on this machine sees `source` at `target`, or None if that cannot be known.
+
+    Only the container's user and root can see its files.
+    """
+    pid = inspected["State"].get("Pid")
+    if not pid:
+        return None
+    try:
+        seen = os.stat(resolve_in_root(f"/proc/{pid}/root", target))
+        return source.exists() and os.path.samestat(seen, source.stat())
+    except OSError:
+        return None
+
+
+def resolve_in_root(root: str, path: str) -> str:
+    """Return the path below `root` at which a process arrives that has this root directory and opens `path`.
+
+    The kernel would follow an absolute link, such as `/var/lock` to `/run/lock`, from the root directory of this process.
+
+    Raises: OSError if the links form a loop.
+    """
+    resolved = "/"
+    remaining = path.split("/")
+    link_count = 0
+    while remaining:
+        candidate = posixpath.normpath(posixpath.join(resolved, remaining.pop(0)))
+        if candidate == "/" or not os.path.islink(root + candidate):
+            resolved = candidate
+            continue
+        link_count += 1
+        if link_count > _MAX_LINKS:
+            raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), path)
+        destination = os.readlink(root + candidate)
+        if destination.startswith("/"):
+            resolved = "/"
+        remaining[:0] = destination.split("/")
+    return root + resolved
