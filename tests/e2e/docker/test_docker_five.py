@@ -70,7 +70,7 @@ def test_a_container_has_the_labels_of_compose_and_votesync(five):
 
 def test_the_healthcheck_is_that_of_the_file(five):
     check = five.inspect("cluster_sync_1")["Config"]["Healthcheck"]
-    assert check["Test"] == ["CMD", "python", "-S", "-m", "node_runtime", "ctl", "health"]
+    assert check["Test"] == ["CMD", "python", "-m", "node_runtime", "ctl", "health"]
     assert (check["Interval"], check["Timeout"], check["StartPeriod"]) == (5_000_000_000, 5_000_000_000, 60_000_000_000)
 
 
