@@ -22,6 +22,8 @@ def main(argv: list[str]) -> int:
         standalone.become_owner()
     command = argv[0] if argv else ""
     arguments = argv[1:]
+    if command != "ctl":  # a health check has to start quickly
+        _configure_logging()
     if command == "node" and not arguments:
         from node_runtime import daemon
 
@@ -52,6 +54,15 @@ def main(argv: list[str]) -> int:
         return bench.main(arguments)
     print(USAGE, file=sys.stderr)
     return 2
+
+
+def _configure_logging() -> None:
+    """Print what edited code passes to `logging.info` on stderr. The libraries that it uses print only their warnings."""
+    import logging
+
+    logging.basicConfig(level=logging.INFO, format="%(message)s")
+    for library in "votesync", "asyncio":
+        logging.getLogger(library).setLevel(logging.WARNING)
 
 
 def _reserve_standard_descriptors() -> None:

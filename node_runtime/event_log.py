@@ -9,6 +9,7 @@ from typing import Any
 from node_runtime.clock import Clock
 from node_runtime.core.state import CoreState
 from node_runtime.protocol import votelog
+from node_runtime.protocol.events import EVENT_TYPES
 
 REFUSAL_LOG_INTERVAL = 1_000_000  # minimum ticks between two `refused` events for the same port
 
@@ -30,7 +31,10 @@ class EventLog:
         self._refusal_logged_at: dict[str, int] = {}  # by port
 
     def trace(self, event: dict[str, Any]) -> None:
-        """Add the time, the term and a line number to an event, and queue it."""
+        """Add the time, the term and a line number to an event, and queue it. An undeclared one becomes a `note`."""
+        if event["event"] not in EVENT_TYPES:
+            fields = {name: value for name, value in event.items() if name not in ("event", "term")}
+            event = votelog.build_note(event["event"], fields)
         wall, ticks = self.step_time or (self._clock.wall(), self._clock.steady())
         event.setdefault("term", self._state.term)
         self._line += 1

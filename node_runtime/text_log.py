@@ -14,12 +14,12 @@ from typing import Any
 from node_runtime import platform
 from node_runtime.errors import NodeError
 from node_runtime.log_writer import LogWriter
-from node_runtime.protocol import sentences
+from node_runtime.protocol import sentences, votelog
 from node_runtime.protocol.events import EVENT_TYPES, ClusterEvent
 from node_runtime.protocol.fault_tracker import FaultTracker
 from node_runtime.protocol.faults import FaultRule
 
-_UNSPOKEN = (b'"event":"vote"', b'"event":"turn"')  # the most frequent lines, which need no decoding
+_UNSPOKEN = (b'"ok":true,"reason":"yes"', b'"event":"turn"')  # the most frequent lines, which need no decoding
 
 
 class VoteLogUnavailableError(NodeError):
@@ -45,9 +45,17 @@ class Narrator:
         self._rounds: dict[int, _OpenRound] = {}
         self._faults = FaultTracker()
         self._has_explained_votes = False
+        self._last_rejection = ""
 
-    def narrate(self, row: dict[str, Any]) -> Iterator[str]:
-        """Yield the sentences for the next event. Most events have none."""
+    def narrate(self, row: dict[str, Any]) -> list[str]:
+        """Return the sentences for the next event. Most events have none."""
+        try:
+            return list(self._describe_event(row))
+        except (AttributeError, KeyError, TypeError, ValueError):
+            # An edited node has logged an event that does not match its declaration. That must not stop the node.
+            return list(self._describe_event(votelog.convert_to_note(row)))
+
+    def _describe_event(self, row: dict[str, Any]) -> Iterator[str]:
         event: Any = EVENT_TYPES[row["event"]](**row)
         if event.kind in ("fault", "heal"):
             event.detail = FaultRule.parse(row["detail"])
@@ -55,6 +63,11 @@ class Narrator:
         match event.kind:
             case "ballot":
                 self._rounds[event.round] = _OpenRound(event)
+            case "vote" if not event.ok:
+                rejection = sentences.describe_vote_against(event.node, event.round, event.reason)
+                if rejection != self._last_rejection:
+                    self._last_rejection = rejection
+                    yield rejection
             case "decided" if event.round in self._rounds:
                 self._rounds[event.round].decided = event
             case "grant" if event.round in self._rounds:
@@ -115,6 +128,10 @@ class TextLog:
         events = (json.loads(line) for line in data.splitlines() if not any(kind in line for kind in _UNSPOKEN))
         if text := "".join(f"{sentence}\n" for event in events for sentence in self._narrator.narrate(event)):
             self._write_output(text.encode(errors="replace"))
+        return self._file.write(data)
+
+    def write_silently(self, data: bytes) -> bool:
+        """Write complete lines that are not events. Return False if the file cannot take them."""
         return self._file.write(data)
 
     def close(self) -> None:

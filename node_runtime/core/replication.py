@@ -25,6 +25,7 @@ MAX_IN_FLIGHT_BYTES = 8 * 1024 * 1024  # unconfirmed bytes per peer: what a link
 BUSY_SESSIONS = 32  # a round with this many sessions means that the cluster is busy
 BUSY_WINDOWS = 4  # how many round windows the next round then waits
 MAX_DISK_WAIT = 2_000_000  # ticks; a longer fsync probably means that the process was paused, not that the disk is slow
+INVALID_ROUND_PAUSE = 1_000_000  # ticks before a round is sent again to a peer that has found it invalid
 MAX_TIMED_ROUNDS = 64  # vote times are recorded for at most this many rounds per vote
 
 _node_of = attrgetter("node")
@@ -216,7 +217,7 @@ def send_ballots(core: CoreState, leader: Leader) -> None:
         has_sent_all = progress.next_index > core.log.last.index and not progress.probing
         if has_sent_all and not is_heartbeat_due:
             continue
-        if not progress.is_connected or peer in core.links.busy:
+        if not progress.is_connected or peer in core.links.busy or core.now < progress.paused_until:
             continue
         if progress.next_index <= core.log.decided and _check_blocked(core, progress, is_heartbeat_due):
             continue
@@ -371,6 +372,9 @@ def _on_rejection(core: CoreState, leader: Leader, sender: NodeId, vote: Vote) -
     next_index = max(next_index, progress.match_index + 1)
     progress.start_probe(next_index, leader.request + 1)
     core.counters["votes_no"] += 1
+    if vote.reason not in (VoteResult.STALE_TERM, VoteResult.GAP, VoteResult.CONFLICT):
+        # The logs match, but the round itself is invalid. Sending it again at once would only get the same answer.
+        progress.paused_until = core.now + INVALID_ROUND_PAUSE
 
 
 def _has_lost_rounds(progress: PeerProgress, vote: Vote) -> bool:

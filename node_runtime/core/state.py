@@ -88,6 +88,7 @@ class PeerProgress:
     journal: bytes = ANY_JOURNAL  # the id of the peer's journal; votes from any other journal are ignored (invariant 76)
     caught_up_since: int | None = None  # since when a learner has kept up with the log
     blocked_since: int | None = None  # since when the peer has waited for rounds that are damaged in the leader's journal
+    paused_until: int = 0  # until then it gets only heartbeats, because it has found a round invalid
 
     def start_probe(self, next_index: int, request: int) -> None:
         """Forget the ballots in flight and probe the round before `next_index`. Requests before `request` become stale."""
@@ -544,7 +545,7 @@ class CoreState:
         return turns
 
     def trace(self, event: str, **fields: Any) -> None:
-        """Add one event to the vote log."""
+        """Add one event to the vote log. One that `protocol.events` does not declare is logged as a `note`."""
         self.out.trace.append({"event": event, "term": self.term, **fields})
 
     def save_hard_state(self) -> None:

@@ -725,6 +725,18 @@ class Thinned(ClusterEvent):
         return f"had {plural(self.count, 'older event')} removed from its vote log, which had grown too long"
 
 
+class Note(ClusterEvent):
+    """An edited node has logged an event that is not declared here. `text` has its fields."""
+
+    name: str
+    text: str = ""
+    severity = "event"
+
+    @property
+    def phrase(self) -> str:
+        return "logs {e.name}: {e.text}" if self.text else "logs {e.name}"
+
+
 class Fault(ClusterEvent):
     """A node got a rule of a fault, or has `resumed` one after a restart."""
 

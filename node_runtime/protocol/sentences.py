@@ -8,6 +8,15 @@ from node_runtime.protocol.formatting import format_duration, format_nodes, plur
 
 VOTE_EXPLANATION = 'Nodes vote on each round: "yes" accepts its messages, sorted by timestamp.'
 
+# Why a follower votes no, by the `reason` in its log.
+REJECTION_REASONS = {
+    "unsorted": "the messages are not sorted",
+    "session": "messages are out of sequence",
+    "offset": "the round starts at the wrong byte",
+    "parent": "the round does not continue its log",
+    "members": "the change of members is not allowed",
+}
+
 _VOTE_PHRASES = {"yes": "voted yes", "late": "voted yes after the decision", "silent": "did not answer"}
 
 
@@ -38,6 +47,12 @@ def describe_proposal(leader: int | None, count: int | None, shares: Mapping[int
 def describe_voters(kind: str, nodes: Collection[int]) -> list[str]:
     """Return a phrase about the nodes whose vote is `yes`, `late` or `silent`, if there are any."""
     return [f"{format_nodes(sorted(nodes))} {_VOTE_PHRASES[kind]}"] if nodes else []
+
+
+def describe_vote_against(node: int, index: int, reason: str) -> str:
+    """Return a sentence about a follower that rejects a round."""
+    why = REJECTION_REASONS.get(reason, reason)
+    return f"node {node} votes no on round {index}: {why}. It accepts no later round, and the leader keeps sending this one."
 
 
 def describe_majority(quorum_us: int | None) -> list[str]:

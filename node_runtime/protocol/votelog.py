@@ -20,7 +20,10 @@ VERSION = 1  # of this format; each `start` event names it
 MAX_TURNS = 64  # a `grant` or `turn` event lists at most this many turns; `more` counts the rest
 
 
-_encode = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, check_circular=False).encode
+_STAMPS = ("ts", "mono", "node", "term", "line")  # the fields that a node adds to every event
+
+# With `default`, a field that somebody adds to an event may have any type.
+_encode = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, check_circular=False, default=repr).encode
 
 
 def encode(*events: Mapping[str, Any]) -> bytes:
@@ -28,14 +31,31 @@ def encode(*events: Mapping[str, Any]) -> bytes:
     return "\n".join([*map(_encode, events), ""]).encode()
 
 
+def build_note(name: object, fields: Mapping[str, Any]) -> Event:
+    """Return the event `note` that stands for an undeclared event with this name and these fields."""
+    return {"event": "note", "name": str(name), "text": ", ".join(f"{key}={value!r}" for key, value in fields.items())}
+
+
+def convert_to_note(row: Mapping[str, Any]) -> Event:
+    """Return a logged event as a `note` with the same time, node, term and line number."""
+    stamps = {key: value for key, value in row.items() if key in _STAMPS}
+    fields = {key: value for key, value in row.items() if key not in (*_STAMPS, "event")}
+    return stamps | build_note(row["event"], fields)
+
+
 def decode(line: bytes | str) -> Event | None:
-    """Return the event on a line, or None if the line is something else, such as other output or a partly written line."""
+    """Return the event on a line, or None if the line is something else, such as other output or a partly written line.
+
+    A numbered event that is not declared here, but in the edited source of the node, is returned as a `note`.
+    """
     try:
         event = json.loads(line)
     except (ValueError, RecursionError):
         return None
-    if not isinstance(event, dict) or not isinstance(event.get("event"), str) or event["event"] not in EVENT_TYPES:
+    if not isinstance(event, dict) or not isinstance(event.get("event"), str):
         return None
     if not isinstance(event.get("node"), int) or not isinstance(event.get("ts"), int | float):
         return None
-    return event
+    if event["event"] in EVENT_TYPES:
+        return event
+    return convert_to_note(event) if isinstance(event.get("line"), int) else None

@@ -3,6 +3,7 @@
 import pytest
 
 from node_runtime.core.answers import Accepted, Refused
+from node_runtime.core.replication import propose
 from node_runtime.core.rounds import build_round
 from node_runtime.core.steps import Persisted, Submitted
 from node_runtime.protocol.budget import PENDING_MESSAGES
@@ -305,6 +306,17 @@ def test_invariant_38_an_impossible_ballot_is_rejected_without_harm():
     assert [vote for _, vote in out.replies] == [Vote(1, 1, 0, VoteResult.UNSORTED)]
     out = step(peer, (1, heartbeat(make_log([]), 1, *make_noops(1), request=2)))
     assert [vote for _, vote in out.replies] == [Vote(1, 2, 1, VoteResult.YES)]
+
+
+def test_a_round_that_the_followers_find_invalid_is_sent_again_once_a_second():
+    group = Group(3)
+    leader = group.elect(0)
+    group.advance(200)
+    propose(leader.state, [make_message("a", 1, 9), make_message("b", 1, 3)], frozenset())
+    group.advance(2500)
+    rejections = [sender for sender, _, sent in group.sent if isinstance(sent, Vote) and sent.reason is VoteResult.UNSORTED]
+    assert sorted(rejections) == [1, 1, 1, 2, 2, 2]
+    assert group.leaders == [0]
 
 
 def test_invariant_17_a_full_queue_applies_backpressure_and_reopens():

@@ -314,7 +314,9 @@ def decode_event(line: bytes) -> Event | None:
         return None
     except (msgspec.DecodeError, UnicodeError, RecursionError):
         return votelog.decode(line)
-    return event if is_event else None
+    if is_event:
+        return event
+    return votelog.decode(line) if "line" in event else None  # an undeclared event must not leave a gap in the numbers
 
 
 class _NewestCluster:

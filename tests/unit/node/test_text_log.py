@@ -59,3 +59,15 @@ def test_the_leader_says_the_sentence_of_tail_about_a_round():
         stream.add_line(json.dumps(each))
     (view,) = stream.close()
     assert SentenceRenderer(UTC).row(view) == [(f"00:00:01 {spell_out_symbols(sentence)}; 2 attempts to write", "")]
+
+
+def test_a_follower_says_once_why_it_votes_no():
+    no = event("vote", first=3, round=3, digest="", ok=False, reason="unsorted")
+    (sentence,) = narrate(no, no, no)
+    assert sentence.startswith("node 0 votes no on round 3: the messages are not sorted.")
+    assert len(narrate(no, no | {"round": 4}, no | {"ok": True})) == 2
+
+
+@pytest.mark.parametrize("name", ["my_note", "leader", "ballot", "fault"])
+def test_an_event_that_does_not_match_a_declaration_is_told_as_a_note(name):
+    assert narrate(event(name, x="{e}")) == [f"node 0 logs {name}: x='{{e}}'"]

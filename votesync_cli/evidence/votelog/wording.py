@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from itertools import groupby, pairwise
 
 from node_runtime.protocol.fault_tracker import FaultNews
+from node_runtime.protocol.sentences import REJECTION_REASONS
 from votesync_cli.evidence.votelog import events
 from votesync_cli.evidence.votelog.events import ClusterEvent, Event
 from votesync_cli.evidence.votelog.text import format_duration, format_nodes
@@ -17,15 +18,6 @@ from votesync_cli.result import plural
 
 MAX_NAMED_WRITERS = 8  # in the description of a grant
 SAME_OCCURRENCE_SECONDS = 1.0  # reports that are further apart are never merged
-
-# Why a follower votes no, by the `reason` in its log.
-REJECTION_REASONS = {
-    "unsorted": "the messages are not sorted",
-    "session": "messages are out of sequence",
-    "offset": "the round starts at the wrong byte",
-    "parent": "the round does not continue its log",
-    "members": "the change of members is not allowed",
-}
 
 
 def describe_rejection(reason: str) -> str:
