@@ -10,6 +10,7 @@ from pathlib import Path
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.context import is_remote
 from votesync_cli.cluster.project.compose.sources import OVERRIDES
+from votesync_cli.cluster.project.node_source import find_source_edits
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.evidence.runs.checking import add_earlier_failures, check_with_own_votes, read_for_checker
 from votesync_cli.evidence.runs.evidence import (
@@ -22,6 +23,7 @@ from votesync_cli.evidence.runs.evidence import (
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.diagnosis import diagnose
+from votesync_cli.verify.edited_source import explain_edited_source
 from votesync_cli.verify.normalize import normalized_file
 from votesync_cli.verify.verdict import Report
 
@@ -96,6 +98,9 @@ def _check_run(
         return run_evidence, report  # a pipe cannot be read again
     can_restore = isinstance(subject, ComposeProject) and evidence.is_project and not is_remote(global_options, subject)
     report = diagnose(report, run_evidence.file, evidence, can_restore=can_restore)
+    if report.failed:
+        source_dir = subject.source_dir if isinstance(subject, ComposeProject) else None
+        report = explain_edited_source(report, run_evidence.file, find_source_edits(source_dir))
     if report.failed and not can_advise:
         report = replace(report, notes=(*report.notes, "For advice on a repair, repeat this in the project's directory."))
     return run_evidence, report

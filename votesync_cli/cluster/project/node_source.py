@@ -1,16 +1,37 @@
-"""Reads and hashes what a node image is built from: a Dockerfile, and `node_runtime` beside it."""
+"""Reads, hashes and compares what a node image is built from: a Dockerfile, and `node_runtime` beside it."""
 
 from __future__ import annotations
 
 import hashlib
+import re
 from collections.abc import Iterable, Mapping
 from pathlib import Path
+from typing import NamedTuple
 
 import node_runtime
 from votesync_cli.errors import EnvironmentFault
 
 DOCKERFILE = "Dockerfile"
 PACKAGE = "node_runtime"
+LINE_FORM_FILE = f"{PACKAGE}/protocol/blocks.py"  # renders the lines of the shared file
+
+_MAX_NAMED_FILES = 3
+_VERSION = re.compile(rb'^__version__ = "(.*)"', re.MULTILINE)
+
+
+class SourceEdits(NamedTuple):
+    """The `files` of a project's source that differ from the installed ones. In another version, they need not be edited."""
+
+    files: tuple[str, ...] = ()
+    is_other_version: bool = False
+
+    def describe(self) -> str:
+        """Return a sentence about the differences, of which there has to be at least one."""
+        if self.is_other_version:
+            return f"This project's {PACKAGE} is from another version of votesync, and may have been edited."
+        named = sorted(self.files, key=lambda file: file != LINE_FORM_FILE)[:_MAX_NAMED_FILES]
+        more = f" and {len(self.files) - len(named)} more" if len(self.files) > len(named) else ""
+        return f"The source of the nodes was edited: {', '.join(named)}{more}."
 
 
 def is_source_file(path: str) -> bool:
@@ -42,6 +63,19 @@ def read_installed_source() -> dict[str, bytes]:
     """Return the files of the installed `node_runtime`, by path."""
     package = Path(node_runtime.__file__).parent
     return read_files(package.parent, package.rglob("[!.]*.py"))
+
+
+def find_source_edits(directory: Path | None) -> SourceEdits:
+    """Compare the source in a standalone project's directory with the installed one, apart from line ends, which git converts.
+
+    Raises: EnvironmentFault.
+    """
+    if directory is None or not (directory / PACKAGE).is_dir():
+        return SourceEdits()
+    own = {path: data.splitlines() for path, data in read_source(directory).items()}
+    files = tuple(path for path, data in read_installed_source().items() if own.get(path) != data.splitlines())
+    version = _VERSION.search(b"\n".join(own.get(f"{PACKAGE}/__init__.py", ())))
+    return SourceEdits(files, is_other_version=version is not None and version[1] != node_runtime.__version__.encode())
 
 
 def hash_files(files: Mapping[str, bytes]) -> str:

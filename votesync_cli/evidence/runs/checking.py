@@ -12,6 +12,7 @@ from pathlib import Path
 import msgspec
 
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL
+from votesync_cli.cluster.project.node_source import SourceEdits
 from votesync_cli.cluster.project.recovery import recovery_notes
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.runs import store
@@ -21,6 +22,7 @@ from votesync_cli.evidence.runs.logs import ClusterLogs
 from votesync_cli.evidence.runs.verdicts import Row, RunVerdict
 from votesync_cli.result import plural
 from votesync_cli.verify.check import Evidence, check, check_missing
+from votesync_cli.verify.edited_source import explain_edited_source
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.own_votes import select_own_votes
 from votesync_cli.verify.reader import BlockBatch
@@ -39,7 +41,7 @@ def check_file(
 ) -> Report:
     """Check the file. One that is missing fails if the evidence proves that it had content. Raises: as `require_file`."""
     report, _ = check_with_own_votes(run_evidence, evidence, progress, observers)
-    return report
+    return explain_edited_source(report, run_evidence.file, SourceEdits())
 
 
 def check_with_own_votes(

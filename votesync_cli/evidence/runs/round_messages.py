@@ -35,18 +35,22 @@ def read_from_project(engine: Engine, project: ComposeProject, offset: int, leng
     return read_from_files(project.outputs.values(), offset, length) or engine.read_remote_output(project, offset, 0.0)[:length]
 
 
-def read_messages(read: ByteReader, view: RoundView) -> list[Block]:
+def read_messages(read: ByteReader, view: RoundView) -> list[Block] | None:
     """Return the first messages of a written round, with their offsets in the round.
 
-    The list is empty if the file does not have this round at its position, because it is missing or was replaced.
+    The list is empty if the file does not have this round at its position, because it is missing or was replaced. The
+    result is None if the round's bytes are whole lines in an unknown form, as an edited node may write them.
     """
     if view.state != "written" or view.start is None or view.size is None or view.size <= 0:
         return []
     data = read(view.start, min(view.size, MAX_BYTES))
     whole_lines = data[: data.rfind(b"\n") + 1].split(b"\n")[:-1]
     found = next(parse_file_rounds(line + b"\n" for line in whole_lines), None)
-    if found is None or not found.blocks or found.blocks[0].offset != 0:
-        return []
-    if len(data) == view.size and (len(found.blocks) != view.count or not data.endswith(SEPARATOR)):
-        return []
-    return list(found.blocks)
+    blocks = list(found.blocks) if found is not None else []
+    starts_with_block = bool(blocks) and blocks[0].offset == 0
+    if len(data) != view.size:
+        return blocks if starts_with_block else []
+    if starts_with_block and len(blocks) == view.count and data.endswith(SEPARATOR):
+        return blocks
+    has_lines_of_round = not blocks or len(whole_lines) == 2 * (view.count or 0) + 1
+    return None if has_lines_of_round and data.endswith(b"\n") else []

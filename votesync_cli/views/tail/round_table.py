@@ -11,11 +11,11 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from node_runtime.protocol.sentences import REJECTION_REASONS
 from votesync_cli.evidence.votelog.blocks import Block
 from votesync_cli.evidence.votelog.rounds import RoundView
 from votesync_cli.evidence.votelog.text import format_nodes
 from votesync_cli.evidence.votelog.voters import VoterHistory
-from votesync_cli.evidence.votelog.wording import REJECTION_REASONS
 from votesync_cli.result import escape_text, plural
 from votesync_cli.views.rounds import describe_outcome
 
@@ -27,7 +27,7 @@ MAX_MESSAGE_LINES = 3
 UNIX_MICROSECONDS = range(10**15, 5 * 10**15)  # timestamps from 2001 to 2128; others are shown as numbers
 MIN_SHORTENED_NAME = 6  # characters of a long client name that are worth showing
 
-MessageReader = Callable[[RoundView], Sequence[Block]]
+MessageReader = Callable[[RoundView], Sequence[Block] | None]  # None: their lines have another form
 
 
 class MessageRow(NamedTuple):
@@ -167,8 +167,10 @@ def _count_votes(view: RoundView, yes_count: int, voters: Sequence[int] | None) 
     return Text(f"{count}: too few", "bad")
 
 
-def list_messages(view: RoundView, blocks: Sequence[Block], zone: tzinfo | None) -> list[MessageRow]:
+def list_messages(view: RoundView, blocks: Sequence[Block] | None, zone: tzinfo | None) -> list[MessageRow]:
     """Return a row for each of the first messages of a round, or a note on why they cannot be shown."""
+    if blocks is None:
+        return [MessageRow(text=f"{plural(view.count or 0, 'message')}, in lines of another form", is_note=True)]
     if not blocks:
         return [MessageRow(text=_explain_missing_messages(view), is_note=True)]
     rows = [

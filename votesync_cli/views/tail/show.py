@@ -23,6 +23,7 @@ from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_cl
 from votesync_cli.cluster.engines.kept_logs import list_kept_logs
 from votesync_cli.cluster.engines.node_status import ask_node, query_node_statuses
 from votesync_cli.cluster.engines.polling import poll_for
+from votesync_cli.cluster.project.node_source import LINE_FORM_FILE, find_source_edits
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.runs.evidence import RunEvidence
@@ -86,7 +87,14 @@ def find_kept_logs(engine: Engine, project: ComposeProject) -> RunEvidence | Non
     if not list_kept_logs(project) or any(service.role == "node" for service in engine.observe(project)):
         return None
     print_progress(f"The {engine.name} engine has no nodes of this project. Reading the vote logs that they kept.")
+    _warn_of_edited_line_form(project)
     return RunEvidence.from_project(project, None)
+
+
+def _warn_of_edited_line_form(project: ComposeProject) -> None:
+    edits = find_source_edits(project.source_dir)
+    if LINE_FORM_FILE in edits.files and not edits.is_other_version:
+        print_progress(f"note: {edits.describe()} If the file's lines now have another form, their messages are not shown.")
 
 
 def show_cluster(engine: Engine, project: ComposeProject, display: DisplayOptions) -> int:
@@ -95,6 +103,7 @@ def show_cluster(engine: Engine, project: ComposeProject, display: DisplayOption
     global_options = display.global_options
     if project.has_custom_nodes and not _have_vote_logs(engine, project, nodes):
         return _print_raw_logs(engine, project, display)
+    _warn_of_edited_line_form(project)
     start = _find_start(engine, project, display)
     sampler = Sampler()
     if display.keep is not None:

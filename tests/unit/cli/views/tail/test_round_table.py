@@ -182,3 +182,10 @@ def test_a_recorded_run_gets_the_table_unless_it_is_large(tmp_path, nodes, round
     assert (f"{nodes} of {nodes}: majority" in printed) == is_table
     assert ("✓ yes" in printed) != is_table
     assert printed.endswith("┘\n") == is_table
+
+
+@pytest.mark.parametrize(("old", "new"), [(b"Mensagem", b"Messages"), (b"Container", b"Contenitr"), (b"#", b"-")])
+def test_lines_of_another_form_are_not_called_missing(old, new):
+    maker = FakeCluster(3)
+    maker.round(0, 1)
+    assert cells(render(maker, file=bytes(maker.file).replace(old, new)), 5) == ["2 messages, in lines of another form"]
