@@ -16,7 +16,8 @@ its offset; then `core.intake` determines which clients to answer.
 `effects` executes the core's output, and `daemon` is the process around them. `client` is the client library; `load`, `relay`
 and `supervisor` are the other programs in the node's image.
 
-"Invariant N" in comments is row N of docs/internals/invariants.md.
+"Invariant N" in comments is row N of docs/internals/invariants.md. All of docs/ is in the source of votesync, and not in the
+projects that it generates.
 """
 
 from __future__ import annotations

@@ -224,7 +224,7 @@ class NodeConfig:
 TLS_VARIABLES = "TLS_CA", "TLS_CERT", "TLS_KEY"  # in the order of TlsFiles
 OUTPUT_NAME = "output.txt"  # in the shared directory
 MARKER_DIR = ".votesync"  # likewise
-KEPT_LOG_FILE = "votes.log"  # in the data directory of a node with LOGS=text
+KEPT_LOG_FILE = "votes.log"  # in the data directory of a node, or of the links, with LOGS=text
 
 
 def _has_text_logs(env: Mapping[str, str]) -> bool:
@@ -286,6 +286,7 @@ class LinksConfig:
     links: Mapping[tuple[NodeId, NodeId], Address]
     data_dir: str
     faults_allowed: bool = False
+    text_logs: bool = False  # print sentences, and keep the records in `data_dir`
 
     @classmethod
     def from_env(cls, env: Mapping[str, str]) -> LinksConfig:
@@ -299,6 +300,7 @@ class LinksConfig:
             parse_links(env.get("LINKS", "")),
             _read_path(env, "DATA_DIR", "/data"),
             _read_boolean(env, "FAULTS"),
+            _has_text_logs(env),
         )
 
 

@@ -28,7 +28,7 @@ from node_runtime.net.faults.rules import LOCAL_KINDS, FaultController
 from node_runtime.net.faults.store import FAULTS_FILE, load_faults, save_faults
 from node_runtime.net.listener import Listener
 from node_runtime.protocol.client_lines import hello_request
-from node_runtime.protocol.config import Address, LinksConfig
+from node_runtime.protocol.config import KEPT_LOG_FILE, Address, LinksConfig
 from node_runtime.protocol.messages import NodeId
 from node_runtime.protocol.text_lines import COMMITTED, SLEEP
 from node_runtime.protocol.votelog import encode
@@ -39,6 +39,7 @@ from node_runtime.relay.sockets import list_listening_ports
 from node_runtime.relay.traffic import TrafficLog
 from node_runtime.shutdown import watch_for_shutdown
 from node_runtime.supervisor.bounded_log import bound_logs_in_background
+from node_runtime.text_log import TextLog
 
 ANSWER_S = 1.0  # how long a node may take to answer
 LOOKUP_THREADS = 48
@@ -52,8 +53,11 @@ def main(env: Mapping[str, str]) -> int:
     """Run the links until SIGTERM or SIGINT."""
     node_logs = [Path(env.get("LOG_DIR", ""), name) for name in env.get("NODE_LOGS", "").split(",") if name]  # local engine
     try:
+        config = LinksConfig.from_env(env)
         bound_logs_in_background(env)
-        asyncio.run(_serve(LinksConfig.from_env(env), node_logs, probes=env.get("PROBE") != "0"))
+        if config.text_logs:
+            bound_logs_in_background({**env, "LOG_DIR": config.data_dir, "LOG_PATTERN": KEPT_LOG_FILE})
+        asyncio.run(_serve(config, node_logs, probes=env.get("PROBE") != "0"))
     except (NodeError, OSError) as error:
         sys.stderr.write(f"votesync links: {error}\n")
         return error.exit_code if isinstance(error, NodeError) else 4
@@ -62,16 +66,18 @@ def main(env: Mapping[str, str]) -> int:
 
 async def _serve(config: LinksConfig, node_logs: Sequence[Path], *, probes: bool) -> None:
     ended = watch_for_shutdown()
-    log = LogWriter(STDOUT)
-    traffic_log = TrafficLog(log.write)
+    is_first_start = os.fstat(STDOUT).st_size == 0
+    output = LogWriter(STDOUT)
+    text_log = _begin_text_log(config, output) if config.text_logs else None
+    write_records = output.write if text_log is None else text_log.write_silently
+    traffic_log = TrafficLog(write_records)
     # Docker passes the name of a stopped container on to a name server that may never answer. Other lookups must not wait.
     os.environ.setdefault("RES_OPTIONS", "timeout:1 attempts:1")
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(LOOKUP_THREADS))
-    handler = AdminHandler(config, Relay(config.peers, config.links, traffic_log), log.write, probes=probes)
+    handler = AdminHandler(config, Relay(config.peers, config.links, traffic_log), (text_log or output).write, probes=probes)
     server = Listener(lambda: StreamReaderProtocol(StreamReader(MAX_LINE), handler.serve), bind_sockets(config.data_dir))
-    printed_log = TrafficLog(log.write, printed.BURST_BYTES)
+    printed_log = TrafficLog(write_records, printed.BURST_BYTES)
     if node_logs:
-        is_first_start = os.fstat(STDOUT).st_size == 0
         lines = printed.PrintedLines(node_logs, printed_log, from_start=is_first_start)
         handler.relay.meter.before_message = lines.record_new_lines
         handler.relay.spawn(lines.follow())
@@ -84,7 +90,23 @@ async def _serve(config: LinksConfig, node_logs: Sequence[Path], *, probes: bool
         await handler.relay.close()
         traffic_log.flush()
         printed_log.flush()
-        log.close()
+        if text_log is not None:
+            text_log.close()
+        output.close()
+
+
+def _begin_text_log(config: LinksConfig, output: LogWriter) -> TextLog:
+    """Return an empty log in the data directory, and say what this service is for.
+
+    The records of an earlier start are removed: they would show messages and faults of nodes that no longer exist.
+
+    Raises: VoteLogUnavailableError, OSError.
+    """
+    path = Path(config.data_dir, KEPT_LOG_FILE)
+    path.unlink(missing_ok=True)
+    text_log = TextLog(str(path), output.write)
+    output.write(b"The nodes reach each other through this service, which records their messages and can inject faults.\n")
+    return text_log
 
 
 class AdminHandler:

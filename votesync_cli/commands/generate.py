@@ -23,7 +23,8 @@ from votesync_cli.progress import print_progress
 from votesync_cli.result import Said, plural, shorten_path
 
 StandaloneOption = Annotated[
-    bool, typer.Option("--standalone", help="Also write a Dockerfile and the node's source: a project that needs only Docker.")
+    bool,
+    typer.Option("--standalone", help="Write a project that needs only Docker, with its source and a README."),
 ]
 
 
@@ -48,7 +49,7 @@ def generate(
     else:
         check_portable(project)
         write_compose_file(draft)
-        write_standalone_files(project.source_dir)
+        write_standalone_files(project, project.source_dir)
     if draft.reset:
         flags = " ".join(_format_option(name, value) for name, value in draft.reset.items())
         print_progress(f"note: `generate` starts from the defaults, so these stored settings were reset: {flags}")

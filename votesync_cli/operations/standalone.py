@@ -5,9 +5,12 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+from node_runtime import __version__
 from node_runtime.file_system import is_inside
-from votesync_cli.advice import format_command
+from votesync_cli.advice import format_command, quote_word
 from votesync_cli.cluster.engines.docker.build_context import STANDALONE_DOCKERFILE
+from votesync_cli.cluster.project.compose.file import template_file
+from votesync_cli.cluster.project.compose.sources import FILE_NAMES
 from votesync_cli.cluster.project.node_source import DOCKERFILE, PACKAGE, read_files, read_installed_source, read_source
 from votesync_cli.cluster.project.project_files import (
     GITIGNORE,
@@ -21,6 +24,7 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import UsageError
 from votesync_cli.progress import print_progress
 
+_README = "README.md"
 _DOCKERIGNORE = f"""\
 # The image gets only the Dockerfile and {PACKAGE}. Put further files that it needs into that directory.
 *
@@ -63,11 +67,14 @@ def require_source(directory: Path) -> None:
         )
 
 
-def write_standalone_files(directory: Path) -> None:
-    """Write what is missing of the Dockerfile, the node's source and the ignore files, and say so.
+def write_standalone_files(project: ComposeProject, directory: Path) -> None:
+    """Write what `directory` lacks of the README, the Dockerfile, the node's source and the ignore files, and say so.
 
     Raises: EnvironmentFault.
     """
+    if not any(directory.glob("[Rr][Ee][Aa][Dd][Mm][Ee]*")):
+        write_file(directory / _README, _render_readme(project))
+        print_progress(f"Wrote {_README}.")
     for name, text in ((DOCKERFILE, STANDALONE_DOCKERFILE), (".dockerignore", _DOCKERIGNORE)):
         if not os.path.lexists(directory / name):
             write_file(directory / name, text)
@@ -75,12 +82,30 @@ def write_standalone_files(directory: Path) -> None:
     _extend_gitignore(directory)
     source = read_installed_source()
     if not os.path.lexists(directory / PACKAGE):
-        _write_package(directory, source)
+        license_text = template_file("../LICENSE").read_bytes()
+        _write_package(directory, {**source, f"{PACKAGE}/LICENSE": license_text})
         print_progress(f"Wrote {PACKAGE}, the source of the nodes and clients. It is yours to edit.")
     elif not source.items() <= read_source(directory).items():
         print_progress(
             f"note: Kept your {PACKAGE}, which differs from votesync's. To replace it, move it away and repeat this."
         )
+
+
+def _render_readme(project: ComposeProject) -> str:
+    """Return the README. It names no setting that a later `up` may change, such as the number of nodes."""
+    import jinja2  # here, since `--help` must be quick
+
+    text = template_file("standalone-readme.md.j2").read_text(encoding="utf-8")
+    template = jinja2.Template(text, undefined=jinja2.StrictUndefined, trim_blocks=True, keep_trailing_newline=True)
+    file_option = "" if project.file.name in FILE_NAMES else f" -f {quote_word(project.file.name)}"
+    readme: str = template.render(
+        name=project.name,
+        version=__version__,
+        compose=f"docker compose{file_option}",
+        compose_file=project.file.name,
+        node_command=project.settings.get("node"),
+    )
+    return readme
 
 
 def _write_package(directory: Path, source: dict[str, bytes]) -> None:

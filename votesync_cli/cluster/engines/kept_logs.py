@@ -1,4 +1,4 @@
-"""The vote logs that nodes with LOGS=text keep in their data directories, where they outlive the services."""
+"""The vote logs that nodes and links with LOGS=text keep in their data directories, where they outlive the services."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 
 from node_runtime.protocol.config import KEPT_LOG_FILE
 from votesync_cli.cluster.engines.log_files import read_chunks
-from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.services import ComposeProject, Service
 
 _CHUNK_BYTES = 1 << 20
 
@@ -19,16 +19,24 @@ def find_kept_log(project: ComposeProject, name: str, environment: Mapping[str, 
 
     `environment` is the one that the service was started with, if it exists: the compose file may have changed since.
     """
-    node = next((node for node in project.nodes if node.name == name and not node.is_custom_node), None)
-    if node is None or node.data_dir is None:
+    service = next((service for service in _list_loggers(project) if service.name == name), None)
+    if service is None or service.data_dir is None:
         return None
-    setting = (node.environment if environment is None else environment).get("LOGS", "")
-    return node.data_dir / KEPT_LOG_FILE if setting.lower() == "text" else None
+    setting = (service.environment if environment is None else environment).get("LOGS", "")
+    path = service.data_dir / KEPT_LOG_FILE
+    if service.role == "links" and not os.path.exists(path):  # the source of a standalone project of 0.7.0 ignores LOGS
+        return None
+    return path if setting.lower() == "text" else None
+
+
+def _list_loggers(project: ComposeProject) -> list[Service]:
+    """Return the services that follow LOGS and have a vote log."""
+    return [service for service in project.services if service.role != "client" and not service.is_custom_node]
 
 
 def may_keep_logs(project: ComposeProject) -> bool:
     """Return whether the compose file asks for kept logs, or a node has kept one under an earlier version of that file."""
-    has_kept = any(os.path.exists(node.data_dir / KEPT_LOG_FILE) for node in project.nodes if node.data_dir)
+    has_kept = any(os.path.exists(each.data_dir / KEPT_LOG_FILE) for each in _list_loggers(project) if each.data_dir)
     return has_kept or any(find_kept_log(project, node.name) for node in project.nodes)
 
 

@@ -27,6 +27,8 @@ MAX_CUSTOM_NODES = 16  # nodes: each has a link to every other one
 MAX_CLUSTER_NAME = 63  # characters
 DEFAULT_BASE_IMAGE = "python:3.12-slim"
 WATCH_RATE = 1.0  # messages per second and client: slow enough to watch
+# A standalone project is watched in Compose's logs. The window lets the messages that clients send together share a round.
+STANDALONE_DEFAULTS = {"logs": "text", "round_window_ms": 200.0}
 
 _PROJECT = re.compile(r"[a-z0-9][a-z0-9_-]*\Z")
 _NODE_SERVICE = re.compile(r"cluster_sync_([0-9]{1,9})\Z")
@@ -137,8 +139,6 @@ class ClusterSpec(Tunables):
             check_range("--nodes with --node", self.nodes, 1, MAX_CUSTOM_NODES)
             if self.copies:
                 raise UsageError("Nodes of your own cannot have copies of the file.", "Omit --copies: they share one file.")
-            if self.logs == "text":
-                raise UsageError("Nodes of your own print what they like, so --logs text does not apply.", "Use --logs json.")
         if self.standalone and self.node_image is not None:
             raise UsageError("A standalone project builds its own image, so it cannot have --node-image.", "Use --node.")
         if self.logs not in ("json", "text"):
@@ -315,6 +315,8 @@ class ClusterSpec(Tunables):
             environment["FAULTS"] = "1"
         if not self.probe or self.node_protocol != "json":
             environment["PROBE"] = "0"
+        if self.logs == "text":
+            environment["LOGS"] = "text"
         return environment
 
     def settings(self) -> dict[str, Any]:
@@ -351,20 +353,17 @@ def build_spec(
 ) -> ClusterSpec:
     """Combine the settings of an existing file with the options given now. An option that is None was not given.
 
-    With --messages or --in-flight and no --rate, clients send as fast as they can. A standalone project has text logs by
-    default, unless its nodes are custom nodes.
+    With --messages or --in-flight and no --rate, clients send as fast as they can. A standalone project has other
+    defaults, `STANDALONE_DEFAULTS`.
 
     Raises: UsageError.
     """
     values = {name: settings.get(name, setting.default) for name, setting in SETTINGS.items() if name != "cluster"}
+    if options.get("standalone"):
+        values |= STANDALONE_DEFAULTS
     values |= {name: value for name, value in options.items() if value is not None}
     if values["rate"] is None and any(options.get(name) is not None for name in ("messages", "in_flight")):
         values["rate"] = 0.0
-    if values["standalone"] and options.get("logs") is None:
-        if values["node"] or values["node_image"]:
-            values["logs"] = "json"
-        elif options.get("standalone"):
-            values["logs"] = "text"
     try:
         return ClusterSpec(cluster=cluster, image=image, uid=uid, gid=gid, **values)
     except (TypeError, AttributeError, ValueError):

@@ -1,17 +1,19 @@
 """`generate`, its standalone projects and its build context, as far as the files show them."""
 
 import os
+import re
 import shutil
 
 import pytest
 
+from node_runtime import __version__
 from node_runtime.standalone import prepare_first_start
 from tests.support.cli import ROOT, votesync
 from tests.support.posix import needs_flock
 from votesync_cli.cluster.engines.docker.build_context import STANDALONE_IMAGE, context_files
 from votesync_cli.cluster.project.compose.file import load, render
 from votesync_cli.cluster.project.compose.sources import find_sources
-from votesync_cli.cluster.project.node_source import hash_files, read_source
+from votesync_cli.cluster.project.node_source import SourceEdits, find_source_edits, hash_files, read_source
 from votesync_cli.cluster.project.spec import ClusterSpec
 
 DRY_RUN = "up", "--engine", "local", "--dry-run"
@@ -37,12 +39,58 @@ def edit(file, old, new):
 def test_a_standalone_project_has_nothing_of_its_author(tmp_path):
     done = votesync(tmp_path, "generate", "--standalone", VOTESYNC_BASE_IMAGE="authors:1")
     assert "note:" not in done.stderr
-    assert set(os.listdir(tmp_path)) == {"compose.yml", "Dockerfile", "node_runtime", ".gitignore", ".dockerignore"}
+    assert set(os.listdir(tmp_path)) == {
+        "README.md",
+        "compose.yml",
+        "Dockerfile",
+        "node_runtime",
+        ".gitignore",
+        ".dockerignore",
+    }
     assert str(tmp_path) not in (tmp_path / "compose.yml").read_text("utf-8")
     project = read_project(tmp_path)
     assert {(service.user, service.environment["LOGS"]) for service in project.services} == {("", "text")}
     assert project.base_image == "python:3.12-slim"
     assert read_project(tmp_path, VOTESYNC_BASE_IMAGE="teachers:1").base_image == "teachers:1"
+
+
+@pytest.mark.parametrize(("options", "window"), [([], "200"), (["--round-window", "10"], "10")])
+def test_a_standalone_project_has_the_round_window_of_the_repository(tmp_path, options, window):
+    votesync(tmp_path, "generate", "--standalone", *options)
+    assert {node.environment["ROUND_WINDOW_MS"] for node in read_project(tmp_path).nodes} == {window}
+    assert REPOSITORY_SPEC.round_window_ms == 200
+
+
+@pytest.mark.parametrize("options", [[], ["--node", "python mine.py"]], ids=str)
+def test_the_readme_names_only_files_that_exist(tmp_path, options):
+    votesync(tmp_path, "generate", "--standalone", *options)
+    readme = (tmp_path / "README.md").read_text("utf-8")
+    assert f"votesync {__version__} generated" in readme
+    assert ("python mine.py" in readme) == bool(options)
+    names = re.findall(r"`([\w/.]+(?:\.py|\.yml|\.md|LICENSE))`", readme)
+    assert len(names) >= 5
+    for name in names:
+        places = [ROOT] if name.startswith("docs/") else [tmp_path, tmp_path / "node_runtime"]
+        assert any((place / name).is_file() for place in places), name
+    assert (tmp_path / "node_runtime/LICENSE").read_bytes() == (ROOT / "LICENSE").read_bytes()
+    assert find_source_edits(tmp_path) == SourceEdits()
+
+
+@pytest.mark.parametrize("name", ["README.md", "readme.txt"])
+def test_a_readme_of_the_user_is_kept(tmp_path, name):
+    (tmp_path / name).write_text("mine", "utf-8")
+    votesync(tmp_path, "generate", "--standalone", "--force")
+    assert [path.read_text("utf-8") for path in tmp_path.iterdir() if path.stem.lower() == "readme"] == ["mine"]
+
+
+def test_edits_are_told_from_line_ends_and_from_another_version(tmp_path):
+    votesync(tmp_path, "generate", "--standalone")
+    quorum = tmp_path / "node_runtime/core/quorum.py"
+    quorum.write_bytes(b"\r\n".join([*quorum.read_bytes().splitlines(), b""]))
+    edit(tmp_path / "node_runtime/core/rounds.py", "messages.sort()", "messages.reverse()")
+    assert find_source_edits(tmp_path).describe() == "The source of the nodes was edited: node_runtime/core/rounds.py."
+    edit(tmp_path / "node_runtime/__init__.py", __version__, "0.0.1")
+    assert "from another version" in find_source_edits(tmp_path).describe()
 
 
 @pytest.mark.parametrize("name", ["Dockerfile", "node_runtime/core/rounds.py"])
