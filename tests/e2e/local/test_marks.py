@@ -18,6 +18,7 @@ CORRECT = {
     "token_ring": EXCLUSION,
     "ricart_agrawala": EXCLUSION,
     "maekawa": EXCLUSION,
+    "timestamp_vote": EXCLUSION,
     "raft": CONSENSUS,
 }
 FILE_LOCK = """
@@ -40,6 +41,7 @@ BUGS = {
     "both-enter-on-a-tie": ("ricart_agrawala", DEFERS, "self.request[0] < clock"),
     "never-yields": ("ricart_agrawala", DEFERS, "True"),
     "never-returns-a-vote": ("maekawa", 'if "refusal" in self.answers.values():', "if False:"),
+    "writes-without-permission": ("timestamp_vote", "if place > 0:", "if False:"),
     "acknowledges-early": ("raft", "[-MAJORITY]", "[-1]"),
 }
 
