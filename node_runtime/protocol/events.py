@@ -144,6 +144,11 @@ class ClusterEvent(Event, is_base=True):
         return False
 
     @property
+    def is_in_snapshot(self) -> bool:
+        """Whether `top --json` lists it among the recent events."""
+        return not self.is_routine
+
+    @property
     def is_news(self) -> bool:
         """Whether displays tell of it by default."""
         return not (self.is_routine or self.is_duplicate)
@@ -527,6 +532,7 @@ class Members(ClusterEvent):
     learners: tuple[int, ...]
     unchanged: bool = False  # it only records the members' journals, or raises the level
     severity = "event"
+    is_in_snapshot = True  # programs read each list of members from there
 
     @property
     def is_routine(self) -> bool:

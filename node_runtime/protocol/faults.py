@@ -145,13 +145,6 @@ class FaultRule:
         return tuple(sorted({node for link in self.links for node in link[:ends]}))
 
     @property
-    def links_text(self) -> str:
-        """The links as `from 0 to 1,2 and from 1,2 to 0`, or a partition as `0 / 1,2`."""
-        if self.groups:
-            return " / ".join(map(join_ids, self.groups))
-        return " and ".join(f"from {join_ids(sources)} to {join_ids(targets)}" for sources, targets in self.routes if sources)
-
-    @property
     def amount_text(self) -> str:
         """The amount with its unit: `80 ms ± 20 ms`, `10 %`, or nothing for a cut."""
         return format_amount(self.kind, self.amount, self.jitter)

@@ -135,10 +135,9 @@ def test_the_bands_show_the_active_faults(run):
 def test_the_report_counts_and_dates_each_fault_and_outage(run, tmp_path):
     report = run.maker.report(tmp_path)
     assert read_news((row.t, row.text) for row in report.events) == list_news(run)
-    spans = [(round(span.start / STEP_US), round(span.end / STEP_US), span.kind) for span in report.fault_spans]
-    expected = [(fault.start, max(step for _, step in fault.held) + 1, fault.words.split()[0]) for fault in run.faults]
-    assert sorted(span for span in spans if span[2] != "down") == sorted(expected)
-    counts = Counter([kind for _, _, kind in expected] + ["down"] * len(run.kills + run.removals))
+    spans = [span for span in report.fault_spans if not span.is_about_nodes]
+    assert sorted((round(span.start / STEP_US), round(span.end / STEP_US), span.title) for span in spans) == run.list_periods()
+    counts = Counter([title.split()[0] for _, _, title in run.list_periods()] + ["down"] * len(run.kills))
     (told,) = [detail for name, _, detail in tables.list_facts(report) if name == "faults"]
     assert set(told.split(", ")) == {f"{count} {kind}" for kind, count in counts.items()}
 

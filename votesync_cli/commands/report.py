@@ -70,7 +70,7 @@ def report(
     if markdown is not None:
         save_page(markdown, [render_markdown(model)])
     # The exit code says that the report was written, whatever the verdict is.
-    return CommandResult((" ".join(model.story), *build_headline(model)[1:]), list(model.to_json()))
+    return CommandResult((*model.story, *build_headline(model)[1:]), list(model.to_json()))
 
 
 def compute_report(run_evidence: RunEvidence) -> RunReport:
@@ -108,6 +108,13 @@ def compute_report(run_evidence: RunEvidence) -> RunReport:
 def _report_notes(run_evidence: RunEvidence, recording: Recording, client_stats: ClientSummary | None) -> Iterator[str]:
     if names := run_evidence.name_earlier_runs(skipped=len(run_evidence.list_continued_parts())):
         yield f"The file was started in {names}. The rounds, votes and elections below are only those of this run."
+    run = run_evidence.run
+    has_older_logs = run is not None and any(event.ts < run.started.timestamp() for event in recording.events[:1])
+    if run is not None and run.continues and has_older_logs and not run_evidence.list_continued_parts():
+        yield (
+            f"The nodes began in run {run.continues}, whose evidence is not here. So the logs of the nodes that were removed "
+            "before this run are missing, and so are the kills and pauses of that time."
+        )
     if run_evidence.directory is not None:
         yield from run_evidence.notes
     yield from recording.clock_notes

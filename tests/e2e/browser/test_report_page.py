@@ -5,10 +5,20 @@ import re
 import pytest
 from playwright.sync_api import Page
 
+from tests.simulation.fault_schedules import Run
 from tests.support.run_builders import disordered_sample_run
 from votesync_cli.commands.app import app
 
 LIGHT, DARK = ("rgb(255, 255, 255)", "rgb(27, 31, 36)"), ("rgb(20, 23, 27)", "rgb(232, 236, 240)")
+OVERLAPPING_LABELS = """
+  () => { const bad = [];
+    for (const svg of document.querySelectorAll('.wide svg')) {
+      const boxes = [...svg.querySelectorAll('text')].map((e) => [e.textContent, e.getBoundingClientRect()]);
+      for (const [i, [a, p]] of boxes.entries()) for (const [b, q] of boxes.slice(i + 1))
+        if (p.left + 1 < q.right && q.left + 1 < p.right && p.top + 3 < q.bottom && q.top + 3 < p.bottom) bad.push([a, b]);
+    }
+    return bad; }
+"""
 
 
 @pytest.fixture(scope="module")
@@ -21,7 +31,10 @@ def report(tmp_path_factory):
 
 @pytest.fixture
 def shown(open_page, report):
-    return open_page(report.as_uri(), 1280, 800)
+    """The page with all of its sections unfolded."""
+    page = open_page(report.as_uri(), 1280, 800)
+    page.evaluate("document.querySelectorAll('.section, article details').forEach((e) => { e.open = true; })")
+    return page
 
 
 def style(page: Page, selector: str, name: str) -> str:
@@ -79,16 +92,7 @@ def test_every_plot_fits_the_page_at_any_width(shown):
 
 
 def test_labels_above_the_plots_do_not_overlap(shown):
-    script = """
-      () => { const bad = [];
-        for (const svg of document.querySelectorAll('.wide svg')) {
-          const boxes = [...svg.querySelectorAll('text')].map((e) => [e.textContent, e.getBoundingClientRect()]);
-          for (const [i, [a, p]] of boxes.entries()) for (const [b, q] of boxes.slice(i + 1))
-            if (p.left + 1 < q.right && q.left + 1 < p.right && p.top + 3 < q.bottom && q.top + 3 < p.bottom) bad.push([a, b]);
-        }
-        return bad; }
-    """
-    assert shown.evaluate(script) == []
+    assert shown.evaluate(OVERLAPPING_LABELS) == []
 
 
 def test_pointing_at_a_plot_shows_its_values(shown):
@@ -102,7 +106,27 @@ def test_pointing_at_a_plot_shows_its_values(shown):
 
 
 def test_a_table_opens_next_to_the_plots(shown):
-    assert visible(shown, "details[open] table") == 0
-    shown.locator("summary").first.click()
-    assert visible(shown, "details[open] table") == 1
-    assert "100.0" in str(shown.text_content("details[open] table"))
+    tables = "[aria-labelledby=speed] details details[open] table"
+    assert visible(shown, tables) == 0
+    shown.get_by_text("Throughput and these plots as a table").click()
+    assert visible(shown, tables) == 1
+    assert "100.0" in str(shown.text_content(tables))
+
+
+def test_a_lecture_takes_at_most_five_screens_and_no_diagram_is_cut_off(open_page, tmp_path):
+    maker = Run(1, "current").maker
+    for number in range(30):
+        maker.now += 10_000_000
+        maker.fault(number % 5, "cut", 3_000_000)
+        maker.elect(number % 2)
+        maker.round(0, 1)
+    run = maker.write_run(tmp_path / "run")
+    assert app(["report", "--run", str(run)], standalone_mode=False) == 0
+    page = open_page((run / "report.html").as_uri(), 1280, 720)
+    assert page.evaluate("document.documentElement.scrollHeight") <= 5 * 720
+    assert page.evaluate(OVERLAPPING_LABELS) == []
+    page.evaluate("document.querySelectorAll('details').forEach((e) => { e.open = true; })")
+    assert page.evaluate("[...document.querySelectorAll('.diagram')].filter((e) => e.scrollWidth > e.clientWidth).length") == 0
+    for article in page.locator("article").all():
+        (term,) = re.findall(r"elected for term (\d+)", article.locator("summary").inner_text())
+        assert f"leads term {term}" in str(article.locator("svg").text_content())

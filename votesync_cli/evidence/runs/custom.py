@@ -74,12 +74,10 @@ def read_custom_run(evidence: RunEvidence, index: VoteLogIndex) -> Recording | N
     recording.members = sorted(members.union(*((message.source, message.target) for message in messages)))
     recording.paused = find_downtimes(actions, clock_origin_us, end, ("pause",))
     recording.stops = find_stops(actions, clock_origin_us)
-    down = find_downtimes(actions, clock_origin_us, end, ("kill", "stop"))
     recording.custom = CustomRun(
         rounds=list(parse_file_rounds(evidence.file_lines())),
         sections=sections,
         outputs=outputs,
-        down=down,
         start=min(times, default=0),
         end=end,
         messages=messages,

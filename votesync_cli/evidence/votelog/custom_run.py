@@ -15,14 +15,12 @@ from votesync_cli.evidence.votelog.sections import CriticalSection
 class CustomRun:
     """A run of custom nodes. `rounds` are those of the file, numbered from 1.
 
-    All times are on the axis of the `Recording`. `down` lists (start, end, node) for nodes that were killed or stopped, and
-    `end` is the last moment that is known.
+    All times are on the axis of the `Recording`. `end` is the last moment that is known.
     """
 
     rounds: Sequence[FileRound]
     sections: Sequence[CriticalSection]
     outputs: Mapping[int, NodeOutput]
-    down: Sequence[tuple[int, int, int]]
     start: int
     end: int
     messages: Sequence[PeerMessage] = ()

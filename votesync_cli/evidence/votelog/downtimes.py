@@ -30,6 +30,7 @@ class Downtime(NamedTuple):
     command: str = ""
     is_open: bool = False
     is_dated: bool = True
+    is_orderly: bool = False  # the node logged that it stops
 
     @property
     def kind(self) -> str:
@@ -38,8 +39,13 @@ class Downtime(NamedTuple):
 
     @property
     def verb(self) -> str:
-        """What happened to the node, after "was": `killed`, `paused`, `removed`, or `down` if the cause is unknown."""
-        return _PAST_TENSE.get(self.command, "down")
+        """The words after "was", such as `killed` or `removed`, or without a command `shut down` or `down`."""
+        return _PAST_TENSE.get(self.command, "shut down" if self.is_orderly else "down")
+
+    @property
+    def is_end_of_run(self) -> bool:
+        """Whether the node shut down for good without a command of its own, as it does in `votesync down`."""
+        return self.is_open and self.is_orderly and not self.command
 
     @property
     def text(self) -> str:
@@ -94,7 +100,8 @@ def find_node_downtimes(recording: Recording, end: int) -> list[Downtime]:
         until = max(end, start or 0) if silence.restarted_at is None else silence.restarted_at
         since = min(until, silence.last_event.t if start is None else start)
         command = silence.stop.command if silence.stop else ""
-        downtimes += _split_at_removal(Downtime(node, since, until, command, is_open, start is not None), removals)
+        downtime = Downtime(node, since, until, command, is_open, start is not None, isinstance(silence.last_event, Stop))
+        downtimes += _split_at_removal(downtime, removals)
     return sorted(downtimes, key=lambda downtime: (downtime.start, downtime.node))
 
 
@@ -149,14 +156,22 @@ class _Removal(NamedTuple):
     end: float
 
 
-def list_members(events: Iterable[Event]) -> list[tuple[int, frozenset[int], frozenset[int]]]:
-    """Return (time, voters, learners) for the first members of a cluster, and for each list that a leader proposed."""
-    lists: list[tuple[int, frozenset[int], frozenset[int]]] = []
+class MemberList(NamedTuple):
+    """The members from time `t` on."""
+
+    t: int
+    voters: frozenset[int]
+    learners: frozenset[int] = frozenset()
+
+
+def list_members(events: Iterable[Event]) -> list[MemberList]:
+    """Return the first members of a cluster, and each list that a leader proposed."""
+    lists: list[MemberList] = []
     for event in events:
         if isinstance(event, Members):
-            lists.append((event.t, frozenset(event.voters), frozenset(event.learners)))
+            lists.append(MemberList(event.t, frozenset(event.voters), frozenset(event.learners)))
         elif isinstance(event, Start) and not lists and not event.joins:
-            lists.append((event.t, frozenset(event.members), frozenset()))
+            lists.append(MemberList(event.t, frozenset(event.members)))
     return lists
 
 

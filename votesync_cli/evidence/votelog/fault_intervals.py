@@ -1,4 +1,4 @@
-"""Finds when faults were active and when nodes were down or paused, for the diagram, the page and the report. Does no I/O.
+"""Finds when faults were active, for the diagram, the page and the report. Does no I/O.
 
 Times are on the axis of the `Recording`.
 """
@@ -16,7 +16,7 @@ from votesync_cli.evidence.votelog.recording import Recording
 
 
 class FaultInterval(NamedTuple):
-    """The time in which a node had a fault, or was `down` or `paused`.
+    """The time in which a node had a fault.
 
     `fault` is one of the rules of the fault. `is_open` means that the interval had not ended when the logs end.
     """
@@ -26,10 +26,8 @@ class FaultInterval(NamedTuple):
     end: int
     kind: str
     text: str
-    fault: FaultRule | None = None
+    fault: FaultRule
     is_open: bool = False
-    command: str = ""  # that took the node down, if known
-    noticed: int | None = None  # when a peer reported the node as lost; an idle node logs nothing long before it crashes
 
 
 class FaultPeriod(NamedTuple):
@@ -68,8 +66,7 @@ def find_fault_periods(recording: Recording, start: int | None = None, end: int 
     end = events[-1].t if end is None else end
     intervals: dict[Injection | None, list[FaultInterval]] = defaultdict(list)
     for interval in _find_logged_intervals(recording, max(end, events[-1].t)):
-        if interval.fault:
-            intervals[interval.fault.injection].append(interval)
+        intervals[interval.fault.injection].append(interval)
     reports: dict[Injection | None, list[Fault | Heal]] = defaultdict(list)
     for event in events:
         if isinstance(event, Fault | Heal) and event.detail:
@@ -116,27 +113,16 @@ def _apply_replacements(periods: dict[Injection | None, FaultPeriod], reports: S
 
 
 def find_fault_intervals(recording: Recording, start: int, end: int) -> list[FaultInterval]:
-    """Return the intervals between two times, clipped to them. A node counts as down from its last event on."""
-    intervals = [*_find_logged_intervals(recording, end), *_find_pauses(recording, end)]
+    """Return the intervals between two times, clipped to them."""
     return [
         interval._replace(start=max(interval.start, start), end=min(interval.end, end))
-        for interval in intervals
+        for interval in _find_logged_intervals(recording, end)
         if interval.start <= end and interval.end >= start
     ]
 
 
-def find_noticed_intervals(recording: Recording) -> list[FaultInterval]:
-    """Return the intervals of a whole run. A node counts as down from when another node noticed it."""
-    events = recording.events
-    start = events[0].t if events else 0
-    end = events[-1].t if events else 0
-    return [
-        interval._replace(start=interval.noticed or interval.start) for interval in find_fault_intervals(recording, start, end)
-    ]
-
-
 def _find_logged_intervals(recording: Recording, end: int) -> Iterator[FaultInterval]:
-    """Yield each time that a node was down, and each fault of a node until it was healed or the node went down."""
+    """Yield each fault of a node until it was healed or the node went down."""
     active: dict[int, dict[Injection | None, Fault]] = defaultdict(dict)  # by node: the first report of each fault
     healed: set[Injection | None] = set()
     last_events: dict[int, Event] = {}
@@ -147,7 +133,6 @@ def _find_logged_intervals(recording: Recording, end: int) -> Iterator[FaultInte
             case Start() if last_event := last_events.get(event.node):
                 down_at = lost_at.get(event.node, last_event.t)
                 yield from (_fault_interval(fault, down_at) for fault in active.pop(event.node).values())
-                yield _down_interval(last_event, event.t, lost_at.get(event.node))
             case Fault():
                 faults.setdefault(event.detail.injection, event)
             case Heal(detail=FaultRule(injection=injection)) if injection in faults and _is_last_rule(event, injection):
@@ -166,25 +151,11 @@ def _find_logged_intervals(recording: Recording, end: int) -> Iterator[FaultInte
         for injection, fault in active[node].items():
             is_open = not is_down or (has_run_ended and isinstance(last_event, Stop) and injection not in healed)
             yield _fault_interval(fault, end if is_open else lost_at.get(node, last_event.t))._replace(is_open=is_open)
-        if is_down:
-            yield _down_interval(last_event, end, lost_at.get(node))._replace(is_open=True)
 
 
 def _is_last_rule(heal: Heal, injection: Injection | None) -> bool:
     return all(rule.injection != injection for rule in heal.active_rules)
 
 
-def _find_pauses(recording: Recording, end: int) -> Iterator[FaultInterval]:
-    known_nodes = recording.nodes if recording.paused else ()  # listing them reads all events
-    for since, until, node in recording.paused:
-        if node in known_nodes:
-            yield FaultInterval(node, since, until, "paused", f"node {node} was paused manually", is_open=until >= end)
-
-
 def _fault_interval(report: Fault, until: int) -> FaultInterval:
     return FaultInterval(report.node, report.t, until, report.detail.name, str(report.detail), report.detail)
-
-
-def _down_interval(last_event: Event, until: int, noticed: int | None) -> FaultInterval:
-    text = f"node {last_event.node} was down: it logged nothing until its next start"
-    return FaultInterval(last_event.node, last_event.t, until, "down", text, noticed=noticed)

@@ -9,7 +9,6 @@ from dataclasses import replace
 from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.votelog.blocks import FileRound, RoundQuery, find_round
 from votesync_cli.evidence.votelog.custom_run import CustomRun
-from votesync_cli.evidence.votelog.fault_intervals import find_fault_intervals
 from votesync_cli.evidence.votelog.recording import Recording, SentMessage
 from votesync_cli.evidence.votelog.sections import find_overlaps
 from votesync_cli.views.explain.explanation import ExplainedStep, Explanation, build_explanation
@@ -69,7 +68,7 @@ def _explain(
         for t, node in sent.send_attempts:
             entries = (section.start for section in run.sections if section.node == node and section.start >= t)
             end = max(end, next(entries, end))
-    steps = sorted([*basis.steps, *_earlier_faults(recording, start), *_node_steps(run, start, end)], key=lambda step: step.t)
+    steps = sorted([*basis.steps, *_node_steps(run, start, end)], key=lambda step: step.t)
     why = [*_describe_problems(run, sent, start, end), *basis.why]
     return replace(basis, steps=tuple(steps), why=tuple(why), missing=tuple(missing))
 
@@ -85,17 +84,7 @@ def _describe_problems(run: CustomRun, sent: SentMessage, start: int, end: int) 
         yield f"While it was pending, {overlap.text}."
 
 
-def _earlier_faults(recording: Recording, start: int) -> Iterator[ExplainedStep]:
-    """Yield the faults that were already active when the message was sent."""
-    active = {each.fault.injection: each for each in find_fault_intervals(recording, start - 1, start - 1) if each.fault}
-    for interval in active.values():
-        yield ExplainedStep(start, "happening", interval.node, f"since earlier: {interval.text}")
-
-
 def _node_steps(run: CustomRun, start: int, end: int) -> Iterator[ExplainedStep]:
-    for since, until, node in run.down:
-        if since <= end and until >= start:
-            yield ExplainedStep(max(since, start), "happening", node, f"node {node} was down")
     overlapping = [section for section in run.sections if section.end >= start and section.start <= end]
     for section in overlapping[-MAX_SECTIONS:]:
         never_left = "" if section.has_left else ", and printed no LEAVE"

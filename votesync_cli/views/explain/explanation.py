@@ -11,6 +11,7 @@ the `Recording`.
 from __future__ import annotations
 
 import itertools
+import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
@@ -18,7 +19,9 @@ from typing import Any, NamedTuple
 from node_runtime.protocol.blocks import render_block
 from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.votelog.blocks import Block, FileRound
+from votesync_cli.evidence.votelog.downtimes import find_node_downtimes
 from votesync_cli.evidence.votelog.events import ClusterEvent, Event, Leader, Timeout
+from votesync_cli.evidence.votelog.fault_intervals import find_fault_periods
 from votesync_cli.evidence.votelog.recording import Recording, SentMessage
 from votesync_cli.evidence.votelog.rounds import Proposal, RoundTrace
 from votesync_cli.evidence.votelog.text import format_duration
@@ -65,6 +68,7 @@ class Explanation:
     """The result of `explain`. `message` is None if the question was about a round, `file_round` if there is no file.
 
     `round` is the number of the round, `file_round` its content in the file, and `trace` its events in the vote logs.
+    `faults` names the faults that were active at any time between its steps.
     """
 
     question: str
@@ -76,6 +80,7 @@ class Explanation:
     waits: tuple[Wait, ...]
     why: tuple[str, ...]
     missing: tuple[str, ...]
+    faults: tuple[str, ...] = ()
 
     @property
     def exit_code(self) -> int:
@@ -143,6 +148,7 @@ class Explanation:
             "waits": [wait._asdict() for wait in self.waits],
             "longest": self.longest_wait._asdict() if self.longest_wait else None,
             "why": list(self.why),
+            "faults": list(self.faults),
             "missing": list(self.missing),
         }
 
@@ -158,8 +164,13 @@ def build_explanation(
         round_number = trace.round
         hold = _find_hold(trace, file_round.block if file_round else None)
         steps += _round_steps(trace, hold)
-    steps.sort(key=lambda step: step.t)  # `_disruption_steps` needs the earliest step first
-    steps += list(_disruption_steps(recording, steps))
+    faults: tuple[str, ...] = ()
+    if steps:
+        start = min(step.t for step in steps)
+        end = max((step.t for step in steps if step.kind != "vote"), default=start)
+        steps += _disruption_steps(recording, start, end)
+        periods = find_fault_periods(recording, start, end)
+        faults = tuple(dict.fromkeys(period.title for period in periods if period.start < period.end or start == end))
     steps.sort(key=lambda step: (step.t, STEP_ORDER.index(step.kind)))
 
     elections_and_stalls = [event for event in recording.events if isinstance(event, Leader | Timeout)]
@@ -168,8 +179,10 @@ def build_explanation(
     if trace:
         why += _describe_decision(trace, hold, file_round, min((step.t for step in steps), default=0))
     why += _describe_longest_wait(waits)
+    if faults:
+        why.append(f"{'This fault was' if len(faults) == 1 else 'These faults were'} active meanwhile: {'; '.join(faults)}.")
     missing = tuple(_list_missing_evidence(recording, trace, message, file_round))
-    return Explanation(question, round_number, file_round, message, trace, tuple(steps), waits, tuple(why), missing)
+    return Explanation(question, round_number, file_round, message, trace, tuple(steps), waits, tuple(why), missing, faults)
 
 
 def _find_hold(trace: RoundTrace, block: Block | None) -> TurnHold | None:
@@ -276,20 +289,21 @@ def _describe_vote(cast: CastVote, proposal: Proposal) -> str:
     return text
 
 
-def _disruption_steps(recording: Recording, steps: Sequence[ExplainedStep]) -> Iterator[ExplainedStep]:
-    """Yield the elections, lost nodes and faults that may have delayed the round."""
-    if not steps:
-        return
-    start = steps[0].t
-    end = max((step.t for step in steps if step.kind != "vote"), default=start)
+def _disruption_steps(recording: Recording, start: int, end: int) -> Iterator[ExplainedStep]:
+    """Yield the elections, the nodes out of service and the changes of faults that may have delayed the round."""
     for event in recording.events:
         if start <= event.t <= end and isinstance(event, ClusterEvent) and event.is_news and event.past:
             yield ExplainedStep(event.t, "happening", event.node, event.fill(event.past))
-    for since, until, node in recording.paused:
-        if since <= end and until >= start:
-            yield ExplainedStep(
-                max(since, start), "happening", node, f"node {node} was paused manually for {format_duration(until - since)}"
-            )
+    for downtime in find_node_downtimes(recording, sys.maxsize):
+        is_known = downtime.command or (downtime.is_dated and downtime.start < start)  # otherwise an event above tells of it
+        if not is_known or downtime.command == "remove" or downtime.start > end or downtime.end < start:
+            continue
+        text = downtime.text
+        if downtime.start < start:
+            text += f" {format_duration(start - downtime.start)} earlier" if downtime.command else " already"
+        if not downtime.is_open:
+            text += f", for {format_duration(downtime.end - downtime.start)}"
+        yield ExplainedStep(max(downtime.start, start), "happening", downtime.node, text)
 
 
 # --- what it waited for ---

@@ -9,6 +9,7 @@ from math import log
 from typing import NamedTuple
 
 from votesync_cli.evidence.votelog.text import format_round_duration, one_two_five_series
+from votesync_cli.views.timeline.labels import ROW_HEIGHT, PlacedBar
 
 # In pixels:
 LEFT_MARGIN = 64
@@ -74,13 +75,25 @@ class Chart:
     """A chart whose axes are `height` pixels high. Later shapes cover earlier ones; their `kind` is a CSS class."""
 
     def __init__(
-        self, width: int, height: int, x: Scale, y: Scale, x_label: str, *, above: int = 0, left: int = LEFT_MARGIN
+        self,
+        width: int,
+        height: int,
+        x: Scale,
+        y: Scale,
+        x_label: str,
+        *,
+        above: int = 0,
+        left: int = LEFT_MARGIN,
+        bar_rows: int = 0,
     ) -> None:
-        """Draw the axes. `above` is the number of text rows above them, `left` the pixels for the labels of the y axis."""
+        """Draw the axes. Above them are `bar_rows` rows of labelled bars, and then `above` rows of text.
+
+        `left` is the number of pixels for the labels of the y axis.
+        """
         self._x = x
         self._y = y
         self._left = left
-        self._top = 10 + TEXT_ROW_HEIGHT * above
+        self._top = 10 + ROW_HEIGHT * bar_rows + TEXT_ROW_HEIGHT * above
         self._right = width - RIGHT_MARGIN
         self._bottom = self._top + height
         self._parts: list[str] = []
@@ -88,7 +101,7 @@ class Chart:
             self._add_path("grid", f"M{self._left} {self._pixel_y(tick)}H{self._right}")
             self._add_text(self._left - 8, self._pixel_y(tick) + 4, name, ' text-anchor="end"')
         for tick, name in x.ticks.items():
-            self._add_path("grid", f"M{self._pixel_x(tick)} {self._top}V{self._bottom + 4}")
+            self._add_path("grid", f"M{self._pixel_x(tick)} {0 if bar_rows else self._top}V{self._bottom + 4}")
             self._add_text(self._pixel_x(tick), self._bottom + 17, name, ' text-anchor="middle"')
         self._add_text(self._left, self._bottom + 34, x_label)
 
@@ -127,6 +140,17 @@ class Chart:
             if row is not None:
                 row_ends[row] = x + text_width + CHAR_WIDTH
                 self._add_text(x, self._top - 10 - TEXT_ROW_HEIGHT * row, text, f' class="{kind}"')
+
+    def draw_bar_rows(self, name: str, first_row: int, bars: Iterable[PlacedBar]) -> None:
+        """Draw labelled bars above the axes, from row `first_row` on, with a name at their left."""
+        top = 2 + ROW_HEIGHT * first_row
+        self._add_path("grid", f"M0 {top - 2}H{self._right}")
+        self._add_text(self._left - 8, top + 12, name, ' text-anchor="end"')
+        self._parts += [bar.to_svg(top) for bar in bars]
+
+    def name_y_axis(self, name: str) -> None:
+        """Draw a name above the labels of the y axis."""
+        self._add_text(self._left - 8, self._top - 8, name, ' text-anchor="end"')
 
     def draw_vertical_line(self, kind: str, x: float) -> None:
         """Draw a vertical line."""

@@ -1,4 +1,4 @@
-"""The rows of the report's table of events, and the fault spans of its plots. Does no I/O."""
+"""The rows of the report's table of events. Does no I/O."""
 
 from __future__ import annotations
 
@@ -7,11 +7,9 @@ from typing import NamedTuple
 
 from votesync_cli.evidence.votelog.events import ClusterEvent, Event, Vote
 from votesync_cli.evidence.votelog.recording import ManualAction
-from votesync_cli.evidence.votelog.text import format_nodes
 from votesync_cli.evidence.votelog.wording import (
     merge_reports,
 )
-from votesync_cli.views.timeline.diagram import PROCESS_STATES
 
 DISRUPTIVE_COMMANDS = frozenset({"kill", "stop", "pause", "restart"})
 
@@ -23,26 +21,6 @@ class EventRow(NamedTuple):
     kind: str
     severity: str
     text: str
-
-
-class FaultSpan(NamedTuple):
-    """The time in which a fault was active or nodes were down."""
-
-    start: int
-    end: int
-    kind: str
-    nodes: tuple[int, ...]
-    sides: tuple[tuple[int, ...], ...] = ()  # of a partition
-    title: str = ""  # of a fault on links
-
-    def describe(self, node_count: int) -> str:
-        """Return a label such as `node 3 down`, `skew at all nodes`, `cut from 0 to 2` or `partition 0 / 1,2`."""
-        if self.title:
-            return self.title
-        who = "all nodes" if len(self.nodes) == node_count > 2 else format_nodes(self.nodes)
-        if self.kind in PROCESS_STATES:
-            return f"{who} {self.kind}"
-        return f"{self.kind} at {who}"
 
 
 def manual_action_rows(actions: Iterable[ManualAction], base: int | None) -> Iterator[EventRow]:

@@ -12,7 +12,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from votesync_cli.evidence.votelog.elections import find_elections
-from votesync_cli.evidence.votelog.events import Event
+from votesync_cli.evidence.votelog.events import ClusterEvent, Event, Follow, Voted
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.rounds import RoundTrace
 from votesync_cli.evidence.votelog.text import format_duration
@@ -26,6 +26,7 @@ MAX_DRAWN = 10
 SLOWEST_ROUNDS = 3  # the number of slowest rounds that are highlights
 MAX_MERGED_ROUNDS = 4  # rounds in one diagram after merging
 MAX_DIAGRAM_EVENTS = 1200  # a diagram with more is not legible
+DIAGRAM_WIDTH = 910  # pixels; that of the page, so that no part of a diagram is scrolled out of sight
 MAX_DIAGRAM_BYTES = 1_000_000  # of all diagrams together
 REASON_KINDS = ("violation", "election", "replaced", "stall", "refusal", "slow")  # by priority
 
@@ -41,7 +42,7 @@ class Reason(NamedTuple):
 class Highlight:
     """The rounds `first` to `last` (None: the end of the run), and why they are interesting.
 
-    `undrawn` says why there is no `svg`.
+    `undrawn` says why there is no `svg`. `elections` has the times at which its elections began and were won.
     """
 
     first: int
@@ -50,6 +51,11 @@ class Highlight:
     start: int
     svg: str = ""
     undrawn: str = ""
+    elections: tuple[int, ...] = ()
+
+    def shift(self, us: int) -> Highlight:
+        """Return a copy whose times are later by this much."""
+        return replace(self, start=self.start + us, elections=tuple(t + us for t in self.elections))
 
     @property
     def rank(self) -> int:
@@ -73,6 +79,7 @@ class _RoundRange:
     first: int
     last: int
     reasons: list[Reason]
+    elections: tuple[int, ...] = ()
 
     def can_absorb(self, other: _RoundRange) -> bool:
         """Return whether a later range overlaps this one, and would not make it too wide."""
@@ -99,6 +106,7 @@ def find_highlights(
         if merged and merged[-1].can_absorb(current):
             merged[-1].last = max(merged[-1].last, current.last)
             merged[-1].reasons += current.reasons
+            merged[-1].elections += current.elections
         else:
             merged.append(current)
     return [_make_highlight(ordered, round_range) for round_range in merged]
@@ -108,7 +116,7 @@ def _make_highlight(rounds: Sequence[RoundStats], round_range: _RoundRange) -> H
     reasons = sorted(dict.fromkeys(round_range.reasons), key=lambda reason: REASON_KINDS.index(reason.kind))
     numbers = [round_.round for round_ in rounds[round_range.first : round_range.last + 1]]
     last = max(numbers) if round_range.last < len(rounds) else None
-    return Highlight(min(numbers), last, tuple(reasons), rounds[round_range.first].start)
+    return Highlight(min(numbers), last, tuple(reasons), rounds[round_range.first].start, elections=round_range.elections)
 
 
 def _list_reasons(
@@ -152,7 +160,8 @@ def _find_election_ranges(rounds: Sequence[RoundStats], events: Iterable[Event])
         after = max(before, bisect_left(starts, win.t))
         while after < len(rounds) and rounds[after].duration_us == 0:  # its end is not logged: include the next one
             after += 1
-        yield _RoundRange(before, after, [Reason("election", f"node {win.node} was elected for term {win.term}")])
+        reason = Reason("election", f"node {win.node} was elected for term {win.term}")
+        yield _RoundRange(before, after, [reason], (elections[win.term].start, win.t))
 
 
 # --- diagrams ---
@@ -169,7 +178,9 @@ def draw_highlights(highlights: Sequence[Highlight], votes: VoteLogIndex, violat
         diagram = _draw_highlight(highlight, votes, violations)
         text = ""
         if len(diagram.points) <= MAX_DIAGRAM_EVENTS:
-            text = "".join(render_svg(diagram, f"Space-time diagram of {highlight.name}", styled=False))
+            text = "".join(
+                render_svg(diagram, f"Space-time diagram of {highlight.name}", styled=False, max_width=DIAGRAM_WIDTH)
+            )
         if text and len(text) <= bytes_left:
             bytes_left -= len(text)
             results[highlight] = replace(highlight, svg=text)
@@ -178,10 +189,16 @@ def draw_highlights(highlights: Sequence[Highlight], votes: VoteLogIndex, violat
     return list(results.values())
 
 
+def _is_detail(event: Event | None) -> bool:
+    """Return whether an event is routine and no arrow needs it, such as each pre-vote of a long outage."""
+    return isinstance(event, ClusterEvent) and event.is_routine and not isinstance(event, Voted | Follow)
+
+
 def _draw_highlight(highlight: Highlight, votes: VoteLogIndex, violations: Iterable[Violation]) -> Timeline:
     stop = votes.rounds.stop if highlight.last is None else highlight.last + 1
     recording = votes.read_rounds(range(highlight.first, stop))
-    diagram = draw_timeline(recording, DiagramScope(highlight.first, highlight.last))
+    diagram = draw_timeline(recording, DiagramScope(highlight.first, highlight.last, moments=highlight.elections))
+    diagram.points = [point for point in diagram.points if not _is_detail(point.event)]
     spans = {span.round: span for span in diagram.rounds}
     for violation in violations:
         if violation.round in spans:

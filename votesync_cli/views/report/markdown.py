@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import re
 from collections.abc import Iterator
 
@@ -12,7 +11,6 @@ from votesync_cli.views.report import tables
 from votesync_cli.views.report.model import RunReport
 from votesync_cli.views.report.tables import ShortenedTable
 
-MAX_TIME_ROWS = 50  # of the table over time; the HTML report has all rows
 _SPECIAL = re.compile(r"([\\`*_{}\[\]<>#|~$!&])")
 
 
@@ -45,9 +43,13 @@ def code_block(lines: str) -> str:
 def _blocks(model: RunReport) -> Iterator[str]:
     word, sentence = tables.build_headline(model)
     yield f"# votesync report: {escape_markdown(model.title)}"
-    yield escape_markdown(" ".join(model.story))
+    yield from map(escape_markdown, model.story)
     yield f"**{word}.** {escape_markdown(sentence)}"
     yield from (f"*{escape_markdown(note)}*" for note in model.notes)
+    if model.outages or model.fault_spans:
+        yield "## Outages and faults"
+    yield from _shortened_table(tables.outages_table(model))
+    yield from _shortened_table(tables.faults_table(model))
     yield "## Verdict"
     yield markdown_table(tables.rules_table(model))
     failed = model.verdict.failed if model.verdict is not None else ()
@@ -66,11 +68,11 @@ def _blocks(model: RunReport) -> Iterator[str]:
     if model.curves.rate:
         yield f"Messages per second, {escape_markdown(model.curves.rate_source)}:"
         yield f"`{sparkline(model.curves.rate)}`"
-        yield from _sampled_table(tables.over_time_table(model))
+        yield markdown_table(tables.over_time_table(model))
     yield markdown_table(tables.histogram_table(model))
     yield from _missing_notes(model, "votes", "histories")
     if model.has_votes or model.events:
-        yield "## Votes, leaders and faults" if model.has_votes else "## Faults"
+        yield "## Votes, leaders and events" if model.has_votes else "## Events"
     yield markdown_table(tables.node_table(model))
     yield from _shortened_table(tables.leaders_table(model))
     yield from _shortened_table(tables.events_table(model))
@@ -101,11 +103,3 @@ def _shortened_table(shortened: ShortenedTable) -> tuple[str, str]:
 
 def _missing_notes(model: RunReport, *names: str) -> Iterator[str]:
     return (escape_markdown(model.missing[name]) for name in names if name in model.missing)
-
-
-def _sampled_table(data: Table) -> Iterator[str]:
-    """Format a table, with only every n-th row if there are too many."""
-    step = max(1, math.ceil(len(data.rows) / MAX_TIME_ROWS))
-    yield markdown_table(Table(data.columns, data.rows[::step], data.right))
-    if step > 1:
-        yield f"One in {step} of {len(data.rows)} rows; the HTML version of this report has all of them."

@@ -10,17 +10,19 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields, is_dataclass, replace
 from typing import Any, NamedTuple
 
+from votesync_cli.evidence.votelog.downtimes import find_node_downtimes, list_members
 from votesync_cli.evidence.votelog.events import Fault, Heal, Leader, Start
-from votesync_cli.evidence.votelog.fault_intervals import find_noticed_intervals
+from votesync_cli.evidence.votelog.fault_intervals import find_fault_periods
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
-from votesync_cli.evidence.votelog.recording import ManualAction, Recording, find_downtimes
+from votesync_cli.evidence.votelog.recording import ManualAction, Recording, find_downtimes, find_stops
 from votesync_cli.verify.verdict import Report
 from votesync_cli.views.report.clients import ClientStats, ClientSummary, Overtaking
-from votesync_cli.views.report.event_rows import EventRow, FaultSpan, event_rows, manual_action_rows
+from votesync_cli.views.report.event_rows import EventRow, event_rows, manual_action_rows
 from votesync_cli.views.report.highlights import Highlight, draw_highlights, find_highlights
-from votesync_cli.views.report.incidents import Incident, add_manual_actions, group_incidents
+from votesync_cli.views.report.incidents import FaultSpan, Incident, list_incidents
+from votesync_cli.views.report.outages import find_outages
 from votesync_cli.views.report.scan import RoundScan
-from votesync_cli.views.report.summary import summarize_run
+from votesync_cli.views.report.summary import OutageRow, RunFacts, describe_outage, summarize_run
 from votesync_cli.views.report.vote_stats import VoteStats
 from votesync_cli.views.stats import (
     MAX_INTERVALS,
@@ -35,8 +37,8 @@ from votesync_cli.views.stats import (
 from votesync_cli.views.timeline.diagram import Violation
 
 NOTABLE_KINDS = frozenset({"leader", "election", "fault", "heal", "step_down", "timeout", "start"})
-MAX_BUSY_MULTIPLE = 8  # the report covers at most this multiple of the busy time
-MARGIN = 0.1  # share of the busy time that is shown before and after it
+MAX_BUSY_MULTIPLE = 8  # the report covers at most this multiple of the time with messages and incidents
+MARGIN = 0.1  # share of that time that is shown before and after it
 MISSING_NOTES = {  # notes for the sections that lack evidence
     "file": "There is no output.txt: nothing could be verified, and the order of messages is unknown.",
     "histories": "There are no client histories (history/*.jsonl, or --history DIR): how long clients waited is unknown.",
@@ -97,6 +99,7 @@ class RunReport:
     order_source: str
     events: list[EventRow]
     fault_spans: list[FaultSpan]
+    outages: list[OutageRow]
     highlights: list[Highlight]
     missing: Mapping[str, str]
     notes: tuple[str, ...]
@@ -178,13 +181,16 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
     actions = evidence.manual_actions
     base = recording.base
     busy = _find_busy_time(recording, stats, client_stats)
-    origin, end = _find_shown_time(recording, busy)
-    recording.paused = evidence.votes.paused = find_downtimes(actions, base, end)
+    incidents, run_end = _find_incidents(recording, actions, busy[1])
+    origin, end = _find_shown_time(recording, busy, incidents)
+    member_lists = list_members(recording.events)
+    outages = find_outages(stats, client_stats, incidents, member_lists, run_end)
+    end = max([end, *(outage.end for outage in outages)])
+    facts = RunFacts(origin, busy, stats, evidence.clients, incidents, member_lists, outages)
 
     highlights = find_highlights(stats.rounds, recording.events, evidence.scan.failures, evidence.violations)
     highlights = draw_highlights(highlights, evidence.votes, evidence.violations)
     rows = sorted([*event_rows(recording.events), *manual_action_rows(actions, base)], key=lambda row: row.t)
-    incidents = _find_incidents(recording, actions, busy[1])
     fault_spans = [incident.span for incident in incidents]
     waits = sorted(client_stats.waits)
     # The links log the faults of custom nodes. Any other event comes from a node.
@@ -195,7 +201,7 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
         title=title,
         source=verdict.file if verdict else title,
         verdict=verdict,
-        story=tuple(summarize_run(origin, busy, stats, evidence.clients, incidents, verdict)),
+        story=tuple(summarize_run(facts, verdict)),
         began=(base + origin) / 1e6 if base is not None else None,
         policy=_find_writer_policy(recording),
         busy=(busy[0] - origin, busy[1] - origin),
@@ -211,7 +217,8 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
         order_source=_name_order_source(evidence),
         events=[row._replace(t=row.t - origin) for row in rows],
         fault_spans=[span._replace(start=span.start - origin, end=span.end - origin) for span in fault_spans],
-        highlights=[replace(highlight, start=highlight.start - origin) for highlight in highlights],
+        outages=[describe_outage(outage, origin) for outage in outages],
+        highlights=[highlight.shift(-origin) for highlight in highlights],
         missing={name: note for name, note in MISSING_NOTES.items() if not sources[name]},
         notes=notes,
         has_votes=has_votes,
@@ -225,15 +232,25 @@ def _name_order_source(evidence: ReportEvidence) -> str:
     return "the histories" if evidence.clients else "the file"
 
 
-def _find_incidents(recording: Recording, actions: Sequence[ManualAction], busy_until: int) -> list[Incident]:
-    """Return what was broken. Nodes that go down after everything else, without a command, were removed by `votesync down`."""
+def _find_incidents(recording: Recording, actions: Sequence[ManualAction], busy_until: int) -> tuple[list[Incident], int]:
+    """Return what was broken, and when the run ended.
+
+    Nodes that go down after everything else, without a command, were removed by `votesync down`, which ends the run.
+    """
+    times = [busy_until, *(action.time_on_axis(recording.base) for action in actions)]
+    times += [event.t for event in recording.events[-1:]]
+    end = max(times) + 1  # one more, so that what has just ended does not count as open
+    recording.paused = find_downtimes(actions, recording.base, end)
+    recording.stops = find_stops(actions, recording.base)
     last_activity = max([busy_until, *(event.t for event in recording.events if isinstance(event, Start | Leader))])
-    timed_actions = [(action.time_on_axis(recording.base), action) for action in actions]
-    end = recording.events[-1].t if recording.events else busy_until
-    intervals = add_manual_actions(find_noticed_intervals(recording), timed_actions, end)
-    return group_incidents(
-        interval for interval in intervals if interval.kind != "down" or interval.command or interval.start <= last_activity
-    )
+    downtimes = []
+    run_end = end
+    for downtime in find_node_downtimes(recording, end):
+        if downtime.is_end_of_run and downtime.start > last_activity:
+            run_end = min(run_end, downtime.start)
+        else:
+            downtimes.append(downtime)
+    return list_incidents(find_fault_periods(recording, end=end), downtimes), run_end
 
 
 def _find_writer_policy(recording: Recording) -> str:
@@ -258,19 +275,24 @@ def _find_busy_time(recording: Recording, stats: VoteStats, client_stats: Client
     return min(starts), max([*starts, *ends])
 
 
-def _find_shown_time(recording: Recording, busy: tuple[int, int]) -> tuple[int, int]:
-    """Return the time that the report covers: the whole run, or mainly the busy time if that is only a small part."""
+def _find_shown_time(recording: Recording, busy: tuple[int, int], incidents: Sequence[Incident]) -> tuple[int, int]:
+    """Return the time that the report covers: the whole run, or only its messages and incidents if it was mostly idle."""
     if not recording.events:
         return busy
-    busy_start, busy_end = busy
-    busy_duration = busy_end - busy_start
+    times = [*busy, *(incident.span.start for incident in incidents)]
+    times += [incident.span.end for incident in incidents if incident.span.ending != "open"]
+    if incidents:
+        times += [event.t for event in recording.events if isinstance(event, Leader) and event.t > incidents[0].span.start]
+    duration = max(times) - min(times)
+    margin = int(duration * MARGIN)
     notable = [event.t for event in recording.events if event.kind in NOTABLE_KINDS]
-    start = min(recording.events[0].t, busy_start)
-    end = max(busy_end, max(notable, default=recording.events[-1].t))
-    if end - start <= MAX_BUSY_MULTIPLE * busy_duration or busy_duration == 0:
+    start = min(recording.events[0].t, *times)
+    end = max([*times, max(notable, default=recording.events[-1].t)])
+    if incidents:  # an incident that is open needs room for its band
+        end = max(end, min(incidents[-1].span.end, end + margin))
+    if end - start <= MAX_BUSY_MULTIPLE * duration or duration == 0:
         return start, end
-    margin = int(busy_duration * MARGIN)
-    return max(start, busy_start - margin), min(end, busy_end + margin)
+    return max(start, min(times) - margin), min(end, max(times) + margin)
 
 
 def _compute_curves(stats: VoteStats, client_stats: ClientSummary, origin: int, end: int) -> Curves:

@@ -8,11 +8,13 @@ from typing import Any
 
 from votesync_cli.evidence.votelog.text import format_round_duration
 from votesync_cli.views.report import tables
-from votesync_cli.views.report.highlights import MAX_DRAWN
+from votesync_cli.views.report.highlights import MAX_DRAWN, Highlight
 from votesync_cli.views.report.model import RunReport
 from votesync_cli.views.report.plots import Plot
 from votesync_cli.views.timeline.page import policy_digest
 from votesync_cli.views.timeline.svg import STYLE
+
+MAX_UNFOLDED_LANES = 7
 
 
 def render_html(model: RunReport, template: str, style: str, plots: Mapping[str, Plot]) -> str:
@@ -37,12 +39,21 @@ def render_html(model: RunReport, template: str, style: str, plots: Mapping[str,
         overtaking_definition=tables.define_overtaking(model),
         highlights=model.highlights,
         max_drawn=MAX_DRAWN,
+        unfolded=_choose_unfolded(model),
         format_counterexample=tables.format_counterexample,
         format_time=tables.format_time,
         svg=Markup,
         style=Markup(full_style),
         digest=policy_digest(full_style),
     )
+
+
+def _choose_unfolded(model: RunReport) -> Highlight | None:
+    """Return the one highlight whose diagram is shown without a click: the most interesting one, unless it is too high."""
+    drawn = [highlight for highlight in model.highlights if highlight.svg]
+    if len(model.votes.nodes) > MAX_UNFOLDED_LANES:
+        return None
+    return min(drawn, key=lambda highlight: (highlight.rank, highlight.start), default=None)
 
 
 def _build_tables(model: RunReport) -> dict[str, Any]:
@@ -54,6 +65,8 @@ def _build_tables(model: RunReport) -> dict[str, Any]:
         "histogram": tables.histogram_table(model),
         "nodes": tables.node_table(model),
         "leaders": tables.leaders_table(model),
+        "outages": tables.outages_table(model),
+        "faults": tables.faults_table(model),
         "events": tables.events_table(model),
         "fairness": tables.fairness_table(model),
         "undrawn": tables.highlights_table(undrawn),

@@ -24,12 +24,12 @@ from votesync_cli.views.report.chart import (
     linear_scale,
     row_scale,
 )
-from votesync_cli.views.report.event_rows import FaultSpan
+from votesync_cli.views.report.incidents import FaultSpan
 from votesync_cli.views.report.model import RunReport
+from votesync_cli.views.report.overview import make_overview_chart, name_css_class
 from votesync_cli.views.report.tables import format_time
 from votesync_cli.views.report.vote_stats import LeadershipPeriod
 from votesync_cli.views.stats import Distribution
-from votesync_cli.views.timeline.diagram import PROCESS_STATES
 
 WIDE_WIDTH = 860  # pixels
 NARROW_WIDTH = 380
@@ -72,8 +72,8 @@ def draw_report_plots(model: RunReport) -> dict[str, Plot]:
 def _list_plots(model: RunReport) -> Iterator[_PlotSpec]:
     curves = model.curves
     votes = model.votes
-    if curves.rate:
-        yield _PlotSpec("rate", "Messages per second", _describe_rate(model), _draw_rate)
+    if curves.rate or model.fault_spans:
+        yield _PlotSpec("rate", "The whole run", _describe_run(model), _draw_run)
     if any(curves.waits):
         alt = _describe_quantiles("client latency", curves.waits)
         yield _PlotSpec("wait", "Client latency", alt, partial(_draw_quantiles, series=curves.waits))
@@ -106,11 +106,19 @@ def _list_client_waits(model: RunReport) -> list[tuple[str, Distribution]]:
 # --- text alternatives ---
 
 
+def _describe_run(model: RunReport) -> str:
+    outages = [f"from {format_time(outage.start)} to {format_time(outage.end)}" for outage in model.outages]
+    without_progress = f" No progress: {_join_limited(outages)}." if outages else ""
+    return f"{_describe_rate(model)} {_describe_leaders_and_faults(model)}{without_progress}"
+
+
 def _describe_rate(model: RunReport) -> str:
+    if not model.curves.rate:
+        return "No message was written."
     peak = max(model.curves.rate)
     when = format_time(model.curves.grid.start_of(model.curves.rate.index(peak)))
     mean = f"{model.rate:,.0f} per second on average, " if model.rate else ""
-    return f"{mean}at most {peak:,.0f} at {when}; {model.curves.rate_source}. {_describe_leaders_and_faults(model)}"
+    return f"{mean}at most {peak:,.0f} at {when}; {model.curves.rate_source}."
 
 
 def _describe_quantiles(subject: str, series: Sequence[Distribution | None]) -> str:
@@ -124,10 +132,7 @@ def _describe_leaders_and_faults(model: RunReport) -> str:
     elected = [
         f"node {period.node} for term {period.term} at {format_time(period.start)}" for period in model.votes.leaderships
     ]
-    node_count = len(model.votes.nodes)
-    faults = [
-        f"{span.describe(node_count)} from {format_time(span.start)} to {format_time(span.end)}" for span in model.fault_spans
-    ]
+    faults = [f"{span.title} from {format_time(span.start)} to {format_time(span.end)}" for span in model.fault_spans]
     leaders = f"Elected: {_join_limited(elected)}." if elected else "No leader was elected."
     if not model.has_votes:
         leaders = "The nodes log no votes."
@@ -180,24 +185,16 @@ def _select_visible(model: RunReport, periods: Iterable[_Period]) -> list[_Perio
     return [period for period in periods if period.end >= grid.start and period.start <= grid.start_of(grid.parts)]
 
 
-def _css_class(span: FaultSpan) -> str:
-    return "down" if span.kind in PROCESS_STATES else "fault"
-
-
-def _make_time_chart(model: RunReport, width: int, y: Scale, *, legend_rows: int = 0) -> Chart:
-    """Return a chart over time, with shaded faults and a line for each election."""
-    chart = Chart(width, PLOT_HEIGHT, _time_scale(model, width), y, TIME_LABEL, above=2 + legend_rows)
-    notes: list[tuple[float, str, str]] = []
-    for span in _select_visible(model, model.fault_spans):
-        text = span.describe(len(model.votes.nodes))
-        chart.draw_bar(_css_class(span), span.start, span.end, text)
-        notes.append((span.start, text if width == WIDE_WIDTH else span.kind, _css_class(span)))
+def _make_time_chart(model: RunReport, width: int, y: Scale) -> Chart:
+    """Return a chart over time, with shaded outages and a line for each election."""
+    chart = Chart(width, PLOT_HEIGHT, _time_scale(model, width), y, TIME_LABEL, above=3)
+    for outage in model.outages:
+        chart.draw_bar("outage", outage.start, outage.end, "")
     elected = [period for period in _select_visible(model, model.votes.leaderships) if period.start >= 0]
     for period in elected:
         chart.draw_vertical_line("elected", period.start)
-        notes.append((period.start, f"term {period.term}", "elected"))
     chart.draw_markers("elected", [(period.start, y.high) for period in elected], STAR)
-    chart.draw_notes(sorted(notes))
+    chart.draw_notes((period.start, f"term {period.term}", "elected") for period in elected)
     return chart
 
 
@@ -210,11 +207,12 @@ def _add_tooltips(model: RunReport, chart: Chart, texts: Iterable[str]) -> None:
             chart.draw_bar("value", start, start + grid.width, f"{format_time(start, grid.width)}: {text}")
 
 
-def _draw_rate(model: RunReport, width: int) -> Chart:
+def _draw_run(model: RunReport, width: int) -> Chart:
     grid = model.curves.grid
-    rates = model.curves.rate
+    rates = model.curves.rate or [0.0] * grid.parts
     # Rates are scaled by 1000, so that a slow run gets ticks below 1. The axis ends 8 % above the peak.
-    chart = _make_time_chart(model, width, linear_scale(max(rates) * 1080, 5, 1000))
+    y = linear_scale(max(rates) * 1080 or 1000, 5, 1000)
+    chart = make_overview_chart(model, width, _time_scale(model, width), y, TIME_LABEL)
     chart.draw_steps("rate", [grid.start_of(index) for index in range(grid.parts + 1)], [rate * 1000 for rate in rates])
     _add_tooltips(model, chart, (f"{rate:,.4g} per second" for rate in rates))
     return chart
@@ -234,10 +232,12 @@ def _draw_quantiles(model: RunReport, width: int, series: Sequence[Distribution 
             tails[index] = (middle, values.p99)
             tooltips[index] = f"p50 {format_duration(values.p50)}, p99 {format_duration(values.p99)}"
             extremes += [values.p50, values.p99]
-    chart = _make_time_chart(model, width, duration_scale(extremes, 8), legend_rows=1)
+    chart = _make_time_chart(model, width, duration_scale(extremes, 8))
     chart.draw_line("p50", medians, DOT)
     chart.draw_line("p99", tails, TRIANGLE)
-    chart.draw_legend(("p50", "p50", DOT), ("p99", "p99", TRIANGLE))
+    chart.draw_legend(
+        ("p50", "p50", DOT), ("p99", "p99", TRIANGLE), *([("no progress", "outage", "")] if model.outages else [])
+    )
     _add_tooltips(model, chart, tooltips)
     return chart
 
@@ -257,7 +257,7 @@ def _draw_lanes(model: RunReport, width: int) -> Chart:
     for span in _select_visible(model, model.fault_spans):
         for node in span.nodes:
             if node in lanes:
-                chart.draw_bar(_css_class(span), span.start, span.end, span.describe(len(model.votes.nodes)), lanes[node], 0.8)
+                chart.draw_bar(name_css_class(span), span.start, span.end, span.title, lanes[node], 0.8)
     periods = [period for period in _select_visible(model, model.votes.leaderships) if period.node in lanes]
     for period in periods:
         chart.draw_bar(

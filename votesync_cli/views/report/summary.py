@@ -1,82 +1,189 @@
-"""Summarizes a run in a few sentences: who sent how much, what failed, who led next, and whether anything was lost. No I/O."""
+"""Summarizes a run in a few sentences: who sent how much, the longest outages, what else failed, and what was lost. No I/O."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
+from typing import NamedTuple
 
+from votesync_cli.evidence.votelog.downtimes import MemberList
 from votesync_cli.evidence.votelog.text import format_nodes
 from votesync_cli.result import plural
 from votesync_cli.verify.verdict import Report, Status
 from votesync_cli.views.report.clients import ClientSummary
-from votesync_cli.views.report.incidents import Incident, find_cause
-from votesync_cli.views.report.vote_stats import VoteStats
+from votesync_cli.views.report.incidents import Incident, find_cause, find_voters
+from votesync_cli.views.report.outages import Outage
+from votesync_cli.views.report.vote_stats import LeadershipPeriod, VoteStats
 
-MAX_INCIDENTS = 5  # further incidents are only counted
-PAST_TENSE = {"kill": "killed", "stop": "stopped", "restart": "restarted"}
-FAULT_TEXTS = {
-    "cut": "the links {} were cut",
-    "delay": "the links {} were slow",
-    "rate": "the links {} had limited bandwidth",
-    "drop": "the links {} lost messages",
-    "dup": "the links {} duplicated messages",
-    "reorder": "the links {} reordered messages",
-    "skew": "the clock of {} was skewed",
-    "fsync": "the disk of {} was slow",
-    "eio": "the disk of {} failed",
-    "move": "{} turned clients away",
-    "hold": "the election timer of {} was held",
-}
+MAX_OUTAGES = 3  # shorter ones are only counted
+MAX_SENTENCES = 5  # about outages, other incidents and elections together; beyond that, only outages are told
+MAX_NAMED = 3  # incidents in one sentence
 
 
-def summarize_run(
-    origin: int,
-    busy: tuple[int, int],
-    stats: VoteStats,
-    client_stats: ClientSummary | None,
-    incidents: Sequence[Incident],
-    verdict: Report | None,
-) -> Iterator[str]:
-    """Yield the sentences. `origin`, the start of the report, is on the axis of the logs."""
-    yield from _describe_load(busy, stats, client_stats)
-    consequences: dict[Incident, str] = {}
-    sentences = []
-    for previous, leader in pairwise(stats.leaderships):
-        cause = find_cause(incidents, previous, leader, len(stats.nodes))
-        if cause is None or cause in consequences:
-            sentences.append((leader.start, f"node {leader.node} took the lead at {_format_seconds(leader.start - origin)} s"))
-        else:
-            consequences[cause] = f", and node {leader.node} led {_format_seconds(leader.start - cause.span.start)} s later"
-    for incident in incidents:
-        start = incident.span.start
-        when = f"at {_format_seconds(start - origin)} s"
-        sentences.append((start, f"{_describe_incident(incident)} {when}{consequences.get(incident, '')}"))
-    for _, text in sorted(sentences)[:MAX_INCIDENTS]:
-        yield f"{text[0].upper()}{text[1:]}."
-    if len(sentences) > MAX_INCIDENTS:
-        yield f"{len(sentences) - MAX_INCIDENTS:,} more such events followed."
-    elif not sentences and stats.leaderships:
-        yield f"Node {stats.leaderships[0].node} led all the time."
+class RunFacts(NamedTuple):
+    """What the summary is about. All times, and `origin`, the start of the report, are on the axis of the logs."""
+
+    origin: int
+    busy: tuple[int, int]
+    stats: VoteStats
+    clients: ClientSummary | None
+    incidents: Sequence[Incident]
+    member_lists: Sequence[MemberList]
+    outages: Sequence[Outage]
+
+
+class OutageRow(NamedTuple):
+    """An outage in words, with times after the start of the report."""
+
+    start: int
+    end: int
+    cause: str
+    ending: str
+
+
+def summarize_run(facts: RunFacts, verdict: Report | None) -> Iterator[str]:
+    """Yield the summary, one topic at a time."""
+    yield from _describe_load(facts)
+    by_length = sorted(facts.outages, key=lambda outage: outage.start - outage.end)
+    told = by_length[:MAX_OUTAGES]
+    for outage in told:
+        start, end, cause, ending = describe_outage(outage, facts.origin)
+        yield f"No progress for {format_seconds(end - start)}, from {format_seconds(start)} on. {cause} {ending}"
+    if shorter := by_length[MAX_OUTAGES:]:
+        total = format_seconds(sum(outage.end - outage.start for outage in shorter))
+        yield f"{plural(len(shorter), 'shorter outage')} took {total}{' in all' if len(shorter) > 1 else ''}."
+    sentences = _describe_other_events(facts, told)
+    if len(told) + len(sentences) > MAX_SENTENCES:
+        yield _count_events(facts)
+    elif told or sentences:
+        yield from sentences
+    elif facts.stats.leaderships:
+        yield f"Node {facts.stats.leaderships[0].node} led all the time."
     yield from _describe_verdict(verdict)
 
 
-def _describe_load(busy: tuple[int, int], stats: VoteStats, client_stats: ClientSummary | None) -> Iterator[str]:
+def _describe_load(facts: RunFacts) -> Iterator[str]:
     """Yield a sentence on who sent how much, and for how long."""
-    if client_stats is not None and client_stats.rows:
-        sent = plural(sum(row.sent for row in client_stats.rows), "message")
-        recipients = f" to {plural(len(stats.nodes), 'node')}" if stats.nodes else ""
-        yield f"{plural(len(client_stats.rows), 'client')} sent {sent}{recipients} in {_format_seconds(busy[1] - busy[0])} s."
+    if facts.clients is not None and facts.clients.rows:
+        sent = plural(sum(row.sent for row in facts.clients.rows), "message")
+        recipients = f" to {plural(len(facts.stats.nodes), 'node')}" if facts.stats.nodes else ""
+        duration = format_seconds(facts.busy[1] - facts.busy[0])
+        yield f"{plural(len(facts.clients.rows), 'client')} sent {sent}{recipients} in {duration}."
 
 
-def _describe_incident(incident: Incident) -> str:
+# --- outages ---
+
+
+def describe_outage(outage: Outage, origin: int) -> OutageRow:
+    """Return an outage with sentences on its cause and its end."""
+    cause = " ".join(map(_make_sentence, _describe_causes(outage, origin)))
+    return OutageRow(outage.start - origin, outage.end - origin, cause, _make_sentence(_describe_recovery(outage, origin)))
+
+
+def _describe_causes(outage: Outage, origin: int) -> Iterator[str]:
+    """Yield what deposed the leader and what took the majority away. If neither is known, yield what was active."""
+    first_causes = outage.losses[0].causes if outage.losses else ()
+    if outage.deposed and outage.deposed_by and outage.deposed_by not in first_causes:
+        leader = outage.deposed.node
+        subject = "" if outage.deposed_by.downtimes and outage.deposed_by.span.nodes == (leader,) else f" node {leader}"
+        yield f"{_describe_start(outage.deposed_by, origin)}, and{subject} lost the lead"
+    if first_causes:
+        yield f"{_join(_describe_start(cause, origin) for cause in first_causes)}, which left no majority"
+    if outage.causes:
+        return
+    if outage.deposed:
+        yield f"node {outage.deposed.node} lost the lead ({outage.deposed.why})"
+    if active := [incident.span.title for incident in outage.active if incident.span.kind != "removed"]:
+        yield f"active meanwhile: {_join(active, '; ')}"
+    else:
+        yield "no fault was active, and no node was down"
+
+
+def _describe_recovery(outage: Outage, origin: int) -> str:
+    if outage.is_open:
+        return "it lasted until the end of the run"
+    if outage.losses:
+        ended = list(outage.losses[-1].remedies)
+    else:
+        ended = [each for each in outage.causes or outage.active if each.span.end <= outage.end and each.span.ending != "open"]
+    steps = [(incident.span.end, _describe_end(incident, origin)) for incident in ended]
+    if leader := outage.elected:
+        steps.append((leader.start, f"node {leader.node} was elected at {format_seconds(leader.start - origin)}"))
+    if not steps:
+        return f"it ended at {format_seconds(outage.end - origin)}"
+    return f"it ended after {_join(text for _, text in sorted(steps)[-MAX_NAMED:])}"
+
+
+# --- incidents and elections ---
+
+
+def _describe_other_events(facts: RunFacts, outages: Sequence[Outage]) -> list[str]:
+    """Return a sentence for each incident and each election that the sentences about these outages do not name."""
+    named_causes = [cause for outage in outages for cause in outage.causes]
+    named_leaders = [outage.elected for outage in outages]
+    consequences: dict[Incident, str] = {}
+    sentences = []
+    for previous, leader in pairwise(facts.stats.leaderships):
+        if leader in named_leaders:
+            continue
+        cause = find_cause(facts.incidents, previous, leader.start, find_voters(facts.member_lists, previous.end))
+        if cause is None or cause in consequences or cause in named_causes:
+            when = format_seconds(leader.start - facts.origin)
+            sentences.append((leader.start, f"node {leader.node} took the lead at {when}"))
+        else:
+            consequences[cause] = _describe_consequence(cause, leader, facts.origin)
+    for incident in facts.incidents:
+        if incident not in named_causes:
+            sentences.append((incident.span.start, _describe_start(incident, facts.origin) + consequences.get(incident, "")))
+    return [_make_sentence(text) for _, text in sorted(sentences)]
+
+
+def _describe_consequence(cause: Incident, leader: LeadershipPeriod, origin: int) -> str:
+    """Return how a sentence about an incident goes on to the election that it caused."""
+    text = f", and node {leader.node} led {format_seconds(leader.start - cause.span.start)} later"
+    has_ended = cause.span.end <= leader.start and cause.span.ending != "open"
+    return f"{text}, after {_describe_end(cause, origin)}" if has_ended else text
+
+
+def _count_events(facts: RunFacts) -> str:
+    downtimes = [downtime for incident in facts.incidents for downtime in incident.downtimes]
+    counts = {
+        "injected fault": sum(1 for incident in facts.incidents if incident.period),
+        "downtime": sum(1 for downtime in downtimes if downtime.command not in ("pause", "remove")),
+        "pause": sum(1 for downtime in downtimes if downtime.command == "pause"),
+        "removal": sum(1 for downtime in downtimes if downtime.command == "remove"),
+        "election": len(facts.stats.leaderships),
+    }
+    phrases = [plural(count, noun) for noun, count in counts.items() if count]
+    listed = " and ".join(filter(None, (", ".join(phrases[:-1]), phrases[-1])))
+    return f"In all, the run had {listed}."
+
+
+def _describe_start(incident: Incident, origin: int) -> str:
     span = incident.span
-    if span.sides:
-        return "a partition separated " + " from ".join(map(format_nodes, span.sides))
-    if fault := incident.intervals[0].fault:
-        text = FAULT_TEXTS.get(fault.kind, "").format(fault.links_text or format_nodes(span.nodes)) or f"{fault.kind} began"
-        return f"{text} ({fault.amount_text})" if fault.amount_text else text
-    was = "was" if len(span.nodes) == 1 else "were"
-    return f"{format_nodes(span.nodes)} {was} {PAST_TENSE.get(incident.intervals[0].command, span.kind)}"
+    when = format_seconds(span.start - origin)
+    if not incident.downtimes:
+        return f"{_name_fault(incident, 'a')} began at {when}"
+    downtime = incident.downtimes[0]
+    if downtime.verb == "down":
+        return f"{format_nodes(span.nodes)} went down at {'' if downtime.is_dated else 'some time after '}{when}"
+    return f"{format_nodes(span.nodes)} {'was' if len(span.nodes) == 1 else 'were'} {downtime.verb} at {when}"
+
+
+def _describe_end(incident: Incident, origin: int) -> str:
+    span = incident.span
+    when = format_seconds(span.end - origin)
+    if incident.period is None:
+        return f"{format_nodes(span.nodes)} {'ran' if span.kind == 'paused' else 'started'} again at {when}"
+    verb = {"healed": "was healed", "expired": "expired"}.get(span.ending, "ended")
+    if incident.period.replaced_by is not None:
+        verb = f"was replaced by {incident.period.replaced_by.title}"
+    return f"{_name_fault(incident, 'the')} {verb} at {when}"
+
+
+def _name_fault(incident: Incident, article: str) -> str:
+    """Return the title of a fault as the subject of a sentence. That of a partition is a noun already."""
+    return f"{article} {incident.span.title}" if incident.span.sides else f'the fault "{incident.span.title}"'
 
 
 def _describe_verdict(verdict: Report | None) -> Iterator[str]:
@@ -88,5 +195,18 @@ def _describe_verdict(verdict: Report | None) -> Iterator[str]:
         yield "Nothing was lost."
 
 
-def _format_seconds(us: int) -> str:
-    return f"{us / 1e6:,.1f}".removesuffix(".0")
+def _join(phrases: Iterable[str], separator: str = " and ") -> str:
+    """Join the first phrases, and count the others."""
+    listed = list(phrases)
+    if len(listed) > MAX_NAMED:
+        listed[MAX_NAMED:] = [f"{len(listed) - MAX_NAMED} more"]
+    return separator.join(listed)
+
+
+def _make_sentence(text: str) -> str:
+    return f"{text[0].upper()}{text[1:]}."
+
+
+def format_seconds(us: int) -> str:
+    """Format a time or a duration as `31.2 s`."""
+    return f"{us / 1e6:,.1f}".removesuffix(".0") + " s"

@@ -20,13 +20,15 @@ from votesync_cli.verify.verdict import Status, Verdict
 from votesync_cli.views.report.clients import ClientStats, Overtaken
 from votesync_cli.views.report.model import RunReport
 from votesync_cli.views.stats import Distribution
-from votesync_cli.views.timeline.diagram import PROCESS_STATES
 
 # The maximum number of rows of these tables:
 MAX_EVENT_ROWS = 200
 MAX_CLIENT_ROWS = 40
 MAX_LEADER_ROWS = 60
 MAX_HIGHLIGHT_ROWS = 60
+MAX_INCIDENT_ROWS = 100
+
+_ENDINGS = {"open": "lasted until the end", "down": "its nodes went down", "started": "started again", "added": "added again"}
 
 
 class Fact(NamedTuple):
@@ -145,13 +147,16 @@ def _fault_facts(model: RunReport) -> Iterator[Fact]:
         return
     faults: Counter[str] = Counter()
     for span in model.fault_spans:
-        faults[span.kind] += len(span.nodes) if span.kind in PROCESS_STATES else 1
+        faults[span.kind] += len(span.nodes) if span.is_about_nodes else 1
+    removed = faults.pop("removed", 0)
     down = faults["down"]
     paused = faults["paused"]
     yield Fact("faults", f"{faults.total():,}", ", ".join(f"{count} {kind}" for kind, count in faults.items()))
-    how = "logged nothing until its next start, or until the end" if model.has_votes else "was killed or stopped"
-    yield Fact("times down", f"{down:,}", f"a node {how}")
+    yield Fact("times down", f"{down:,}", "a node was killed or stopped, or crashed")
     yield Fact("times paused", f"{paused:,}" if paused else "", "a node was paused manually")
+    yield Fact("times removed", f"{removed:,}" if removed else "", "a node left the cluster")
+    without_progress = sum(outage.end - outage.start for outage in model.outages)
+    yield Fact("no progress", format_duration(without_progress) if model.outages else "", plural(len(model.outages), "time"))
 
 
 def _latency_fact(name: str, values: Distribution | None, what: str) -> Iterator[Fact]:
@@ -182,17 +187,16 @@ def _shorten(table: Table, limit: int) -> ShortenedTable:
 
 
 def over_time_table(model: RunReport) -> Table:
-    """Return a table with one row per interval of the time axis, without idle intervals."""
+    """Return a table with one row per interval of the time axis."""
     curves = model.curves
     rows = []
     for index, rate in enumerate(curves.rate):
         wait = curves.waits[index] if curves.waits else None
         took = curves.round_durations[index] if curves.round_durations else None
-        if rate or wait or took:
-            when = format_time(curves.grid.start_of(index), curves.grid.width)
-            rows.append(
-                {"from": when, "messages/s": f"{rate:,.1f}", **_quantile_cells("wait", wait), **_quantile_cells("round", took)}
-            )
+        when = format_time(curves.grid.start_of(index), curves.grid.width)
+        rows.append(
+            {"from": when, "messages/s": f"{rate:,.1f}", **_quantile_cells("wait", wait), **_quantile_cells("round", took)}
+        )
     return _build_table(rows)
 
 
@@ -268,6 +272,29 @@ def leaders_table(model: RunReport) -> ShortenedTable:
         for period in model.votes.leaderships
     )
     return _shorten(_build_table(rows, "leader", "then"), MAX_LEADER_ROWS)
+
+
+def outages_table(model: RunReport) -> ShortenedTable:
+    """Return a table with one row per time without progress."""
+    rows = (
+        {"from": format_time(start), "no progress for": format_duration(end - start), "cause": cause, "end": ending}
+        for start, end, cause, ending in model.outages
+    )
+    return _shorten(_build_table(rows, "cause", "end"), MAX_INCIDENT_ROWS)
+
+
+def faults_table(model: RunReport) -> ShortenedTable:
+    """Return a table with one row per fault, and per time that nodes were out of service."""
+    rows = (
+        {
+            "from": format_time(span.start),
+            "for": format_duration(span.end - span.start),
+            "fault": span.title,
+            "then": _ENDINGS.get(span.ending, span.ending),
+        }
+        for span in model.fault_spans
+    )
+    return _shorten(_build_table(rows, "fault", "then"), MAX_INCIDENT_ROWS)
 
 
 def events_table(model: RunReport) -> ShortenedTable:

@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from math import inf
 from typing import NamedTuple
 
+from votesync_cli.evidence.votelog.downtimes import find_node_downtimes
 from votesync_cli.evidence.votelog.elections import find_elections
 from votesync_cli.evidence.votelog.events import Event, Leader, PeerDown, Start, StepDown, Stop
 from votesync_cli.evidence.votelog.recording import Recording
@@ -14,6 +16,7 @@ from votesync_cli.evidence.votelog.rounds import RoundState, RoundTrace, RoundVi
 from votesync_cli.evidence.votelog.timing import find_round_span, list_holds
 
 CONNECTION_LOST = "the connection was lost"
+RUN_ENDED = "the run ended"
 
 
 class RoundStats(NamedTuple):
@@ -88,7 +91,7 @@ def compute_vote_stats(outline: Recording, windows: Iterable[Recording]) -> Vote
     for window in windows:
         _add_rounds(stats, by_node, window)
     stats.rounds.sort(key=lambda round_: (round_.start, round_.round))
-    stats.leaderships = list(find_leadership_periods(outline.events))
+    stats.leaderships = list(_end_at_downtimes(list(find_leadership_periods(outline.events)), outline))
     _add_leadership(stats, by_node, outline.events)
     return stats
 
@@ -194,8 +197,22 @@ def find_leadership_periods(events: Sequence[Event]) -> Iterator[LeadershipPerio
             lost_at = lost_at or event.t
     if leader is not None:
         yield LeadershipPeriod(
-            leader.node, leader.term, leader.t, lost_at or events[-1].t, CONNECTION_LOST if lost_at else "the run ended"
+            leader.node, leader.term, leader.t, lost_at or events[-1].t, CONNECTION_LOST if lost_at else RUN_ENDED
         )
+
+
+def _end_at_downtimes(periods: Sequence[LeadershipPeriod], outline: Recording) -> Iterator[LeadershipPeriod]:
+    """Yield the periods, with the recorded time for a leader that was killed together with the nodes that would notice."""
+    end = outline.events[-1].t if outline.events else 0
+    kills = [each for each in find_node_downtimes(outline, end) if each.command in ("kill", "stop")]
+    for index, period in enumerate(periods):
+        next_start = periods[index + 1].start if index + 1 < len(periods) else inf
+        times = (kill.start for kill in kills if kill.node == period.node and period.start <= kill.start < next_start)
+        killed_at = next(times, None)
+        if killed_at is not None and period.why in (CONNECTION_LOST, RUN_ENDED):
+            yield period._replace(end=killed_at, why=CONNECTION_LOST)
+        else:
+            yield period
 
 
 def _find_end_reason(leader: Leader, event: Event) -> str:

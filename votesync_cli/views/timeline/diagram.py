@@ -14,7 +14,7 @@ from votesync_cli.evidence.votelog.activity import PeerMessage, PrintedLine
 from votesync_cli.evidence.votelog.downtimes import Downtime, find_node_downtimes
 from votesync_cli.evidence.votelog.elections import find_elections
 from votesync_cli.evidence.votelog.events import Event, Follow, RoundEvent, Voted
-from votesync_cli.evidence.votelog.fault_intervals import find_fault_intervals
+from votesync_cli.evidence.votelog.fault_intervals import FaultPeriod, find_fault_intervals, find_fault_periods
 from votesync_cli.evidence.votelog.recording import Recording, SentMessage
 from votesync_cli.evidence.votelog.rounds import Proposal, RoundTrace
 from votesync_cli.evidence.votelog.timing import (
@@ -121,6 +121,7 @@ class Timeline:
     arrows: list[Arrow] = field(default_factory=list)
     bars: list[Bar] = field(default_factory=list)
     bands: list[Band] = field(default_factory=list)
+    faults: list[FaultPeriod] = field(default_factory=list)  # each fault once; `bands` has it for each of its lanes
     rounds: list[RoundSpan] = field(default_factory=list)
     violations: list[Violation] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
@@ -171,13 +172,14 @@ class Timeline:
 class DiagramScope(NamedTuple):
     """What to draw: the rounds `first` to `last` and whatever happens meanwhile. `clients` adds lanes for clients.
 
-    `newest` limits a run without votes to its last rounds.
+    `newest` limits a run without votes to its last rounds. The diagram is extended to include the times in `moments`.
     """
 
     first: int | None = None
     last: int | None = None
     clients: bool = False
     newest: int | None = None
+    moments: tuple[int, ...] = ()
 
     def includes(self, round_number: int) -> bool:
         """Return whether this round is drawn."""
@@ -224,7 +226,7 @@ def _find_time_window(recording: Recording, traces: Mapping[int, RoundTrace], sc
     if scope.clients:
         send_times = [sent.first_sent_at for sent in recording.sent.values() if sent.round in traces]
         start = min([start, *send_times])
-    return start, end
+    return min([start, *scope.moments]), max([end, *scope.moments])
 
 
 class _Endpoint(NamedTuple):
@@ -329,6 +331,8 @@ class _DiagramBuilder:
             return
         if cast.vote is not None and cast.vote.round != round_number:
             return  # a vote on several rounds is drawn at the last one
+        if cast.vote is not None and cast.vote.term > proposal.term:
+            return  # the node got this round from a later leader, so no ballot of this one has reached it
         received_at = min(sent_at, max(start, sent_at - (cast.persist_us or 0)))
         receipt = _Endpoint(cast.node, received_at, cast.vote)
         self._add_arrow("ballot", _Endpoint(leader, start, proposal.ballot), receipt, round_number)
@@ -386,10 +390,12 @@ class _DiagramBuilder:
     def _add_bands(self) -> None:
         bands = self._diagram.bands
         for interval in find_fault_intervals(self._recording, self._start, self._end):
-            if interval.fault is not None:
-                start, end = self._clip(interval.start, interval.end)
-                lane = self._lanes[interval.node]
-                bands.append(Band(lane, start, end, interval.kind, interval.text, interval.fault.links, interval.is_open))
+            start, end = self._clip(interval.start, interval.end)
+            lane = self._lanes[interval.node]
+            bands.append(Band(lane, start, end, interval.kind, interval.text, interval.fault.links, interval.is_open))
+        for period in find_fault_periods(self._recording, self._start, self._end):
+            start, end = self._clip(period.start, period.end)
+            self._diagram.faults.append(period._replace(start=start, end=end))
         for down in find_node_downtimes(self._recording, self._end):
             if down.start <= self._end and down.end >= self._start and down.node in self._lanes:
                 start, end = self._clip(down.start, down.end)

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 from html import escape
+from operator import attrgetter, itemgetter
 
 from votesync_cli.evidence.votelog.activity import PeerMessage
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
@@ -15,14 +16,18 @@ from votesync_cli.evidence.votelog.text import format_duration
 from votesync_cli.evidence.votelog.timing import describe_turns
 from votesync_cli.views.timeline.axis import Axis
 from votesync_cli.views.timeline.diagram import PROCESS_STATES, Arrow, DiagramPoint, Timeline
+from votesync_cli.views.timeline.labels import ROW_HEIGHT, LabelledBar, place_bars
 
 # In pixels:
 LEFT_MARGIN = 96
-TOP_MARGIN = 64
+RIGHT_MARGIN = 72
+TITLE_HEIGHT = 38
+TIMES_HEIGHT = 26  # between the faults and the lanes
+MAX_FAULT_ROWS = 16
 LANE_HEIGHT = 72
 FOOTER_HEIGHT = 100
 MIN_AXIS_LENGTH = 720
-MAX_AXIS_LENGTH = 60_000
+MAX_WIDTH = 60_000
 CHAR_WIDTH = 6.8  # the approximate width of a character
 
 STYLE = """
@@ -33,6 +38,7 @@ text{font:12px system-ui,"Noto Sans",sans-serif;fill:#1b1f24}.soft{fill:#5d6670}
 .grant{stroke:#a3457f;fill:#a3457f;stroke-width:2.2}.written{stroke:#5d6670;fill:#5d6670;stroke-dasharray:7 3}
 .election{stroke:#1a7fb5;fill:#1a7fb5}.client{stroke:#6b5b00;fill:#6b5b00}.bad{stroke:#b8430a;fill:#b8430a}
 .fault{fill:#d55e00;stroke:#d55e00;fill-opacity:.18}.down{fill:#8a929b;stroke:#8a929b;fill-opacity:.22;stroke-dasharray:2 4}
+.edge{stroke:#d55e00;stroke-dasharray:3 3}
 .shape{stroke-dasharray:none;stroke-width:1}text.bad,text.election{stroke:#fff;stroke-width:4;paint-order:stroke}
 @media(prefers-color-scheme:dark){text{fill:#e8ecf0}.soft{fill:#9aa5b1}.background{fill:#14171b}
 .ballot{stroke:#56b4e9;fill:#56b4e9}.vote{stroke:#2fc795;fill:#2fc795}.late{stroke:#e69f00;fill:#e69f00}
@@ -83,35 +89,41 @@ _SHAPES: dict[str, tuple[str, str | None]] = {
 _DEFAULT_SHAPE = ("written", None)
 
 
-def render_svg(diagram: Timeline, title: str, *, styled: bool = True) -> Iterator[str]:
-    """Yield the diagram as an SVG. A page that includes `STYLE` itself passes `styled=False`."""
+def render_svg(diagram: Timeline, title: str, *, styled: bool = True, max_width: int = MAX_WIDTH) -> Iterator[str]:
+    """Yield the diagram as an SVG. A page that includes `STYLE` and shows the title itself passes `styled=False`."""
     times = [point.t for point in diagram.points]
     times += [span.start for span in diagram.rounds]
     times += [bar.end for bar in diagram.bars]
+    times += [t for band in diagram.bands if band.downtime for t in (band.start, band.end)]
+    times += [t for fault in diagram.faults for t in (fault.start, fault.end)]
     if not diagram.has_votes:
         times += [bar.start for bar in diagram.bars]
         times += [item.t for item in diagram.messages]
         times += [line.t for line in diagram.printed]
-    axis = Axis(times, [(span.start, span.end) for span in diagram.rounds], MIN_AXIS_LENGTH, MAX_AXIS_LENGTH)
-    drawing = _SvgDiagram(diagram, axis)
-    width = round(LEFT_MARGIN + axis.length + 72)
-    height = TOP_MARGIN + LANE_HEIGHT * len(diagram.lanes) + FOOTER_HEIGHT
+    axis = Axis(
+        times, [(span.start, span.end) for span in diagram.rounds], MIN_AXIS_LENGTH, max_width - LEFT_MARGIN - RIGHT_MARGIN
+    )
+    drawing = _SvgDiagram(diagram, axis, TITLE_HEIGHT if styled else 10)
+    width = drawing.width
+    height = drawing.bottom + FOOTER_HEIGHT
     size = f'width="{width}" height="{height}"'
     yield f'<svg xmlns="http://www.w3.org/2000/svg" {size} viewBox="0 0 {width} {height}" role="img">\n'
     yield f"<title>{escape(title)}</title>\n<desc>{escape(_describe(diagram))}</desc>\n"
     if styled:
         yield f"<style>{STYLE}</style>\n"
     yield f'<rect class="background" {size}/>\n'
-    yield f'<text class="title" x="16" y="26">{escape(title)}</text>\n'
+    if styled:
+        yield f'<text class="title" x="16" y="26">{escape(title)}</text>\n'
     yield from _legend(height, diagram)
     yield from drawing.draw_rounds()
-    yield from drawing.draw_lanes(width)
+    yield from drawing.draw_lanes()
     yield from drawing.draw_bands()
     yield from drawing.draw_bars()
     yield from map(drawing.draw_arrow, diagram.arrows)
     yield from map(drawing.draw_message, diagram.messages)
     printed = (DiagramPoint(t, lane, "printed", 0, None, escape_for_terminal(text)) for t, lane, text in diagram.printed)
-    yield from map(drawing.draw_point, [*diagram.points, *printed])
+    points = [point for point in diagram.points if point.kind not in ("fault", "heal")]  # the bars above show those
+    yield from map(drawing.draw_point, [*points, *printed])
     yield from drawing.draw_violations()
     yield "</svg>\n"
 
@@ -157,34 +169,49 @@ def _shape(kind: str, x: float, y: int, content: str = "") -> str:
 class _SvgDiagram:
     """Draws the elements of a diagram on a time axis."""
 
-    def __init__(self, diagram: Timeline, axis: Axis) -> None:
+    def __init__(self, diagram: Timeline, axis: Axis, faults_top: int) -> None:
         self._diagram = diagram
         self._axis = axis
-        self._bottom = TOP_MARGIN + LANE_HEIGHT * len(diagram.lanes)
+        self.width = round(LEFT_MARGIN + axis.length + RIGHT_MARGIN)
+        self._faults_top = faults_top
+        self._faults = place_bars(
+            sorted(self._list_fault_bars(), key=attrgetter("left")), LEFT_MARGIN, self.width, MAX_FAULT_ROWS
+        )
+        self._top = faults_top + ROW_HEIGHT * max((fault.row + 1 for fault in self._faults), default=0) + TIMES_HEIGHT
+        self.bottom = self._top + LANE_HEIGHT * len(diagram.lanes)
         self._proposed = {(span.round, f"node {span.leader}"): span.start for span in diagram.rounds}
 
     def _x(self, t: int) -> float:
         return round(LEFT_MARGIN + self._axis.position_of(t), 1)
 
     def _column(self, x: float, width: float) -> str:
-        return f'x="{x:.1f}" y="{TOP_MARGIN - 8}" width="{width:.1f}" height="{self._bottom - TOP_MARGIN + 8}"'
+        return f'x="{x:.1f}" y="{self._top - 8}" width="{width:.1f}" height="{self.bottom - self._top + 8}"'
 
-    @staticmethod
-    def _y(lane: int) -> int:
-        return TOP_MARGIN + LANE_HEIGHT * lane + LANE_HEIGHT // 2
+    def _list_fault_bars(self) -> Iterator[LabelledBar]:
+        for fault in self._diagram.faults:
+            yield LabelledBar("fault", self._x(fault.start), self._x(fault.end), fault.title, fault.title)
+        for band in self._diagram.bands:
+            if band.downtime and not band.downtime.is_end_of_run:
+                label = f"node {band.downtime.node} {band.downtime.verb}"
+                yield LabelledBar("down", self._x(band.start), self._x(band.end), label, band.text)
 
-    def draw_lanes(self, width: int) -> Iterator[str]:
+    def _y(self, lane: int) -> int:
+        return self._top + LANE_HEIGHT * lane + LANE_HEIGHT // 2
+
+    def draw_lanes(self) -> Iterator[str]:
         """Yield the lanes with their names, and a break sign wherever idle time was shortened."""
         for lane, name in enumerate(self._diagram.lanes):
-            yield f'<path class="lane" d="M{LEFT_MARGIN} {self._y(lane)}H{width - 12}"/>'
+            yield f'<path class="lane" d="M{LEFT_MARGIN} {self._y(lane)}H{self.width - 12}"/>'
             yield f'<text x="16" y="{self._y(lane) + 4}">{escape(name)}</text>\n'
-        for position, us in self._axis.breaks:
+        labels: list[tuple[float, float]] = []  # the middle and half the width of each; the longest times come first
+        for position, us in sorted(self._axis.breaks, key=itemgetter(1), reverse=True):
             x = LEFT_MARGIN + position
-            yield f'<path class="break" fill="none" d="M{x - 4:.1f} {TOP_MARGIN - 4}l8 -8M{x + 1:.1f} {TOP_MARGIN - 4}l8 -8"/>'
-            yield (
-                f'<text class="soft" text-anchor="middle" x="{x:.1f}" y="{self._bottom + 40}">{format_duration(us)} '
-                "idle</text>\n"
-            )
+            yield f'<path class="break" fill="none" d="M{x - 4:.1f} {self._top - 4}l8 -8M{x + 1:.1f} {self._top - 4}l8 -8"/>'
+            label = f"{format_duration(us)} idle"
+            half_width = CHAR_WIDTH * (len(label) + 1) / 2
+            if all(abs(x - other_x) >= half_width + other_half for other_x, other_half in labels):
+                labels.append((x, half_width))
+                yield f'<text class="soft" text-anchor="middle" x="{x:.1f}" y="{self.bottom + 40}">{label}</text>\n'
 
     def draw_rounds(self) -> Iterator[str]:
         """Yield a faint column per round, with its start time above and its number and duration below."""
@@ -197,28 +224,27 @@ class _SvgDiagram:
             began = f"+{format_duration(span.start)}" if span.start else "0"
             if x >= above:
                 above = x + CHAR_WIDTH * (len(began) + 1)
-                yield f'<text class="soft" x="{x:.1f}" y="{TOP_MARGIN - 14}">{began}</text>'
+                yield f'<text class="soft" x="{x:.1f}" y="{self._top - 14}">{began}</text>'
             name = f"round {span.round}, {format_duration(span.end - span.start)}"
+            x = min(x, self.width - CHAR_WIDTH * len(name))
             row = 0 if x >= below[0] else 1
             if x >= below[row]:
                 below[row] = x + CHAR_WIDTH * (len(name) + 1)
-                yield f'<text class="soft" x="{x:.1f}" y="{self._bottom + 14 + 13 * row}">{name}</text>\n'
+                yield f'<text class="soft" x="{x:.1f}" y="{self.bottom + 14 + 13 * row}">{name}</text>\n'
 
     def draw_bands(self) -> Iterator[str]:
-        """Yield a band for each fault, and for each time that a node was down or paused."""
-        label_ends: dict[tuple[int, int], float] = {}  # by lane and row, so that overlapping faults stay readable
-        for band in sorted(self._diagram.bands):
-            x = self._x(band.start)
-            end = self._x(band.end)
-            y = self._y(band.lane) - LANE_HEIGHT * 0.36
-            kind = "down" if band.kind in PROCESS_STATES else "fault"
-            yield f'<g><title>{escape(band.text)}</title><rect class="{kind}" x="{x:.1f}" y="{y:.1f}" '
-            yield f'width="{max(2.0, end - x):.1f}" height="{LANE_HEIGHT * 0.72:.1f}"/>'
-            has_room = CHAR_WIDTH * len(band.text) < end - x
-            name = band.text if kind == "fault" and has_room else band.kind
-            row = next((row for row in range(4) if label_ends.get((band.lane, row), 0) <= x), 0)
-            label_ends[band.lane, row] = x + CHAR_WIDTH * len(name)
-            yield f'<text x="{x + 4:.1f}" y="{y + 12 + 12 * row:.1f}">{escape(name)}</text></g>\n'
+        """Yield a labelled bar above the lanes for each fault and downtime, and shade the lanes of nodes that are down."""
+        for fault in self._faults:
+            yield fault.to_svg(self._faults_top) + "\n"
+        edges = {t for fault in self._diagram.faults for t in (fault.start, fault.end) if 0 < t < self._diagram.end}
+        for t in sorted(edges):
+            yield f'<path class="edge" d="M{self._x(t)} {self._top - 8}V{self.bottom}"/>\n'
+        for band in self._diagram.bands:
+            if band.kind in PROCESS_STATES:
+                x = self._x(band.start)
+                y = self._y(band.lane) - LANE_HEIGHT * 0.25
+                size = f'width="{max(2.0, self._x(band.end) - x):.1f}" height="{LANE_HEIGHT // 2}"'
+                yield f'<rect class="down" x="{x:.1f}" y="{y:.1f}" {size}><title>{escape(band.text)}</title></rect>\n'
 
     def draw_bars(self) -> Iterator[str]:
         """Yield a bar for each time that a node held the permission to write."""
@@ -278,7 +304,7 @@ class _SvgDiagram:
             kind = "soft"
         else:
             return shape + "\n"
-        x = self._x(point.t) + 12
+        x = min(self._x(point.t) + 12, self.width - CHAR_WIDTH * (len(label) + 1))
         return f'{shape}<text class="{kind}" x="{x:.1f}" y="{self._y(point.lane) - 12}">{label}</text>\n'
 
     def draw_violations(self) -> Iterator[str]:
@@ -292,5 +318,5 @@ class _SvgDiagram:
             yield f"<g><title>{escape(violation.text)}</title>"
             if column == row == 0:
                 yield f'<rect class="bad" fill-opacity=".15" {self._column(x, max(3.0, end - x))}/>'
-            position = f'x="{x + 4 + 110 * column:.1f}" y="{TOP_MARGIN + 6 + 14 * row}"'
+            position = f'x="{x + 4 + 110 * column:.1f}" y="{self._top + 6 + 14 * row}"'
             yield f'<text class="bad" {position}>✗ {escape(violation.rule)}</text></g>\n'

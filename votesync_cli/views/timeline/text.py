@@ -6,14 +6,14 @@ A round takes a few lines: its ballot, its decision with the votes, one line for
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 from typing import NamedTuple
 
 from rich.console import Console
 
 from votesync_cli.evidence.votelog.activity import PeerMessage
-from votesync_cli.evidence.votelog.events import ClusterEvent, Grant, Vote
+from votesync_cli.evidence.votelog.events import ClusterEvent, Fault, Grant, Heal, Vote
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.evidence.votelog.text import format_duration, format_nodes, spell_out_symbols
 from votesync_cli.evidence.votelog.timing import describe_turns
@@ -45,6 +45,7 @@ class DiagramItem(NamedTuple):
     """An event on a lane (-1: on all lanes), with its symbol and the other lanes that are involved.
 
     The other lanes get `other_symbol`, or an arrowhead if there is none. `order` sorts items that have the same time.
+    An item that `is_shared` is a fault, which concerns all of `other_lanes` alike.
     """
 
     t: int
@@ -56,6 +57,7 @@ class DiagramItem(NamedTuple):
     other_lanes: Sequence[int] = ()
     other_symbol: str = ""
     is_fault: bool = False
+    is_shared: bool = False
 
 
 def lines(timeline: Timeline, output: Console) -> Iterator[str]:
@@ -69,7 +71,7 @@ def spoken(timeline: Timeline) -> Iterator[str]:
     yield from map(spell_out_symbols, _list_notes(timeline))
     for item in list_diagram_items(timeline):
         lane = timeline.lanes[item.lane] if item.lane >= 0 else "violation of"
-        subject = "" if item.text.startswith((f"{lane} ", f"{lane}: ")) else f"{lane}: "
+        subject = "" if item.is_shared or item.text.startswith((f"{lane} ", f"{lane}: ")) else f"{lane}: "
         round_text = f", round {item.round}" if item.round is not None else ""
         yield spell_out_symbols(f"at {_format_seconds(item.t, timeline)} s{round_text}: {subject}{item.text}")
 
@@ -95,10 +97,11 @@ def list_diagram_items(timeline: Timeline) -> list[DiagramItem]:
     grant_arrows = [arrow for arrow in timeline.arrows if arrow.kind in ("grant", "pass")]
     granting_lanes = {(arrow.round, arrow.to, arrow.arrives): arrow.lane for arrow in grant_arrows}
     entries += [_item_for_bar(bar, granting_lanes.get((bar.round, bar.lane, bar.start)), timeline) for bar in timeline.bars]
+    entries += _list_earlier_faults(timeline)
     for band in timeline.bands:
         if band.downtime is not None and band.downtime.command:  # no event of a node tells of a command
             text = band.text if band.is_open else f"{band.text}, for {format_duration(band.end - band.start)}"
-            entries.append(DiagramItem(band.start, 4, band.lane, "✗", text, is_fault=True))
+            entries.append(DiagramItem(band.start, 0, band.lane, "✗", text, is_fault=True))
     entries += [
         DiagramItem(violation.start, 0, -1, "", f"{violation.rule}: {violation.text}", violation.round)
         for violation in timeline.violations
@@ -112,6 +115,20 @@ def list_diagram_items(timeline: Timeline) -> list[DiagramItem]:
         start, end = timeline.focus
         entries = [item for item in entries if item.t <= end and (item.t >= start or item.is_fault)]
     return sorted(entries, key=lambda item: (item.t, item.order))
+
+
+def _list_earlier_faults(timeline: Timeline) -> Iterator[DiagramItem]:
+    """Yield the faults that began before the diagram does."""
+    injected = {point.event.detail.injection for point in timeline.points if isinstance(point.event, Fault) and point.t == 0}
+    for period in timeline.faults:
+        if period.start == 0 and period.fault.injection not in injected:
+            item = _item_for_fault(0, "✗", f"fault active since earlier: {period.title}", period.nodes, timeline)
+            yield item._replace(order=0)
+
+
+def _item_for_fault(t: int, symbol: str, text: str, nodes: Iterable[int], timeline: Timeline) -> DiagramItem:
+    lanes = timeline.lanes_of(node for node in nodes if f"node {node}" in timeline.lanes)
+    return DiagramItem(t, 4, min(lanes, default=0), symbol, text, other_lanes=lanes, is_fault=True, is_shared=True)
 
 
 def _item_for_message(message: PeerMessage, timeline: Timeline) -> DiagramItem:
@@ -169,6 +186,8 @@ def _item_for_mark(
             return make_item(5, "•")
     symbol = "✗" if mark.is_problem else "•"
     event = mark.event
+    if isinstance(event, Fault | Heal) and event.is_news and event.detail and not getattr(event, "resumed", False):
+        return _item_for_fault(mark.t, symbol, event.fill(event.sentence), {event.node, *event.detail.nodes}, timeline)
     if isinstance(event, ClusterEvent) and event.is_news:
         return make_item(4, symbol, text=event.fill(event.sentence))
     return None if event else make_item(4, symbol)  # arrows and bars show the other events of a round
@@ -250,6 +269,10 @@ class TextDiagram:
         if item.lane < 0:  # a violation
             return "✗" * self._lane_width * len(self._timeline.lanes)
         row = self._draw_background(item.t, state)
+        if item.is_shared:
+            for lane in item.other_lanes:
+                row[self._center(lane)] = item.symbol
+            return "".join(row)
         other_lanes = [lane for lane in item.other_lanes if lane != item.lane]
         if other_lanes:
             left = self._center(min(item.lane, *other_lanes))

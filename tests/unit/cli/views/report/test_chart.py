@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from tests.support.run_builders import sample_run
 from votesync_cli.views.report.chart import DOT, Chart, duration_scale, linear_scale, row_scale
-from votesync_cli.views.report.event_rows import FaultSpan
+from votesync_cli.views.report.incidents import FaultSpan
 from votesync_cli.views.report.plots import draw_report_plots
 from votesync_cli.views.report.vote_stats import LeadershipPeriod
 
@@ -83,10 +83,10 @@ def test_names_are_escaped():
 def test_leaders_and_faults_before_and_after_the_plotted_time_are_left_out(tmp_path):
     model, late = sample_run().report(tmp_path), 10**9
     assert "leads term" in draw_report_plots(model)["lanes"].wide
-    model.fault_spans = [FaultSpan(-9, -1, "cut", (0,)), FaultSpan(late, late + 1, "cut", (0,))]
+    model.fault_spans = [FaultSpan(start, start + 1, "cut", (0,), (), "cut 0 -> 1", "healed") for start in (-9, late)]
     model.votes = replace(
         model.votes, leaderships=[LeadershipPeriod(0, 1, -9, -1, ""), LeadershipPeriod(1, 2, late, late + 1, "")]
     )
     for plot in draw_report_plots(model).values():
         drawn = plot.wide.partition("</desc>")[2]
-        assert not re.search("cut at|term", drawn)
+        assert not re.search("cut 0|term", drawn)

@@ -8,14 +8,15 @@ from node_runtime.protocol.faults import FaultRule, Injection
 from tests.support import snapshots
 from tests.support.run_builders import EPOCH, FakeCluster, sample_run
 from tests.support.verify_builders import write_history
-from votesync_cli.evidence.votelog.fault_intervals import FaultInterval, find_noticed_intervals
+from votesync_cli.evidence.votelog.downtimes import Downtime
+from votesync_cli.evidence.votelog.fault_intervals import FaultPeriod
 from votesync_cli.evidence.votelog.recording import find_downtimes, parse_manual_actions
 from votesync_cli.verify.history import read_histories
 from votesync_cli.views.report import tables
 from votesync_cli.views.report.clients import summarize_clients
-from votesync_cli.views.report.event_rows import FaultSpan, manual_action_rows
+from votesync_cli.views.report.event_rows import manual_action_rows
 from votesync_cli.views.report.highlights import MAX_DRAWN, REASON_KINDS
-from votesync_cli.views.report.incidents import group_incidents
+from votesync_cli.views.report.incidents import list_incidents
 from votesync_cli.views.report.markdown import code_block, escape_markdown, render_markdown
 from votesync_cli.views.report.vote_stats import find_leadership_periods
 
@@ -60,30 +61,24 @@ def test_a_dead_leader_leads_until_another_node_loses_contact():
     assert second.node == 1
 
 
-def test_a_node_is_down_since_contact_was_lost():
-    maker = FakeCluster()
-    maker.log_event(1, "peer_down", after=700_000, peer=3, reason="connection lost")
-    lost_at = maker.now
-    maker.now += 1_000_000
-    maker.start(3)
-    (down,) = find_noticed_intervals(maker.recording())
-    assert (down.node, down.kind, down.start, down.is_open) == (3, "down", lost_at, False)
-
-
-def test_the_intervals_of_one_fault_are_merged():
-    first, second = (FaultRule("eio", injection=Injection(name)) for name in "ab")
-    intervals = [
-        FaultInterval(3, 1_500_000, 9_000_000, "down", ""),
-        FaultInterval(1, 8_000_000, 9_000_000, "down", ""),
-        FaultInterval(0, 100, 3_000_000, "eio", "", first),
-        FaultInterval(2, 200, 3_000_100, "eio", "", first),
-        FaultInterval(4, 300, 4_000_000, "eio", "", second),
+def test_nodes_that_go_down_and_come_back_together_are_one_incident():
+    fault = FaultRule("eio", (0, 2), injection=Injection("a"))
+    downtimes = [
+        Downtime(3, 1_500_000, 9_000_000),
+        Downtime(1, 8_000_000, 9_000_000, "kill"),
+        Downtime(4, 8_100_000, 9_600_000, "kill"),
+        Downtime(2, 8_100_000, 9_000_000, "pause"),
+        Downtime(0, 8_200_000, 20_000_000, "kill"),
     ]
-    spans = [incident.span for incident in group_incidents(intervals)]
-    down = FaultSpan(1_500_000, 9_000_000, "down", (3,))
-    assert spans[:3] == [FaultSpan(100, 3_000_100, "eio", (0, 2)), FaultSpan(300, 4_000_000, "eio", (4,)), down]
-    assert [span.describe(5) for span in spans] == ["eio at nodes 0 and 2", "eio at node 4", "node 3 down", "node 1 down"]
-    assert FaultSpan(0, 1, "eio", (0, 1, 2)).describe(3) == "eio at all nodes"
+    spans = [each.span for each in list_incidents([FaultPeriod(fault, 100, 3_000_000, (0, 2), "healed")], downtimes)]
+    assert [span.title for span in spans] == [
+        fault.title,
+        "node 3 down",
+        "nodes 1 and 4 killed",
+        "node 2 paused",
+        "node 0 killed",
+    ]
+    assert spans[2][:4] == (8_000_000, 9_600_000, "down", (1, 4))
 
 
 def test_manual_actions_are_listed_and_a_pause_lasts_until_unpause():
@@ -99,7 +94,6 @@ def test_manual_actions_are_listed_and_a_pause_lasts_until_unpause():
     events, paused = manual_action_rows(actions, 1_000_000_000), find_downtimes(actions, 1_000_000_000, 1_100_000_000)
     assert [(event.t, event.kind) for event in events] == [(500_000, "pause"), (2_000_000, "unpause"), (1_003_000_000, "pause")]
     assert paused == [(500_000, 2_000_000, 2), (1_003_000_000, 1_100_000_000, 0)]
-    assert FaultSpan(0, 1, "paused", (2,)).describe(5) == "node 2 paused"
 
 
 def test_events_before_the_cluster_was_recreated_are_ignored():

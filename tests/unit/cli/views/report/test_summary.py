@@ -1,4 +1,4 @@
-"""The first sentences of a report: which faults they name, and which of them they blame for an election."""
+"""The first sentences of a report: which outages and faults they name, and which of them they blame for an election."""
 
 from itertools import permutations
 
@@ -6,36 +6,35 @@ import pytest
 
 from node_runtime.protocol.faults import FaultRule, Injection
 from tests.support.run_builders import FakeCluster
-from votesync_cli.evidence.votelog.fault_intervals import FaultInterval
-from votesync_cli.evidence.votelog.recording import ManualAction
+from votesync_cli.evidence.votelog.downtimes import Downtime, MemberList
+from votesync_cli.evidence.votelog.fault_intervals import FaultPeriod
 from votesync_cli.views.report import tables
-from votesync_cli.views.report.incidents import add_manual_actions, group_incidents
-from votesync_cli.views.report.summary import summarize_run
-from votesync_cli.views.report.vote_stats import CONNECTION_LOST, LeadershipPeriod, NodeStats, VoteStats
+from votesync_cli.views.report.incidents import list_incidents
+from votesync_cli.views.report.summary import RunFacts, summarize_run
+from votesync_cli.views.report.vote_stats import LeadershipPeriod, NodeStats, VoteStats
 
 SECOND = 1_000_000
 ALL_LINKS = ((tuple(range(5)),) * 2,)
 
 
 def fault(kind, node, start, end, links=(), amount=0):
-    rule = None if kind in ("down", "paused") else FaultRule(kind, amount=amount, injection=Injection(kind, links))
-    return FaultInterval(node, int(start * SECOND), int(end * SECOND), kind, "", rule)
+    times = int(start * SECOND), int(end * SECOND)
+    if kind in ("down", "paused"):
+        return Downtime(node, *times, "pause" if kind == "paused" else "")
+    return FaultPeriod(FaultRule(kind, (node,), amount=amount, injection=Injection(kind, links)), *times, (node,), "healed")
 
 
 def cut_off(nodes, start, end):
     return fault("cut", nodes[0], start, end, links=((tuple(nodes), tuple(sorted({*range(5)} - {*nodes}))),))
 
 
-def kill(node, at):
-    return int(at * SECOND), ManualAction(0, 0.0, "kill", f"cluster_sync_{node + 1}")
-
-
-def tell(intervals, actions=(), why="it stepped down"):
-    """The story of five nodes, of which node 0 leads until 20 s, and node 3 from 21 s."""
-    leaderships = [LeadershipPeriod(0, 1, 0, 20 * SECOND, why), LeadershipPeriod(3, 2, 21 * SECOND, 40 * SECOND, "")]
-    stats = VoteStats(nodes=[NodeStats(node) for node in range(5)], leaderships=leaderships)
-    incidents = group_incidents(add_manual_actions(intervals, actions, 40 * SECOND))
-    return list(summarize_run(0, (0, 1), stats, None, incidents, None))
+def tell(intervals, voters=range(5)):
+    """The story of five nodes, of which node 0 leads until 20 s, and node 3 from 21 s. It leaves out the outages."""
+    first = LeadershipPeriod(0, 1, 0, 20 * SECOND, "it stepped down")
+    stats = VoteStats([], [NodeStats(node) for node in range(5)], [first, LeadershipPeriod(3, 2, 21 * SECOND, 40 * SECOND, "")])
+    downtimes = [each for each in intervals if isinstance(each, Downtime)]
+    incidents = list_incidents([each for each in intervals if each not in downtimes], downtimes)
+    return list(summarize_run(RunFacts(0, (0, 1), stats, None, incidents, [MemberList(0, frozenset(voters))], []), None))
 
 
 @pytest.mark.parametrize(
@@ -61,19 +60,19 @@ def test_a_fault_that_cannot_have_caused_an_election_is_not_blamed(intervals):
 @pytest.mark.parametrize(
     ("intervals", "blamed"),
     [
-        ([cut_off([0, 1], 19, 40)], "The links from 0,1 to 2,3,4 were cut at 19 s, and node 3 led 2 s later."),
+        ([cut_off([0, 1], 19, 40)], 'The fault "cut 0,1 -> 2,3,4" began at 19 s, and node 3 led 2 s later.'),
         (
             [fault("delay", 0, 19, 40, links=ALL_LINKS, amount=900)],
-            "The links from 0,1,2,3,4 to 0,1,2,3,4 were slow (900 ms) at 19 s, and",
+            'The fault "delay 900 ms on every link" began at 19 s, and',
         ),
         ([fault("paused", 0, 19, 30), cut_off([4], 19.5, 40)], "Node 0 was paused at 19 s, and"),
-        ([fault("paused", 0, 18, 18.1), fault("down", 0, 20, 40)], "Node 0 was down at 20 s, and"),
-        ([fault("eio", 0, 16, 40)], "The disk of node 0 failed at 16 s, and"),
+        ([fault("paused", 0, 18, 18.1), fault("down", 0, 20, 40)], "Node 0 went down at 20 s, and"),
+        ([fault("eio", 0, 16, 40)], 'The fault "eio when 0 syncs the shared file" began at 16 s, and'),
         (
             [fault("down", 1, 2, 40), fault("paused", 2, 9, 40), cut_off([4], 19, 21)],
-            "The links from 4 to 0,1,2,3 were cut at 19 s, and",
+            'The fault "cut 4 -> 0,1,2,3" began at 19 s, and',
         ),
-        ([fault("down", node, 19, 20.5) for node in (1, 2, 4)], "Nodes 1, 2 and 4 were down at 19 s, and"),
+        ([fault("down", node, 19, 20.5) for node in (1, 2, 4)], "Nodes 1, 2 and 4 went down at 19 s, and"),
     ],
 )
 def test_an_election_is_blamed_on_what_stopped_the_leader_or_took_its_majority(intervals, blamed):
@@ -81,14 +80,13 @@ def test_an_election_is_blamed_on_what_stopped_the_leader_or_took_its_majority(i
     assert sentence.startswith(blamed)
 
 
-def test_each_kill_is_told_once_whether_or_not_the_other_nodes_noticed_it():
-    noticed = fault("down", 0, 20, 25)
-    unnoticed = fault("down", 1, 1, 32)  # from its last event
-    assert tell([noticed, unnoticed], [kill(4, 9), kill(0, 20.3), kill(1, 30)], why=CONNECTION_LOST) == [
-        "Node 4 was killed at 9 s.",
-        "Node 0 was killed at 20 s, and node 3 led 1 s later.",
-        "Node 1 was killed at 30 s.",
-    ]
+def test_an_election_after_a_fault_has_ended_names_that_end():
+    (sentence,) = tell([fault("down", node, 19, 20.5) for node in (1, 2, 4)])
+    assert sentence.endswith("and node 3 led 2 s later, after nodes 1, 2 and 4 started again at 20.5 s.")
+
+
+def test_a_majority_is_counted_among_the_voters_of_that_time():
+    assert tell([cut_off([1, 2], 19, 40)], voters=range(4))[0].endswith("and node 3 led 2 s later.")
 
 
 def test_a_killed_node_counts_as_a_fault_and_a_partition_has_sides(tmp_path):
@@ -101,6 +99,79 @@ def test_a_killed_node_counts_as_a_fault_and_a_partition_has_sides(tmp_path):
     maker.elect(2)
     maker.round(2)
     model = maker.report(tmp_path)
-    assert "A partition separated nodes 0 and 1 from nodes 2, 3 and 4 at 0 s, and node 2 led 0 s later." in model.story
-    assert [span.describe(5) for span in model.fault_spans] == ["node 4 down", "partition 0,1 / 2,3,4"]
+    assert "A partition 0,1 / 2,3,4 began at 0 s, and node 2 led 0 s later." in model.story
+    assert [span.title for span in model.fault_spans] == ["node 4 down", "partition 0,1 / 2,3,4"]
     assert ("faults", "2", "1 down, 1 partition") in tables.list_facts(model)
+
+
+# --- outages ---
+
+
+def wait(maker, seconds):
+    maker.now += int(seconds * SECOND)
+
+
+def test_an_idle_cluster_has_no_outage(tmp_path):
+    maker = FakeCluster(3)
+    for _ in range(3):
+        maker.round(0)
+        wait(maker, 60)
+    assert maker.report(tmp_path).outages == []
+
+
+def test_a_message_that_waits_while_others_are_written_is_no_outage(tmp_path):
+    maker = FakeCluster(3)
+    waiting = maker.send(2)
+    for _ in range(5):
+        wait(maker, 3)
+        maker.round(0)
+    maker.round(waiting)
+    assert maker.report(tmp_path).outages == []
+
+
+def test_an_outage_without_a_known_cause_says_so(tmp_path):
+    maker = FakeCluster(3)
+    maker.round(0)
+    wait(maker, 10)
+    waiting = maker.send(2)
+    wait(maker, 4)
+    maker.round(waiting)
+    told = "No progress for 4 s, from 10 s on. No fault was active, and no node was down. It ended at 14 s."
+    assert maker.report(tmp_path).story[1] == told
+
+
+def test_the_longest_outages_come_first_with_their_cause_and_their_end(tmp_path):
+    maker = FakeCluster(3)
+    for seconds in (2, 3, 4, 5, 30, 6):
+        maker.round(0)
+        wait(maker, 10)
+        maker.kill(1)
+        maker.kill(2)
+        wait(maker, seconds)
+        maker.start(1)
+        maker.start(2)
+    maker.round(0)
+    model = maker.report(tmp_path)
+    assert model.story[1] == (
+        "No progress for 30 s, from 64 s on. Nodes 1 and 2 went down at 64 s, which left no majority. "
+        "It ended after nodes 1 and 2 started again at 94 s."
+    )
+    assert [sentence[:19] for sentence in model.story[2:4]] == ["No progress for 6 s", "No progress for 5 s"]
+    assert model.story[4:6] == ("3 shorter outages took 9 s in all.", "In all, the run had 12 downtimes and 1 election.")
+    assert len(tables.outages_table(model).table.rows) == 6
+    assert "0.0" in [row[1] for row in tables.over_time_table(model).rows]
+
+
+def test_an_outage_may_last_until_the_run_ends_but_the_shutdown_is_none(tmp_path):
+    maker = FakeCluster(3)
+    maker.round(0)
+    wait(maker, 5)
+    maker.log_event(0, "stop")
+    maker.log_event(1, "stop", after=3 * SECOND)
+    assert maker.report(tmp_path / "down").outages == []
+    maker = FakeCluster(3)
+    maker.round(0)
+    maker.kill(0)
+    maker.kill(1)
+    maker.log_event(2, "stop", after=8 * SECOND)
+    assert maker.report(tmp_path / "lost").story[1].endswith("which left no majority. It lasted until the end of the run.")

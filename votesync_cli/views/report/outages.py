@@ -1,0 +1,104 @@
+"""Finds the outages of a run, the times in which the cluster made no progress, with their causes and ends. Does no I/O.
+
+An idle cluster writes nothing either. So a time counts only if a message or a round was waiting, or if there was no leader or
+no majority.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import pairwise
+from typing import NamedTuple
+
+from votesync_cli.evidence.votelog.downtimes import MemberList
+from votesync_cli.views.report.clients import ClientSummary
+from votesync_cli.views.report.incidents import Incident, MajorityLoss, find_cause, find_majority_losses, find_voters
+from votesync_cli.views.report.vote_stats import RUN_ENDED, LeadershipPeriod, VoteStats
+
+MIN_OUTAGE_US = 1_000_000
+_Period = tuple[int, int]
+
+
+class Outage(NamedTuple):
+    """A time without progress, and what the evidence says about it. `is_open` means that it lasted until the run ended.
+
+    `deposed` is the leader whose leadership ended first, and `deposed_by` the reason, if known. `active` are all incidents
+    that overlap it. `elected` is the last leader that was elected in it.
+    """
+
+    start: int
+    end: int
+    is_open: bool
+    losses: tuple[MajorityLoss, ...]
+    deposed: LeadershipPeriod | None
+    deposed_by: Incident | None
+    elected: LeadershipPeriod | None
+    active: tuple[Incident, ...]
+
+    @property
+    def causes(self) -> list[Incident]:
+        """The incidents that are known to have caused it."""
+        return [*filter(None, [self.deposed_by]), *(cause for loss in self.losses for cause in loss.causes)]
+
+
+def find_outages(
+    stats: VoteStats, clients: ClientSummary, incidents: Sequence[Incident], member_lists: Sequence[MemberList], end: int
+) -> list[Outage]:
+    """Return the outages up to `end`, in the order of time."""
+    written = (round_.end for round_ in stats.rounds if round_.state == "written" and round_.messages)
+    progress = sorted([*written, *clients.acks])
+    losses = list(find_majority_losses(incidents, member_lists, end))
+    next_starts = [*(period.start for period in stats.leaderships[1:]), end]
+    successions = [pair for pair in zip(stats.leaderships, next_starts, strict=False) if pair[0].why != RUN_ENDED]
+    blocked = [(loss.start, loss.end) for loss in losses]
+    blocked += [(period.end, next_start) for period, next_start in successions]
+    blocked += _list_long_waits(stats, clients, progress)
+    outages = []
+    for since, until in _split_at_progress(_merge(blocked, end), progress):
+        deposed, next_start = next((pair for pair in successions if _has_ended_in(*pair, since, until, end)), (None, end))
+        elected = [period for period in stats.leaderships if since < period.start <= until]
+        outage = Outage(
+            start=since,
+            end=until,
+            is_open=until >= end and not (progress and progress[-1] >= until),
+            losses=tuple(loss for loss in losses if loss.start < until and loss.end > since),
+            deposed=deposed,
+            deposed_by=deposed and find_cause(incidents, deposed, next_start, find_voters(member_lists, since)),
+            elected=elected[-1] if elected else None,
+            active=tuple(each for each in incidents if each.span.start < until and each.span.end > since),
+        )
+        outages.append(outage)
+    return outages
+
+
+def _has_ended_in(period: LeadershipPeriod, next_start: int, since: int, until: int, run_end: int) -> bool:
+    """Return whether a leadership ended before `until`, and had no successor at `since`."""
+    return period.end <= until and period.end < run_end and next_start > since
+
+
+def _list_long_waits(stats: VoteStats, clients: ClientSummary, progress: Sequence[int]) -> Iterator[_Period]:
+    """Yield the times in which a round or a message waited. One that waited while others were written does not count."""
+    waits = [(round_.start, round_.end) for round_ in stats.rounds if round_.duration_us >= MIN_OUTAGE_US]
+    waits += [(ack - wait, ack) for ack, wait in zip(clients.acks, clients.waits, strict=True) if wait >= MIN_OUTAGE_US]
+    for since, until in waits:
+        if bisect_right(progress, since + MIN_OUTAGE_US) >= bisect_left(progress, until - MIN_OUTAGE_US):
+            yield since, until
+
+
+def _merge(periods: Iterable[_Period], end: int) -> list[_Period]:
+    """Return the union of periods, up to `end`."""
+    merged: list[_Period] = []
+    for since, until in sorted((since, min(until, end)) for since, until in periods):
+        if merged and since <= merged[-1][1]:
+            merged[-1] = (merged[-1][0], max(merged[-1][1], until))
+        elif since < until:
+            merged.append((since, until))
+    return merged
+
+
+def _split_at_progress(periods: Iterable[_Period], progress: Sequence[int]) -> Iterator[_Period]:
+    """Yield the parts of the periods that are long enough, and in which nothing was written or acknowledged."""
+    for since, until in periods:
+        within = progress[bisect_right(progress, since) : bisect_left(progress, until)]
+        yield from ((start, end) for start, end in pairwise([since, *within, until]) if end - start >= MIN_OUTAGE_US)

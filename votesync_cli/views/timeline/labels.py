@@ -1,0 +1,83 @@
+"""Arranges labelled bars in rows, so that no label touches another label or another bar. Does no I/O.
+
+The diagram and the report's chart draw faults this way. All positions are in pixels.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from html import escape
+from typing import NamedTuple
+
+ROW_HEIGHT = 20
+BAR_HEIGHT = 16
+LABEL_CHAR_WIDTH = 7.0  # enough for a wide font of 12 pixels
+_MIN_BAR_WIDTH = 2.0
+_PADDING = 4.0
+
+
+class LabelledBar(NamedTuple):
+    """A bar with a label and a tooltip. `kind` is its CSS class."""
+
+    kind: str
+    left: float
+    right: float
+    label: str
+    tooltip: str
+
+
+class PlacedBar(NamedTuple):
+    """A bar in a row. Its label begins at `label_x`."""
+
+    bar: LabelledBar
+    row: int
+    label_x: float
+
+    def to_svg(self, top: float) -> str:
+        """Return the bar and its label, for rows that begin at `top`."""
+        kind, left, right, label, tooltip = self.bar
+        y = top + ROW_HEIGHT * self.row
+        box = f'x="{left:.1f}" y="{y:.1f}" width="{max(_MIN_BAR_WIDTH, right - left):.1f}" height="{BAR_HEIGHT}"'
+        anchor = f'x="{self.label_x:.1f}"'
+        if self.label_x + LABEL_CHAR_WIDTH * len(label) < left:  # the font may be narrower, and the label has to reach its bar
+            anchor = f'x="{left - _PADDING:.1f}" text-anchor="end"'
+        text = f'<text class="label" {anchor} y="{y + 12:.1f}">{escape(label)}</text>' if label else ""
+        return f'<g><title>{escape(tooltip)}</title><rect class="{kind}" {box} rx="2"/>{text}</g>'
+
+
+def place_bars(bars: Iterable[LabelledBar], left: float, right: float, max_rows: int) -> list[PlacedBar]:
+    """Put each bar into the first row that has room for it and its label, which stays between `left` and `right`.
+
+    Bars for which `max_rows` rows have no room share one more row, without labels.
+    """
+    max_chars = int((right - left) / LABEL_CHAR_WIDTH) - 1
+    rows: list[list[tuple[float, float]]] = []  # what is taken in each row
+    placed = []
+    for whole in bars:
+        bar = whole._replace(label=f"{whole.label[: max_chars - 1]}…") if len(whole.label) > max_chars else whole
+        label_x = _place_label(bar, left, right)
+        start = min(bar.left, label_x)
+        end = max(bar.right, label_x + LABEL_CHAR_WIDTH * len(bar.label) + _PADDING)
+        free_rows = (row for row, taken in enumerate(rows) if all(end <= since or until <= start for since, until in taken))
+        row = next(free_rows, len(rows))
+        if row == max_rows:
+            placed.append(PlacedBar(bar._replace(label=""), row, label_x))
+            continue
+        if row == len(rows):
+            rows.append([])
+        # A label beside its bar needs a gap to the next bar, or it could be taken for the label of that one.
+        rows[row].append((start - _PADDING * (start < bar.left), end + 3 * _PADDING * (end > bar.right)))
+        placed.append(PlacedBar(bar, row, label_x))
+    return placed
+
+
+def _place_label(bar: LabelledBar, left: float, right: float) -> float:
+    """Return where a label begins: in its bar if it fits, or else after it, before it, or across it."""
+    width = LABEL_CHAR_WIDTH * len(bar.label) + _PADDING
+    if bar.left + width <= bar.right:
+        return bar.left + _PADDING
+    if bar.right + _MIN_BAR_WIDTH + width <= right:
+        return max(bar.right, bar.left + _MIN_BAR_WIDTH) + _PADDING
+    if bar.left - width >= left:
+        return bar.left - width
+    return min(bar.left + _PADDING, right - width)
