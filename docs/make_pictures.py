@@ -6,8 +6,8 @@
     python docs/make_pictures.py live       only live.png
 
 It runs `votesync` on a pseudo-terminal in a directory of its own and draws what came out, unaltered: `tail.svg` is the
-terminal, `timeline.svg` the rounds around the leader's death, `report.png` the top of the run's report. `live.png` and
-`top.svg` are further runs, in `votesync live` and `votesync top`. `start.svg` is the three commands on Docker.
+terminal, `timeline.svg` the rounds around the leader's death, `report.png` the top of the report of a short lecture.
+`live.png` and `top.svg` are further runs, in `votesync live` and `votesync top`. `start.svg` is the three commands on Docker.
 """
 
 from __future__ import annotations
@@ -148,6 +148,7 @@ def draw_local_runs() -> None:
             session(console)
             quietly("down")
             diagram()
+            give_lecture()
             draw_report(Path(place))
             asyncio.run(top())
         finally:
@@ -211,6 +212,25 @@ def diagram() -> None:
     quietly("timeline", "--run", "latest", "--rounds", chosen, "--svg", str(IMAGES / "timeline.svg"))
 
 
+def give_lecture() -> None:
+    """Record a run with a delay, a loss, two partitions in a row, a killed leader and a removed node."""
+    timeouts = ("--election-min", "1000", "--election-max", "2000")
+    quietly("up", "--fresh", "--engine", "local", "--nodes", "5", "--messages", "100000", "--rate", "2", *timeouts)
+    for command in (
+        "fault delay all 50ms",
+        "fault drop 1 20%",
+        "fault partition leader",
+        "fault partition 0,1/2,3/4",
+        "fault heal",
+        "kill leader",
+        "start all",
+        "up --nodes 4",
+        "down",
+    ):
+        time.sleep(8)
+        quietly(*command.split())
+
+
 def find_browser() -> str | None:
     """Return the path of Chromium. Without one, say that a picture stays as it is."""
     program = next(filter(None, map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))), None)
@@ -226,7 +246,7 @@ def draw_report(place: Path) -> None:
     quietly("report", "--run", "latest", "--html", str(place / "report.html"))
     with sync_playwright() as player:
         browser = player.chromium.launch(executable_path=program)
-        page = browser.new_page(viewport={"width": 1000, "height": 2120}, device_scale_factor=0.8)
+        page = browser.new_page(viewport={"width": 1000, "height": 965})
         page.goto((place / "report.html").as_uri())
         page.screenshot(path=IMAGES / "report.png")
 

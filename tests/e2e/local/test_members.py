@@ -26,6 +26,9 @@ def test_a_running_cluster_grows_and_shrinks_and_nobody_restarts(make_cluster):
     assert cluster.status(3)["healthy"], "the id of a removed node is reused with a new journal"
     cluster.await_clients()
     cluster.cli("verify")
+    (report,) = cluster.rows("report")
+    assert [row["starts"] for row in report["votes"]["nodes"]] == [1, 1, 1, 2, 1], "it has the logs of the removed nodes"
+    assert [row["text"] for row in report["events"] if "another journal" in row["text"]] == []
 
 
 @pytest.mark.long

@@ -1,5 +1,9 @@
-"""`verify` uses the vote logs of every recorded run that wrote a part of the file, and of no other run."""
+"""`verify` uses the vote logs of every recorded run that wrote a part of the file, and of no other run.
 
+The displays use those of the runs through which a node kept running.
+"""
+
+import json
 import shutil
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -11,6 +15,7 @@ from node_runtime.protocol.votelog import encode
 from tests.support.cli import votesync
 from tests.support.local_projects import node, project
 from tests.support.memory_engine import MemoryEngine
+from tests.support.run_builders import EPOCH, FakeCluster
 from tests.support.verify_builders import file_of, good_rounds
 from tests.support.vote_builders import NODES, number_lines
 from tests.unit.cli.verify.test_own_votes import make_logs
@@ -130,3 +135,91 @@ def test_verify_suggests_a_working_command_if_its_argument_is_no_file(tmp_path, 
     Lab(tmp_path).run()
     said = votesync(tmp_path, "verify", word, code=4).stderr
     assert "5 blocks in 1 round" in votesync(tmp_path, *said.rpartition(": votesync ")[2].split()).stdout
+
+
+# --- for display ---
+
+
+class Lecture:
+    """A cluster of four nodes whose runs are recorded as `up` does when it removes a node."""
+
+    def __init__(self, directory):
+        self.project = project(directory, *(node(directory, number) for number in range(4)), name="lab")
+        self.project.shared_dir.mkdir(exist_ok=True)
+        self.maker = FakeCluster(4)
+        self.actions = []
+        self.size = 0
+
+    def act(self, command, number):
+        self.maker.now += 3_000_000
+        self.actions.append(
+            {"ts": self.maker.ts, "mono": self.maker.now, "verb": command, "what": f"cluster_sync_{number + 1}"}
+        )
+
+    def set_members(self, voters):
+        self.maker.log_event(0, "members", after=3_000_000, round=self.maker.index, voters=voters, learners=[])
+
+    def remove_last_node(self):
+        self.set_members([0, 1, 2])
+        self.maker.log_event(3, "stop", after=1000)
+        self.maker.alive.discard(3)
+        self.record()
+        self.maker.logs[3].clear()
+
+    def record(self):
+        maker = self.maker
+        started = datetime.fromtimestamp(maker.ts - 1 if self.size else EPOCH, UTC)
+        run = recorder.open_run(self.project, "docker", {}, recorder.RunStart(started, self.size))
+        maker.write_run(run.path)
+        for log in (run.path / store.VOTES).iterdir():
+            if not log.stat().st_size:
+                log.unlink()
+        (run.path / store.MANUAL_ACTIONS).write_text("".join(json.dumps(row) + "\n" for row in self.actions), "utf-8")
+        self.actions.clear()
+        self.size = len(maker.file)
+        nodes = len(list((run.path / store.VOTES).iterdir()))
+        return store.write_run(replace(run, kept=started, ended=started, final=True, size=self.size, nodes=nodes))
+
+
+def give_lecture(directory):
+    """Return the last run of a lecture in which node 3 is paused, removed, added, and removed again."""
+    lecture = Lecture(directory)
+    lecture.maker.round(3)
+    lecture.act("pause", 3)
+    lecture.act("unpause", 3)
+    lecture.remove_last_node()
+    lecture.maker.round(0)
+    lecture.maker.log_event(3, "start", after=3_000_000, nodes=4, pid=2, last=0, joins=True)
+    lecture.maker.alive.add(3)
+    lecture.set_members([0, 1, 2, 3])
+    lecture.maker.round(3)
+    lecture.remove_last_node()
+    lecture.maker.now += 3_000_000
+    lecture.maker.round(0)
+    return lecture.record()
+
+
+def test_the_displays_keep_the_logs_of_removed_nodes_and_the_earlier_pauses(tmp_path):
+    last = give_lecture(tmp_path)
+    report = json.loads(votesync(tmp_path, "report", "--run", str(last.path), "--json").stdout)
+    assert [span["title"] for span in report["stretches"]] == ["node 3 paused", "node 3 removed", "node 3 removed"]
+    assert [row["starts"] for row in report["votes"]["nodes"]] == [1, 1, 1, 2]
+    assert report["notes"] == []
+    timeline = votesync(tmp_path, "--plain", "timeline", "--run", str(last.path)).stdout
+    assert [timeline.count(text) for text in ("node 0 started", "node 3 was paused", "node 3 was removed")] == [1, 1, 2]
+    assert "node 3 wrote turn 0" in votesync(tmp_path, "explain", "r2", "--run", str(last.path)).stdout
+
+
+def test_the_report_says_that_the_logs_of_removed_nodes_are_missing(tmp_path):
+    last = give_lecture(tmp_path)
+    alone = shutil.copytree(last.path, tmp_path / "copy" / last.name)
+    (note,) = json.loads(votesync(tmp_path, "report", "--run", str(alone), "--json").stdout)["notes"]
+    assert note.startswith(f"The nodes began in run {last.continues}, whose evidence is not here.")
+
+
+def test_the_displays_of_a_cluster_that_was_started_again_begin_with_that_start(tmp_path):
+    lab = Lab(tmp_path)
+    lab.run()
+    evidence = RunEvidence.from_recorded_run(lab.run().path)
+    assert {event.term for event in evidence.index_votes().read_outline().events} == {2}
+    assert {event.term for event in evidence.index_votes(with_earlier_runs=True).read_outline().events} == {1, 2}
