@@ -1,10 +1,14 @@
 """Asks the real docker compose about the cases. `python -m tests.compose.real` records its answers."""
 
+import fcntl
 import json
 import os
 import subprocess
 import tempfile
+from functools import cache
 from pathlib import Path
+
+import pytest
 
 from tests.compose.cases import CASES
 
@@ -23,6 +27,18 @@ def find_compose():
             continue
         return command
     return None
+
+
+@cache
+def require_compose():
+    """Return the command of docker compose 2 or later, which is fetched if there is none. Without it, the test is skipped."""
+    with (Path(tempfile.gettempdir()) / f"votesync-compose-{os.getuid()}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # several workers may need it at once
+        if find_compose() is None:
+            fetched = subprocess.run(["bash", ANSWERS.with_name("fetch.sh")], capture_output=True, text=True, check=False)
+            if fetched.returncode != 0:
+                pytest.skip(f"docker compose is not installed and cannot be fetched: {fetched.stderr.strip()[-200:]}")
+    return find_compose()
 
 
 def project_directory(parent):

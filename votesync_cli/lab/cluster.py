@@ -12,6 +12,7 @@ from __future__ import annotations
 import contextlib
 import io
 import logging
+import math
 import os
 import secrets
 import shlex
@@ -19,7 +20,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from itertools import count, islice
 from pathlib import Path
 from types import TracebackType
@@ -104,7 +105,7 @@ def _parse_last_rounds(last: object) -> int | None:
 
     Raises: UsageError.
     """
-    text = str(int(last)) if isinstance(last, int | float) and last % 1 == 0 else str(last)
+    text = str(int(last)) if isinstance(last, int | float) and math.isfinite(last) else str(last)
     if text == "all":
         return None
     if not (text.isascii() and text.isdigit() and len(text) <= _MAX_ROUND_DIGITS):
@@ -227,13 +228,14 @@ class Cluster:
             The acknowledgement of the first line.
 
         Raises:
-            TypeError: The text is not a `str`.
+            TypeError: The text is None, `bytes`, or a collection such as a list.
             UsageError: There is no such node.
             CommandFailed: No suitable node is running, a line is invalid, or a line was not acknowledged in time. In the last
                 case, the line may still be written.
             Interrupted: The user pressed Ctrl-C while the message was being sent.
         """
-        if not isinstance(text, str):
+        given: object = text  # a number or a path has an obvious text, but Python's notation of anything else is a mistake
+        if given is None or (isinstance(given, Collection) and not isinstance(given, str)):
             raise TypeError(f"The text of a message must be a str, not {type(text).__name__}.")
         name = None if node is None else str(node)
         with _OperationScope(self._global_options) as options:

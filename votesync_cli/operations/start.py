@@ -92,11 +92,11 @@ def start_cluster(
         if wait and rollback and not fresh:
             refuse_outage(plan(project, before), before)
         _prepare_data(engine, project, before, choose_intent(engine, fresh=fresh, wait=wait))
-        rollout.is_upgrade = previous.image != project.image and previous.is_secured == project.is_secured
         rollout.after_undo = prepare_file_rollback(draft, previous, fresh=fresh)
         save_draft(draft)
         warn_of_other_version(engine, project)
         steps = plan(project, before, image_ids=_prepare_images(rollout, rollback=rollback) if before else None)
+        rollout.is_upgrade = _changes_version(previous, project, steps) and previous.is_secured == project.is_secured
         recorded_options = {**options, "fresh": True} if fresh else options
         with _explain_failure(engine, project), _record_run(rollout, previous, steps, before, recorded_options):
             nodes = execute_plan(rollout, steps, before, wait=wait, rollback=rollback)
@@ -131,6 +131,12 @@ def observe_draft(engine: Engine, draft: ComposeDraft, previous: ComposeProject)
         replace(each, config_hash=hashes.get(each.service, "")) if each.container_facts.is_from_compose else each
         for each in observed
     ]
+
+
+def _changes_version(previous: ComposeProject, project: ComposeProject, steps: Sequence[Operation]) -> bool:
+    """Return whether the nodes get another version of votesync. In an edited file, its image keeps the old name."""
+    has_new_image = any(step.recreation is not None and step.recreation.cause is Cause.IMAGE for step in steps)
+    return previous.image != project.image or (has_new_image and project.has_managed_context)
 
 
 def _prepare_images(rollout: Rollout, *, rollback: bool) -> Mapping[str, str]:

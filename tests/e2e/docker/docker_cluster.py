@@ -1,8 +1,16 @@
 """Clusters on a real Docker Engine, controlled through the command line and inspected with the docker command."""
 
+import contextlib
 import json
 import re
+import shutil
 import subprocess
+import tempfile
+import time
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
 
 from tests.e2e.workspace import Workspace
 from tests.support.waiting import until
@@ -40,6 +48,48 @@ def wipe(project):
         docker("network", "rm", name)
     for tag in project_tags(project):
         docker("rmi", "--force", "--no-prune", tag)  # other tests may be using the same layers
+
+
+def find_installed_compose():
+    """The command of the newest Compose on the PATH, which votesync asks too. Without one, the test is skipped."""
+    if subprocess.run(["docker", "compose", "version"], capture_output=True, check=False).returncode == 0:
+        return ["docker", "compose"]
+    if not shutil.which("docker-compose"):
+        pytest.skip("Compose is not installed")
+    return ["docker-compose"]
+
+
+@contextlib.contextmanager
+def count_fewest_running(cluster, services):
+    """Yield an object whose `count` is, after the block, the fewest of these services that ran at any moment of it.
+
+    The engine remembers only its last events, so they are read while they happen. The creation of a volume marks their end.
+    """
+    project_filter = f"label={LABEL}={cluster.name}"
+    marker = f"{cluster.name}-marker"
+    since = f"{time.time():.6f}"
+    template = '{{.ID}} {{.Label "com.docker.compose.service"}}'
+    rows = map(str.split, docker("ps", "--no-trunc", "--filter", project_filter, "--format", template).splitlines())
+    running = {row[0]: row[1] for row in rows if row[1:] and row[1] in services}
+    fewest = SimpleNamespace(count=len(set(running.values())))
+    command = ["docker", "events", "--since", since, "--format", "{{json .}}"]
+    with tempfile.NamedTemporaryFile() as file, subprocess.Popen(command, stdout=file) as reader:
+        try:
+            yield fewest
+            docker("volume", "create", marker)
+            docker("volume", "rm", marker)
+            until(lambda: marker in Path(file.name).read_text("utf-8"), "all events have arrived")
+        finally:
+            reader.kill()
+        lines = Path(file.name).read_text("utf-8").partition(marker)[0].split("\n")[:-1]
+    for event in map(json.loads, lines):
+        attributes = event["Actor"]["Attributes"]
+        service = attributes.get("com.docker.compose.service")
+        if event["Action"] == "start" and attributes.get(LABEL) == cluster.name and service in services:
+            running[event["Actor"]["ID"]] = service
+        elif event["Action"] in {"die", "died"}:  # Podman says "died"
+            running.pop(event["Actor"]["ID"], None)
+        fewest.count = min(fewest.count, len(set(running.values())))
 
 
 class Cluster(Workspace):

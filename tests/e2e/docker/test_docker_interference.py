@@ -1,19 +1,20 @@
 """A law: after any one thing that `docker` or Compose does to a project, `up` leads to a working cluster.
 
-Commands then act on the right container, and the user's own containers stay as they are. The oracle is `docker inspect`.
+A majority that works keeps running meanwhile. Commands then act on the right container, and the user's own containers stay as
+they are. The oracles are `docker inspect` and `docker events`.
 """
 
 import json
 import os
-import shutil
 import subprocess
 
 import pytest
 
-from tests.e2e.docker.docker_cluster import LABEL, Cluster, docker, networks, wipe
+from tests.e2e.docker.docker_cluster import LABEL, Cluster, count_fewest_running, docker, find_installed_compose, networks, wipe
 from tests.support.waiting import until
 
 NODES = ("cluster_sync_1", "cluster_sync_2", "cluster_sync_3")
+OTHER_SETTING = json.dumps({"services": {node: {"pids_limit": 99} for node in NODES}})
 # Shell commands. $NODE is the container of node 1, $ALL has those of all nodes, and $GUEST is a name for one of the user's.
 RUN_GUEST = "docker run -d --init --no-healthcheck --name $GUEST"
 INTERFERENCES = {
@@ -24,6 +25,7 @@ INTERFERENCES = {
     "remove": "docker rm -f $NODE",
     "rename": "docker rename $NODE $PROJECT-renamed",
     "update": "docker stop $NODE && docker update --memory 8m --memory-swap 8m $NODE",
+    "update all": "docker update --memory 600m --memory-swap 1200m $ALL",
     "disconnect": "docker network disconnect $NETWORK $NODE",
     "disconnect while stopped": "docker stop $NODE && docker network disconnect $NETWORK $NODE",
     "reconnect without its name": "docker network disconnect $NETWORK $NODE && docker network connect $NETWORK $NODE",
@@ -37,12 +39,16 @@ INTERFERENCES = {
     "inherit labels of a commit": f"docker commit $NODE $GUEST && {RUN_GUEST} $GUEST sleep 900",
     "scale a node": "$COMPOSE up -d --no-build --no-deps --no-recreate --scale cluster_sync_2=2 cluster_sync_2",
     "recreate a node": "$COMPOSE up -d --no-build --no-deps --force-recreate cluster_sync_2",
+    "recreate all with another setting": f"echo '{OTHER_SETTING}' > other.yml"
+    f" && $COMPOSE -f compose.yml -f other.yml up -d --no-build {' '.join(NODES)}",
     "create without starting": "docker rm -f $NODE && $COMPOSE up --no-start --no-build --no-deps cluster_sync_2",
     "run a one-off container": "$COMPOSE run -d --no-deps --name $GUEST cluster_sync_2 sleep 900",
     "down": "$COMPOSE down",
     "delete shared_data": "rm -r shared_data",
     "replace shared_data": "mv shared_data old && cp -a old shared_data",
 }
+# After these, no majority works with the project's files. After any other, two of the three nodes run during all of `up`.
+WITHOUT_MAJORITY = {"remove the network", "replace the network", "down", "delete shared_data", "replace shared_data"}
 
 
 def inspect(*names):
@@ -65,13 +71,11 @@ class Lab(Cluster):
         return [(each["State"]["Status"], each["State"]["StartedAt"]) for each in list_containers(f"name={self.name}-guest")]
 
     def interfere(self, script):
-        has_plugin = subprocess.run(["docker", "compose", "version"], capture_output=True, check=False).returncode == 0
-        if "$COMPOSE" in script and not (has_plugin or shutil.which("docker-compose")):
-            pytest.skip("Compose is not installed")
         ids = [self.find_node(service)["Id"] for service in NODES]
         variables = {"NODE": ids[1], "ALL": " ".join(ids), "PROJECT": self.name, "NETWORK": f"{self.name}_default"}
         variables |= {"GUEST": f"{self.name}-guest", "BASE": self.environment["VOTESYNC_BASE_IMAGE"]}
-        variables["COMPOSE"] = "docker compose" if has_plugin else "docker-compose"
+        if "$COMPOSE" in script:
+            variables["COMPOSE"] = " ".join(find_installed_compose())
         subprocess.run(["sh", "-c", script], cwd=self.directory, env=self.environment | variables, check=True, timeout=180)
 
     def remove_guest(self):
@@ -103,7 +107,9 @@ def test_up_leads_to_a_working_cluster(lab, name):
     lab.interfere(INTERFERENCES[name])
     guest = lab.describe_guest()
 
-    lab.cli("up")
+    with count_fewest_running(lab, NODES) as fewest:
+        lab.cli("up")
+    assert fewest.count >= 2 or name in WITHOUT_MAJORITY
     for number, service in enumerate(NODES):
         container = lab.find_node(service)
         assert service in container["NetworkSettings"]["Networks"][f"{lab.name}_default"]["Aliases"]

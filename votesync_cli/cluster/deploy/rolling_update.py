@@ -87,9 +87,9 @@ def _wait_for_members(run: Rollout, *, wait: bool) -> Sequence[NodeStatus]:
                 return members
         if wait:
             run.check_alive("node")
-            if run.is_upgrade or not is_cut_off:  # some settings, such as TLS, work only once all nodes have them
-                give_up_at = time.monotonic() + REJOIN_SECONDS
-        if time.monotonic() > give_up_at:
+        if wait and (run.is_upgrade or not is_cut_off):  # some settings, such as TLS, work only once all nodes have them
+            give_up_at = time.monotonic() + REJOIN_SECONDS
+        elif time.monotonic() > give_up_at:
             return ()
     reason = lagging[0].problem or lagging[0].get("why") or "it is still catching up"
     raise TimedOut(

@@ -13,7 +13,7 @@ from tests.unit.cli.cluster.deploy.test_membership import members
 from votesync_cli.cluster.deploy import membership, rolling_update
 from votesync_cli.cluster.deploy.plan import effective_operations, plan
 from votesync_cli.cluster.deploy.rollout import Rollout
-from votesync_cli.cluster.engines.base import ServiceState
+from votesync_cli.cluster.engines.base import ContainerFacts, ServiceState
 from votesync_cli.commands.wait import await_clients
 from votesync_cli.errors import CommandFailed, EnvironmentFault, Interrupted, TimedOut, VotesyncError
 from votesync_cli.operations.start import execute_plan, refuse_outage
@@ -223,6 +223,35 @@ def test_each_node_catches_up_before_the_next_is_recreated_and_the_leader_is_las
     up(engine, project)
     followers = [f"{action} cluster_sync_{number}" for number in (2, 3) for action in ("remove", "create", "await", "await")]
     assert engine.calls[1:11] == [*followers, "lead 1", "remove cluster_sync_1"]
+
+
+@pytest.mark.parametrize(
+    "facts", [ContainerFacts(mem_limit=1), ContainerFacts(replicas=2), ContainerFacts(connection="connected")]
+)
+def test_working_nodes_are_recreated_one_at_a_time_whatever_the_reason(project, facts, monkeypatch):
+    monkeypatch.setattr(rolling_update, "REJOIN_SECONDS", 0)  # nodes with the same settings are awaited for longer than that
+    engine = Outdated(project, {"healthy": False}, {"healthy": False})
+    for node in project.nodes:
+        engine.services[node.name] = replace(engine.services[node.name], config_hash=node.config_hash, container_facts=facts)
+    up(engine, project)
+    followers = [f"{action} cluster_sync_{number}" for number in (2, 3) for action in ("remove", "create", "await", "await")]
+    assert engine.calls[1:11] == [*followers, "lead 1", "remove cluster_sync_1"]
+
+
+def test_an_election_at_the_start_of_an_update_does_not_stop_all_nodes(project, monkeypatch):
+    monkeypatch.setattr(rolling_update, "REJOIN_SECONDS", LIMIT)
+    engine = Outdated(project)
+    engine.answers = {node.name: [{"healthy": False}] for node in project.nodes}
+    up(engine, project)
+    assert engine.removed() == [2, 3, 1]
+
+
+def test_a_node_that_has_lost_its_network_is_recreated_first_although_it_reports_no_problem(project):
+    engine = Outdated(project)
+    cut_off = ContainerFacts(connection="disconnected")
+    engine.services["cluster_sync_3"] = replace(engine.services["cluster_sync_3"], container_facts=cut_off)
+    up(engine, project)
+    assert engine.removed() == [3, 2, 1]
 
 
 def test_a_node_that_is_down_is_recreated_first(project):

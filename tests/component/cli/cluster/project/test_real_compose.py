@@ -2,12 +2,11 @@
 
 import json
 import subprocess
-from pathlib import Path
 
 import pytest
 
 from tests.compose.cases import CASES
-from tests.compose.real import ANSWERS, ask_compose, find_compose
+from tests.compose.real import ANSWERS, ask_compose, require_compose
 from votesync_cli.cluster.project.compose.file import load, render
 from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.cluster.project.spec import ClusterSpec
@@ -15,13 +14,7 @@ from votesync_cli.cluster.project.spec import ClusterSpec
 
 @pytest.fixture(scope="module")
 def compose():
-    """The command of docker compose 2 or later, which is fetched if there is none."""
-    if find_compose() is None:
-        script = Path(ANSWERS).with_name("fetch.sh")
-        fetched = subprocess.run(["bash", script], capture_output=True, text=True, check=False)
-        if fetched.returncode != 0:
-            pytest.skip(f"docker compose is not installed and cannot be fetched: {fetched.stderr.strip()[-200:]}")
-    return find_compose()
+    return require_compose()
 
 
 @pytest.mark.parametrize("name", CASES)

@@ -1,0 +1,167 @@
+"""What worked with the last two releases still works on projects that users have changed. The release is the oracle.
+
+These tests start no container: they compare the plan of `up`, and what Compose makes of the files before and after it.
+"""
+
+import json
+import shutil
+import subprocess
+
+import pytest
+
+from tests.compose.real import require_compose
+from tests.released.replay import HERE
+from tests.released.user_projects import CHANGES, LAST_RELEASES, OPTIONS, VALUES, list_projects
+from tests.released.versions import ROOT, code_of
+from tests.support.cli import python, votesync
+from votesync_cli.cluster.project.compose.parser import CLUSTER_SERVICE
+
+VARIABLES = {"COMPOSE_PROJECT_NAME": "lab", "COMPOSE_PROFILES": "lab", "OWN_IMAGE": "mine:1", "OWN_USER": "1234:1234"}
+VARIABLES["OWN_CONTEXT"] = "./mine"
+DRY_RUN = "up", "--engine", "local", "--dry-run", "--json", *OPTIONS
+
+# Where today's version deliberately differs from a release, and why.
+DIFFERENT_PROJECTS = {
+    "An override extends votesync's `build`. In 0.7.0, its context was the project's directory, without a Dockerfile.": [
+        f"0.7.0-override-{change}-{target}" for change in ("build", "build_args") for target in ("second", "all")
+    ],
+    "A build of the user's gets the argument BASE_IMAGE in every service, as in 0.6.0. A Dockerfile need not use it.": [
+        f"0.7.0-override-own_build-{target}" for target in ("second", "all")
+    ],
+    "The other services have their own image. In 0.7.0, nothing built it any more, so they could not start.": [
+        "0.7.0-override-own_build-first",
+    ],
+}
+DIFFERENT_CALLS = {
+    "0.6.0": {
+        "0.7.0 accepts a role as the node.": ["cluster.send('paid', 'all')", "cluster.send('paid', 'leader')"],
+        "0.7.0 writes a number or a path as its text.": [
+            f"cluster.send({value})" for value in ("True", "-1", "0", "2", "2.0", "2.5", "Path('paid')")
+        ],
+        "0.7.0 takes any number as a number of rounds.": [f"cluster.tail({value})" for value in ("True", "2.0", "2.5")],
+    },
+    "0.7.0": {
+        "Python's notation of a value is no message, and a written message cannot be taken back. 0.6.0 refuses these.": [
+            f"cluster.send({value})" for value in ("None", "b'paid'", "['paid']")
+        ],
+    },
+}
+
+
+def run_release(code, commands):
+    """Run [directory, words] in a release, and return the exit code, stdout and stderr of each."""
+    text = json.dumps([[str(directory), words] for directory, words in commands])
+    done = python("-P", str(HERE / "run_commands.py"), input=text, env={**VARIABLES, "PYTHONPATH": str(code)})
+    return json.loads(done.stdout)
+
+
+@pytest.fixture(scope="session")
+def releases(tmp_path_factory):
+    """For each release, its code and the compose file that it generates."""
+    found = {}
+    for release, commit in LAST_RELEASES.items():
+        code = code_of(commit, tmp_path_factory.mktemp(commit))
+        directory = tmp_path_factory.mktemp("lab")
+        [(exit_code, _, errors)] = run_release(code, [(directory, ["generate", *OPTIONS])])
+        assert exit_code == 0, errors
+        found[release] = code, directory / "compose.yml"
+    return found
+
+
+def list_planned_services(json_lines):
+    return [json.loads(line)["service"] for line in json_lines.splitlines()]
+
+
+def ask_compose(directory):
+    """Return the services as Compose reads them, or None if it refuses the files."""
+    command = [*require_compose(), "config", "--format", "json"]
+    done = subprocess.run(
+        command, cwd=directory, env={"PATH": "/usr/local/bin:/usr/bin:/bin", **VARIABLES}, capture_output=True
+    )
+    return json.loads(done.stdout)["services"] if done.returncode == 0 else None
+
+
+def read_setting(services, name, key):
+    """Return what a key means for a service, without what depends on the version of votesync."""
+    service = services[name]
+    match key:
+        case "build":  # that of its image, whichever service builds it
+            builds = [
+                each["build"] for each in (service, *services.values()) if "build" in each and each["image"] == service["image"]
+            ]
+            return builds[0] if builds else None
+        case "image":
+            return service["image"].partition(":")[0]
+        case "healthcheck":
+            return {field: value for field, value in service.get(key, {}).items() if field != "test"}
+        case "environment" | "env_file":
+            return {
+                variable: service["environment"].get(variable) for variable in ("CHECKPOINT_BYTES", "SEGMENT_BYTES", "MESSAGES")
+            }
+        case "depends_on":  # 0.7.0 made every node depend on the first one
+            return set(service.get(key, ())) - {"cluster_sync_1"}
+        case "pull_policy":  # the files of 0.6.0 have none
+            return service.get(key, "never")
+    return service.get(key)
+
+
+def find_differences(project, directory, exit_code, plan):
+    """Yield a sentence for each thing that worked with the release, which answered `exit_code` and `plan`, and does not now."""
+    before = ask_compose(directory)
+    today = votesync(directory, *DRY_RUN, code=None, **VARIABLES)
+    if exit_code == 0 and today.returncode != 0:
+        yield f"up exits with {today.returncode}: {today.stderr}"
+    elif exit_code == 0 and list_planned_services(today.stdout) != list_planned_services(plan):
+        yield f"up starts {list_planned_services(today.stdout)}"
+    if project.way != "override" or before is None:  # `up` leaves an edited file as it is
+        return
+    votesync(directory, "generate", *OPTIONS, code=None if exit_code else 0, **VARIABLES)
+    after = ask_compose(directory)
+    if after is None or after.keys() != before.keys():
+        yield f"Compose finds the services {after and list(after)}"
+        return
+    for name in before:
+        for key in CHANGES[project.change]:
+            if read_setting(after, name, key) != read_setting(before, name, key):
+                yield f"`{key}` of {name} was {read_setting(before, name, key)}, and is {read_setting(after, name, key)}"
+
+
+def test_the_table_has_every_key_that_votesync_supports():
+    assert VALUES.keys() == CLUSTER_SERVICE.keys()
+
+
+@pytest.mark.parametrize("change", [*CHANGES, "comment"])
+@pytest.mark.parametrize("release", LAST_RELEASES)
+def test_a_changed_project_means_what_it_meant_to_the_release(releases, release, change, tmp_path):
+    code, generated = releases[release]
+    directories = {project: tmp_path / str(project) for project in list_projects(release, change)}
+    for project, directory in directories.items():
+        directory.mkdir()
+        shutil.copy(generated, directory)
+        project.apply(directory)
+    answers = run_release(code, [(directory, DRY_RUN) for directory in directories.values()])
+    assert any(exit_code == 0 for exit_code, _, _ in answers) or (release, change) == ("0.7.0", "comment"), answers
+    different = {}
+    for (project, directory), (exit_code, plan, _) in zip(directories.items(), answers, strict=True):
+        if differences := list(find_differences(project, directory, exit_code, plan)):
+            different[str(project)] = differences
+    expected = {name for names in DIFFERENT_PROJECTS.values() for name in names} & set(map(str, directories))
+    assert different.keys() == expected, different
+
+
+def call_cluster(code, directory):
+    return json.loads(python("-P", str(HERE / "cluster_calls.py"), cwd=directory, env={"PYTHONPATH": str(code)}).stdout)
+
+
+@pytest.mark.parametrize("release", LAST_RELEASES)
+def test_cluster_treats_arguments_as_the_release_did(releases, release, tmp_path):
+    """A call writes the same messages. It succeeds if it did, and raises the same error if that was one of votesync's."""
+    today = call_cluster(ROOT, tmp_path)
+    different = {}
+    for call, (error, is_deliberate, messages) in call_cluster(releases[release][0], tmp_path).items():
+        new_error, _, new_messages = today[call]
+        is_accident = error is not None and not is_deliberate and new_error is not None  # any error will do
+        if new_messages != messages or not (new_error == error or is_accident):
+            different[call] = f"{error} {messages}, today {new_error} {new_messages}"
+    expected = {call for calls in DIFFERENT_CALLS[release].values() for call in calls}
+    assert different.keys() == expected, different
