@@ -18,6 +18,7 @@ from node_runtime.clock import Clock
 from node_runtime.core.members import is_uninvited
 from node_runtime.disk.faulty import FaultyDisks
 from node_runtime.errors import NodeError
+from node_runtime.first_members import choose_first_members
 from node_runtime.log_writer import LogWriter
 from node_runtime.node import Node
 from node_runtime.output_lock import lock_output
@@ -68,6 +69,7 @@ def run(config: NodeConfig) -> int:
     platform.raise_open_file_limit()
     if not lock_output(config.shared_dir, config.cluster, config.node):
         return _refuse_file(config)
+    config = choose_first_members(config)
     clock = Clock()
     disks = FaultyDisks()
     core, journal, file = open_node(config, disks.journal, clock.ticks, shared=disks.shared)

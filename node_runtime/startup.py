@@ -13,7 +13,7 @@ from node_runtime.disk.shared_file import PrefixCheck, SharedFile, claim_file, f
 from node_runtime.disk.storage import Storage, disk_errors, make_dir
 from node_runtime.errors import ConfigError, SharedFileError
 from node_runtime.protocol.checkpoint import Checkpoint
-from node_runtime.protocol.config import MARKER_DIR, NodeConfig
+from node_runtime.protocol.config import NodeConfig
 from node_runtime.protocol.messages import HardState, Round
 from node_runtime.protocol.round_codec import file_bytes_of
 
@@ -37,8 +37,7 @@ def open_node(
     log, journal = _replay(config, storage, prefix, kept_bytes)
     if log.base.index and not config.has_copy:
         raise ConfigError("FILE", "shared", "copies, since this journal is compacted and could not repair a shared file")
-    marker_root = config.marks_dir or f"{config.shared_dir}/{MARKER_DIR}"
-    marker_dir = f"{marker_root}/{config.cluster}"
+    marker_dir = config.marker_dir
     claim_file(storage, marker_dir, file.path, config.node, journal.is_fresh, journal.identity, journal.mark_as_replacement)
     synced = max(log.base.index, min(journal.synced_hint, log.decided))
     copied = None

@@ -127,6 +127,13 @@ class NodeConfig:
     open_reads: bool = False  # without `token_file`: allow reads from any address, not only on loopback
     # Where the nodes listen today, if that can differ from the addresses in the log: the local engine moves occupied ports.
     addresses: Mapping[NodeId, Address] | None = None
+    fresh_peers: Mapping[NodeId, Address] | None = None  # the first members of a new cluster, if they differ from `peers`
+
+    @property
+    def marker_dir(self) -> str:
+        """The directory of this cluster's marker files."""
+        root = self.marks_dir or f"{self.shared_dir}/{MARKER_DIR}"
+        return f"{root}/{self.cluster}"
 
     @property
     def cluster_tag(self) -> bytes:
@@ -175,6 +182,7 @@ class NodeConfig:
             open_reads=_read_boolean(env, "OPEN_READS"),
             marks_dir=_read_path(env, "MARKS_DIR", "") if env.get("MARKS_DIR") else None,
             addresses=parse_peers("ADDRESSES", env["ADDRESSES"]) if env.get("ADDRESSES") else None,
+            fresh_peers=parse_peers(FRESH_PEERS, env[FRESH_PEERS]) if env.get(FRESH_PEERS) else None,
         )
 
     def to_env(self) -> dict[str, str]:
@@ -190,6 +198,8 @@ class NodeConfig:
             "DATA_DIR": self.data_dir,
             "WRITER": self.policy.name.lower(),
         }
+        if self.fresh_peers is not None:
+            env[FRESH_PEERS] = format_peers(self.fresh_peers)
         if self.has_copy:
             env["FILE"] = "copies"
         if self.keep != "all":
@@ -221,6 +231,7 @@ class NodeConfig:
         return env
 
 
+FRESH_PEERS = "FRESH_PEERS"
 TLS_VARIABLES = "TLS_CA", "TLS_CERT", "TLS_KEY"  # in the order of TlsFiles
 OUTPUT_NAME = "output.txt"  # in the shared directory
 MARKER_DIR = ".votesync"  # likewise

@@ -38,7 +38,7 @@ from votesync_cli.cluster.project.unmet_options import find_unmet_options
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
 from votesync_cli.evidence.runs import store
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.standalone import require_source
+from votesync_cli.operations.standalone import require_source, warn_if_clone_cannot_start
 from votesync_cli.progress import Step, print_progress, report_step
 from votesync_cli.result import plural
 
@@ -93,7 +93,8 @@ def draft_compose_file(
     author = authorship(old_text) if old_text is not None else None
     is_protected = author in _NOT_OURS and not force
     if old_text is not None and is_protected and not from_defaults:
-        return ComposeDraft(old_text, _read_unchanged(global_options, old_text, stored, requested), old_text, author)
+        project = _read_unchanged(global_options, old_text, stored, requested, fresh=fresh)
+        return ComposeDraft(old_text, project, old_text, author)
     settings = {} if from_defaults else stored
     if from_defaults and stored.get("standalone"):  # otherwise the user's source would silently stop running
         requested["standalone"] = True
@@ -109,18 +110,20 @@ def draft_compose_file(
         if not is_edit_of(old_text, text):
             raise _refuse_to_replace(_format_flags(options.keys() & OPTIONS), sources.main, old_text)
         print_progress(f"note: Kept your edits in {sources.main.name}, which was generated with the same options.")
-        return ComposeDraft(old_text, _read_unchanged(global_options, old_text, stored, {}), old_text, author)
+        return ComposeDraft(old_text, _read_unchanged(global_options, old_text, stored, {}, fresh=fresh), old_text, author)
     if stored.get("pinned") and text != old_text:
         sources = _choose_file_beside(global_options, sources)
         text, project = _render_project(global_options, sources, replace(spec, pinned=False), fresh=fresh)
     _print_notes(project)
     _warn_of_overridden_options(project, spec, requested)
+    if spec.first not in (None, spec.nodes) and text != old_text:
+        warn_if_clone_cannot_start(project)
     reset = _find_reset_settings(stored, spec, requested) if from_defaults else {}
     return ComposeDraft(text, project, old_text, author if project.file.exists() else None, reset)
 
 
 def _read_unchanged(
-    global_options: GlobalOptions, text: str, stored: Mapping[str, Any], requested: Mapping[str, Any]
+    global_options: GlobalOptions, text: str, stored: Mapping[str, Any], requested: Mapping[str, Any], *, fresh: bool
 ) -> ComposeProject:
     """Return the project of a file that the user wrote or edited. An edit wins over an option that is only repeated.
 
@@ -128,7 +131,7 @@ def _read_unchanged(
     """
     sources = compose_sources(global_options)
     try:
-        project = load(sources, global_options.project, text)
+        project = load(sources, global_options.project, text, starts_over=fresh)
     except ComposeFileError:
         if requested and not stored:  # the file describes something else than a cluster
             raise _refuse_to_replace(_format_flags(requested), sources.main, text) from None
@@ -296,18 +299,14 @@ def warn_of_other_version(engine: Engine, project: ComposeProject) -> None:
 def _initial_node_count(global_options: GlobalOptions, stored: Mapping[str, Any], spec: ClusterSpec) -> int | None:
     """Return the number of nodes that the cluster started with, or None if that number has never changed.
 
-    The journals are consulted, because the old file may describe a cluster that never ran. `stored` has the old
-    file's settings.
+    The journals are consulted, because the old file may describe a cluster that never ran here. `stored` has the
+    old file's settings.
     """
     if spec.has_custom_nodes:  # custom nodes have no journals
         return None
     started = initial_member_count(compose_file_path(global_options).parent / ".votesync")
-    if started is None:
-        return None
-    first = stored.get("first")
-    if isinstance(first, int):
-        return first
-    return started if started != spec.nodes else None
+    has_changed = started != spec.nodes or started == stored.get("first")
+    return started if has_changed else None
 
 
 def save_draft(draft: ComposeDraft) -> None:

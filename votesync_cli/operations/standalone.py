@@ -67,6 +67,16 @@ def require_source(directory: Path) -> None:
         )
 
 
+def warn_if_clone_cannot_start(project: ComposeProject) -> None:
+    """Warn if a resized project has the source of version 0.7.0, whose nodes do not read FRESH_PEERS."""
+    package = project.source_dir and project.source_dir / PACKAGE
+    if package and package.is_dir() and not (package / "first_members.py").exists():
+        print_progress(
+            f"warning: With this older {PACKAGE}, a clone of the resized project would not start all nodes."
+            f" Before you hand it in, run {format_command('down')} and {format_command('up --fresh')}."
+        )
+
+
 def write_standalone_files(project: ComposeProject, directory: Path) -> None:
     """Write what `directory` lacks of the README, the Dockerfile, the node's source and the ignore files, and say so.
 

@@ -62,6 +62,10 @@ def client_service_name(client: int) -> str:
     return f"client_{client + 1}"
 
 
+def _list_peers(count: int) -> dict[int, Address]:
+    return {node: Address(node_service_name(node), PEER_PORT + node) for node in range(count)}
+
+
 def _option(default: object, usage: str, help: str) -> Any:
     """Declare a setting that is an option of `up` and `generate`. `usage` has its flags and the name of its value."""
     return field(default=default, metadata={"usage": usage, "help": help})
@@ -221,7 +225,8 @@ class ClusterSpec(Tunables):
             cluster=self.cluster,
             client_address=Address("0.0.0.0", CLIENT_PORT + node),
             peer_address=Address("0.0.0.0", PEER_PORT + node),
-            peers={peer: Address(node_service_name(peer), PEER_PORT + peer) for peer in range(self.first or self.nodes)},
+            peers=_list_peers(self.first or self.nodes),
+            fresh_peers=None if self.first in (None, self.nodes) else _list_peers(self.nodes),
             shared_dir=f"/shared/node_{node}" if self.copies else "/shared",
             data_dir="/data",
             policy=Policy[self.writer.upper()],

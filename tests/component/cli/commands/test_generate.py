@@ -83,6 +83,14 @@ def test_a_readme_of_the_user_is_kept(tmp_path, name):
     assert [path.read_text("utf-8") for path in tmp_path.iterdir() if path.stem.lower() == "readme"] == ["mine"]
 
 
+def test_a_variable_that_the_edited_source_reads_is_not_said_to_have_no_effect(tmp_path):
+    votesync(tmp_path, "generate", "--standalone")
+    edit(tmp_path / "compose.yml", "  WRITER:", "  GREETING: hi\n  GRETING: hi\n  WRITER:")
+    edit(tmp_path / "node_runtime/daemon.py", "STDOUT = 1", "GREETING = os.environ['GREETING']")
+    (note,) = read_project(tmp_path).notes
+    assert note.endswith("the variable GRETING has no effect.")
+
+
 def test_edits_are_told_from_line_ends_and_from_another_version(tmp_path):
     votesync(tmp_path, "generate", "--standalone")
     quorum = tmp_path / "node_runtime/core/quorum.py"

@@ -21,6 +21,7 @@ from votesync_cli.cluster.project.compose.parser import is_active, read_service
 from votesync_cli.cluster.project.compose.sources import UTF16_BOMS, ComposeSources, normalize_newlines, read_bytes
 from votesync_cli.cluster.project.compose.validation import check_services, unknown_variables
 from votesync_cli.cluster.project.compose.variables import UnsetVariable, substitute_variables
+from votesync_cli.cluster.project.first_members import resolve_fresh_peers
 from votesync_cli.cluster.project.node_source import hash_files, read_source
 from votesync_cli.cluster.project.old_versions import add_version_guard
 from votesync_cli.cluster.project.services import (
@@ -160,8 +161,12 @@ def _escape_dollars(value: object) -> object:
     return value.replace("$", "$$") if isinstance(value, str) else value
 
 
-def load(sources: ComposeSources, project: str | None = None, text: str | None = None) -> ComposeProject:
+def load(
+    sources: ComposeSources, project: str | None = None, text: str | None = None, *, starts_over: bool = False
+) -> ComposeProject:
     """Read a project's compose files. `project` overrides its name; `text` is used in place of the main file's content.
+
+    With `starts_over`, the project's journals are about to be moved aside.
 
     Raises: UsageError if there is no such file, ComposeFileError if one is invalid, EnvironmentFault if it cannot be read.
     """
@@ -172,7 +177,7 @@ def load(sources: ComposeSources, project: str | None = None, text: str | None =
         files = zip((path.name for path in sources.files), texts, strict=True)
         source = ComposeDocument(*files, environment=environment)
         built = _mark_own_images(source, _build_project(source, sources, name, environment))
-        return _add_source_hash(_disable_faults_if_exposed(built))
+        return _add_source_hash(_disable_faults_if_exposed(resolve_fresh_peers(built, starts_over=starts_over)))
     except ComposeFileError as error:
         if error.hint == fix_line_hint() and error.file != sources.main.name:
             error.hint = "Fix that line."  # `generate` rewrites only the first file
@@ -247,7 +252,8 @@ def _build_project(
     services = [service for service in by_name.values() if service is not None]
     others = tuple(service for service in active if by_name[service] is None)
     check_services(source, services, others)
-    notes = [sources.note, *_notes_on_services(source, services, others), *_notes_on_file(source, name, others)]
+    notes = [sources.note, *_notes_on_services(source, services, others, sources.directory)]
+    notes += _notes_on_file(source, name, others)
     notes.append(describe_other_services(others))
     services.sort(key=lambda service: (_ROLES.index(service.role), service.id))
     return ComposeProject(
@@ -305,12 +311,16 @@ def _without_faults(service: Service) -> Service:
     return replace(service, environment={name: value for name, value in service.environment.items() if name != "FAULTS"})
 
 
-def _notes_on_services(source: ComposeDocument, services: Iterable[Service], others: Collection[str]) -> Iterator[str]:
+def _notes_on_services(
+    source: ComposeDocument, services: Iterable[Service], others: Collection[str], directory: Path
+) -> Iterator[str]:
     """Yield a note for each part of a service that votesync ignores; one for a line that several services share."""
     services_by_note: dict[tuple[str, int, str], list[str]] = {}
+    read_own_source = cache(lambda: b"".join(read_source(directory).values()) if source.settings.get("standalone") else b"")
     for service in services:
         notes = list(notes_on_service(source, service))
-        notes += [(("environment", key), f"the variable {key} has no effect.") for key in unknown_variables(service)]
+        unread = [key for key in unknown_variables(service) if not _is_quoted_in(read_own_source(), key)]
+        notes += [(("environment", key), f"the variable {key} has no effect.") for key in unread]
         awaited = [name for name in service.depends_on if name in others]
         notes += [(("depends_on", name), f"votesync does not wait for {name}.") for name in awaited]
         for path, note in notes:
@@ -320,6 +330,11 @@ def _notes_on_services(source: ComposeDocument, services: Iterable[Service], oth
         other_count = len(set(names)) - 1
         more = f" and {other_count} more" if other_count else ""
         yield f"{file}:{line}: {names[0]}{more}: {note}"
+
+
+def _is_quoted_in(code: bytes, variable: str) -> bool:
+    """Return whether source code has the name of a variable as a string, and so may read it."""
+    return any(f"{quote}{variable}{quote}".encode(errors="replace") in code for quote in "\"'")
 
 
 def _notes_on_file(source: ComposeDocument, name: str, others: Collection[str]) -> Iterator[str]:
