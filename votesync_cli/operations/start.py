@@ -14,7 +14,7 @@ from votesync_cli.advice import format_command
 from votesync_cli.cluster.deploy.client_groups import announce_client_group
 from votesync_cli.cluster.deploy.membership import change_members
 from votesync_cli.cluster.deploy.plan import Operation, effective_operations, plan, plan_recreation
-from votesync_cli.cluster.deploy.recreation import Cause, find_recreation
+from votesync_cli.cluster.deploy.recreation import Cause, Recreation, find_recreation
 from votesync_cli.cluster.deploy.rolling_update import disruptive_steps, roll_update
 from votesync_cli.cluster.deploy.rollout import Rollout
 from votesync_cli.cluster.engines import selection
@@ -29,7 +29,7 @@ from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.recovery import discard_plan
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import node_service_name, parse_node_service_name
-from votesync_cli.cluster.project.state import Intent, ProjectState
+from votesync_cli.cluster.project.state import Intent, ProjectState, describe_older_than_edit
 from votesync_cli.errors import CheckFailed, CommandFailed, Interrupted, TimedOut, VotesyncError
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.global_options import GlobalOptions
@@ -100,6 +100,7 @@ def start_cluster(
         recorded_options = {**options, "fresh": True} if fresh else options
         with _explain_failure(engine, project), _record_run(rollout, previous, steps, before, recorded_options):
             nodes = execute_plan(rollout, steps, before, wait=wait, rollback=rollback)
+        engine.remove_replaced_images(project)
         _warn_of_frozen_outputs(project)
         if warning := describe_kept_files(project):
             print_progress(warning)
@@ -162,7 +163,7 @@ def choose_intent(engine: Engine, *, fresh: bool, wait: bool) -> Intent:
 def prepare_start(engine: Engine, project: ComposeProject, names: Collection[str], before: Sequence[ServiceState]) -> set[str]:
     """Do what `up` would do before it starts these existing services. Return those that were recreated, and so run already.
 
-    While nodes with older settings run, a service keeps its settings too: it may not be able to talk to them otherwise.
+    While other nodes with older settings run, a service keeps its settings too: it may not be able to talk to them otherwise.
 
     Raises: VotesyncError.
     """
@@ -173,8 +174,12 @@ def prepare_start(engine: Engine, project: ComposeProject, names: Collection[str
         if leaves_misplaced_node or diagnosis.prevents(Intent.START):
             raise CheckFailed(diagnosis.explanation, diagnosis.next_step)
     separate_hard_links(engine, project, before)
-    steps = [step for step in _plan_recreations(project, before) if step.service in names]
+    recreations = _find_recreations(engine, project, names, before)
+    steps = _plan_recreations(project, recreations, names, before)
     recreated = {step.service for step in steps}
+    outdated = [name for name, found in recreations.items() if found.is_update and name not in recreated]
+    if outdated and project.source_dir is not None:
+        print_progress(f"note: {describe_older_than_edit(outdated)} To apply it everywhere, run {format_command('up')}.")
     announce_client_group(engine, project, names)
     if not recreated:
         create_mounted_directories(project)
@@ -184,20 +189,34 @@ def prepare_start(engine: Engine, project: ComposeProject, names: Collection[str
         create_service_files(project)
         _prepare_engine(rollout, before)
         rollout.execute(steps)
+        engine.remove_replaced_images(project)
     return recreated
 
 
-def _plan_recreations(project: ComposeProject, observed: Sequence[ServiceState]) -> list[Operation]:
-    """Return the steps that `start` would need for each service. Updates are left to `up` while an outdated node runs."""
+def _find_recreations(
+    engine: Engine, project: ComposeProject, names: Collection[str], observed: Sequence[ServiceState]
+) -> dict[str, Recreation]:
+    """Return why services have to be recreated, by name, when those with these `names` are about to be started."""
     existing = {each.service: each for each in observed}
-    recreations = [(each, find_recreation(each, existing[each.name])) for each in project.services if each.name in existing]
-    running = {each.service for each in observed if each.role == "node" and each.state in ACTIVE_STATES}
-    runs_outdated_node = any(found and found.is_update and service.name in running for service, found in recreations)
+    # If Compose has created a container, only its image shows that a standalone project's source was edited since.
+    has_composed = any(each.container_facts.is_from_compose for each in observed if each.service in names)
+    image_ids = engine.prepare_images(project, dry_run=True) if project.source_dir and has_composed else {}
+    services = [service for service in project.services if service.name in existing]
+    found = {each.name: find_recreation(each, existing[each.name], image_ids.get(each.image, "")) for each in services}
+    return {name: recreation for name, recreation in found.items() if recreation is not None}
+
+
+def _plan_recreations(
+    project: ComposeProject, recreations: Mapping[str, Recreation], names: Collection[str], observed: Sequence[ServiceState]
+) -> list[Operation]:
+    """Return the steps that these services need first. Updates are left to `up` while another outdated node runs."""
+    running = {each.service for each in observed if each.role == "node" and each.state in ACTIVE_STATES}.difference(names)
+    runs_outdated_node = any(found.is_update and name in running for name, found in recreations.items())
     steps = []
-    for service, found in recreations:
-        if found is None or found.cause in {Cause.UNKNOWN, Cause.UNUSABLE} or (found.is_update and runs_outdated_node):
-            continue
-        steps.append(plan_recreation(service, found))
+    for name, found in recreations.items():
+        is_left_to_up = found.cause in {Cause.UNKNOWN, Cause.UNUSABLE} or (found.is_update and runs_outdated_node)
+        if name in names and not is_left_to_up:
+            steps.append(plan_recreation(project.service(name), found))
     return steps
 
 

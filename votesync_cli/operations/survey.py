@@ -171,6 +171,7 @@ def _survey_services(
         misplaced=misplaced,
         drifted=tuple((name, each.reason) for name, each in recreations.items() if each.cause is Cause.CHANGED),
         outdated=tuple(name for name, each in recreations.items() if each.is_update and name in running),
+        is_standalone=project.source_dir is not None,
         stored_faults=tuple(sorted({rule["kind"] for rules in stored.values() for rule in rules})),
         are_elections_held=len(held) == len(project.nodes) and not has_election,
     )

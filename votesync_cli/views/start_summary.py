@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from votesync_cli.advice import format_command_list, get_project_flags
+from votesync_cli.advice import format_command, format_command_list, get_project_flags
 from votesync_cli.cluster.deploy.plan import Operation, effective_operations
 from votesync_cli.cluster.deploy.readiness import agreed_leader
 from votesync_cli.cluster.engines.base import NodeStatus
@@ -55,6 +55,8 @@ def summarize_start(started: StartResult) -> Said:
     if not started.changes:
         headline += " Everything is up to date."
     lines = [headline]
+    if project.settings.get("node") and not started.changes:
+        lines.append(f"That does not cover the nodes' program. After an edit of it, run {format_command('restart all')}.")
     if project.insecure_warning:
         lines.append(project.insecure_warning)
     if started.is_new:

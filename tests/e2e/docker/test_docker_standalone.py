@@ -81,3 +81,40 @@ def test_an_edit_that_compose_has_built_stays_in_its_project_until_up_moves_it_a
     assert "my homework" not in read_node_log(edited)
     edited.cli("down")
     assert docker("images", "-q", edited.project.image) == ""
+
+
+@pytest.mark.long
+def test_restart_runs_an_edit_and_no_build_leaves_an_image_behind(make_cluster):
+    cluster = make_cluster("restarts")
+    cluster.cli("generate", "--standalone", "--nodes", "2", "--clients", "0")
+    cluster.compose("up", "--build", "-d")
+    images = []
+    for text in ("first edit", "second edit"):
+        print_at_start(cluster.directory, text)
+        assert "created before an edit of node_runtime" in cluster.cli("restart", "0").stderr
+        assert text not in read_node_log(cluster)
+        cluster.cli("restart", "all")
+        until(lambda text=text: text in read_node_log(cluster), "the edit runs")
+        images.append(cluster.inspect("cluster_sync_1")["Image"])
+    cluster.cli("send", "the nodes are healthy")
+    print_at_start(cluster.directory, "third edit")
+    assert "created before an edit of node_runtime" in " ".join(cluster.cli("status").stdout.split())
+    cluster.cli("up")
+    assert set(images).isdisjoint(docker("images", "-aq", "--no-trunc").split())
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("before", "after"), [(2, 3), (3, 1)])
+def test_compose_starts_all_nodes_in_a_copy_of_a_resized_project(make_cluster, before, after):
+    student = make_cluster("resized")
+    student.cli("generate", "--standalone", "--nodes", str(before), "--messages", "1")
+    for nodes in before, after:
+        student.cli("up", "--nodes", str(nodes))
+    student.cli("down")
+    teacher = make_cluster("copy")
+    untracked = shutil.ignore_patterns(".votesync", "shared_data")
+    shutil.copytree(student.directory, teacher.directory, ignore=untracked, dirs_exist_ok=True)
+    teacher.compose("up", "--build", "-d")
+    wait_for_messages(teacher, after)
+    teacher.cli("up")
+    teacher.cli("verify")

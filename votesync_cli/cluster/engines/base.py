@@ -162,6 +162,10 @@ class Engine(Protocol):
         """
         return {}
 
+    def remove_replaced_images(self, project: ComposeProject) -> None:
+        """Remove the images that a newer build for this project has replaced, unless a container uses them."""
+        return
+
     def observe(self, project: ComposeProject) -> Sequence[ServiceState]:
         """Return all services of the project that exist, including those that the compose file no longer names."""
 

@@ -6,7 +6,7 @@ prevents, so a lesser problem never hides a greater one.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import Enum, IntEnum
 from typing import NamedTuple
@@ -88,6 +88,7 @@ class Survey:
     misplaced: tuple[str, ...] = ()  # services that use other directories than the project's
     drifted: tuple[tuple[str, str], ...] = ()  # nodes that were changed after their creation, each with what has changed
     outdated: tuple[str, ...] = ()  # running nodes with other settings than the compose file's
+    is_standalone: bool = False  # then its source is part of those settings
     stored_faults: tuple[str, ...] = ()  # the kinds of faults with which stopped nodes would start again
     are_elections_held: bool = False  # there is no leader, and no node will ask for votes
 
@@ -234,6 +235,12 @@ def _find_lost_data(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosi
         yield ProjectDiagnosis(ProjectState.JOURNALS_OLDER, explanation, f"Put the newer ones back. {advice.recover}")
 
 
+def describe_older_than_edit(names: Sequence[str]) -> str:
+    """Return a sentence about the outdated services of a standalone project."""
+    subject = f"{names[0]} was" if len(names) == 1 else f"{names[0]} and {len(names) - 1} more were"
+    return f"{subject} created before an edit of node_runtime, the Dockerfile or the compose file."
+
+
 def _find_wrong_settings(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosis]:
     """Yield the states in which the compose file does not fit the journals."""
     if survey.is_compacted and not survey.has_copies:
@@ -286,7 +293,10 @@ def _find_obstacles(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosi
         name, change = survey.drifted[0]
         explanation = f"{name} is not as the compose file describes it: {change}."
         yield ProjectDiagnosis(ProjectState.OUTDATED, explanation, f"Run {advice.up()}, which recreates it.")
-    if survey.outdated:
+    if survey.outdated and survey.is_standalone:
+        explanation = describe_older_than_edit(survey.outdated)
+        yield ProjectDiagnosis(ProjectState.OUTDATED, explanation, f"Run {advice.up()}, which applies it.")
+    elif survey.outdated:
         explanation = f"{survey.outdated[0]} runs with older settings than the compose file, which other commands go by."
         yield ProjectDiagnosis(ProjectState.OUTDATED, explanation, f"Run {advice.up()}, which recreates it.")
     if survey.stored_faults:

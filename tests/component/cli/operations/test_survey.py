@@ -130,6 +130,14 @@ def test_start_recreates_outdated_nodes_unless_others_run_with_the_old_settings(
     assert [call for call in stopped.calls if call.startswith("create")] == ["create cluster_sync_1", "create cluster_sync_3"]
 
 
+def test_a_restart_of_all_outdated_nodes_recreates_them(project):
+    engine = MemoryEngine(project, project.nodes)
+    names = list(engine.services)
+    change(engine, *names, config_hash="old")
+    assert prepare_start(engine, project, names[:2], engine.observe(project)) == set()
+    assert prepare_start(engine, project, names, engine.observe(project)) == set(names)
+
+
 def test_nodes_on_the_project_s_files_never_run_beside_misplaced_ones(project):
     engine = MemoryEngine(project, project.nodes)
     names = list(engine.services)

@@ -37,7 +37,13 @@ from votesync_cli.cluster.engines.docker.create import (
     parse_container_state,
 )
 from votesync_cli.cluster.engines.docker.execute import ask_directly, ask_through_exec, exec_in_container
-from votesync_cli.cluster.engines.docker.image import ensure_images, find_image, predict_images, remove_project_tags
+from votesync_cli.cluster.engines.docker.image import (
+    ensure_images,
+    find_image,
+    predict_images,
+    remove_project_tags,
+    remove_replaced_images,
+)
 from votesync_cli.cluster.engines.docker.labels import labelled_service
 from votesync_cli.cluster.engines.docker.logs import ContainerLogs, LogSource, raw_log, read_log
 from votesync_cli.cluster.engines.docker.preflight import check_mounts, describe_arp_shortage, plain_compose_warnings
@@ -181,6 +187,9 @@ class DockerEngine(Engine):
         for summary in self._containers.list_ours(project, [name]):
             self._remove(str(summary["Id"]), name)
 
+    def remove_replaced_images(self, project: ComposeProject) -> None:
+        remove_replaced_images(self._api, project)
+
     def teardown(self, project: ComposeProject) -> Sequence[str]:
         """Remove what is left: one-off containers, the image's tags, and the network unless somebody else uses it."""
         containers = self._containers.list_labelled(project)
@@ -189,6 +198,7 @@ class DockerEngine(Engine):
         for summary in ours:
             self._remove(str(summary["Id"]), labelled_service(summary))
         remove_project_tags(self._api, project)
+        remove_replaced_images(self._api, project)
         if ours != containers:
             return removed
         for network in self._list_networks(project):

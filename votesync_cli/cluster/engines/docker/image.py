@@ -38,6 +38,7 @@ from votesync_cli.progress import Step, print_progress, report_step
 
 _FUTURE_IMAGE = "future"  # stands for the ID of an image that has yet to be built or pulled
 _UNKNOWN_CONTENT = "unknown"
+_NAME_LABEL = "io.votesync.built-as"  # the name under which an image was built, which it loses to the next build
 
 
 class _Recipe(NamedTuple):
@@ -102,6 +103,19 @@ def remove_project_tags(api: APIClient, project: ComposeProject) -> None:
             if shared in tags and tag.partition(".")[0] == f"{shared}{suffix}":
                 with translate_sdk_errors(f"remove the tag {tag}", ignore=[404, 409]):
                     api.remove_image(tag, noprune=True)
+
+
+def remove_replaced_images(api: APIClient, project: ComposeProject) -> None:
+    """Remove the images that votesync has built for this project and that have no name any more, unless they are in use."""
+    names = _list_image_names(project)
+    with translate_sdk_errors("list the images"):
+        images = api.images(filters={"dangling": True, "label": _NAME_LABEL})
+    for image in images:
+        if (image.get("Labels") or {}).get(_NAME_LABEL) not in names:
+            continue
+        with translate_sdk_errors("remove a replaced image", ignore=[404, 409]):
+            if was_built_by_votesync(api, image):
+                api.remove_image(image["Id"])
 
 
 def _list_image_names(project: ComposeProject) -> list[str]:
@@ -181,7 +195,7 @@ def _pull_base_and_build(api: APIClient, image: str, build: Build, content: str,
     if base:
         _ensure_present(api, base, f"{BASE_IMAGE_HINT}, run `docker pull {base}` with network access, {WITHOUT_DOCKER_HINT}.")
     report_step(Step("image", image, "building"), f"Building the image {image}" + (f" from {base}" if base else ""))
-    build_image(api, image, build, {CONTENT_LABEL: content}, is_ours=is_ours)
+    build_image(api, image, build, {CONTENT_LABEL: content, _NAME_LABEL: image}, is_ours=is_ours)
     if find_image(api, image) is None:
         raise EnvironmentFault(
             f"The image {image} was built but cannot be found.", "Check the engine's disk: docker system df."
