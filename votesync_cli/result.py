@@ -24,6 +24,17 @@ def escape_text(text: str) -> str:
     return _UNSAFE_CHARACTERS.sub(lambda match: match["flag"] or ascii(match[0])[1:-1], text)
 
 
+def format_size(size: int) -> str:
+    """Format a size in powers of 1000: `812 B`, `1.2 MB`."""
+    amount = float(size)
+    for unit in ("B", "kB", "MB", "GB"):
+        if amount < 999.5 or unit == "GB":
+            break
+        amount /= 1000
+    decimals = 0 if unit == "B" or amount >= 99.95 else 1
+    return f"{amount:.{decimals}f} {unit}"
+
+
 def shorten_path(path: os.PathLike[str]) -> str:
     """Return a path relative to the current directory, or as it is if it lies on another drive of Windows."""
     try:

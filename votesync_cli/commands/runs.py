@@ -21,12 +21,12 @@ from votesync_cli.evidence.runs.gather import CopyBudget
 from votesync_cli.evidence.runs.locate import find_runs_directory, resolve_run_directory
 from votesync_cli.evidence.runs.logs import read_file_lines
 from votesync_cli.evidence.runs.prune import find_prune_candidates, parse_age, remove_runs
-from votesync_cli.evidence.runs.results import RunSummary, format_size, prune_result, run_details, run_listing, size_notice
+from votesync_cli.evidence.runs.results import RunSummary, prune_result, run_details, run_listing, size_notice
 from votesync_cli.evidence.runs.verdicts import read_verdict
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import parse_json_lines
 from votesync_cli.progress import print_progress
-from votesync_cli.result import CommandResult, Said
+from votesync_cli.result import CommandResult, Said, format_size
 
 runs = CommandApp(
     invoke_without_command=True,

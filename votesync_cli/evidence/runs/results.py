@@ -13,7 +13,7 @@ from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.prune import PruneCandidate
 from votesync_cli.evidence.runs.store import Run
 from votesync_cli.evidence.runs.verdicts import read_verdict
-from votesync_cli.result import CommandResult, PagePart, Table
+from votesync_cli.result import CommandResult, PagePart, Table, format_size
 
 LARGE_TOTAL_BYTES = 2 * 1024**3  # if all runs together are larger, a note suggests pruning
 
@@ -22,17 +22,6 @@ _INTERNAL_KEYS = frozenset(
     {"votesync", "format", "gathering", "histories", "size", "begins_at", "final", "dropped", "cut_logs", "copies", "lengths"}
     | {"began_empty", "position"}
 )
-
-
-def format_size(size: int) -> str:
-    """Format a size in powers of 1000: `812 B`, `1.2 MB`."""
-    amount = float(size)
-    for unit in ("B", "kB", "MB", "GB"):
-        if amount < 999.5 or unit == "GB":
-            break
-        amount /= 1000
-    decimals = 0 if unit == "B" or amount >= 99.95 else 1
-    return f"{amount:.{decimals}f} {unit}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,36 +3,82 @@
 from __future__ import annotations
 
 import re
+import time
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Any
 
 from docker.api.client import APIClient
 from docker.utils import parse_repository_tag
 
-from votesync_cli.cluster.engines.docker.sdk_errors import (
-    is_sdk_failure,
-    known_error,
-)
+from votesync_cli.cluster.engines.docker.sdk_errors import is_sdk_failure, known_error
 from votesync_cli.errors import EnvironmentFault, VotesyncError
-from votesync_cli.progress import Step, report_step
-from votesync_cli.result import plural
+from votesync_cli.progress import LOG_INTERVAL, Step, report_step
+from votesync_cli.result import format_size
+
+_AWAITED = frozenset({"Pulling fs layer", "Waiting"})
+_DOWNLOADED = frozenset({"Download complete", "Already exists", "Extracting", "Pull complete"})
+
+
+@dataclass(slots=True)
+class _Layer:
+    received: int = 0
+    size: int = 0  # 0 until the engine states it, which it does only while it downloads the layer
+    is_downloaded: bool = False
+
+
+class PullProgress:
+    """Adds up the bytes of an image's layers from the events of a pull."""
+
+    def __init__(self) -> None:
+        self._layers: dict[str, _Layer] = {}
+
+    def add(self, event: Mapping[str, Any]) -> None:
+        """Record an event. One that is not about the download of a layer is ignored."""
+        status = event.get("status")
+        if status != "Downloading" and status not in _AWAITED | _DOWNLOADED:
+            return
+        layer = self._layers.setdefault(str(event.get("id")), _Layer())
+        if status == "Downloading":
+            counts = event.get("progressDetail") or {}
+            layer.received = counts.get("current", 0)
+            layer.size = max(counts.get("total", 0), 0)  # Podman states -1 if the registry names no size
+        elif status in _DOWNLOADED:
+            layer.received = layer.size = max(layer.received, layer.size)
+            layer.is_downloaded = True
+
+    def describe(self) -> str:
+        """Return a text such as "12.0 MB of 43.2 MB", without the total while that is unknown, or "" before the first byte."""
+        layers = self._layers.values()
+        received = sum(layer.received for layer in layers)
+        if not received:
+            return ""
+        if all(layer.is_downloaded for layer in layers):
+            return f"unpacking {format_size(received)}"
+        if all(layer.size or layer.is_downloaded for layer in layers):
+            return f"{format_size(received)} of {format_size(sum(layer.size for layer in layers))}"
+        return format_size(received)
 
 
 def pull_image(api: APIClient, name: str, hint: str) -> None:
-    """Pull an image.
+    """Pull an image. A display shows every change of the progress; a log gets a line now and then.
 
     Raises: EnvironmentFault, with `hint` if the image cannot be had.
     """
     repository, tag = parse_repository_tag(name)
-    complete_layers: set[str] = set()
+    progress = PullProgress()
+    print_at = time.monotonic()
     try:
         for event in api.pull(repository, tag=tag or "latest", stream=True, decode=True):
             if reason := read_event_error(event):
                 raise _pull_error(name, reason, hint)
-            if event.get("status") == "Pull complete":
-                complete_layers.add(str(event.get("id")))
-                layers = plural(len(complete_layers), "layer")
-                report_step(Step("image", name, "pulling", detail=layers), f"Pulling {name}: {layers}")
+            progress.add(event)
+            detail = progress.describe()
+            line = ""
+            if detail and time.monotonic() >= print_at:
+                print_at = time.monotonic() + LOG_INTERVAL
+                line = f"Pulling {name}: {detail}"
+            report_step(Step("image", name, "pulling", detail=detail), line)
     except Exception as error:
         if not is_sdk_failure(error):
             raise

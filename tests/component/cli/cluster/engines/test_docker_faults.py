@@ -226,7 +226,7 @@ def test_a_failed_build_leaves_no_unnamed_image(fake, tmp_path):
     fake.on("GET", "/images/img:1/json", lambda exchange: exchange.fail(404, "No such image: img:1"))
     fake.on("POST", "/build", lambda exchange: exchange.stream(json.dumps(event).encode() + b"\r\n" for event in events))
     fake.on("DELETE", "/images/.*", [])
-    with pytest.raises(EnvironmentFault, match="non-zero code: 1"):
+    with pytest.raises(EnvironmentFault, match="`RUN false`: its command ended with exit code 1"):
         fake.engine().prepare(project(tmp_path, service(build=Build(tmp_path))))
     removed = [line.partition("?")[0] for line in fake.asked if line.startswith("DELETE")]
     assert removed == ["DELETE /images/00000000000d", "DELETE /images/00000000000c"]

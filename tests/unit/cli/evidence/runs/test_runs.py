@@ -13,8 +13,9 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import UsageError
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.prune import PruneCandidate, find_prune_candidates, parse_age, remove_runs
-from votesync_cli.evidence.runs.results import RunSummary, format_size, run_listing
+from votesync_cli.evidence.runs.results import RunSummary, run_listing
 from votesync_cli.evidence.runs.store import Run
+from votesync_cli.result import format_size
 from votesync_cli.views.page import render_page_text as text_of
 
 NOON = datetime(2026, 11, 24, 12, 0, 0, tzinfo=UTC)

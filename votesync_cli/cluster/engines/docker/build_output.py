@@ -1,0 +1,131 @@
+"""Reads the output of a build, as Docker's classic builder and Podman write it, and explains why the build failed."""
+
+from __future__ import annotations
+
+import re
+from textwrap import shorten
+from typing import NamedTuple
+
+from votesync_cli.cluster.engines.docker.build_context import NO_PYTHON_EXIT_CODE
+from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT, known_error
+from votesync_cli.cluster.project.node_source import DOCKERFILE
+from votesync_cli.cluster.project.services import Build
+from votesync_cli.errors import EnvironmentFault, VotesyncError
+
+BASE_IMAGE_HINT = "Name an image on this machine with Python 3.11 or newer: --base-image NAME (`docker images` lists them)"
+
+# Where a pattern has two alternatives, the first is Docker's text and the second is Podman's.
+_STEP = re.compile(r"^(?:Step |(?:\[\d+/\d+\] )?STEP )(\d+)/(\d+) ?: (\S.*)", re.MULTILINE)
+_LAYER = re.compile(r"^(?: --->|-->) ([0-9a-f]{11,64})$", re.MULTILINE)
+_CACHED = re.compile(r"^(?: --->|-->) Using cache", re.MULTILINE)
+_QUOTED_STEP = re.compile(r"""\A(?:The command '.*' (?=returned a)|(?:error )?building at STEP ".*?": )""", re.DOTALL)
+_EXIT_CODE = re.compile(r"(?:returned a non-zero code:|while running runtime: exit status) (\d+)\Z")
+_MISSING_FILE = re.compile(r'stat (.+): file does not exist|copier: stat: "/(.+)": no such file')
+_NO_SHELL = re.compile(r'exec: "/bin/sh"|/bin/sh: (?:stat|no such)|find user root|`/bin/sh` not found|up user "root"')
+_DUMPED_STEP = re.compile(r" &imagebuilder\.Step\{.*")  # Podman's record of an instruction that it does not know
+# How the engine's classic builder, the only one that the SDK can use, fails on the newer syntax of Dockerfiles.
+_BUILDKIT_ERROR = re.compile(r"requires BuildKit|unknown flag: |failed to parse platform", re.IGNORECASE)
+_PARSE_ERROR = re.compile(r"parse error|failed to parse Dockerfile", re.IGNORECASE)
+_HERE_DOCUMENT = re.compile(r"""^\s*(?:RUN|COPY|ADD)\b.*\s<<-?["']?[A-Za-z_]""", re.IGNORECASE | re.MULTILINE)
+
+
+class BuildStep(NamedTuple):
+    """One instruction of a Dockerfile. `output` is all that the engine wrote about it, with the line that announces it."""
+
+    number: int
+    total: int
+    instruction: str
+    output: str
+
+    @property
+    def keyword(self) -> str:
+        """The first word of the instruction, such as RUN."""
+        return self.instruction.split()[0].upper()
+
+    @property
+    def short_instruction(self) -> str:
+        """The instruction, cut to fit a line."""
+        return shorten(self.instruction, 66, placeholder=" …")
+
+    @property
+    def new_layer(self) -> str:
+        """The image that this step has created, or "" if it took one that was there, or did not finish."""
+        layers = _LAYER.findall(self.output)
+        if not layers or self.keyword == "FROM" or _CACHED.search(self.output):
+            return ""
+        return str(layers[-1])
+
+
+def split_steps(output: str) -> list[BuildStep]:
+    """Return the steps that begin in the output of a build."""
+    matches = list(_STEP.finditer(output))
+    ends = [*(match.start() for match in matches), len(output)][1:]
+    return [
+        BuildStep(int(match[1]), int(match[2]), match[3], output[match.start() : end])
+        for match, end in zip(matches, ends, strict=True)
+    ]
+
+
+def explain_failed_build(error: str, step: BuildStep | None, name: str, build: Build, *, is_ours: bool) -> VotesyncError:
+    """Return the error for the build of the image `name`, which has failed at `step`, or before the first step.
+
+    A Dockerfile that `is_ours` has no mistake, so the cause is its base image or the engine.
+    """
+    # Without the instruction that the engine quotes, whose words could be taken for those of the engine.
+    reason = " ".join(_DUMPED_STEP.sub("", _QUOTED_STEP.sub("", error)).split()).rstrip(".")
+    dockerfile = build.dockerfile or DOCKERFILE
+    if step and (unsuitable := _explain_unsuitable_base(reason, step, build)):
+        return unsuitable
+    if known := known_error(reason, "build the image"):
+        return known
+    if _needs_buildkit(reason, build):
+        return EnvironmentFault(
+            f"The Dockerfile of {name} needs BuildKit, which votesync cannot use: {reason}.",
+            "Run `docker compose build`, then remove `build` from the compose file and keep `image`.",
+        )
+    hint = f"Check the engine (docker info) and its log, {WITHOUT_DOCKER_HINT}."
+    if step is None:
+        if _PARSE_ERROR.search(reason):
+            hint = f"Fix {build.context / dockerfile}."
+        return EnvironmentFault(f"Docker could not build the image: {reason}.", hint)
+    if exit_code := _EXIT_CODE.search(reason):
+        reason = f"its command ended with exit code {exit_code[1]}"
+        hint = "See the output of that command above."
+    elif missing := _explain_missing_file(reason, step, build):
+        reason, hint = missing
+    elif not is_ours:
+        hint = f"Check that instruction in {build.context / dockerfile}."
+    return EnvironmentFault(f"The build of the image failed at `{step.short_instruction}`: {reason}.", hint)
+
+
+def _explain_unsuitable_base(reason: str, step: BuildStep, build: Build) -> EnvironmentFault | None:
+    base = f"The image {build.args['BASE_IMAGE']}" if build.args.get("BASE_IMAGE") else "The base image"
+    exit_code = _EXIT_CODE.search(reason)
+    if exit_code and int(exit_code[1]) == NO_PYTHON_EXIT_CODE and "has no Python" in step.instruction:
+        return EnvironmentFault(f"{base} has no Python 3.11 or newer.", f"{BASE_IMAGE_HINT}.")
+    runtime_error = step.output.partition("\nerror running container: ")[2]  # Podman has it in the output
+    if _NO_SHELL.search(reason + runtime_error):
+        return EnvironmentFault(f"{base} has no shell, which the build needs.", f"{BASE_IMAGE_HINT} and a shell.")
+    return None
+
+
+def _explain_missing_file(reason: str, step: BuildStep, build: Build) -> tuple[str, str] | None:
+    """Return the reason and the hint if a file to copy was not in the context. The engine cannot know why it was not sent."""
+    if step.keyword not in {"COPY", "ADD"} or "--from" in step.instruction:
+        return None
+    match = _MISSING_FILE.search(reason)
+    if match is None:
+        return reason, f"Check that it names files in {build.context} that .dockerignore does not exclude."
+    path = match[1] or match[2]
+    if not (build.context / path).exists():
+        return f"there is no {path} in {build.context}", "Create it, or change that instruction."
+    if (build.context / ".dockerignore").is_file():
+        return f".dockerignore excludes {path}", f"Add the line `!{path}` at the end of {build.context / '.dockerignore'}."
+    return None
+
+
+def _needs_buildkit(reason: str, build: Build) -> bool:
+    if _BUILDKIT_ERROR.search(reason):
+        return True
+    dockerfile = (build.context / (build.dockerfile or DOCKERFILE)).read_text("utf-8", "replace")
+    return bool(_PARSE_ERROR.search(reason) and _HERE_DOCUMENT.search(dockerfile))
