@@ -15,12 +15,12 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from docker.api.client import APIClient
-from docker.utils.socket import frames_iter
 
 from node_runtime.net import admin_client
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.base import ExecResult, no_response_error
 from votesync_cli.cluster.engines.docker.connection import NAMED_PIPE
+from votesync_cli.cluster.engines.docker.exec_stream import CHUNK_BYTES, ExecFrames, start_exec
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
@@ -60,57 +60,53 @@ def exec_in_container(
 ) -> ExecResult:
     """Run a command as `docker exec -i` does. The engine cannot kill it, so after the timeout only its input is closed.
 
-    The named pipe of Docker Desktop on Windows cannot be closed in one direction, so `head` ends the input there.
+    Neither the named pipe of Docker Desktop on Windows nor a connection with TLS can be closed in one direction, so `head`
+    ends the input there.
 
     Raises: TimedOut, CommandFailed if the container does not run, EnvironmentFault.
     """
-    outputs = {1: bytearray(), 2: bytearray()}
+    can_close_input = api.base_url != NAMED_PIPE and not api.base_url.startswith("https://")
+    argv = list(command)
+    if stdin and not can_close_input:
+        argv = ["/bin/sh", "-c", 'head -c "$0" | "$@"', str(len(stdin)), *command]
     with translate_sdk_errors(f"run a command in {service}"):
-        is_pipe = api.base_url == NAMED_PIPE
-        argv = list(command)
-        if is_pipe and stdin:
-            argv = ["/bin/sh", "-c", 'head -c "$0" | "$@"', str(len(stdin)), *command]
-        created = api.exec_create(container, argv, stdin=bool(stdin), stdout=True, stderr=True)
-        connection: Any = api.exec_start(created["Id"], socket=True)
-        sock: socket.socket = getattr(connection, "_sock", connection)
-        deadline = time.monotonic() + timeout
-        timer = threading.Timer(timeout, shut_down, [sock])
-        try:
-            timer.start()
+        exec_id = str(api.exec_create(container, argv, stdin=bool(stdin), stdout=True, stderr=True)["Id"])
+        with start_exec(api, exec_id) as sock:
+            deadline = time.monotonic() + timeout
+            sock.settimeout(timeout)
             if stdin:
-                threading.Thread(
-                    target=_write_stdin, args=(sock, stdin, is_pipe), name="docker-exec-stdin", daemon=True
-                ).start()
-            for stream, data in frames_iter(sock, tty=False):  # type: ignore[no-untyped-call]  # the stubs have no types for it
-                outputs[stream] += data
-        except OSError:  # on Windows, reading fails once `shut_down` was called
-            if time.monotonic() < deadline:
-                raise
-        finally:
-            timer.cancel()
-            shut_down(sock)
-            connection.close()
-        if time.monotonic() >= deadline:
+                arguments = sock, stdin, can_close_input
+                threading.Thread(target=_write_stdin, args=arguments, name="docker-exec-stdin", daemon=True).start()
+            outputs = _read_outputs(sock, deadline)
+        if outputs is None:
             description = f"`{' '.join(command[:5])}` in {service}"
             raise TimedOut(
                 f"{description} did not finish within {timeout:g} seconds.",
                 f"See {format_command('status')}, or allow more time with --timeout.",
             )
-        return ExecResult(_wait_for_exit_code(api, str(created["Id"]), deadline), bytes(outputs[1]), bytes(outputs[2]))
+        return ExecResult(_wait_for_exit_code(api, exec_id, deadline), *outputs)
 
 
-def _write_stdin(sock: socket.socket, data: bytes, is_pipe: bool) -> None:
+def _read_outputs(sock: socket.socket, deadline: float) -> tuple[bytes, bytes] | None:
+    """Return the standard output and the standard error of a command, or None if they have not ended by the deadline."""
+    frames = ExecFrames()
+    stdout = bytearray()
+    with contextlib.suppress(TimeoutError):
+        while (remaining := deadline - time.monotonic()) > 0:
+            sock.settimeout(remaining)
+            data = sock.recv(CHUNK_BYTES)
+            if not data:
+                return bytes(stdout), bytes(frames.stderr)
+            stdout += frames.decode(data)
+    return None
+
+
+def _write_stdin(sock: socket.socket, data: bytes, can_close_input: bool) -> None:
     """Write the input and close it. If the command exits first, the rest of the input is dropped."""
     with contextlib.suppress(OSError):
         sock.sendall(data)
-        if not is_pipe:
+        if can_close_input:
             sock.shutdown(socket.SHUT_WR)
-
-
-def shut_down(sock: socket.socket) -> None:
-    """End a connection in both directions, unless it has ended."""
-    with contextlib.suppress(OSError, RuntimeError):  # RuntimeError: a named pipe that is closed already
-        sock.shutdown(socket.SHUT_RDWR)
 
 
 def _wait_for_exit_code(api: APIClient, exec_id: str, deadline: float) -> int:

@@ -16,7 +16,8 @@ from node_runtime.protocol.config import Address
 from node_runtime.supervisor.port import MAX_CONNECTIONS, OperatorPort
 from tests.support.ports import free_port
 from tests.support.waiting import LIMIT
-from votesync_cli.cluster.engines.docker.tunnel import PROGRAM, ExecFrames, adapt_pipe
+from votesync_cli.cluster.engines.docker.exec_stream import ExecFrames, adapt_pipe
+from votesync_cli.cluster.engines.docker.tunnel import PROGRAM
 from votesync_cli.cluster.engines.swarm.connection import SupervisorConnection, connect_supervisor
 from votesync_cli.cluster.engines.tunnels import NoTunnel, start_tunnel
 from votesync_cli.errors import CommandFailed

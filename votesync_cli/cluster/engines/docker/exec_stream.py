@@ -1,0 +1,80 @@
+"""The connection to a command that `docker exec` has started: one socket for every kind of engine, and its frames."""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+import threading
+from collections.abc import Iterator
+from typing import Any
+
+from docker.api.client import APIClient
+
+from votesync_cli.cluster.engines.docker.connection import NAMED_PIPE
+from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
+from votesync_cli.errors import VotesyncError
+
+CHUNK_BYTES = 64 * 1024
+_HEADER_BYTES = 8  # of a frame: the stream, three zeros, and the length
+_STDOUT = 1
+
+
+class ExecFrames:
+    """Takes apart the output of `docker exec`, in pieces of any size. `stderr` collects the standard error."""
+
+    def __init__(self) -> None:
+        self.stderr = bytearray()
+        self._rest = b""
+
+    def decode(self, data: bytes) -> bytes:
+        """Return the standard output in the frames that `data` completes."""
+        self._rest += data
+        output = b""
+        while len(self._rest) >= (end := _HEADER_BYTES + int.from_bytes(self._rest[4:_HEADER_BYTES])):
+            payload = self._rest[_HEADER_BYTES:end]
+            if self._rest[0] == _STDOUT:
+                output += payload
+            else:
+                self.stderr += payload
+            self._rest = self._rest[end:]
+        return output
+
+
+@contextlib.contextmanager
+def start_exec(api: APIClient, exec_id: str) -> Iterator[socket.socket]:
+    """Start a command that was created, and yield a socket that is connected to its input and its output."""
+    with contextlib.ExitStack() as cleanup:
+        connection: Any = api.exec_start(exec_id, socket=True)
+        sock = getattr(connection, "_sock", connection)
+        cleanup.callback(connection.close)
+        cleanup.callback(_shut_down, sock)
+        if api.base_url == NAMED_PIPE:
+            sock = cleanup.enter_context(adapt_pipe(sock))
+        yield sock
+
+
+def _shut_down(sock: socket.socket) -> None:
+    """End a connection in both directions, unless it has ended."""
+    with contextlib.suppress(OSError, RuntimeError):  # RuntimeError: a named pipe that is closed already
+        sock.shutdown(socket.SHUT_RDWR)
+
+
+def adapt_pipe(pipe: Any) -> socket.socket:
+    """Return a socket for the named pipe of Docker Desktop on Windows, which a selector cannot wait for."""
+    ours, near = socket.socketpair()
+    pipe.settimeout(None)
+
+    def copy(source: Any, target: Any) -> None:
+        buffer = bytearray(CHUNK_BYTES)
+        with contextlib.suppress(VotesyncError), translate_sdk_errors("copy"):  # the other side sees the connection end
+            # The SDK opens the pipe for overlapped I/O. Its `recv_into` uses that, but its `recv` does not, and so cannot
+            # reliably wait while another thread writes.
+            while size := source.recv_into(buffer):
+                target.sendall(bytes(buffer[:size]))
+        if source is pipe:  # a command that reads no more input may still have output
+            _shut_down(near)
+            near.close()
+
+    for ends in (pipe, near), (near, pipe):
+        threading.Thread(target=copy, args=ends, name="tunnel-pipe", daemon=True).start()
+    return ours
