@@ -7,7 +7,9 @@ privileges, and replaces itself with the command.
 
 from __future__ import annotations
 
+import contextlib
 import os
+import stat
 import sys
 import time
 from pathlib import Path
@@ -20,15 +22,25 @@ PROJECT_DIR = f"{SETUP_DIR}/project"  # where the project's directory is mounted
 
 _OUTPUT_PATTERNS = ("output.txt", "history", ".votesync", "node_[0-9]*")  # what a cluster writes to `shared_data`
 _CAPABILITY_VERSION = 0x20080522  # of capset(2)
+_ALL_IDS = 2**32 - 1  # how many user IDs a container has that does not remap them
+_OPEN_MODE = 0o777
+_UNMAPPED_OWNER = (
+    "votesync: The owner of the project has no user ID in this container, as with userns-remap, so it cannot write there. "
+    "Add `userns_mode: host` to `x-service` in the compose file, or start the cluster with `votesync up`."
+)
 
 
 def main(command: list[str]) -> None:
     """Prepare the project's directories, and run the command as its owner. A `user` in the compose file is left as it is."""
     project = Path(PROJECT_DIR)
+    data_dir = Path(os.environ.get("DATA_DIR", "/data"))
+    mounts = [Path("/shared"), data_dir]
     try:
+        if _is_owner_unmapped(project):
+            _open_directories(project, mounts)
+            sys.exit(_UNMAPPED_OWNER)
         if os.path.exists(project / "node_runtime"):
-            data_dir = Path(os.environ.get("DATA_DIR", "/data"))
-            give_directories_to_owner(project, [Path("/shared"), data_dir])
+            give_directories_to_owner(project, mounts)
             if data_dir.is_dir():
                 prepare_first_start(project, data_dir)
                 _warn_of_other_source(project)
@@ -45,6 +57,22 @@ def find_owner(project: Path) -> tuple[int, int]:
     """
     status = (project / "node_runtime").lstat()
     return status.st_uid, status.st_gid
+
+
+def _is_owner_unmapped(project: Path) -> bool:
+    """Return whether the container has user IDs of its own, none of which is that of the project's owner."""
+    try:
+        uid_map = Path("/proc/self/uid_map").read_text("ascii")
+        overflow_uid = int(Path("/proc/sys/kernel/overflowuid").read_text("ascii"))
+        uid = find_owner(project)[0] if os.path.exists(project / "node_runtime") else project.stat().st_uid
+    except (FileNotFoundError, PermissionError):  # a kernel without user namespaces, or a `user` in the compose file
+        return False
+    return is_unmapped(uid, uid_map, overflow_uid)
+
+
+def is_unmapped(uid: int, uid_map: str, overflow_uid: int) -> bool:
+    """Return whether a file's `uid` stands for a user that a container lacks. The kernel shows each as the overflow ID."""
+    return uid == overflow_uid and sum(int(line.split()[2]) for line in uid_map.splitlines()) < _ALL_IDS
 
 
 def become_owner() -> None:
@@ -69,25 +97,44 @@ def become_owner() -> None:
 
 
 def give_directories_to_owner(project: Path, mounts: list[Path]) -> None:
-    """Change the owner of the directories that Docker has created. Of the `mounts`, those are the empty ones."""
+    """Change the owner of the directories that Docker has created."""
+    for path in _list_created_directories(project, mounts):
+        with ignore_refusal():
+            status = path.stat()
+            if status.st_uid != 0 and stat.S_IMODE(status.st_mode) == _OPEN_MODE:  # `_open_directories` has done that
+                os.chown(path, 0, 0)  # only its owner may change the mode
+                path.chmod(0o755)
+        _give_to_owner(project, path)
+
+
+def _open_directories(project: Path, mounts: list[Path]) -> None:
+    """Let everybody write to the directories that Docker has created. The owner could neither use nor delete them otherwise."""
+    for path in _list_created_directories(project, mounts):
+        with ignore_refusal():
+            path.chmod(_OPEN_MODE)
+
+
+def _list_created_directories(project: Path, mounts: list[Path]) -> list[Path]:
+    """Return the directories that Docker may have created, and that still belong to root. Of the `mounts`, the empty ones."""
     state_dir = project / ".votesync"
     empty_mounts = [path for path in mounts if os.path.ismount(path) and not os.listdir(path)]
-    for path in (project / "shared_data", state_dir, state_dir / "data", *state_dir.glob("data/*"), *empty_mounts):
-        if path.is_dir():
-            _give_to_owner(project, path)
+    paths = [project / "shared_data", state_dir, state_dir / "data", *state_dir.glob("data/*"), *empty_mounts]
+    # With `userns_mode: host`, the image's files and what Docker creates still belong to the remapped root.
+    roots = {0, os.stat("/").st_uid}
+    return [path for path in paths if os.path.isdir(path) and not path.is_symlink() and path.stat().st_uid in roots]
 
 
 def _give_to_owner(project: Path, path: Path) -> None:
-    if path.lstat().st_uid == 0:
-        with ignore_refusal():
-            os.chown(path, *find_owner(project), follow_symlinks=False)
+    with ignore_refusal():
+        os.chown(path, *find_owner(project), follow_symlinks=False)
 
 
 def prepare_first_start(project: Path, data_dir: Path) -> None:
     """Create `.votesync/.gitignore`. If `.votesync` had no file at all, move the output of an earlier run aside.
 
     `zip -r lab.zip *` packs the output without the journals, and no node would continue it. The nodes start at the same time,
-    so they take turns, and only the first one finds no file.
+    so they take turns, and only the first one finds no file. If the output cannot be moved, the program ends, and the next
+    start is the first one again.
     """
     import fcntl  # imported late: the command line imports this module on Windows too
 
@@ -110,10 +157,20 @@ def _move_output_aside(project: Path) -> None:
     if not paths:
         return
     target = shared_dir / time.strftime("old-%Y%m%dT%H%M%SZ", time.gmtime())
-    target.mkdir()
-    _give_to_owner(project, target)
-    for path in paths:
-        path.rename(target / path.name)
+    try:
+        with contextlib.ExitStack() as undo:
+            target.mkdir()
+            undo.callback(target.rmdir)
+            _give_to_owner(project, target)
+            for path in paths:
+                path.rename(target / path.name)
+                undo.callback((target / path.name).rename, path)
+            undo.pop_all()
+    except OSError as error:
+        sys.exit(
+            f"votesync: The journals of an earlier run are missing, and its output cannot be moved aside: {error.strerror}. "
+            f"Move these out of shared_data, or delete them: {', '.join(sorted(path.name for path in paths))}."
+        )
     sys.stderr.write(
         f"note: The journals of an earlier run are missing, so its output was moved to shared_data/{target.name}.\n"
     )

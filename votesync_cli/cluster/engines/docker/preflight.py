@@ -81,7 +81,7 @@ def plain_compose_warnings(project: ComposeProject, isolation: Isolation) -> Ite
         yield f"{prefix}add {SELINUX_DISABLED} to `security_opt`, because of SELinux."
     if isolation.remaps_users and not all(service.userns_mode for service in project.services):
         yield "This Docker Engine remaps user ids (userns-remap). The services opt out, so that they can write to your files."
-        yield f"{prefix}add `userns_mode: {HOST_USER_NAMESPACE}` next to each `user`."
+        yield f"{prefix}add `userns_mode: {HOST_USER_NAMESPACE}` to each service, or to the `x-` sections that they share."
     if isolation.is_snap and any(has_security_option(service, NO_NEW_PRIVILEGES) for service in project.services):
         yield f"This Docker Engine is a snap, whose AppArmor profile refuses {NO_NEW_PRIVILEGES}. The services run without it."
         yield f"For plain `docker compose up`, remove it from `security_opt` in {project.file.name}."
