@@ -30,7 +30,7 @@ QUICK_SUITES := unit released scenarios
 SLOW_SUITES := simulation component e2e
 SUITES := $(QUICK_SUITES) $(SLOW_SUITES)
 # What `make long` runs. Each is a target with its variables.
-LONG := long-tests crashes sim verdicts 'mutants QUICK=1' 'fuzz SECONDS=10' 'soak SECONDS=600'
+LONG := long-tests docker-suite crashes sim verdicts 'mutants QUICK=1' 'fuzz SECONDS=10' 'soak SECONDS=600'
 PYTEST := $(BIN)/python -m pytest
 # Tests of real processes mostly wait: four of them keep two cores busy. Quick tests are handed out in piles.
 WORKERS = $(if $(filter smoke component e2e long-tests,$@),--numprocesses 4 --dist loadgroup,--numprocesses 2 --dist worksteal)
@@ -40,10 +40,10 @@ JOBS ?= 2
 BENCH ?= all
 MARKS ?= not long
 
-.PHONY: help venv demo check $(CHECKS) scripts test smoke test-rest $(SUITES) long long-tests crashes sim sim-long verdicts mutants fuzz soak python-api pictures bench clean
+.PHONY: help venv demo check $(CHECKS) scripts test smoke test-rest $(SUITES) tours long long-tests docker-suite crashes sim sim-long verdicts mutants fuzz soak python-api pictures bench clean
 
 help: ## List the targets
-	@awk -F ':.*## ' '/^##@/ { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-12s%s\n", $$1, $$2 }' \
+	@awk -F ':.*## ' '/^##@/ { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-14s%s\n", $$1, $$2 }' \
 	  $(firstword $(MAKEFILE_LIST))
 
 ##@ Start here
@@ -76,8 +76,8 @@ $(TESTS): $(RUNS) requirements-dev.txt
 test: $(TESTS) ## Run the checks, the quick suites and a short real run of each main feature; about four minutes on two cores
 	@$(BIN)/python -m tests.run_all check $(QUICK_SUITES) smoke
 
-test-rest: $(TESTS) ## Run what else a change has to pass before it lands: scripts, simulation, component and e2e; about 20 minutes
-	@MARKS="not long and not smoke" $(BIN)/python -m tests.run_all scripts $(SLOW_SUITES)
+test-rest: $(TESTS) ## Run what else a change has to pass before it lands: scripts, simulation, component, e2e and tours; about 25 minutes
+	@MARKS="not long and not smoke" $(BIN)/python -m tests.run_all scripts $(SLOW_SUITES) tours
 
 check: $(TESTS) ## Lint, types, directions of imports, form of the code (alone: make lint, types, imports, form)
 	@$(MAKE) -s --jobs 2 --keep-going $(if $(filter output-sync,$(.FEATURES)),--output-sync) $(CHECKS)
@@ -116,6 +116,9 @@ $(SUITES): $(TESTS)
 smoke: $(TESTS) ## Run the tests of the slow suites that are marked as smoke
 	$(PYTEST) $$(grep -rl --include 'test_*.py' mark.smoke tests) -m "smoke and not long" $(WORKERS)
 
+tours: $(TESTS) ## Use votesync as an ordinary user on each current engine, or on one: make tours ON=docker|rootless|userns|podman
+	@$(BIN)/python -m tests.engines tour $(ON)
+
 ##@ Before a release
 
 long: $(TESTS) ## Run all that a change need not pass: the targets below, one after the other; several hours on two cores
@@ -128,6 +131,9 @@ $(SERVERS): $(TESTS) requirements-servers.txt
 
 long-tests: $(SERVERS) ## Run the tests marked as long
 	$(PYTEST) tests -m long --ignore tests/e2e/faults $(WORKERS)
+
+docker-suite: $(TESTS) ## Run all Docker tests as an ordinary user on a current Docker, or on another engine: ON=podman
+	@$(BIN)/python -m tests.engines suite $(or $(ON),docker)
 
 crashes: $(TESTS) ## Kill a node at every write, sync and rename of a run, fail its disk there, damage every record
 	$(PYTEST) tests/e2e/faults -m "" --numprocesses 2
@@ -174,5 +180,5 @@ bench: $(BENCHES) ## Compare with etcd, PySyncObj, Redis and NATS, and update th
 	PATH="$(CURDIR)/.servers/usr/bin:$(CURDIR)/.servers/usr/sbin:$$PATH" $(BIN)/python -m benchmarks $(BENCH)
 
 clean: ## Remove what the other targets created
-	rm -rf $(VENV) .windows .compose .engine .servers .soak .fuzz build dist .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
+	rm -rf $(VENV) .windows .compose .engines .servers .soak .fuzz build dist .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +

@@ -90,8 +90,19 @@ delegate_cgroup_controllers() {
   die "the controllers of $top could not be delegated"
 }
 
+# Docker checks the mounts of a new container before its image, so no container is created.
+engine_sees_our_files() {
+  local directory answer
+  directory=$(mktemp -d)
+  answer=$(docker create --pull never --mount "type=bind,source=$directory,target=/probe" votesync-ci:no-such-image 2>&1) || true
+  rmdir "$directory"
+  [[ $answer != *"bind source path does not exist"* ]]
+}
+
 start_engine() {
   if engine_answers; then
+    engine_sees_our_files ||
+      die "the Docker Engine that answers does not see this machine's directories; in a container, unmount the host's socket first: umount /var/run/docker.sock"
     say "using the Docker Engine that is running"
     return
   fi

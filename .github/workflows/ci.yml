@@ -32,6 +32,8 @@ jobs:
         with:
           fetch-depth: 0 # the tests run the code of released versions
       - run: git config --global --add safe.directory '*'
+      - name: Remove the runner's Docker socket, whose engine does not see the directories of this container
+        run: if mountpoint -q /var/run/docker.sock; then umount /var/run/docker.sock && rm /var/run/docker.sock; fi
       - run: bash .ci/run
 
   long:
@@ -46,6 +48,8 @@ jobs:
         with:
           fetch-depth: 0
       - run: git config --global --add safe.directory '*'
+      - name: Remove the runner's Docker socket
+        run: if mountpoint -q /var/run/docker.sock; then umount /var/run/docker.sock && rm /var/run/docker.sock; fi
       - run: bash .ci/run long # prepares the machine, and runs `make long`
 
   macos:

@@ -1,0 +1,169 @@
+"""What an ordinary user does with votesync, on a machine of machine.sh. `python -m tests.engines` runs it on every engine."""
+
+import json
+import os
+import stat
+import subprocess
+
+import pytest
+
+from tests.e2e.docker.docker_cluster import LABEL, Cluster, containers, docker, networks, wipe
+from tests.engines.registry import serve_image
+from tests.support.waiting import LIMIT, until
+from votesync_cli.cluster.engines.docker.connection import open_api
+from votesync_cli.cluster.engines.docker.pull import pull_image
+from votesync_cli.progress import redirect_steps
+
+ENGINE = os.environ["MACHINE_ENGINE"]
+UP = "up", "--engine", "docker", "--timeout", "180"
+NODES = {"cluster_sync_1", "cluster_sync_2", "cluster_sync_3"}
+
+
+class Project(Cluster):
+    """A project that both votesync and the current Compose work on."""
+
+    def compose(self, *words, succeeds=True):
+        options = {"cwd": self.directory, "env": self.environment, "timeout": 2 * LIMIT}
+        done = subprocess.run(["docker", "compose", *words], capture_output=True, text=True, check=False, **options)
+        assert (done.returncode == 0) is succeeds, done.stdout + done.stderr
+        return done.stdout + done.stderr
+
+    def list_nodes(self):
+        """Return the ID of each node's container, by service."""
+        columns = '{{.Label "com.docker.compose.service"}} {{.ID}}'
+        rows = docker("ps", "--all", "--filter", f"label={LABEL}={self.name}", "--format", columns).splitlines()
+        return {service: container for service, container in map(str.split, rows) if service in NODES}
+
+    def find_recreated(self, run, *words):
+        """Run `self.cli` or `self.compose`, and return the nodes that have another container afterwards."""
+        before = self.list_nodes()
+        run(*words)
+        after = self.list_nodes()
+        assert set(after) == NODES
+        return {service for service in NODES if before.get(service) != after[service]}
+
+    def edit(self, name, old, new):
+        text = (self.directory / name).read_text("utf-8")
+        assert old in text
+        (self.directory / name).write_text(text.replace(old, new, 1), "utf-8")
+
+    def print_at_start(self, text):
+        with (self.directory / "node_runtime/daemon.py").open("a") as file:
+            file.write(f"print({text!r})\n")
+
+    def assert_nodes_print(self, text):
+        for container in self.list_nodes().values():
+            until(lambda container=container: text in docker("logs", container), f"a node prints {text}")
+
+    def assert_files_are_the_users(self):
+        others = {path: path.lstat().st_uid for path in self.directory.rglob("*") if path.lstat().st_uid != os.getuid()}
+        assert others == {}
+
+
+@pytest.fixture
+def project(base_image, tmp_path):
+    project = Project(tmp_path / "lab", "lab", base_image)
+    yield project
+    wipe(project.name)
+
+
+def test_the_engine_is_current_and_of_the_promised_kind():
+    info = json.loads(docker("info", "--format", "{{json .}}"))
+    options = " ".join(info["SecurityOptions"])
+    assert os.getuid() != 0
+    assert int(info["ServerVersion"].partition(".")[0]) >= (5 if ENGINE == "podman" else 28)
+    assert ("io.containerd.snapshotter" in str(info["DriverStatus"])) is (ENGINE in {"docker", "rootless"})
+    assert ("name=rootless" in options) is (ENGINE in {"rootless", "podman"})
+    assert ("name=userns" in options) is (ENGINE == "userns")
+
+
+def test_a_pull_shows_bytes_before_its_only_layer_is_complete():
+    api, info = open_api(LIMIT)
+    registry = os.environ["MACHINE_REGISTRY"]
+    architecture = {"x86_64": "amd64", "aarch64": "arm64"}.get(info["Architecture"], info["Architecture"])
+    with api, serve_image(registry, architecture) as release:
+
+        def show(step):
+            received, _, total = step.detail.partition(" of ")
+            if total == "8.0 MB" != received:
+                release.set()
+
+        with redirect_steps(show):
+            pull_image(api, f"{registry}/large:1", "")
+        assert release.is_set()
+
+
+@pytest.mark.parametrize(
+    ("instruction", "cause"),
+    [
+        ("COPY notes.txt .", ".dockerignore excludes notes.txt"),
+        ("COPY missing.txt .", "there is no missing.txt"),
+        ("RUN echo it is not running; exit 3", "exit code 3"),
+        ("CPOY a b", "unknown instruction"),
+    ],
+)
+def test_a_failed_build_names_its_own_cause(project, instruction, cause):
+    project.cli("generate", "--standalone", "--nodes", "1", "--clients", "0")
+    (project.directory / "notes.txt").touch()
+    with (project.directory / ".dockerignore").open("a") as file:
+        file.write("notes.txt\n")
+    project.edit("Dockerfile", "USER root\n", f"{instruction}\n")
+    *_, message, hint = project.cli(*UP, code=4).stderr.splitlines()
+    assert cause in message.lower()
+    assert "engine" not in hint
+
+
+def test_a_cluster_survives_a_kill_and_a_disconnected_node(project):
+    assert "Step 2/" in project.cli(*UP, "--nodes", "3", "--clients", "1", "--messages", "3").stderr
+    project.cli("wait", "--timeout", "180")
+    project.cli("send", "before the kill", "--timeout", "180")
+    assert "before the kill" in project.cli("tail", "--no-follow").stdout
+
+    project.cli("kill", "2")
+    project.cli("send", "after the kill", "--timeout", "180")
+    assert project.find_recreated(project.cli, *UP) == set()
+
+    # Podman states `bridge` as the NetworkMode of every such container: libpod/container.go, NetworkMode.
+    docker("network", "disconnect", "lab_default", project.list_nodes()["cluster_sync_2"])
+    assert project.find_recreated(project.cli, *UP) == {"cluster_sync_2"}
+    project.cli("send", "after the repair", "--timeout", "180")
+
+    assert project.output.read_text("utf-8").count("after the") == 2
+    project.cli("verify", "--strict")
+    project.cli("down")
+    assert containers("lab") == networks("lab") == []
+    project.assert_files_are_the_users()
+
+
+def test_compose_and_votesync_take_turns_on_a_standalone_project(project):
+    project.cli("generate", "--standalone", "--nodes", "3", "--clients", "0")
+    if ENGINE == "userns":
+        project.compose("up", "--build", "--detach")
+        until(lambda: "userns_mode: host" in project.compose("logs"), "a node names the setting")
+        project.compose("down")
+        assert all(os.access(path, os.W_OK) for path in project.directory.rglob("*")), "the user can delete everything"
+        project.edit("compose.yml", "x-service: &service\n", "x-service: &service\n  userns_mode: host\n")
+
+    project.compose("up", "--build", "--detach")
+    assert project.find_recreated(project.cli, *UP) == set()
+    project.cli("send", "from the first image", "--timeout", "180")
+
+    project.print_at_start("built by votesync")
+    assert project.find_recreated(project.cli, *UP) == NODES
+    project.assert_nodes_print("built by votesync")
+    assert project.find_recreated(project.compose, "up", "--detach") == set()
+
+    # With the containerd store, BuildKit's image is an index, and Compose compares the digest of the manifest in it:
+    # docker/compose 5.5, pkg/compose/images.go, localContentDigest.
+    project.print_at_start("built by Compose")
+    project.compose("build")
+    assert project.find_recreated(project.cli, *UP) == NODES
+    project.assert_nodes_print("built by Compose")
+    assert project.find_recreated(project.compose, "up", "--detach") == set()
+
+    project.cli("send", "from the last image", "--timeout", "180")
+    project.cli("verify", "--strict")
+    project.cli("down")
+    assert containers("lab") == networks("lab") == []
+    project.assert_files_are_the_users()
+    assert [path for path in project.directory.rglob("*") if path.is_dir() and path.stat().st_mode & stat.S_IWOTH] == []
