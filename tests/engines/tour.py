@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import stat
 import subprocess
 
@@ -15,6 +16,7 @@ from votesync_cli.cluster.engines.docker.pull import pull_image
 from votesync_cli.progress import redirect_steps
 
 ENGINE = os.environ["MACHINE_ENGINE"]
+CONTAINERD_ENGINES = {"docker", "rootless"}
 UP = "up", "--engine", "docker", "--timeout", "180"
 NODES = {"cluster_sync_1", "cluster_sync_2", "cluster_sync_3"}
 
@@ -22,10 +24,10 @@ NODES = {"cluster_sync_1", "cluster_sync_2", "cluster_sync_3"}
 class Project(Cluster):
     """A project that both votesync and the current Compose work on."""
 
-    def compose(self, *words, succeeds=True):
+    def compose(self, *words):
         options = {"cwd": self.directory, "env": self.environment, "timeout": 2 * LIMIT}
         done = subprocess.run(["docker", "compose", *words], capture_output=True, text=True, check=False, **options)
-        assert (done.returncode == 0) is succeeds, done.stdout + done.stderr
+        assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout + done.stderr
 
     def list_nodes(self):
@@ -72,7 +74,7 @@ def test_the_engine_is_current_and_of_the_promised_kind():
     options = " ".join(info["SecurityOptions"])
     assert os.getuid() != 0
     assert int(info["ServerVersion"].partition(".")[0]) >= (5 if ENGINE == "podman" else 28)
-    assert ("io.containerd.snapshotter" in str(info["DriverStatus"])) is (ENGINE in {"docker", "rootless"})
+    assert ("io.containerd.snapshotter" in str(info["DriverStatus"])) is (ENGINE in CONTAINERD_ENGINES)
     assert ("name=rootless" in options) is (ENGINE in {"rootless", "podman"})
     assert ("name=userns" in options) is (ENGINE == "userns")
 
@@ -132,6 +134,7 @@ def test_a_cluster_survives_a_kill_and_a_disconnected_node(project):
     project.cli("verify", "--strict")
     project.cli("down")
     assert containers("lab") == networks("lab") == []
+    assert re.findall(r"[0-9a-f]{12}-lab", docker("images", "--format", "{{.Tag}}")) == []
     project.assert_files_are_the_users()
 
 
@@ -160,6 +163,9 @@ def test_compose_and_votesync_take_turns_on_a_standalone_project(project):
     assert project.find_recreated(project.cli, *UP) == NODES
     project.assert_nodes_print("built by Compose")
     assert project.find_recreated(project.compose, "up", "--detach") == set()
+    if ENGINE in CONTAINERD_ENGINES:
+        project.compose("build")  # another index of the same manifest
+        assert project.find_recreated(project.cli, *UP) == set()
 
     project.cli("send", "from the last image", "--timeout", "180")
     project.cli("verify", "--strict")

@@ -44,28 +44,37 @@ SHORT = [
 ]
 
 
-def on_windows(session, base_image, directory, *, has_drives=True):
-    """What each of these commands answers, all run in one process."""
+def require_windows():
     if not (HOME / "ready").exists() or shutil.which("wine") is None:
         pytest.skip(f"there is no Python for Windows in {HOME}: bash tests/windows/make.sh says what it needs")
+
+
+def run_module(directory, *words, **variables):
+    """Run a module of this checkout in the Python for Windows."""
+    here = {"WINEPREFIX": str(HOME / "wine"), "WINEDEBUG": "-all", "PYTHONPATH": f"Z:{ROOT}".replace("/", "\\")}
+    return subprocess.run(
+        ["wine", str(HOME / "python" / "python.exe"), "-m", *words],
+        cwd=directory,
+        env=os.environ | here | variables,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        timeout=600,
+        check=False,
+    )
+
+
+def on_windows(session, base_image, directory, *, has_drives=True):
+    """What each of these commands answers, all run in one process."""
+    require_windows()
     if not Path(ENGINE).exists():
         pytest.skip(f"the Docker Engine is not at {ENGINE}")
     name = f"vst{os.getpid()}-windows"
     todo = directory / "todo.json"
     todo.write_text(json.dumps(session), encoding="utf-8")
     with desktop(has_drives=has_drives) as engine:
-        here = {"WINEPREFIX": str(HOME / "wine"), "WINEDEBUG": "-all", "PYTHONPATH": f"Z:{ROOT}".replace("/", "\\")}
         project = {"DOCKER_HOST": engine, "COMPOSE_PROJECT_NAME": name, "VOTESYNC_BASE_IMAGE": base_image}
         try:
-            done = subprocess.run(
-                ["wine", str(HOME / "python" / "python.exe"), "-m", "tests.windows.session", "todo.json"],
-                cwd=directory,
-                env=os.environ | here | project,
-                stdin=subprocess.DEVNULL,
-                capture_output=True,
-                timeout=600,
-                check=False,
-            )
+            done = run_module(directory, "tests.windows.session", "todo.json", **project)
         finally:
             wipe(name)
     answers = [json.loads(line) for line in done.stdout.splitlines() if line.startswith(b"{")]
@@ -98,6 +107,13 @@ def test_texts_and_files_are_those_of_any_other_system(answers):
     assert b"\r" not in (directory / "compose.yml").read_bytes()
     assert re.search(r"[13] +docker +kept", answers["runs"]["out"]), answers["runs"]
     assert not (directory / "shared_data" / "output.txt").read_bytes().count(b"\r")
+
+
+def test_a_command_behind_a_named_pipe_answers_or_times_out(tmp_path):
+    require_windows()
+    done = run_module(tmp_path, "tests.windows.named_pipe")
+    assert done.stdout.decode().splitlines() == ["3 HELLO warning", *["TimedOut"] * 3], done.stderr[-2000:]
+    assert done.returncode == 0
 
 
 @pytest.mark.long

@@ -76,6 +76,8 @@ def explain_failed_build(error: str, step: BuildStep | None, name: str, build: B
     dockerfile = build.dockerfile or DOCKERFILE
     if step and (unsuitable := _explain_unsuitable_base(reason, step, build)):
         return unsuitable
+    if step and (exit_code := _EXIT_CODE.search(reason)):
+        return _fail_at(step, f"its command ended with exit code {exit_code[1]}", "See the output of that command above.")
     if known := known_error(reason, "build the image"):
         return known
     if _needs_buildkit(reason, build):
@@ -88,13 +90,14 @@ def explain_failed_build(error: str, step: BuildStep | None, name: str, build: B
         if _PARSE_ERROR.search(reason):
             hint = f"Fix {build.context / dockerfile}."
         return EnvironmentFault(f"Docker could not build the image: {reason}.", hint)
-    if exit_code := _EXIT_CODE.search(reason):
-        reason = f"its command ended with exit code {exit_code[1]}"
-        hint = "See the output of that command above."
-    elif missing := _explain_missing_file(reason, step, build):
+    if missing := _explain_missing_file(reason, step, build):
         reason, hint = missing
     elif not is_ours:
         hint = f"Check that instruction in {build.context / dockerfile}."
+    return _fail_at(step, reason, hint)
+
+
+def _fail_at(step: BuildStep, reason: str, hint: str) -> EnvironmentFault:
     return EnvironmentFault(f"The build of the image failed at `{step.short_instruction}`: {reason}.", hint)
 
 

@@ -15,6 +15,7 @@ from typing import Any
 
 from votesync_cli.cluster.engines.base import Connection, ContainerFacts
 from votesync_cli.cluster.engines.docker import labels
+from votesync_cli.cluster.engines.docker.image_identity import identify_container_image
 from votesync_cli.cluster.project.services import Mount
 
 _MAX_LINKS = 40  # in one path, as in Linux
@@ -29,12 +30,14 @@ def read_container_facts(
     `mounts` is compared with what the container sees.
     """
     host_config = inspected.get("HostConfig") or {}
-    endpoint = ((inspected.get("NetworkSettings") or {}).get("Networks") or {}).get(network)
+    endpoints = (inspected.get("NetworkSettings") or {}).get("Networks") or {}
+    endpoint = endpoints.get(network)
+    is_from_compose = labels.HASH not in (inspected["Config"].get("Labels") or {})
     connection: Connection = "unknown"  # Compose may have created it for a network that the user defined
-    if host_config.get("NetworkMode") == network:
-        connection = _read_connection(endpoint, network_ids)
+    if not is_from_compose or _was_created_for(network, host_config.get("NetworkMode"), endpoints):
+        connection = _read_connection(endpoint, network, network_ids)
     return ContainerFacts(
-        image_id=inspected.get("Image", ""),
+        image_id=identify_container_image(inspected),
         replicas=replicas,
         network=network,
         connection=connection,
@@ -42,15 +45,26 @@ def read_container_facts(
         mem_limit=host_config.get("Memory") or 0,
         pids_limit=host_config.get("PidsLimit") or 0,
         replaced_mounts=tuple(mount.source for mount in mounts if is_mounted(mount.source, inspected, mount.target) is False),
-        is_from_compose=labels.HASH not in (inspected["Config"].get("Labels") or {}),
+        is_from_compose=is_from_compose,
     )
 
 
-def _read_connection(endpoint: Mapping[str, Any] | None, network_ids: Collection[str]) -> Connection:
+def _was_created_for(network: str, network_mode: str | None, connected: Mapping[str, Mapping[str, Any]]) -> bool:
+    """Return whether a container was created for this network.
+
+    Podman's mode is `bridge` for every network, so there it counts unless the container is connected to other networks only.
+    For a stopped container without networks, Podman lists one named `bridge`, without an address.
+    """
+    if network_mode == "bridge":
+        return network in connected or not any(each.get("IPAddress") or name != "bridge" for name, each in connected.items())
+    return network_mode == network
+
+
+def _read_connection(endpoint: Mapping[str, Any] | None, network: str, network_ids: Collection[str]) -> Connection:
     if endpoint is None:
         return "disconnected"
-    # A container that was never started has no ID of a network yet.
-    if not network_ids or endpoint.get("NetworkID", "") not in ("", *network_ids):
+    # A container that was never started has no ID of a network yet, and Podman 4 states the name instead.
+    if not network_ids or endpoint.get("NetworkID", "") not in ("", network, *network_ids):
         return "removed"
     return "connected"
 

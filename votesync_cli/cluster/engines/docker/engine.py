@@ -44,6 +44,7 @@ from votesync_cli.cluster.engines.docker.image import (
     remove_project_tags,
     remove_replaced_images,
 )
+from votesync_cli.cluster.engines.docker.image_identity import find_compose_identity
 from votesync_cli.cluster.engines.docker.labels import labelled_service
 from votesync_cli.cluster.engines.docker.logs import ContainerLogs, LogSource, raw_log, read_log
 from votesync_cli.cluster.engines.docker.preflight import check_mounts, describe_arp_shortage, plain_compose_warnings
@@ -156,7 +157,8 @@ class DockerEngine(Engine):
                 f"The image {service.image} does not exist.", f"Start the cluster with {format_command('up')}, which builds it."
             )
         compose_hash = next(self._find_compose_hashes(project, service.name), service.config_hash)
-        request = create_request(project, service, self._isolation, image_id=image["Id"], compose_hash=compose_hash)
+        image_id = find_compose_identity(self._api, image)
+        request = create_request(project, service, self._isolation, image_id=image_id, compose_hash=compose_hash)
         name = labels.container_name(project, service)
         if self._containers.list_ours(project, [service.name]):
             raise already_exists_error(service.name)

@@ -26,6 +26,7 @@ from votesync_cli.cluster.engines.docker.image_content import (
     read_context,
     was_built_by_votesync,
 )
+from votesync_cli.cluster.engines.docker.image_identity import identify_image
 from votesync_cli.cluster.engines.docker.pull import pull_image
 from votesync_cli.cluster.engines.docker.sdk_errors import (
     WITHOUT_DOCKER_HINT,
@@ -56,7 +57,7 @@ class _Recipe(NamedTuple):
 
 
 def ensure_images(api: APIClient, project: ComposeProject) -> dict[str, str]:
-    """Make sure that the images of all services exist and are up to date, and return their IDs by their names.
+    """Make sure that the images of all services exist and are up to date, and return their identities by their names.
 
     Raises: EnvironmentFault if there is no suitable base image, or the engine cannot build.
     """
@@ -85,7 +86,7 @@ def predict_images(api: APIClient, project: ComposeProject) -> dict[str, str]:
         current, outdated = _find_outdated(api, recipe, names, reader)
         sources.update(dict.fromkeys(outdated, current))
     images = {name: find_image(api, source) if source else None for name, source in sources.items()}
-    return {name: image["Id"] if image else _FUTURE_IMAGE for name, image in images.items()}
+    return {name: identify_image(api, image) if image else _FUTURE_IMAGE for name, image in images.items()}
 
 
 def remove_project_tags(api: APIClient, project: ComposeProject) -> None:
@@ -229,7 +230,7 @@ def _try_to_pull(api: APIClient, name: str) -> None:
 
 
 def _ensure_present(api: APIClient, name: str, hint: str) -> str:
-    """Pull an image unless it exists, and return its ID.
+    """Pull an image unless it exists, and return its identity.
 
     Raises: EnvironmentFault.
     """
@@ -241,4 +242,4 @@ def _ensure_present(api: APIClient, name: str, hint: str) -> str:
         if image is None:
             raise EnvironmentFault(f"The image {name} was pulled but cannot be found.", hint)
         report_step(Step("image", name, "pulled", "done"))
-    return str(image["Id"])
+    return identify_image(api, image)

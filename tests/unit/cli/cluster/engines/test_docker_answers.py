@@ -1,0 +1,182 @@
+"""What votesync reads from the answers of Docker 20.10, Docker 28.5 and Podman 5.8. The texts were recorded from them."""
+
+import pytest
+
+from votesync_cli.cluster.engines.docker import labels
+from votesync_cli.cluster.engines.docker.build_output import explain_failed_build, split_steps
+from votesync_cli.cluster.engines.docker.container_facts import read_container_facts
+from votesync_cli.cluster.engines.docker.image_identity import choose_manifest, identify_container_image
+from votesync_cli.cluster.engines.docker.pull import PullProgress
+from votesync_cli.cluster.project.services import Build
+
+# --- pulls ---
+
+
+def describe_pull(*events):
+    """Return the text after each event, which is a status and a layer, and perhaps the bytes so far and in all."""
+    progress = PullProgress()
+    texts = []
+    for status, layer, *counts in events:
+        progress.add({"status": status, "id": layer, "progressDetail": dict(zip(("current", "total"), counts, strict=False))})
+        texts.append(progress.describe())
+    return texts
+
+
+def test_a_pull_adds_up_its_layers_and_has_a_total_once_every_size_is_known():
+    assert describe_pull(
+        ("Pulling from library/python", "3.12-slim"),
+        ("Already exists", "a"),
+        ("Pulling fs layer", "b"),
+        ("Waiting", "c"),
+        ("Downloading", "b", 1_000_000, 30_000_000),
+        ("Downloading", "c", 500_000, 12_000_000),
+        ("Download complete", "c"),
+        ("Extracting", "c", 1000, 12_000_000),
+        ("Download complete", "b"),
+    ) == ["", "", "", "", "1.0 MB", "1.5 MB of 42.0 MB", "13.0 MB of 42.0 MB", "13.0 MB of 42.0 MB", "unpacking 42.0 MB"]
+
+
+def test_a_layer_without_a_size_shows_its_bytes():
+    # containers/podman 5.8, pkg/api/handlers/utils/images.go, CompatPull: the total is the size of the blob, or -1.
+    assert describe_pull(("Downloading", "a", 2000, -1), ("Download complete", "a")) == ["2.0 kB", "unpacking 2.0 kB"]
+
+
+# --- builds ---
+
+DOCKER_OUTPUT = (
+    "Step 1/4 : FROM base\n ---> 00000000000a\nStep 2/4 : USER root\n ---> Using cache\n ---> 00000000000b\n"
+    "Step 3/4 : RUN make\n ---> Running in 0000000000c1\n ---> 00000000000c\nStep 4/4 : COPY a b\n"
+)
+PODMAN_OUTPUT = (
+    f"STEP 1/4: FROM base\nSTEP 2/4: USER root\n--> Using cache {'b' * 64}\n--> 00000000000b\n"
+    "STEP 3/4: RUN make\n--> 00000000000c\n[2/2] STEP 4/4: COPY a b\n"
+)
+
+
+@pytest.mark.parametrize("output", [DOCKER_OUTPUT, PODMAN_OUTPUT], ids=["docker", "podman"])
+def test_the_steps_of_a_build_and_their_new_layers_are_found(output):
+    assert [(step.number, step.total, step.instruction, step.new_layer) for step in split_steps(output)] == [
+        (1, 4, "FROM base", ""),
+        (2, 4, "USER root", ""),
+        (3, 4, "RUN make", "00000000000c"),
+        (4, 4, "COPY a b", ""),
+    ]
+
+
+def not_copied(path):
+    return (
+        f"COPY failed: file not found in build context or excluded by .dockerignore: stat {path}: file does not exist",
+        f'building at STEP "COPY {path} .": checking on sources under "/var/tmp/b": copier: stat: "/{path}": '
+        "no such file or directory\n",
+    )
+
+
+def ended(command, code):
+    return (
+        f"The command '/bin/sh -c {command}' returned a non-zero code: {code}",
+        f'building at STEP "RUN {command}": while running runtime: exit status {code}\n',
+    )
+
+
+NO_USER = (
+    "unable to find user {0}: no matching entries in passwd file",
+    'building at STEP "RUN true": determining run uid: user: unknown user error looking up user "{0}"\n',
+)
+MISLEADING = 'echo "port is already allocated": no space left on device'
+NO_PYTHON = "echo has no Python; exit 78"
+
+
+@pytest.mark.parametrize("engine", [0, 1], ids=["docker", "podman"])
+@pytest.mark.parametrize(
+    ("instruction", "errors", "message", "hint"),
+    [
+        ("COPY notes.txt .", not_copied("notes.txt"), "`COPY notes.txt .`: .dockerignore excludes notes.txt.", "`!notes.txt`"),
+        ("COPY gone.txt .", not_copied("gone.txt"), "there is no gone.txt in ", "Create it"),
+        ("COPY --from=a notes.txt .", not_copied("notes.txt"), "notes.txt", "Check that instruction"),
+        ("RUN make", ended("make", 2), "`RUN make`: its command ended with exit code 2.", "See the output"),
+        (f"RUN {MISLEADING}", ended(MISLEADING, 1), "exit code 1.", "See the output"),
+        ("RUN exit 78", ended("exit 78", 78), "exit code 78.", "See the output"),
+        (f"RUN {NO_PYTHON}", ended(NO_PYTHON, 78), "The image base has no Python 3.11 or newer.", "--base-image"),
+        ("RUN true", [text.format("root") for text in NO_USER], "The image base has no shell", "--base-image"),
+        ("RUN true", [text.format("ada") for text in NO_USER], "ada", "Check that instruction"),
+        ("COPY a b", ["write /a: no space left on device"] * 2, "The Docker Engine's disk is full.", "docker system df"),
+    ],
+)
+def test_a_failed_build_names_its_own_cause(tmp_path, engine, instruction, errors, message, hint):
+    for name in ("Dockerfile", ".dockerignore", "notes.txt"):
+        (tmp_path / name).touch()
+    (step,) = split_steps(f"Step 2/2 : {instruction}\n")
+    error = explain_failed_build(errors[engine], step, "img", Build(tmp_path, {"BASE_IMAGE": "base"}), is_ours=False)
+    assert message in error.message
+    assert hint in error.hint
+
+
+@pytest.mark.parametrize(
+    ("text", "output", "is_ours", "hint"),
+    [
+        ("dockerfile parse error on line 2: unknown instruction: FOO", "", False, "Fix "),
+        ("failed to get layer: unexpected EOF", "", False, "Check the engine"),
+        ("failed to create shim task: OCI runtime create failed", "Step 3/9 : RUN true\n", True, "Check the engine"),
+    ],
+)
+def test_the_engine_is_blamed_only_if_the_dockerfile_cannot_be_the_cause(tmp_path, text, output, is_ours, hint):
+    (tmp_path / "Dockerfile").touch()
+    error = explain_failed_build(text, next(iter(split_steps(output)), None), "img", Build(tmp_path), is_ours=is_ours)
+    assert text in error.message
+    assert error.hint.startswith(hint)
+
+
+# --- images and containers ---
+
+
+def manifest(digest, architecture, variant=None, *, kind="image", is_available=True):
+    platform = {"os": "linux", "architecture": architecture, **({"variant": variant} if variant else {})}
+    return {"ID": digest, "Kind": kind, "Available": is_available, "ImageData": {"Platform": platform}}
+
+
+@pytest.mark.parametrize(
+    ("manifests", "expected"),
+    [
+        ([], "index"),
+        ([manifest("signed", "unknown", kind="attestation"), manifest("only", "amd64")], "only"),
+        ([manifest("absent", "arm", "v7", is_available=False), manifest("only", "amd64")], "only"),
+        ([manifest("other", "amd64"), manifest("older", "arm", "v6"), manifest("ours", "arm", "v7")], "ours"),
+        ([manifest("one", "amd64"), manifest("two", "s390x")], "index"),
+    ],
+)
+def test_an_index_stands_for_the_manifest_that_compose_chooses(manifests, expected):
+    # docker/compose 5.5, pkg/compose/images.go, matchLocalManifest.
+    assert (
+        choose_manifest({"Id": "index", "Os": "linux", "Architecture": "arm", "Variant": "v7", "Manifests": manifests})
+        == expected
+    )
+
+
+def test_a_container_is_identified_by_its_manifest_if_the_engine_names_one():
+    assert identify_container_image({"Image": "index", "ImageManifestDescriptor": {"digest": "manifest"}}) == "manifest"
+    assert identify_container_image({"Image": "config"}) == "config"
+
+
+@pytest.mark.parametrize(
+    ("creator", "mode", "networks", "expected"),
+    [
+        ("compose", "bridge", {"lab_default": {"NetworkID": "n1"}}, "connected"),
+        ("compose", "bridge", {"lab_default": {"NetworkID": "lab_default"}}, "connected"),
+        ("compose", "bridge", None, "disconnected"),
+        ("compose", "bridge", {"bridge": {"NetworkID": "bridge"}}, "disconnected"),
+        ("compose", "bridge", {"lab_mine": {"NetworkID": "n2"}}, "unknown"),
+        ("compose", "bridge", {"bridge": {"NetworkID": "n0", "IPAddress": "172.17.0.2"}}, "unknown"),
+        ("compose", "lab_mine", {}, "unknown"),
+        ("votesync", "bridge", {"other": {"NetworkID": "n2"}}, "disconnected"),
+    ],
+)
+def test_a_disconnected_container_is_recognized_on_podman(creator, mode, networks, expected):
+    # containers/podman 5.8: NetworkMode in libpod/container.go, and getContainerNetworkInfo in libpod/networking_common.go,
+    # where 4.3 has the name of a network as its ID.
+    inspected = {
+        "HostConfig": {"NetworkMode": mode},
+        "NetworkSettings": {"Networks": networks},
+        "Config": {"Labels": {labels.HASH: "1"} if creator == "votesync" else {}},
+    }
+    facts = read_container_facts(inspected, replicas=1, network="lab_default", network_ids=["n1"], mounts=[])
+    assert facts.connection == expected
