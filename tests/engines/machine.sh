@@ -101,6 +101,7 @@ add_user() {
   mkdir -p "$USER_HOME/.docker/cli-plugins" "$USER_HOME/.config/docker" "$RUNTIME_DIR"
   if [[ -x $ROOT/.compose/bin/docker-compose ]]; then # newer than Debian's
     ln -s "$ROOT/.compose/bin/docker-compose" "$USER_HOME/.docker/cli-plugins"
+    ln -sf "$ROOT/.compose/bin/docker-compose" /usr/bin/docker-compose
   fi
   chown -R "$ID:$ID" "$USER_HOME" "$RUNTIME_DIR"
   chmod 700 "$RUNTIME_DIR"
