@@ -8,6 +8,7 @@ import subprocess
 
 import pytest
 
+from tests.e2e.docker.docker_cluster import find_installed_compose
 from tests.e2e.workspace import Workspace
 from tests.released.versions import PRODUCT, ROOT, code_of
 from tests.support.files import find_files
@@ -133,6 +134,20 @@ def test_every_release_is_upgraded_with_its_leader_last(project, version, tmp_pa
     project.start_with(code_of(version, tmp_path / "old"), *steady)
     (leader,) = [row["service"] for row in project.rows("status") if row["role"] == "leader"]
     assert project.upgrade()[-1] == leader
+    project.verify()
+
+
+@long
+@pytest.mark.parametrize("version", ["ea60145", "5b816d0"])
+def test_a_cluster_that_compose_has_started_is_upgraded_one_node_at_a_time(project, version, tmp_path):
+    if project.engine != "docker":
+        pytest.skip("Compose starts containers")
+    environment = project.environment | {"PYTHONPATH": str(code_of(version, tmp_path / "old"))}
+    generate = project.command("generate", "--nodes", "3", "--messages", "1000000", "--rate", "10")
+    for command in generate, [*find_installed_compose(), "up", "-d"]:
+        subprocess.run(command, cwd=project.directory, env=environment, check=True)
+    project.await_writes()
+    project.upgrade()
     project.verify()
 
 
