@@ -72,7 +72,7 @@ CLASSIC_MISTAKES = [
     (faulty("splits opens-once"), "minority-cut", "one-writer", "partition 0 / 1,2"),
     (faulty("splits patient"), "minority-cut", "one-writer", "partition 0 / 1,2"),
     (faulty("splits for-good quiet"), "minority-cut", "no-duplicate", "partition 0 / 1,2"),
-    (faulty("never-releases"), "one-client", "answered", "looks like a deadlock"),
+    (faulty("misses-a-release"), "one-client", "answered", "looks like a deadlock"),
     (faulty(), "dead-node", "minority", "waiting for the one that has failed"),
     (NAIVE, "equal-times", "no-loss", "waiting for each other"),
     (NAIVE, "equal-times", "no-loss", "the nodes sent each other nothing for"),

@@ -5,6 +5,7 @@ Without arguments it survives everything but the loss of node 0. `mistake("…")
 
 import contextlib
 import fcntl
+import itertools
 import json
 import os
 import socket
@@ -35,7 +36,7 @@ if mistake("needs-five-nodes"):
 
 
 def coordinate(server):
-    while True:
+    for grants in itertools.count(1):
         with server.accept()[0] as peer, contextlib.suppress(OSError):
             peer.sendall(b"go;" if mistake("no-lines") else b"go\n")
             if mistake("patient"):
@@ -43,7 +44,7 @@ def coordinate(server):
                 # and the run would end with `minority` broken before the lock could split.
                 peer.settimeout(2)
             peer.recv(1)
-            if mistake("never-releases"):
+            if mistake("misses-a-release") and grants == 2:
                 threading.Event().wait()
 
 
