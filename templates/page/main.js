@@ -16,6 +16,7 @@ import { states } from "./model/states.js";
 import { caption } from "./views/caption.js";
 import { closeDetail } from "./views/detail.js";
 import { $, setAttributes, setText } from "./views/dom.js";
+import { faultList } from "./views/fault-list.js";
 import { filePanel } from "./views/file-panel.js";
 import { footer } from "./views/footer.js";
 import { header, showActions, showShareButton } from "./views/header.js";
@@ -69,6 +70,7 @@ function drawPicture(picture) {
     lanes.draw(scene, snapshot.t);
   }
   setText($("about"), data.isCustom ? "Click one to see its content." : snapshot.summary);
+  faultList.draw(picture);
   filePanel.draw(picture, marks);
   seekBar.draw(snapshot.t);
   footer.draw(picture);

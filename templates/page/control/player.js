@@ -5,7 +5,7 @@ import { data } from "../model/data.js";
 import { heartbeatsAt } from "../model/heartbeats.js";
 import { clamp } from "../model/numbers.js";
 import { run } from "../model/run.js";
-import { findUrgentScene, isImportantMoment } from "../model/skipping.js";
+import { findUnseenWin, findUrgentScene, isImportantMoment } from "../model/skipping.js";
 import { states } from "../model/states.js";
 import { Signal } from "./signal.js";
 
@@ -51,6 +51,7 @@ export const player = {
    */
   roundFilter: null,
   pausesAtStages: false, // of elections
+  awaitsElectionAfter: Infinity, // the viewer has asked for an election, which the end of its cause must not interrupt
   /**
    * The round of the viewer's own message, until it has been shown.
    * @type {number | null}
@@ -91,6 +92,7 @@ export const player = {
    * @param {number} [earliest] only if the player goes on by itself
    */
   show(scene, ms = 0, earliest = -Infinity) {
+    if (this.scene?.kind === "election" && this.scene.start > this.awaitsElectionAfter) this.awaitsElectionAfter = Infinity;
     this.scene = scene;
     this.ms = ms;
     this.shownTime = earliest;
@@ -132,12 +134,35 @@ export const player = {
 
   /** @param {Scene} current */
   jumpToUrgentScene(current) {
-    const waiting = this.listLaterScenes(current).filter(({ start }) => start > this.replayUntil);
-    const urgent = findUrgentScene(current, this.ms / this.speed, waiting);
+    const awaitsElection = this.awaitsElectionAfter < Infinity;
+    const urgent = findUrgentScene(current, this.ms / this.speed, this.listWaitingScenes(current), awaitsElection);
     if (!urgent) return;
     const wanted = this.wantedRound && run.findRound(this.wantedRound);
     if (wanted && wanted.start < urgent.start) this.wantedRound = null; // or else the player would go back to it
-    this.show(urgent, 0, this.shownTime);
+    this.skipTo(urgent, current);
+  },
+
+  /**
+   * Skip to a later scene. If that would hide who has won an election, show the winner, and skip in a later frame.
+   * @param {Scene} target
+   * @param {Scene} current
+   */
+  skipTo(target, current) {
+    const election = this.keepsUp && findUnseenWin(target, [current, ...this.listWaitingScenes(current)], this.ms, this.speed);
+    if (!election) {
+      this.show(target, 0, this.shownTime);
+      return;
+    }
+    const { decidedAt } = animationOf(election);
+    if (election !== current || this.ms < decidedAt) this.show(election, decidedAt, this.shownTime);
+  },
+
+  /**
+   * Return the later scenes that the viewer has not asked to see again.
+   * @param {Scene} current
+   */
+  listWaitingScenes(current) {
+    return this.listLaterScenes(current).filter(({ start }) => start > this.replayUntil);
   },
 
   /**
@@ -228,7 +253,7 @@ export const player = {
     const effect = awaited && run.moments.find(({ start }) => start > awaited.after);
     if (!effect || !this.scene) return;
     this.awaited = null;
-    if (effect.start > this.scene.start && this.isAhead(effect)) this.show(effect, 0, this.shownTime);
+    if (effect.start > this.scene.start && this.isAhead(effect)) this.skipTo(effect, this.scene);
     this.jumped.emit(this.scene);
     this.setPlaying(true);
   },

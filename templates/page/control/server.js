@@ -66,9 +66,11 @@ export const server = {
   async runAction(command, args = []) {
     welcome.end();
     const awaited = player.awaitEffect();
+    player.awaitsElectionAfter = command === "split-vote" ? awaited.after : Infinity;
     const reply = await this.post("act", { verb: command, words: args.map(String) });
     if (!reply) {
       player.stopAwaiting(awaited);
+      player.awaitsElectionAfter = Infinity;
       return;
     }
     // The reply describes the cluster as it is now, so it must not stand beside a picture of the past.

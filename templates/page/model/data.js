@@ -66,9 +66,14 @@
  * @property {number} lane
  * @property {number} start
  * @property {number} end
- * @property {string} kind
+ * @property {string} label
  * @property {string} text
  * @property {boolean} isProcessState
+ */
+
+/**
+ * The time in which a fault was active, and its row above the lanes.
+ * @typedef {{ start: number, end: number, title: string, row: number }} FaultPeriod
  */
 
 /**
@@ -91,6 +96,14 @@
  * @typedef {{ from: number, to: number, delayMs: number, loss: number }} HeartbeatRoute
  */
 
+/** @typedef {{ id: string, title: string, expires: number | null }} ActiveFault */
+/** @typedef {{ nodes: number[], hasMajority: boolean | null, label: string }} Side */
+
+/**
+ * A link with the titles of its faults. `cutFrom` are the ends whose messages are cut off.
+ * @typedef {{ cutFrom: number[], faults: string[] }} FaultyLink
+ */
+
 /**
  * The state of the cluster, except for the last round of each log.
  * @typedef {object} Frame
@@ -100,7 +113,9 @@
  * @property {number[]} leaders the one with the highest term first
  * @property {number[]} held the nodes whose election timers are held
  * @property {Terms} decidedTerms
- * @property {Record<string, string>} links the fault of each link, such as "0-1", that has one
+ * @property {Record<string, FaultyLink | undefined>} links by their names, such as "0-1"
+ * @property {ActiveFault[]} faults
+ * @property {Side[]} sides the largest first; none unless the network is split
  * @property {HeartbeatRoute[]} heartbeats
  * @property {boolean} canDecide
  * @property {boolean} isDown
@@ -310,19 +325,21 @@ function decodeViolation([rule, start, duration, round, text]) {
  * @param {any[]} row
  * @returns {Band}
  */
-function decodeBand([lane, start, duration, kind, text, _links, isOpen]) {
+function decodeBand([lane, start, duration, kind, text, _links, isOpen, label]) {
   const end = isOpen ? Infinity : start + duration;
-  return { lane, start, end, kind, text, isProcessState: kind === "down" || kind === "paused" };
+  return { lane, start, end, label, text, isProcessState: kind === "down" || kind === "paused" };
 }
 
 /**
  * @param {Record<string, any[][]>} between
- * @returns {{ events: LoggedEvent[], bands: Band[], repairs: Repair[] }}
+ * @returns {{ events: LoggedEvent[], bands: Band[], faults: FaultPeriod[], faultRows: number, repairs: Repair[] }}
  */
-function decodeBetweenRounds({ marks, bands, repairs }) {
+function decodeBetweenRounds({ marks, bands, faults, repairs }) {
   return {
     events: marks.map(([t, lane, kind, _term, text]) => ({ t, lane, kind, text })),
     bands: bands.map(decodeBand),
+    faults: faults.map(([start, end, title, row]) => ({ start, end: end ?? Infinity, title, row })),
+    faultRows: faults.reduce((count, [, , , row]) => Math.max(count, row + 1), 0),
     repairs: repairs.map(([t, text]) => ({ t, text })),
   };
 }

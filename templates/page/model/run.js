@@ -4,7 +4,7 @@ import { data } from "./data.js";
 import { indexAfter } from "./numbers.js";
 import { states } from "./states.js";
 
-/** @import { Band, LoggedEvent, Moment, Repair, Round, Scene, StateUpdate, Update } from "./data.js" */
+/** @import { Band, FaultPeriod, LoggedEvent, Moment, Repair, Round, Scene, StateUpdate, Update } from "./data.js" */
 
 const MAX_ROUNDS = 20000; // a page that stays open for days drops every second round of the older half
 
@@ -22,6 +22,9 @@ export const run = {
   events: [],
   /** @type {Band[]} */
   bands: [],
+  /** @type {FaultPeriod[]} */
+  faults: [],
+  faultRows: 0,
   /** @type {Repair[]} */
   repairs: [],
   /** @type {Moment[]} */

@@ -1,13 +1,15 @@
 // What a live page leaves out, since slow motion takes longer than the events that it shows.
 
+import { animationOf } from "./animation.js";
 import { run } from "./run.js";
 
 /** @import { Scene } from "./data.js" */
 
 const FAILURES = ["down", "paused", "fault"];
-const RECOVERIES = ["up", "heal"];
-const MIN_FAILURE_MS = 500; // a failure stays on the screen this long, even if the next one is waiting
-const MAX_FAILURE_AGE_US = 1.5e6; // a failure that is this much older than the newest one gets no scene of its own
+const CHANGES = [...FAILURES, "up", "heal"]; // of a process or a fault
+const MIN_CHANGE_MS = 500; // a change stays on the screen this long, even if the next one is waiting
+const MIN_WIN_MS = 1000; // the same for the winner of an election
+const MAX_CHANGE_AGE_US = 1.5e6; // a change that is this much older than the newest one gets no scene of its own
 const MAX_MOMENT_AGE_US = 10e6; // the same for any moment
 
 /** @param {Scene} scene */
@@ -26,17 +28,32 @@ export function isImportantMoment(scene) {
 
 /**
  * Return the scene that cannot wait for the end of the current one, which has been played for `ms`.
- * A failure interrupts everything, a recovery interrupts a round, and any other moment interrupts a failed PreVote.
+ * A change of a process or a fault interrupts everything, and any other moment interrupts a failed PreVote.
  * @param {Scene} current
  * @param {number} ms
  * @param {Scene[]} waiting
+ * @param {boolean} awaitsElection then only a failure is urgent, and a heal waits for its turn
  */
-export function findUrgentScene(current, ms, waiting) {
-  if (FAILURES.includes(current.kind) && ms < MIN_FAILURE_MS) return undefined;
-  const failures = waiting.filter(({ kind }) => FAILURES.includes(kind));
-  const newest = failures.at(-1);
-  if (newest) return failures.find(({ start }) => newest.start - start <= MAX_FAILURE_AGE_US);
-  const next = waiting.find((scene) => isImportantMoment(scene) && !isFailedPreVote(scene));
-  const interruptsRound = current.kind === "round" && waiting.some(({ kind }) => RECOVERIES.includes(kind));
-  return interruptsRound || isFailedPreVote(current) ? next : undefined;
+export function findUrgentScene(current, ms, waiting, awaitsElection) {
+  if (CHANGES.includes(current.kind) && ms < MIN_CHANGE_MS) return undefined;
+  const changes = waiting.filter(({ kind }) => (awaitsElection ? FAILURES : CHANGES).includes(kind));
+  const newest = changes.at(-1);
+  if (newest) return changes.find(({ start }) => newest.start - start <= MAX_CHANGE_AGE_US);
+  return isFailedPreVote(current) ? waiting.find((scene) => isImportantMoment(scene) && !isFailedPreVote(scene)) : undefined;
+}
+
+/**
+ * Return the newest election before `target` whose winner has not been on the screen long enough, if there is one.
+ * A node that hangs before it dies is reported as down only after its successor is elected, which must not go unseen.
+ * @param {Scene} target
+ * @param {Scene[]} scenes the current one, and those that wait
+ * @param {number} ms the position in the current one
+ * @param {number} speed
+ */
+export function findUnseenWin(target, scenes, ms, speed) {
+  const election = scenes.findLast(({ kind, start }) => kind === "election" && start < target.start);
+  if (!election) return undefined;
+  const { decidedAt } = animationOf(election);
+  const isSeen = election === scenes[0] && ms >= decidedAt + MIN_WIN_MS * speed;
+  return isSeen || decidedAt === Infinity ? undefined : election;
 }

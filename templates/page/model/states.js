@@ -35,6 +35,8 @@ const UNKNOWN_FRAME = {
   held: [],
   decidedTerms: [],
   links: {},
+  faults: [],
+  sides: [],
   heartbeats: [],
   canDecide: false,
   isDown: false,

@@ -136,3 +136,14 @@ export function createShape(tag, attributes, parent = null, text = "") {
 export function setEnds(line, [x1, y1], [x2, y2]) {
   setAttributes(line, { x1, y1, x2, y2 });
 }
+
+/**
+ * Return the point at a share of the way from one point to another.
+ * @param {Point} from
+ * @param {Point} to
+ * @param {number} share
+ * @returns {Point}
+ */
+export function movePoint([x1, y1], [x2, y2], share) {
+  return [x1 + (x2 - x1) * share, y1 + (y2 - y1) * share];
+}

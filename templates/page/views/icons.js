@@ -129,3 +129,14 @@ export function drawIcon(parent, kind, label = "", fate = "") {
   createShape("rect", { class: classOfLabel(label), x: -width / 2, y: -14, width, height: 28, rx: 14 }, g);
   createShape("text", { y: 6 }, g, text);
 }
+
+/**
+ * Draw the cross on a link that is cut. If it is cut in one direction only, an arrow from the left runs into the cross.
+ * @param {Element} parent
+ * @param {boolean} isOneWay
+ */
+export function drawCut(parent, isOneWay) {
+  const cross = "M-8-8L8 8M-8 8L8-8";
+  const d = isOneWay ? `${cross}M-52 0H-16M-27-9L-16 0L-27 9` : cross;
+  for (const name of ["cut-outline", "cut-sign"]) createShape("path", { class: name, d }, parent);
+}

@@ -8,7 +8,7 @@ import { run } from "../model/run.js";
 import { countText, formatClock, formatDuration } from "../model/words.js";
 import { explainPeerMessage, explainRound } from "./detail.js";
 import { $, createButton, findElement } from "./dom.js";
-import { FILTER_GROUPS, LEFT_MARGIN, lanes, MAX_DETAILED_ROUNDS, TOP_MARGIN } from "./lanes.js";
+import { FILTER_GROUPS, LEFT_MARGIN, lanes, MAX_DETAILED_ROUNDS } from "./lanes.js";
 import { tooltip } from "./popups.js";
 
 /** @import { Arrow, Band, Round } from "../model/data.js" */
@@ -24,8 +24,10 @@ let drag = null;
  * @returns {PointerTarget | null}
  */
 function describeAt(x, y) {
-  const lane = Math.floor((y - TOP_MARGIN) / lanes.laneHeight);
+  const lane = Math.floor((y - lanes.top) / lanes.laneHeight);
   const t = lanes.xToTime(x);
+  const fault = lanes.findFault(y, t);
+  if (fault) return { lines: [fault.title, `for ${formatDuration(Math.min(run.end, fault.end) - fault.start)}`] };
   const rounds = lanes.findVisibleRounds();
   const event = describeNearestEvent(lane, t, rounds.length <= MAX_DETAILED_ROUNDS ? rounds : []);
   const message = rounds.length <= MAX_DETAILED_ROUNDS ? describeNearestMessage(x, y, rounds) : null;

@@ -61,7 +61,8 @@ const LANES_FONT = "12px system-ui, sans-serif";
 // The margins, in pixels:
 export const LEFT_MARGIN = 78;
 const RIGHT_MARGIN = 12;
-export const TOP_MARGIN = 26;
+const RULER_HEIGHT = 26;
+const FAULT_ROW_HEIGHT = 18;
 const BOTTOM_MARGIN = 24;
 
 /**
@@ -101,8 +102,14 @@ export const lanes = {
   },
 
   /** @returns {number} */
+  /** Where the lanes begin, below the ruler and the rows of the faults. */
+  get top() {
+    return RULER_HEIGHT + FAULT_ROW_HEIGHT * run.faultRows;
+  },
+
+  /** @returns {number} */
   get laneHeight() {
-    return Math.max(18, (this.height - TOP_MARGIN - BOTTOM_MARGIN) / run.lanes.length);
+    return Math.max(18, (this.height - this.top - BOTTOM_MARGIN) / run.lanes.length);
   },
 
   /** @param {number} t */
@@ -117,7 +124,7 @@ export const lanes = {
 
   /** @param {number} lane */
   laneToY(lane) {
-    return TOP_MARGIN + (lane + 0.5) * this.laneHeight;
+    return this.top + (lane + 0.5) * this.laneHeight;
   },
 
   // --- the visible time ---
@@ -243,6 +250,7 @@ export const lanes = {
     this.drawn = { rounds: rounds.length, arrows: 0 };
     this.labelBoxes = [];
     this.drawRuler();
+    this.drawFaults();
     this.drawBands();
     this.drawViolations();
     for (const lane of run.lanes.keys()) {
@@ -260,11 +268,11 @@ export const lanes = {
     for (const moment of run.moments) {
       if (moment.end >= this.from && moment.start <= this.to) this.drawMoment(moment, isDetailed);
     }
-    this.fillRect(colors.background, 1, 0, TOP_MARGIN - 8, LEFT_MARGIN - 6, height - TOP_MARGIN);
+    this.fillRect(colors.background, 1, 0, this.top - 8, LEFT_MARGIN - 6, height - this.top);
     for (const [lane, name] of run.lanes.entries()) this.drawLabel(colors.text, "left", name, 4, this.laneToY(lane));
     const cursorX = this.timeToX(t);
     if (cursorX >= LEFT_MARGIN)
-      this.fillRect(colors.text, 0.6, cursorX - 1, TOP_MARGIN - 8, 2, height - TOP_MARGIN - BOTTOM_MARGIN + 12);
+      this.fillRect(colors.text, 0.6, cursorX - 1, this.top - 8, 2, height - this.top - BOTTOM_MARGIN + 12);
   },
 
   drawRuler() {
@@ -277,31 +285,60 @@ export const lanes = {
     }
   },
 
+  /**
+   * Return the left edge and the width of a span of time, or null if it is out of sight.
+   * @param {{ start: number, end: number }} span
+   */
+  findExtent({ start, end }) {
+    if (start > this.to || end < this.from) return null;
+    const left = Math.max(LEFT_MARGIN, this.timeToX(start));
+    return { left, width: Math.max(2, Math.min(this.width, this.timeToX(Math.min(end, run.end))) - left) };
+  },
+
+  /**
+   * Draw as much of a text as fits into a width, with an ellipsis for the rest.
+   * @param {string} text
+   * @param {{ left: number, width: number }} extent
+   * @param {number} y
+   */
+  drawFittedLabel(text, { left, width }, y) {
+    const fits = (/** @type {string} */ part) => this.context.measureText(part).width <= width - 8;
+    let shown = text;
+    for (let length = text.length - 1; length > 0 && !fits(shown); length--) shown = `${text.slice(0, length)}…`;
+    if (fits(shown)) this.drawLabel(colors.text, "left", shown, left + 4, y);
+  },
+
+  /** Draw each fault once, above the lanes. */
+  drawFaults() {
+    for (const fault of run.faults) {
+      const extent = this.findExtent(fault);
+      if (!extent) continue;
+      const top = RULER_HEIGHT - 8 + FAULT_ROW_HEIGHT * fault.row;
+      this.fillRect(colors.fault, 0.25, extent.left, top, extent.width - 1, FAULT_ROW_HEIGHT - 2);
+      this.drawFittedLabel(fault.title, extent, top + FAULT_ROW_HEIGHT / 2);
+    }
+  },
+
+  /**
+   * Return the fault that is drawn at a height above the lanes, at a time.
+   * @param {number} y
+   * @param {number} t
+   */
+  findFault(y, t) {
+    const row = Math.floor((y - RULER_HEIGHT + 8) / FAULT_ROW_HEIGHT);
+    return run.faults.find((fault) => fault.row === row && fault.start <= t && t <= fault.end);
+  },
+
+  /** Shade each lane while its node has a fault, or is down or paused. */
   drawBands() {
-    const { context } = this;
-    /**
-     * The labels of bands that overlap on a lane get a row each.
-     * @type {{ lane: number, start: number, end: number, row: number }[]}
-     */
-    const labeled = [];
-    for (const { lane, start, end, kind, text, isProcessState } of run.bands) {
-      if (start > this.to || end < this.from) continue;
-      const left = Math.max(LEFT_MARGIN, this.timeToX(start));
-      const width = Math.min(this.width, this.timeToX(Math.min(end, run.end))) - left;
+    for (const band of run.bands) {
+      const extent = this.findExtent(band);
+      if (!extent) continue;
       const height = this.laneHeight * 0.8;
-      const top = this.laneToY(lane) - height / 2;
-      if (isProcessState) this.fillRect(colors.off, 0.35, left, top, Math.max(2, width), height);
-      else this.fillRect(colors.fault, 0.13, left, top, Math.max(2, width), height);
-      if (width <= 50) continue;
-      let row = 0;
-      while (labeled.some((other) => other.lane === lane && other.row === row && other.start < end && start < other.end)) row++;
-      labeled.push({ lane, start, end, row });
-      context.save();
-      context.beginPath();
-      context.rect(left, top, width, height);
-      context.clip();
-      this.drawLabel(colors.text, "left", isProcessState ? kind : text, left + 6, top + 8 + 13 * row);
-      context.restore();
+      const top = this.laneToY(band.lane) - height / 2;
+      const [color, opacity] = band.isProcessState ? [colors.off, 0.35] : [colors.fault, 0.07];
+      this.fillRect(color, opacity, extent.left, top, extent.width, height);
+      if (band.isProcessState) this.drawFittedLabel(band.label, extent, top + 8);
     }
   },
 
@@ -314,7 +351,7 @@ export const lanes = {
       this.fillRect(colors.bad, 0.18, left, 18, width, height);
       this.fillRect(colors.bad, 1, left, 18, 2, height);
       this.context.font = `bold ${LANES_FONT}`;
-      this.drawLabel(colors.bad, "left", `✗ ${rule}`, Math.max(LEFT_MARGIN, left + 6), TOP_MARGIN + 4 + 14 * (index % 3));
+      this.drawLabel(colors.bad, "left", `✗ ${rule}`, Math.max(LEFT_MARGIN, left + 6), this.top + 4 + 14 * (index % 3));
       this.context.font = LANES_FONT;
     });
   },
@@ -368,9 +405,9 @@ export const lanes = {
         colors.focus,
         0.1,
         left - 3,
-        TOP_MARGIN - 6,
+        this.top - 6,
         Math.max(5, width + 6),
-        this.height - TOP_MARGIN - BOTTOM_MARGIN + 8,
+        this.height - this.top - BOTTOM_MARGIN + 8,
       );
     if (!data.isCustom && (width > 26 || isCurrent)) {
       const middle = clamp(left + width / 2, LEFT_MARGIN + 14, this.width - 20);

@@ -3,7 +3,7 @@
 import { data } from "../model/data.js";
 import { joinWords } from "../model/words.js";
 import { $, createElement, createShape, setVisible } from "./dom.js";
-import { drawChoice, drawIcon } from "./icons.js";
+import { drawChoice, drawCut, drawIcon } from "./icons.js";
 
 /** @import { Picture } from "../control/player.js" */
 /** @import { Arrow } from "../model/data.js" */
@@ -158,12 +158,25 @@ const CUSTOM_ITEMS = [
   ...(data.live ? [] : [describeMessageKind("a client's message", "send")]),
 ];
 
+// Only the guide has these. Beside the ring, the list of active faults explains them.
+const FAULT_ITEMS = [
+  { text: "link that is cut", draw: (/** @type {SVGElement} */ icon) => drawCut(icon, false) },
+  {
+    text: "link that is cut in the direction of the arrow",
+    draw: (/** @type {SVGElement} */ icon) => drawCut(createShape("g", { transform: "translate(11 0) scale(.5)" }, icon), true),
+  },
+  {
+    text: "link with another fault, such as a delay",
+    draw: (/** @type {SVGElement} */ icon) => createShape("path", { class: "slow-wire", d: "M-16 0H16" }, icon),
+  },
+];
+
 const RING_ITEMS = data.isCustom ? CUSTOM_ITEMS : RAFT_ITEMS;
 const LOG_ITEMS = data.isCustom
   ? []
   : [describeCell("round (entry) of term 2, decided (committed)", true), describeCell("not decided", false)];
 
-/** @param {LegendItem} item */
+/** @param {Pick<LegendItem, "text" | "draw">} item */
 function createLegendRow({ text, draw }) {
   const icon = createShape("svg", { viewBox: "-16 -16 32 32", "aria-hidden": "true" });
   draw(icon);
@@ -177,7 +190,7 @@ export const legend = {
   setUp() {
     this.addRows($("ring-legend"), RING_ITEMS);
     this.addRows($("log-legend"), LOG_ITEMS);
-    $("whole-legend").append(...[...RING_ITEMS, ...LOG_ITEMS].map(createLegendRow));
+    $("whole-legend").append(...[...RING_ITEMS, ...FAULT_ITEMS, ...LOG_ITEMS].map(createLegendRow));
     $("keys").append(...KEYS.map(([key, text]) => createElement("li", [createElement("kbd", key), text])));
   },
 

@@ -9,13 +9,14 @@ import { STOPPED_SYMBOLS } from "../model/exchanges.js";
 import { clamp } from "../model/numbers.js";
 import { states } from "../model/states.js";
 import { joinWords } from "../model/words.js";
-import { createShape, findElement, setAttributes, setEnds, setText, setVisible } from "./dom.js";
-import { CROWN, classOfMessage, drawChoice, drawIcon } from "./icons.js";
+import { createShape, findElement, movePoint, setAttributes, setEnds, setText, setVisible } from "./dom.js";
+import { CROWN, classOfMessage, drawChoice, drawCut, drawIcon } from "./icons.js";
+import { sides } from "./sides.js";
 
 /** @import { Marks } from "../control/lesson.js" */
 /** @import { Picture } from "../control/player.js" */
 /** @import { Snapshot } from "../model/animation.js" */
-/** @import { Arrow } from "../model/data.js" */
+/** @import { Arrow, FaultyLink } from "../model/data.js" */
 /** @import { Point } from "./dom.js" */
 
 /** @typedef {ReturnType<typeof buildNode>} NodeShapes */
@@ -24,7 +25,6 @@ import { CROWN, classOfMessage, drawChoice, drawIcon } from "./icons.js";
 /** @typedef {{ g: SVGElement, trail: SVGElement, drawnKey: string, arrow?: Arrow }} Dot */
 
 const MAX_ENVELOPE_DELAY_MS = 20000; // the messages that wait now are not drawn into an older picture
-const MAX_CUT_SYMBOLS = 6; // with more faulty links, the symbols would cover each other
 const reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
 
 /**
@@ -36,7 +36,7 @@ function buildLink(a, b, parent) {
   const g = createShape("g", { class: "link", "data-link": `${a}-${b}` }, parent);
   const hitArea = createShape("line", { class: "touch" }, g);
   const wire = createShape("line", { class: "wire" }, g);
-  return { g, a, b, wire, hitArea, symbol: createShape("text", { class: "sign", "font-size": 18 }, g) };
+  return { g, a, b, wire, hitArea, symbol: createShape("g", {}, g), drawnKey: "" };
 }
 
 /**
@@ -142,7 +142,7 @@ export const ring = {
     const wires = createShape("g", {});
     const bodies = createShape("g", {});
     const signs = createShape("g", { class: "signs" });
-    this.svg.replaceChildren(wires, this.trails, bodies, this.flight, signs);
+    this.svg.replaceChildren(sides.shades, wires, this.trails, sides.labels, bodies, this.flight, signs);
     this.members = members;
     this.nodes = new Map(members.map((id) => [id, buildNode(id, bodies, signs)]));
     this.links = new Map();
@@ -177,12 +177,9 @@ export const ring = {
       const position = [width / 2 + radiusX * Math.cos(angles[index]), centerY + radiusY * Math.sin(angles[index])];
       this.positions[id] = count === 1 ? [width / 2, height / 2] : position;
     });
-    for (const { a, b, wire, hitArea, symbol } of this.links.values()) {
-      const [x1, y1] = this.positions[a];
-      const [x2, y2] = this.positions[b];
-      setAttributes(wire, { x1, y1, x2, y2 });
-      setAttributes(hitArea, { x1, y1, x2, y2 });
-      setAttributes(symbol, { x: (x1 + x2) / 2, y: (y1 + y2) / 2 + 6 });
+    for (const link of this.links.values()) {
+      for (const line of [link.wire, link.hitArea]) setEnds(line, this.positions[link.a], this.positions[link.b]);
+      link.drawnKey = "";
     }
     for (const [id, node] of this.nodes) this.layOutNode(node, id);
   },
@@ -218,6 +215,7 @@ export const ring = {
     const { snapshot } = picture;
     if (snapshot.members.join() !== this.members.join()) this.build(snapshot.members);
     for (const [name, link] of this.links) this.drawLink(link, snapshot.links[name], snapshot, name === marks.link);
+    sides.draw(snapshot, this);
     const waitingAt =
       player.playing && picture.behindMs < MAX_ENVELOPE_DELAY_MS ? messages.waiting.map(({ node }) => node) : [];
     for (const [id, node] of this.nodes) {
@@ -231,19 +229,30 @@ export const ring = {
 
   /**
    * @param {LinkShapes} link
-   * @param {string | undefined} fault
+   * @param {FaultyLink | undefined} faulty
    * @param {Snapshot} snapshot
    * @param {boolean} isMarked
    */
-  drawLink({ g, a, b, symbol }, fault, snapshot, isMarked) {
+  drawLink(link, faulty, snapshot, isMarked) {
+    const { g, a, b, symbol } = link;
+    const cutFrom = faulty?.cutFrom ?? [];
     let condition = "";
-    if (fault) condition = fault === "cut" ? "cut" : "slow";
+    if (cutFrom.length) condition = cutFrom.length === 1 ? "cut one-way" : "cut";
     else if ([a, b].some((id) => snapshot.nodes[id].process !== "running")) condition = "apart";
-    if (server.isPresenter)
-      setAttributes(g, { tabindex: -1, role: "button", "aria-label": `Link between nodes ${a} and ${b}` });
+    else if (faulty) condition = "slow";
+    const label = [`Link between nodes ${a} and ${b}`, ...(faulty?.faults ?? [])].join(", ");
+    if (server.isPresenter) setAttributes(g, { tabindex: -1, role: "button", "aria-label": label });
     setAttributes(g, { class: joinWords("link", condition, server.isPresenter && "can", isMarked && "marked") });
-    const hasRoomForSymbol = this.radius > 30 && condition === "cut" && Object.keys(snapshot.links).length <= MAX_CUT_SYMBOLS;
-    setText(symbol, hasRoomForSymbol ? "✕" : "");
+    const key = `cut from ${cutFrom}`;
+    if (key === link.drawnKey) return;
+    link.drawnKey = key;
+    symbol.replaceChildren();
+    if (!cutFrom.length) return;
+    const [from, to] = (cutFrom[0] === a ? [a, b] : [b, a]).map((id) => this.positions[id]);
+    const degrees = (Math.atan2(to[1] - from[1], to[0] - from[0]) * 180) / Math.PI;
+    const scale = clamp(this.radius / 44, 0.3, 1.2);
+    setAttributes(symbol, { transform: `translate(${movePoint(from, to, 0.5).join(" ")}) rotate(${degrees}) scale(${scale})` });
+    drawCut(symbol, cutFrom.length === 1);
   },
 
   /**
@@ -397,14 +406,3 @@ export const ring = {
     return from === null ? { from: outer, to: inner, gap: 0 } : { from: inner, to: outer, gap: 0 };
   },
 };
-
-/**
- * Return the point at a share of the way from one point to another.
- * @param {Point} from
- * @param {Point} to
- * @param {number} share
- * @returns {Point}
- */
-function movePoint([x1, y1], [x2, y2], share) {
-  return [x1 + (x2 - x1) * share, y1 + (y2 - y1) * share];
-}

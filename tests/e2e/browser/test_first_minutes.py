@@ -69,7 +69,10 @@ def test_the_page_starts_quietly_and_offers_the_first_lesson(open_page, tmp_path
 
 def test_tab_reaches_the_message_box_while_the_file_grows(open_page, server):
     page = open_as_presenter(open_page, server)
+    expect(page.locator("#fault-list button")).to_be_visible()
     page.locator("#ring .node").last.press("Tab")
+    expect(page.locator("#fault-list button")).to_be_focused()  # of the held timers
+    page.keyboard.press("Tab")
     rounds = page.evaluate("votesync.run.rounds.length")
     page.wait_for_function("(rounds) => votesync.run.rounds.length > rounds + 1", arg=rounds)
     page.keyboard.press("Tab")

@@ -50,6 +50,13 @@ CHECK_FRAMES = r"""() => {
       const stateOf = ({ label }) => (['down', 'frozen'].includes(label) ? label : 'running');
       for (const id of numbers(ids)) require(stateOf(nodes[id]) === state, 'a process');
     });
+    const listed = [...document.querySelectorAll('#fault-list b')].map((title) => title.textContent);
+    forEach(/(?:is split[a-z ]*|fault begins): (.*?)(?= replaces|;|\.(?: |$))/g, (title) => {
+      require(listed.includes(title), 'a fault in the list');
+    });
+    forEach(/fault is healed: (.*?)(?=;|\.(?: |$))/g, (title) => require(!listed.includes(title), 'a healed fault'));
+    const isSplit = listed.some((title) => title.startsWith('partition'));
+    require(isSplit === Boolean(document.querySelector('#ring .side')), 'the sides of a partition');
     forEach(/Node (\d+) proposes/g, (id) => require(nodes[id].isCrowned, 'the proposer'));
     for (const [id, { label, term, isCrowned }] of Object.entries(nodes)) {
       require(!(term < seen.terms[id]), `the term of node ${id} goes back`);

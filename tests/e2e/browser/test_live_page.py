@@ -165,6 +165,18 @@ def test_a_line_across_links_cuts_them(page, cluster):
     expect(page.locator("#ring .link.cut")).to_have_count(0)
 
 
+def test_the_button_beside_a_fault_heals_only_that_one(page, cluster):
+    cluster.fault("delay 0:1 5ms", seconds=3600)
+    cluster.fault("delay 1:2 5ms")
+    expect(page.locator("#fault-list li").first).to_contain_text("min left")
+    page.get_by_role("button", name="Heal delay 5 ms on 1 -> 2").click()
+    expect(page.locator("#fault-list b")).to_have_text(["delay 5 ms on 0 -> 1"])
+    expect_caption(page, "A fault is healed: delay 5 ms on 1 -> 2.")
+    assert [[rule["to"] for rule in row["faults"]] for row in cluster.status()] == [[[1]], [], []]
+    heal(page, cluster)
+    expect(page.locator("#faults")).to_be_hidden()
+
+
 @pytest.mark.long
 def test_a_message_to_the_smaller_side_waits_until_the_cluster_is_healed(page, cluster):
     expect_status(page, cluster)

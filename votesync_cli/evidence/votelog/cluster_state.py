@@ -6,20 +6,18 @@ log no `state`, so a node's log is unknown, and so is its term while another nod
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import product
 from typing import Literal
 
-from node_runtime.net.faults.rules import LOCAL_KINDS
 from node_runtime.protocol.faults import FaultRule
 from votesync_cli.evidence.votelog import events
+from votesync_cli.evidence.votelog.active_faults import ActiveFault, ActiveFaults, FaultHistory, Link
 from votesync_cli.evidence.votelog.events import Event
 from votesync_cli.evidence.votelog.text import PRE_CANDIDATE
 
 ProcessState = Literal["running", "paused", "down", "unknown"]
 Terms = tuple[tuple[int, int], ...]  # (first round, term) for the newest terms of a log
-Link = tuple[int, int]  # from, to
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +71,7 @@ def term_at(terms: Terms, index: int) -> int | None:
 class ClusterState:
     """All nodes. The rounds up to `decided` are known to be decided, and have the `decided_terms`.
 
-    `faults` has each fault rule of a node that is not down, together with that node.
+    `faults` has each fault once, if a node applies it that is neither down nor silent.
     """
 
     nodes: dict[int, NodeState] = field(default_factory=dict)
@@ -81,7 +79,8 @@ class ClusterState:
     learners: tuple[int, ...] = ()
     decided: int = 0
     decided_terms: Terms = ()
-    faults: tuple[tuple[int, FaultRule], ...] = ()
+    faults: tuple[ActiveFault, ...] = ()
+    fault_history: FaultHistory = field(default_factory=FaultHistory)
 
     @property
     def majority(self) -> int:
@@ -97,36 +96,50 @@ class ClusterState:
     @property
     def held_nodes(self) -> list[int]:
         """The nodes whose election timers are held."""
-        return sorted({node for node, rule in self.faults if rule.kind == "hold"})
+        return sorted({node for fault in self.faults if fault.rule.kind == "hold" for node in fault.nodes})
 
     @property
     def link_faults(self) -> dict[Link, list[FaultRule]]:
-        """The rules of each link that has any.
-
-        A node applies a rule only to what it sends, and a cut also to what it receives.
-        """
+        """A rule of each fault of a link, for the links that have any."""
         links: dict[Link, list[FaultRule]] = {}
-        for node, rule in self.faults:
-            outgoing = rule.targets if node in rule.sources and rule.kind not in LOCAL_KINDS else ()
-            incoming = rule.sources if node in rule.targets and rule.kind == "cut" else ()
-            for link in {*product([node], outgoing), *product(incoming, [node])} - {(node, node)}:
-                links.setdefault(link, []).append(rule)
+        for fault in self.faults:
+            for link in fault.links:
+                links.setdefault(link, []).append(fault.rule)
         return links
 
     @property
     def cuts(self) -> set[Link]:
         """The links that lose all messages in at least one direction, each in both directions."""
-        cuts = {link for link, rules in self.link_faults.items() if any(rule.kind == "cut" for rule in rules)}
+        cuts = {link for fault in self.faults if fault.rule.kind == "cut" for link in fault.links}
         return cuts | {(target, source) for source, target in cuts}
+
+    @property
+    def sides(self) -> list[list[int]]:
+        """The groups of members that cannot reach each other; none if the network is whole.
+
+        A partition keeps its sides even if a node has missed it or was added later, and so still connects them.
+        """
+        members = sorted({*self.voters, *self.learners} or self.nodes)
+        down = {number for number, node in self.nodes.items() if node.process == "down"}
+        named_cuts = {link for fault in self.faults if fault.rule.kind == "cut" for link in fault.rule.links}
+        groups = _find_connected_groups(members, self.cuts | {link for link in named_cuts if down.issuperset(link)})
+        partitions = [fault.rule for fault in self.faults if fault.rule.groups and fault.number]
+        if len(groups) == 1 and partitions:
+            groups = [side for group in partitions[-1].groups if (side := [node for node in group if node in members])]
+        return groups if len(groups) > 1 else []
 
     @property
     def has_majority(self) -> bool | None:
         """Whether a running voter can reach a majority of running voters; None if that depends on what is unknown."""
+        return self.has_majority_on(self.voters)
+
+    def has_majority_on(self, side: Sequence[int]) -> bool | None:
+        """Return what `has_majority` is if only these nodes may lead."""
         if not self.voters:
             return None
-        if self._has_majority_among(self.voters_in_state("running")):
+        if self._reaches_majority(side, self.voters_in_state("running")):
             return True
-        if self._has_majority_among(self.voters_in_state("running", "unknown")):
+        if self._reaches_majority(side, self.voters_in_state("running", "unknown")):
             return None
         return False
 
@@ -139,13 +152,26 @@ class ClusterState:
         cuts = self.cuts
         return [other for other in self.voters_in_state("running", "unknown") if (node, other) not in cuts]
 
-    def _has_majority_among(self, nodes: list[int]) -> bool:
+    def _reaches_majority(self, side: Sequence[int], answering: list[int]) -> bool:
         cuts = self.cuts
-        for node in nodes:
-            reachable = [other for other in nodes if (node, other) not in cuts]
+        for node in {*side} & {*answering}:
+            reachable = [other for other in answering if (node, other) not in cuts]
             if len(reachable) >= self.majority:
                 return True
         return False
+
+
+def _find_connected_groups(nodes: Sequence[int], cuts: set[Link]) -> list[list[int]]:
+    """Return the groups of nodes between which no link is left."""
+    remaining = list(nodes)
+    groups = []
+    while remaining:
+        group = [remaining.pop(0)]
+        for node in group:  # the group grows during the loop
+            group += [other for other in remaining if (node, other) not in cuts and (other, node) not in cuts]
+            remaining = [other for other in remaining if other not in group]
+        groups.append(sorted(group))
+    return groups
 
 
 class ClusterTracker:
@@ -157,7 +183,7 @@ class ClusterTracker:
     def __init__(self, nodes: Iterable[int] = ()) -> None:
         self._nodes = {number: NodeState() for number in nodes}
         self._last: dict[int, int] = {}  # the last round of each log; kept apart because it changes with every round
-        self._faults: dict[int, tuple[FaultRule, ...]] = {}
+        self._faults = ActiveFaults()
         self._logged_voters = tuple(self._nodes)  # for nodes that log no `state`
         self._logged_learners: tuple[int, ...] = ()
         self._members_round = 0
@@ -168,13 +194,16 @@ class ClusterTracker:
         """Apply one event. Return False if it changed nothing, or only `decided` or the `last_round` of its node."""
         match event:
             case events.Fault() | events.Heal():
-                self._faults[event.node] = event.active_rules
+                absent = [number for number, node in self._nodes.items() if node.process in ("down", "paused")]
+                self._faults.apply(event, absent)
                 self._nodes.setdefault(event.node, NodeState())
                 if isinstance(event, events.Heal):
                     self._forget_released_timer(event)
                 return True
             case events.RoundEvent():
-                return self._apply_round_event(event)
+                have_faults_changed = self._faults.apply(event)
+                return self._apply_round_event(event) or have_faults_changed
+        self._faults.apply(event)
         self._nodes[event.node] = self._apply_to_node(self._mark_running(event), event)
         self._apply_to_others(event)
         return True
@@ -202,10 +231,14 @@ class ClusterTracker:
         voters, learners = self._find_members(nodes)
         for number in (*voters, *learners):
             nodes.setdefault(number, NodeState())
-        faults: list[tuple[int, FaultRule]] = []
-        for number, active in self._faults.items():
-            faults.extend((number, rule) for rule in active if nodes[number].process != "down")
-        return ClusterState(nodes, voters, learners, self.decided, self._decided_terms, tuple(faults))
+        faults = self._faults.list_faults([number for number, node in nodes.items() if node.process == "down"])
+        silent = {
+            number
+            for number, node in nodes.items()
+            if node.process == "unknown" and self._nodes.get(number, node).term is not None
+        }
+        faults = tuple(fault for fault in faults if not fault.nodes <= silent)
+        return ClusterState(nodes, voters, learners, self.decided, self._decided_terms, faults, self._faults.history)
 
     def _build_node_state(self, number: int, newest_term: int) -> NodeState:
         node = replace(self._nodes[number], last=self._last.get(number))
@@ -265,7 +298,6 @@ class ClusterTracker:
                 votes = replace(members, voted_for=event.voted_for, followers=event.followers)
                 return replace(votes, role=event.role, leader=event.leader, terms=event.terms)
             case events.Start():
-                self._faults.pop(event.node, None)  # it logs the faults that survive a restart again
                 self._last.pop(event.node, None)
                 return NodeState("running", "recovering" if event.recovering else "follower", event.term)
             case events.Dropped() | events.Thinned():

@@ -14,6 +14,7 @@ from node_runtime.protocol.formatting import format_list as format_list
 from node_runtime.protocol.formatting import format_nodes as format_nodes
 
 PRE_CANDIDATE = "pre-candidate"  # the role of a node that only asks for pre-votes; JSON and logs say "candidate"
+_NUMBERS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten", "eleven", "twelve")
 SPARKLINE_BARS = "▁▂▃▄▅▆▇█"
 
 
@@ -30,6 +31,11 @@ def format_time_of_day(ts: float, zone: tzinfo | None = None) -> str:
 def format_count(number: int | None) -> str:
     """Format a number with thousands separators, and None as `-`."""
     return "-" if number is None else f"{number:,}"
+
+
+def spell_number(number: int) -> str:
+    """Return a small number as a word."""
+    return _NUMBERS[number] if number < len(_NUMBERS) else str(number)
 
 
 def describe_role(status: Mapping[str, Any]) -> str:

@@ -8,8 +8,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from votesync_cli.evidence.votelog.cluster_state import ClusterState
+from votesync_cli.evidence.votelog.text import spell_number
 from votesync_cli.lab.demo.steps import Command, Focus, Scenario, Setup, StateCheck, Step, is_healthy
-from votesync_cli.views.timeline.captions import can_decide, spell_number
+from votesync_cli.views.timeline.captions import can_decide
 
 SLOW_LINK_SECONDS = 2  # the two candidates may time out this far apart
 _WRITTEN = r"#1: round \d+"

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from votesync_cli.evidence.votelog.text import spell_number
 from votesync_cli.lab.demo.steps import Command, Focus, Scenario, Setup, Step, is_healthy
-from votesync_cli.views.timeline.captions import can_decide, capitalize, spell_number
+from votesync_cli.views.timeline.captions import can_decide, capitalize
 
 _WRITTEN = r"#1: round \d+"
 _ONCE = r"\A1\Z"

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from votesync_cli.evidence.votelog.cluster_state import ClusterState
-from votesync_cli.views.timeline.captions import spell_number
+from votesync_cli.evidence.votelog.text import spell_number
 
 StateCheck = Callable[[ClusterState], bool]
 StatusCheck = Callable[[Mapping[str, Mapping[str, Any]]], bool]  # gets the status of each node, by id

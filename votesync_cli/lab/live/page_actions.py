@@ -14,7 +14,7 @@ from votesync_cli.cluster.engines.polling import POLL_INTERVAL
 from votesync_cli.errors import CommandFailed
 from votesync_cli.evidence.votelog.text import format_nodes
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.faults import heal_faults, start_fault
+from votesync_cli.operations.faults import heal_faults, heal_one_fault, start_fault
 from votesync_cli.operations.services import apply_action
 
 SLOW_LINKS = ("delay", "all", "300ms")  # covers most of the range of the election timeouts
@@ -48,6 +48,8 @@ def run_action(global_options: GlobalOptions, command: str, arguments: Sequence[
         case "heal", _:
             heal_faults(global_options)
             return "All faults are healed."
+        case "heal-fault", [identity, title]:
+            return " ".join(heal_one_fault(global_options, identity, title).page)
         case "heal-links", _:
             heal_faults(global_options, [kind for kind in KINDS if kind not in LOCAL_KINDS])
             return "All links are healed."

@@ -7,15 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from node_runtime.net.faults.rules import LOCAL_KINDS
-from node_runtime.protocol.faults import FaultRule
 from votesync_cli.evidence.votelog.cluster_state import ClusterState
 from votesync_cli.evidence.votelog.events import Ballot
-from votesync_cli.evidence.votelog.text import format_list, format_nodes
+from votesync_cli.evidence.votelog.text import format_list, format_nodes, spell_number
 from votesync_cli.result import plural
-
-_NUMBERS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten", "eleven", "twelve")
-_MAX_NAMED_LINKS = 3
+from votesync_cli.views.timeline.fault_captions import describe_fault_changes
 
 # The words for each process state, in the singular and in the plural.
 _PROCESS_WORDS = {
@@ -24,11 +20,6 @@ _PROCESS_WORDS = {
     "unknown": ("is silent, and may be down", "are silent, and may be down"),
     "running": ("is running", "are running"),
 }
-
-
-def spell_number(number: int) -> str:
-    """Return a small number as a word."""
-    return _NUMBERS[number] if number < len(_NUMBERS) else str(number)
 
 
 def capitalize(text: str) -> str:
@@ -117,8 +108,7 @@ def _may_have_unknown_leader(state: ClusterState) -> bool:
 
 def describe_change(before: ClusterState, after: ClusterState) -> list[str]:
     """Return one sentence on the processes and the faults that differ between two states, if any do."""
-    describers = (_describe_processes, _describe_links, _describe_node_faults, _describe_timers)
-    clauses = [clause for describe in describers for clause in describe(before, after)]
+    clauses = [*_describe_processes(before, after), *describe_fault_changes(before, after), *_describe_timers(before, after)]
     return [f"{capitalize('; '.join(clauses))}."] if clauses else []
 
 
@@ -133,6 +123,12 @@ def _process_in(state: ClusterState, number: int) -> str:
 
 def _describe_processes(before: ClusterState, after: ClusterState) -> Iterator[str]:
     changed = changed_processes(before, after)
+    members = {*after.voters, *after.learners} or {*after.nodes}
+    # The other nodes drop their links to a node that was removed, and then it is stopped. Neither is a failure.
+    gone = [number for number in changed if number not in members and after.nodes[number].process in ("down", "unknown")]
+    if removed := [number for number in gone if _process_in(before, number) == "running"]:
+        yield f"{format_nodes(removed)} {'is' if len(removed) == 1 else 'are'} removed from the cluster"
+    changed = [number for number in changed if number not in gone]
     for process, (singular, plural_form) in _PROCESS_WORDS.items():
         nodes = [number for number in changed if after.nodes[number].process == process]
         if len(nodes) > 1:
@@ -141,79 +137,6 @@ def _describe_processes(before: ClusterState, after: ClusterState) -> Iterator[s
             yield f"the leader, node {nodes[0]}, {singular}"
         elif nodes:
             yield f"node {nodes[0]} {singular}"
-
-
-def _describe_links(before: ClusterState, after: ClusterState) -> Iterator[str]:
-    old = describe_link_faults(before)
-    new = describe_link_faults(after)
-    added = {link: text for link, text in new.items() if old.get(link) != text}
-    for text in dict.fromkeys(added.values()):
-        links = [link for link in added if added[link] == text]
-        groups = _find_groups(after) if text == "cut" else []
-        if len(groups) > 1:
-            yield f"the network is split: {' | '.join(map(format_nodes, groups))}"
-        elif text == "cut":
-            yield f"{_name_links(links)} {'is' if len(links) == 1 else 'are'} cut"
-        else:
-            yield f"{_name_links(links)} {'has' if len(links) == 1 else 'have'} a fault: {text}"
-    # A node that is down has no faults, but it has them again after its start.
-    healed = [link for link in old if link not in new and all(_process_in(after, node) != "down" for node in link)]
-    if healed and not new:
-        yield "the network is healed"
-    elif healed:
-        yield f"{_name_links(healed)} {'is' if len(healed) == 1 else 'are'} healed"
-
-
-def describe_link_faults(state: ClusterState) -> dict[tuple[int, int], str]:
-    """Return a few words on the faults of each link, in both directions. A cut hides the others. The lower node comes first."""
-    links: dict[tuple[int, int], dict[object, str]] = {}
-    for (a, b), rules in state.link_faults.items():
-        links.setdefault((min(a, b), max(a, b)), {}).update({rule.injection: _describe_rule(rule) for rule in rules})
-    return {
-        link: "cut" if "cut" in texts.values() else " and ".join(sorted(texts.values()))
-        for link, texts in sorted(links.items())
-    }
-
-
-def _describe_rule(rule: FaultRule) -> str:
-    return f"{rule.kind} {rule.amount_text}".rstrip()
-
-
-def _name_links(links: list[tuple[int, int]]) -> str:
-    if len(links) > _MAX_NAMED_LINKS:
-        return f"{spell_number(len(links))} links"
-    names = ", ".join(f"{a}–{b}" for a, b in links)
-    return f"the link {names}" if len(links) == 1 else f"the links {names}"
-
-
-def _find_groups(state: ClusterState) -> list[list[int]]:
-    """Return the groups of members between which no link is left."""
-    cuts = state.cuts
-    remaining = sorted({*state.voters, *state.learners})
-    groups = []
-    while remaining:
-        group = [remaining.pop(0)]
-        for node in group:  # the group grows during the loop
-            group += [other for other in remaining if (node, other) not in cuts]
-            remaining = [other for other in remaining if other not in group]
-        groups.append(sorted(group))
-    return groups
-
-
-def _describe_node_faults(before: ClusterState, after: ClusterState) -> Iterator[str]:
-    old = list_node_faults(before)
-    new = list_node_faults(after)
-    for text, nodes in _group_by_text(fault for fault in new if fault not in old).items():
-        yield f"{format_nodes(nodes)} {'has' if len(nodes) == 1 else 'have'} a fault: {text}"
-    healed = (fault for fault in old if fault not in new and _process_in(after, fault[0]) != "down")
-    for text, nodes in _group_by_text(healed).items():
-        yield f"the fault of {format_nodes(nodes)} is healed: {text}"
-
-
-def list_node_faults(state: ClusterState) -> list[tuple[int, str]]:
-    """Return (node, description) for each fault of a node's own clock or disk."""
-    kinds = LOCAL_KINDS - {"hold"}
-    return [(node, _describe_rule(rule).replace("skew", "clock")) for node, rule in state.faults if rule.kind in kinds]
 
 
 def _describe_timers(before: ClusterState, after: ClusterState) -> Iterator[str]:
@@ -232,11 +155,12 @@ def _name_timers(nodes: list[int], state: ClusterState) -> str:
     return f"the election timers of {format_nodes(nodes)} are"
 
 
-def _group_by_text(faults: Iterable[tuple[int, str]]) -> dict[str, list[int]]:
-    groups: dict[str, list[int]] = {}
-    for node, text in sorted(faults):
-        groups.setdefault(text, []).append(node)
-    return groups
+def describe_no_majority(reporters: Iterable[int], state: ClusterState) -> str:
+    """Return one sentence on all nodes that cannot reach a majority, when the first of them have rejected messages."""
+    cut_off = [node for node in state.voters_in_state("running") if state.has_majority_on([node]) is False]
+    nodes = sorted({*reporters, *cut_off})
+    has = "has" if len(nodes) == 1 else "have"
+    return f"{capitalize(format_nodes(nodes))} {has} no majority, so the messages that wait there are rejected."
 
 
 def describe_stuck(first: Ballot, last_round: int, state: ClusterState) -> list[str]:

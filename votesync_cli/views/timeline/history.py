@@ -20,6 +20,7 @@ from votesync_cli.evidence.votelog.events import Event
 from votesync_cli.evidence.votelog.text import PRE_CANDIDATE
 from votesync_cli.views.timeline import captions
 from votesync_cli.views.timeline.election_messages import ElectionMessage
+from votesync_cli.views.timeline.fault_captions import describe_links, describe_own_faults, describe_sides, list_faults
 from votesync_cli.views.timeline.state_moments import Moment, MomentFinder
 
 DECIDED = -1  # in place of a node, in a point of progress: the last round that is known to be decided
@@ -253,16 +254,18 @@ def describe_frame(state: ClusterState, moment: Moment | None = None, origin: in
     The page shows either the `caption`, or the `headline`, which is its first sentence, followed by the `outlook`.
     """
     sentences = moment.describe(state).sentences if moment else []
-    node_faults = captions.list_node_faults(state)
-    faults = {number: ", ".join(text for node, text in node_faults if node == number) for number, _ in node_faults}
     return {
-        "nodes": {number: _describe_node(node, faults.get(number, ""), origin) for number, node in state.nodes.items()},
+        "nodes": {
+            number: _describe_node(node, describe_own_faults(number, state), origin) for number, node in state.nodes.items()
+        },
         "members": _list_shown_nodes(state),
         "voters": state.voters,
         "leaders": state.leaders,
         "held": state.held_nodes,
         "decidedTerms": state.decided_terms,
-        "links": {f"{a}-{b}": text for (a, b), text in captions.describe_link_faults(state).items()},
+        "links": describe_links(state),
+        "faults": list_faults(state, origin),
+        "sides": describe_sides(state),
         "heartbeats": _list_heartbeat_routes(state),
         "hasMajority": state.has_majority,
         "canDecide": captions.can_decide(state),

@@ -4,11 +4,12 @@ The rules:
 
 1. Each change that a viewer should see has a topic. `TOPICS` lists them, with what causes a change and how it is described.
 2. A change continues the newest moment if that has the same topic and subject, and ended at most `SAME_MOMENT_US` ago or
-   sent a message that arrives now. So the cuts of a partition are one moment, and so are the votes of an election, even over
-   slow links. Any other change begins a moment.
+   sent a message that arrives now. So nodes that are killed together are one moment, and so are the votes of an election, even
+   over slow links. Any other change begins a moment.
 3. Only the newest moment is ever continued, so moments never overlap.
 4. If a node changes several things in one step, the first topic in `TOPICS` counts, and the others are added to its caption.
 5. Each state gets a caption of its own, which describes the newest moment in that state. So it cannot contradict the state.
+6. A note that another node has already made begins no moment, until a process, a fault or the leader has changed.
 
 Times are on the axis of the events.
 """
@@ -22,9 +23,11 @@ from typing import NamedTuple
 from votesync_cli.evidence.votelog import events
 from votesync_cli.evidence.votelog.cluster_state import ClusterState, NodeState, term_at
 from votesync_cli.evidence.votelog.events import ClusterEvent, Event
-from votesync_cli.evidence.votelog.wording import merge_reports
+from votesync_cli.evidence.votelog.text import format_nodes
+from votesync_cli.evidence.votelog.wording import EventLine, merge_reports
 from votesync_cli.views.timeline import captions, election_captions
 from votesync_cli.views.timeline.election_messages import ElectionEvent, ElectionMessage, ElectionMessages
+from votesync_cli.views.timeline.fault_captions import find_begun_faults
 
 SAME_MOMENT_US = 700_000
 _COMPARED_ROUNDS = 256  # more than a leader can have undecided
@@ -125,10 +128,28 @@ def _describe_stuck(moment: Moment, state: ClusterState) -> Description:
     return Description("stuck", [first.node], captions.describe_stuck(first, ballots[-1].round, state), first.term)
 
 
-def _describe_note(moment: Moment, _: ClusterState) -> Description:
+def _describe_note(moment: Moment, state: ClusterState) -> Description:
     logged = [change.event for change in moment.changes if isinstance(change.event, ClusterEvent)]
-    sentences = [f"{captions.capitalize(line.text)}." for line in merge_reports(logged)]
-    return Description("note", sorted({event.node for event in logged}), sentences, logged[0].term)
+    nodes = sorted({event.node for event in logged})
+    if isinstance(logged[0], events.NoQuorum):
+        return Description("note", nodes, [captions.describe_no_majority(nodes, state)], logged[0].term)
+    lines: dict[str, list[EventLine]] = {}
+    for line in merge_reports(logged):
+        lines.setdefault(_find_statement(line.event), []).append(line)
+    return Description("note", nodes, [f"{captions.capitalize(_join_lines(same))}." for same in lines.values()], logged[0].term)
+
+
+def _find_statement(event: ClusterEvent) -> str:
+    """Return what an event says, in the same words for all nodes."""
+    return event.kind if isinstance(event, events.NoQuorum) else event.fill(event.phrase)
+
+
+def _join_lines(lines: Sequence[EventLine]) -> str:
+    """Return one sentence for lines that differ only in their node."""
+    nodes = sorted({node for line in lines for node in line.nodes})
+    if nodes == sorted(lines[0].nodes):
+        return lines[0].text
+    return f"{format_nodes(nodes)} report the same: {_find_statement(lines[0].event)}"
 
 
 TOPICS: dict[str, Callable[[Moment, ClusterState], Description]] = {
@@ -153,6 +174,7 @@ class MomentFinder:
         self._election_messages = ElectionMessages()
         self._last_stuck: events.Ballot | None = None
         self._behind: set[int] = set()  # nodes that missed rounds and are reachable again
+        self._noted: dict[str, tuple[str, int]] = {}  # by the kind of event: the last statement, and who made it first
 
     def add_event(self, event: Event, state: ClusterState) -> None:
         """Add an event of the current step. `state` is that before the step."""
@@ -163,7 +185,7 @@ class MomentFinder:
         elif isinstance(event, ElectionEvent):
             self._add_election_event(event, state)
         elif isinstance(event, ClusterEvent) and not isinstance(event, _NO_NOTE) and not event.is_routine:
-            self.changes.append(Change("note", event.kind, event))
+            self._add_note(event)
 
     def add_progress(self, node: int, last: int, decided: int) -> None:
         """Add the last round of a node's log in the current step."""
@@ -177,6 +199,8 @@ class MomentFinder:
         self.changes = []
         if any(change.topic == "recovery" for change in changes):
             self._behind.update(_find_behind(before))
+        if any(change.topic in ("failure", "recovery") or isinstance(change.event, events.Leader) for change in changes):
+            self._noted.clear()
         moment = None
         for topic in TOPICS:
             of_topic = [change for change in changes if change.topic == topic]
@@ -191,6 +215,15 @@ class MomentFinder:
             elif major:
                 moment = self.newest = Moment(t, t, before, major)
         return moment
+
+    def _add_note(self, event: ClusterEvent) -> None:
+        statement = _find_statement(event)
+        last_statement, first_node = self._noted.get(event.kind, ("", event.node))
+        # A node reports that it has no majority for each batch of messages, but anything else only when it happens again.
+        is_told = statement == last_statement and (event.node != first_node or isinstance(event, events.NoQuorum))
+        if not is_told:
+            self._noted[event.kind] = (statement, event.node)
+        self.changes.append(Change("note", event.kind, event, is_minor=is_told))
 
     def _add_election_event(self, event: ElectionEvent, state: ClusterState) -> None:
         if getattr(event, "skipped", 0):
@@ -235,10 +268,10 @@ def _compare_states(before: ClusterState, after: ClusterState) -> Iterator[Chang
     """Yield the changes of processes, faults and logs that no single event tells."""
     changed = captions.changed_processes(before, after)
     if changed or before.faults != after.faults:
-        is_failure = not set(after.faults) <= set(before.faults)
+        is_failure = bool(find_begun_faults(before, after))
         if changed:
             is_failure = any(after.nodes[node].process != "running" for node in changed)
-        is_known = not captions.describe_change(before, after)  # the other end of the link has reported it already
+        is_known = not captions.describe_change(before, after)  # another node has reported it already
         yield Change("failure" if is_failure else "recovery", is_minor=is_known)
     for number, node in after.nodes.items():
         if dropped := _find_dropped(before.nodes.get(number), node):

@@ -5,6 +5,7 @@ import pytest
 from tests.support.memory_engine import MemoryEngine
 from tests.support.projects import generated
 from votesync_cli.chaos import inject
+from votesync_cli.chaos.fault_parser import parse_fault
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed
 
@@ -52,6 +53,22 @@ def test_healing_some_kinds_leaves_the_others(lab, project):
     assert inject.heal_nodes(lab, project, []).page == ("Healed all faults.",)
     assert inject.active_faults(lab, project).page == ["No active faults."]
     assert inject.heal_nodes(lab, project, []).changed is False
+
+
+def test_healing_one_fault_leaves_an_equal_one(lab, project):
+    for _ in range(2):
+        fault(lab, project, "delay", "1", "80ms")
+    first, second = dict.fromkeys(row["injection"]["id"] for row in inject.active_faults(lab, project).rows)
+    done = inject.heal_one_fault(lab, project, first, "delay 80 ms on every link of 1")
+    assert done.page == ("Healed delay 80 ms on every link of 1.",)
+    assert {row["injection"]["id"] for row in inject.active_faults(lab, project).rows} == {second}
+
+
+def test_a_fault_of_nodes_that_know_no_ids_is_healed_by_its_title(lab, project):
+    for words in ("delay 1 80ms", "delay 2 80ms"):
+        inject.send_to_all_nodes(lab, project, parse_fault(words.split(), range(5), None).requests)
+    inject.heal_one_fault(lab, project, "unnamed-0", "delay 80 ms on every link of 1")
+    assert [row[0] for row in inject.active_faults(lab, project).page[0].rows] == ["delay 80 ms on every link of 2"]
 
 
 def test_without_fault_injection_no_node_is_contacted(tmp_path, lab):

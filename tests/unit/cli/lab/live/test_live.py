@@ -52,7 +52,7 @@ def test_elections_faults_and_lost_nodes_are_moments_in_words():
     assert all(one.end < next_one.start for one, next_one in pairwise(moments))
 
 
-def test_a_fault_that_several_nodes_heal_is_over_at_the_end_of_that_moment():
+def test_a_fault_that_several_nodes_heal_is_over_when_the_first_has_healed_it():
     maker = FakeCluster(3)
     for event, more in (
         ("fault", {"fault": "cut", "detail": {"kind": "cut", "from": [0], "to": [1]}}),
@@ -65,7 +65,7 @@ def test_a_fault_that_several_nodes_heal_is_over_at_the_end_of_that_moment():
     moments = page_data(maker)["states"]["moments"]
     (healed_at,) = [moment.end for moment in moments if moment.kind == "heal"]
     assert [band.links for band in picture.bands] == [((0, 1),), ((0, 1),)]
-    assert healed_at == max(band.end for band in picture.bands)
+    assert healed_at == min(band.end for band in picture.bands)
 
 
 def test_a_row_has_every_message_and_permission_of_its_round():

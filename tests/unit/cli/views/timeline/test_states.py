@@ -85,7 +85,7 @@ def test_simultaneous_failures_are_one_sentence_so_that_the_outlook_fits_beside_
     script = Script(3)
     script.log(1, "fault", fault="delay", detail={"kind": "delay", "from": [1], "to": [2], "amount": 300})
     script.kill(0)
-    assert script.captions == ["The leader, node 0, is down; the link 1–2 has a fault: delay 300 ms."]
+    assert script.captions == ["The leader, node 0, is down; a fault begins: delay 300 ms on 1 -> 2."]
 
 
 def test_a_node_that_others_have_lost_is_not_called_down():
@@ -111,19 +111,57 @@ def test_a_split_brain_is_told_from_the_cut_to_the_overwritten_round():
     for node in (0, 1):
         script.report(node, 2, 2, 4, [[1, 1], [4, 2]], decided=4)
     split, stuck, healed, overwritten = script.captions
-    assert split == "The network is split: nodes 0 and 1 | nodes 2, 3 and 4."
+    assert split == "The network is split: partition 0,1 / 2,3,4."
     assert stuck.startswith("Node 0 proposes round 4, but reaches only two of five nodes.")
     assert [arrow.sender for arrow in script.rows.moments[2].arrows] == [0, 1], "the ballot, and the only vote"
-    assert healed == "The network is healed."
+    assert healed == "A fault is healed: partition 0,1 / 2,3,4."
     assert overwritten.startswith("The leader overwrites the undecided round 4 of nodes 0 and 1.")
 
 
-def test_a_link_works_again_as_soon_as_both_of_its_ends_are_healed():
+def test_a_fault_ends_with_the_first_heal_but_remains_at_a_node_that_has_missed_that_command():
     script = Script(3)
     script.split(0)
-    for node in (0, 0, 1, 1):
+    script.now += SECOND
+    script.log(0, "heal", fault="cut")
+    assert (script.frame["faults"], script.frame["links"], script.frame["sides"]) == ([], {}, [])
+    for node in (0, 1, 1):
         script.log(node, "heal", fault="cut")
-    assert script.frame["links"] == {"0-2": "cut"}
+    script.now += 10 * SECOND
+    script.report(2, 1, 0, 3, [[1, 1]])
+    assert list(script.frame["links"]) == ["0-2"]
+    assert script.captions[1:] == ["A fault is healed: partition 0 / 1,2.", "Node 2 still has a fault: partition 0 / 1,2."]
+
+
+def test_a_node_that_has_missed_a_fault_does_not_apply_it():
+    script = Script(3)
+    for node in (0, 1):
+        script.log(node, "fault", fault="delay", detail={"kind": "delay", "from": [0, 1, 2], "to": [0, 1, 2], "amount": 50})
+    assert (2, 0) in script.history.current_state().link_faults
+    script.now += 10 * SECOND
+    script.report(2, 1, 0, 3, [[1, 1]])
+    assert sorted(script.history.current_state().link_faults) == [(0, 1), (0, 2), (1, 0), (1, 2)]
+    assert script.captions == ["A fault begins: delay 50 ms on every link."]
+
+
+def test_nodes_that_reject_messages_one_after_the_other_get_one_caption_for_each_partition():
+    script = Script()
+    for _ in range(2):
+        script.split(0, 1)
+        for node in (0, 1, 0):
+            script.now += 2 * SECOND
+            script.log(node, "no_quorum", waiting=node + 1)
+        script.heal()
+        script.now += 2 * SECOND
+    assert script.captions[1::3] == ["Nodes 0 and 1 have no majority, so the messages that wait there are rejected."] * 2
+    assert len(script.rows.moments) == 7
+
+
+def test_nodes_that_report_the_same_error_get_one_caption():
+    script = Script()
+    for node, pause in ((0, 0), (1, 0), (2, 2 * SECOND)):
+        script.now += pause
+        script.log(node, "file_error", error="no space", retry_us=1)
+    assert script.captions == ["Nodes 0 and 1 report the same: cannot use the shared file: no space."]
 
 
 def test_an_election_timer_runs_from_the_last_heartbeat():
@@ -188,12 +226,13 @@ def test_captions_tell_of_held_timers_and_of_a_pre_vote_that_does_not_raise_the_
     script.kill(0)
     assert script.frame["outlook"] == "Nobody leads, and the election timers are held."
     script.now += SECOND
-    script.log(2, "heal", fault="hold")
+    for node in (1, 2):
+        script.log(node, "heal", fault="hold")
     assert script.captions == [
         "The election timers are held.",
         "Nodes 0 and 2 refuse node 1: “node 0 still leads”. A term rises only with two PreVotes, a node's own included.",
         "The leader, node 0, is down.",
-        "The election timer of node 2 is running again.",
+        "The election timers are running again.",
     ]
 
 
