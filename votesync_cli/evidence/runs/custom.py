@@ -55,7 +55,7 @@ def read_custom_run(evidence: RunEvidence, index: VoteLogIndex) -> Recording | N
     sections = sorted(
         chain.from_iterable(read_sections(node, output.lines, shift=-clock_origin_us) for node, output in outputs.items())
     )
-    actions = evidence.manual_actions(recording.clocks)
+    actions = evidence.manual_actions(recording.clocks, clock_origin_us)
     times = [event.t for event in recording.events]
     times += [action.time_on_axis(clock_origin_us) for action in actions]
     times += [line.t for line in printed]

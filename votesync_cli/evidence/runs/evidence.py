@@ -36,7 +36,13 @@ from votesync_cli.evidence.runs.sharing import unshare_files
 from votesync_cli.evidence.runs.verdicts import RunVerdict, hash_checked_bytes, read_verdict, write_verdict
 from votesync_cli.evidence.votelog.clocks import Clocks
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
-from votesync_cli.evidence.votelog.recording import ManualAction, find_downtimes, find_stops, parse_manual_actions
+from votesync_cli.evidence.votelog.recording import (
+    ManualAction,
+    find_downtimes,
+    find_stops,
+    parse_chaos_actions,
+    parse_manual_actions,
+)
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
 from votesync_cli.result import shorten_path
@@ -278,7 +284,7 @@ class RunEvidence:
         index = VoteLogIndex(chain(earlier_lines, self._vote_lines(since)))
         outline = index.read_outline()
         if outline.events and not self.overrides.votes:  # other logs may be those of another run
-            actions = self._read_actions(parts, outline.clocks)
+            actions = self._read_actions(parts, outline.clocks, outline.base)
             index.paused = find_downtimes(actions, outline.base, outline.events[-1].t)
             index.stops = find_stops(actions, outline.base)
         return index
@@ -313,14 +319,29 @@ class RunEvidence:
         """Yield the lines of the file, if there is one."""
         return read_file_lines(self.file) if self.file.is_file() else iter(())
 
-    def manual_actions(self, clocks: Clocks) -> list[ManualAction]:
-        """Return the commands that were run on the nodes since their logs began, such as `kill` and `pause`."""
-        return self._read_actions(self.list_continued_parts(), clocks)
+    def manual_actions(self, clocks: Clocks, base: int | None = None) -> list[ManualAction]:
+        """Return the commands that were run on the nodes since their logs began, such as `kill` and `pause`.
 
-    def _read_actions(self, parts: Sequence[EarlierPart], clocks: Clocks) -> list[ManualAction]:
-        directories = [*(part.run.path for part in reversed(parts)), self.run.path if self.run else self.directory]
-        files = [file for directory in filter(None, directories) for file in files_in(directory / store.MANUAL_ACTIONS)]
-        return parse_manual_actions(read_file_lines(*files), clocks)
+        With `base`, the start of the time axis, those of `chaos` are included.
+        """
+        return self._read_actions(self.list_continued_parts(), clocks, base)
+
+    def _read_actions(self, parts: Sequence[EarlierPart], clocks: Clocks, base: int | None) -> list[ManualAction]:
+        runs = [*(part.run for part in reversed(parts)), *filter(None, [self.run])]
+        directories = [run.path for run in runs] or filter(None, [self.directory])
+        files = [file for directory in directories for file in files_in(directory / store.MANUAL_ACTIONS)]
+        actions = parse_manual_actions(read_file_lines(*files), clocks)
+        if base is None:
+            return actions
+        for run in runs:
+            # While a run is open, its records of chaos are still in the project.
+            chaos = (run.path.parent.parent if self.is_live and run is self.run else run.path) / store.CHAOS
+            for name in run.chaos:
+                schedule, deeds = (
+                    read_file_lines(*files_in(chaos / name / file)) for file in ("schedule.jsonl", "deeds.jsonl")
+                )
+                actions += parse_chaos_actions(schedule, deeds, base)
+        return sorted(actions, key=lambda action: action.time_on_axis(base))
 
     def saved_verdict(self) -> list[dict[str, Any]]:
         """Return the verdict in the form of `verify --json`. While the file may still change, return only a failure."""

@@ -6,15 +6,16 @@ logged on another machine or after a reboot is shifted by the difference of the 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from copy import copy
 from dataclasses import dataclass, field
+from math import isfinite
 from operator import attrgetter
 from typing import Any, NamedTuple
 
 from node_runtime.protocol.config import HISTORY_VERSION
 from node_runtime.protocol.fault_tracker import FaultNews
-from votesync_cli.cluster.project.spec import parse_node_service_name
+from votesync_cli.cluster.project.spec import node_service_name, parse_node_service_name
 from votesync_cli.errors import check_format
 from votesync_cli.evidence.votelog.clocks import Clocks, measure_zero
 from votesync_cli.evidence.votelog.custom_run import CustomRun
@@ -247,6 +248,7 @@ class ManualAction(NamedTuple):
     ts: float
     command: str
     target: str
+    is_by_chaos: bool = False
 
     @property
     def node(self) -> int | None:
@@ -271,6 +273,20 @@ def parse_manual_actions(lines: Iterable[bytes], clocks: Clocks | None = None) -
                 zero = clocks.find_zero(row.get("boot"), measure_zero(ts, t))
                 actions.append(ManualAction(t, (zero + t) / 1e6, command, target))
     return actions
+
+
+def parse_chaos_actions(schedule: Iterable[bytes], deeds: Iterable[bytes], base: int) -> Iterator[ManualAction]:
+    """Yield what `chaos` did to the processes of nodes, from two files of its record. These have only wall-clock times."""
+    kinds = {str(row.get("number")): row.get("kind") for row in parse_json_lines(schedule)}
+    for deed in parse_json_lines(deeds):
+        kind = kinds.get(str(deed.get("step")))
+        nodes = deed.get("nodes")
+        if kind not in ("kill", "stop", "pause") or deed.get("skipped") or not isinstance(nodes, list):
+            continue
+        for command, ts in (kind, deed.get("begun")), ("unpause" if kind == "pause" else "start", deed.get("ended")):
+            if isinstance(ts, float) and isfinite(ts):
+                services = (node_service_name(node) for node in nodes if isinstance(node, int))
+                yield from (ManualAction(round(ts * 1e6) - base, ts, command, name, is_by_chaos=True) for name in services)
 
 
 def find_stops(actions: Iterable[ManualAction], base: int | None) -> list[ManualStop]:

@@ -31,7 +31,7 @@ def manual_action_rows(actions: Iterable[ManualAction], base: int | None) -> Ite
             action.time_on_axis(base),
             action.command,
             "bad" if action.command in DISRUPTIVE_COMMANDS else "good",
-            f"{what}, manually",
+            f"{what}, {'by chaos' if action.is_by_chaos else 'manually'}",
         )
 
 

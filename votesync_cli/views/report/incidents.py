@@ -13,7 +13,7 @@ from votesync_cli.evidence.votelog.fault_intervals import FaultPeriod
 from votesync_cli.evidence.votelog.text import format_nodes
 from votesync_cli.views.report.vote_stats import CONNECTION_LOST, LeadershipPeriod
 
-SAME_COMMAND_US = 1_000_000  # nodes that go down and come back within this time of each other are one incident
+SAME_COMMAND_US = 1_500_000  # nodes that go down and come back within this time of each other are one incident
 NOTICE_DELAY_US = 2_000_000  # the time within which nodes notice that a fault has begun or ended
 _LINK_KINDS = frozenset({"cut", "partition", "drop", "rate", "delay"})  # these can keep heartbeats from arriving in time
 _HARMLESS_MS = Tunables().election_min_ms / 2  # a shorter delay fits twice into the default election timeout
@@ -28,7 +28,7 @@ class FaultSpan(NamedTuple):
     nodes: tuple[int, ...]
     sides: tuple[tuple[int, ...], ...]  # of a partition
     title: str
-    ending: str  # as in `FaultPeriod`; for nodes `started`, `resumed`, `added` or `open`
+    ending: str  # as in `FaultPeriod`; for nodes `started`, `resumed`, `added`, `open`, or what they were next
 
     @property
     def is_about_nodes(self) -> bool:
@@ -50,7 +50,7 @@ class Incident(NamedTuple):
         return fault is not None and fault.kind == "delay" and fault.amount + fault.jitter < _HARMLESS_MS
 
 
-def list_incidents(periods: Iterable[FaultPeriod], downtimes: Iterable[Downtime]) -> list[Incident]:
+def list_incidents(periods: Iterable[FaultPeriod], downtimes: Sequence[Downtime]) -> list[Incident]:
     """Return an incident for each fault, and for each group of nodes that went down together, in the order of time."""
     incidents = []
     for period in periods:
@@ -64,7 +64,7 @@ def list_incidents(periods: Iterable[FaultPeriod], downtimes: Iterable[Downtime]
             group.append(downtime)
         else:
             groups.append([downtime])
-    incidents += [Incident(_span_downtimes(group), None, tuple(group)) for group in groups]
+    incidents += [Incident(_span_downtimes(group, downtimes), None, tuple(group)) for group in groups]
     return sorted(incidents, key=attrgetter("span"))
 
 
@@ -73,11 +73,14 @@ def _is_same_command(first: Downtime, other: Downtime) -> bool:
     return is_simultaneous and first.node != other.node and (first.verb, first.is_open) == (other.verb, other.is_open)
 
 
-def _span_downtimes(downtimes: Sequence[Downtime]) -> FaultSpan:
+def _span_downtimes(downtimes: Sequence[Downtime], all_downtimes: Sequence[Downtime]) -> FaultSpan:
     first = downtimes[0]
     nodes = tuple(sorted(downtime.node for downtime in downtimes))
     kind = "removed" if first.command == "remove" else first.kind
     ending = {"paused": "resumed", "removed": "added"}.get(kind, "started")
+    for later in all_downtimes:
+        if later.node == first.node and later is not first and first.start < later.start <= first.end:
+            ending = later.verb
     end = max(downtime.end for downtime in downtimes)
     title = f"{format_nodes(nodes)} {first.verb}"
     return FaultSpan(first.start, end, kind, nodes, (), title, "open" if first.is_open else ending)

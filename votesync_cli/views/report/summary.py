@@ -17,6 +17,7 @@ from votesync_cli.views.report.vote_stats import LeadershipPeriod, VoteStats
 
 MAX_OUTAGES = 3  # shorter ones are only counted
 MAX_SENTENCES = 5  # about outages, other incidents and elections together; beyond that, only outages are told
+COMMAND_DELAY_US = 200_000
 MAX_NAMED = 3  # incidents in one sentence
 
 
@@ -83,6 +84,9 @@ def describe_outage(outage: Outage, origin: int) -> OutageRow:
 def _describe_causes(outage: Outage, origin: int) -> Iterator[str]:
     """Yield what deposed the leader and what took the majority away. If neither is known, yield what was active."""
     first_causes = outage.losses[0].causes if outage.losses else ()
+    earlier = _list_titles(incident for incident in outage.active if incident.span.start <= outage.start)
+    if earlier and outage.causes and all(cause.span.start > outage.start + COMMAND_DELAY_US for cause in outage.causes):
+        yield f"active at first: {_join(earlier, '; ')}"
     if outage.deposed and outage.deposed_by and outage.deposed_by not in first_causes:
         leader = outage.deposed.node
         subject = "" if outage.deposed_by.downtimes and outage.deposed_by.span.nodes == (leader,) else f" node {leader}"
@@ -93,10 +97,14 @@ def _describe_causes(outage: Outage, origin: int) -> Iterator[str]:
         return
     if outage.deposed:
         yield f"node {outage.deposed.node} lost the lead ({outage.deposed.why})"
-    if active := [incident.span.title for incident in outage.active if incident.span.kind != "removed"]:
+    if active := _list_titles(outage.active):
         yield f"active meanwhile: {_join(active, '; ')}"
     else:
         yield "no fault was active, and no node was down"
+
+
+def _list_titles(incidents: Iterable[Incident]) -> list[str]:
+    return [incident.span.title for incident in incidents if incident.span.kind != "removed"]
 
 
 def _describe_recovery(outage: Outage, origin: int) -> str:
@@ -105,13 +113,19 @@ def _describe_recovery(outage: Outage, origin: int) -> str:
     if outage.losses:
         ended = list(outage.losses[-1].remedies)
     else:
-        ended = [each for each in outage.causes or outage.active if each.span.end <= outage.end and each.span.ending != "open"]
+        ended = [incident for incident in outage.causes or outage.active if _has_ended_by(incident, outage.end)]
     steps = [(incident.span.end, _describe_end(incident, origin)) for incident in ended]
     if leader := outage.elected:
         steps.append((leader.start, f"node {leader.node} was elected at {format_seconds(leader.start - origin)}"))
     if not steps:
         return f"it ended at {format_seconds(outage.end - origin)}"
     return f"it ended after {_join(text for _, text in sorted(steps)[-MAX_NAMED:])}"
+
+
+def _has_ended_by(incident: Incident, t: int) -> bool:
+    """Return whether an incident was over at a time. The command that ends a downtime is recorded after its effect."""
+    delay = COMMAND_DELAY_US if incident.downtimes else 0
+    return incident.span.ending != "open" and incident.span.end <= t + delay
 
 
 # --- incidents and elections ---
@@ -174,7 +188,9 @@ def _describe_end(incident: Incident, origin: int) -> str:
     span = incident.span
     when = format_seconds(span.end - origin)
     if incident.period is None:
-        return f"{format_nodes(span.nodes)} {'ran' if span.kind == 'paused' else 'started'} again at {when}"
+        was = "was" if len(span.nodes) == 1 else "were"
+        verbs = {"resumed": "ran again", "started": "started again", "added": "started again"}
+        return f"{format_nodes(span.nodes)} {verbs.get(span.ending, f'{was} {span.ending}')} at {when}"
     verb = {"healed": "was healed", "expired": "expired"}.get(span.ending, "ended")
     if incident.period.replaced_by is not None:
         verb = f"was replaced by {incident.period.replaced_by.title}"

@@ -153,7 +153,7 @@ def _fault_facts(model: RunReport) -> Iterator[Fact]:
     paused = faults["paused"]
     yield Fact("faults", f"{faults.total():,}", ", ".join(f"{count} {kind}" for kind, count in faults.items()))
     yield Fact("times down", f"{down:,}", "a node was killed or stopped, or crashed")
-    yield Fact("times paused", f"{paused:,}" if paused else "", "a node was paused manually")
+    yield Fact("times paused", f"{paused:,}" if paused else "", "a node was frozen")
     yield Fact("times removed", f"{removed:,}" if removed else "", "a node left the cluster")
     without_progress = sum(outage.end - outage.start for outage in model.outages)
     yield Fact("no progress", format_duration(without_progress) if model.outages else "", plural(len(model.outages), "time"))

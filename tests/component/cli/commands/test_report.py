@@ -3,14 +3,16 @@
 import json
 import re
 import shutil
+from datetime import UTC, datetime
 from html.parser import HTMLParser
 from pathlib import Path
 
 import pytest
 
 from tests.support import cli
-from tests.support.run_builders import FakeCluster, disordered_sample_run, sample_run
+from tests.support.run_builders import EPOCH, FakeCluster, disordered_sample_run, sample_run
 from tests.support.verify_builders import write_history
+from votesync_cli.evidence.runs import store
 
 EVIL = '<img src=x onerror="alert(1)">'
 
@@ -198,3 +200,33 @@ def test_user_text_is_escaped(tmp_path):
     assert page.text.count(EVIL) >= 4
     outside = re.sub(r"(?ms)^(`{3,})\n.*?^\1\n", "", (run / "r.md").read_text("utf-8"))
     assert not re.search(r"(?<!\\)<", outside)
+
+
+def test_the_kills_and_pauses_of_chaos_are_in_the_report(tmp_path):
+    maker = FakeCluster(3)
+    maker.round(0)
+    maker.now += 20_000_000
+    maker.start(2)
+    maker.round(0)
+    directory = maker.write_run(tmp_path / "run")
+    run = store.write_run(store.Run(directory, "p", "local", 3, 1, datetime.fromtimestamp(EPOCH, UTC), chaos=("seed-3",)))
+    record = run.path / "chaos" / "seed-3"
+    record.mkdir(parents=True)
+    faults = [
+        ("pause", [0, 1], 5, 8, ""),
+        ("client", [0], 9, 10, ""),
+        ("stop", [1], 9, 10, "it is down"),
+        ("kill", [2], 12, 21, ""),
+    ]
+    schedule = [{"number": step, "kind": fault[0]} for step, fault in enumerate(faults)]
+    deeds = [
+        {"step": step, "nodes": nodes, "begun": float(EPOCH + begun), "ended": float(EPOCH + ended), "skipped": skipped}
+        for step, (_, nodes, begun, ended, skipped) in enumerate(faults)
+    ]
+    for name, rows in ("schedule", schedule), ("deeds", deeds):
+        (record / f"{name}.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows), "utf-8")
+    report = json.loads(votesync("report", "--run", run.path, "--json").stdout)
+    spans = [(span["title"], round((span["end"] - span["start"]) / 1e6)) for span in report["stretches"]]
+    assert spans == [("nodes 0 and 1 paused", 3), ("node 2 killed", 9)]
+    assert [outage["cause"] for outage in report["outages"]] == ["Nodes 0 and 1 were paused at 4 s, which left no majority."]
+    assert "node 2, by chaos" in [row["text"] for row in report["events"]]

@@ -81,6 +81,11 @@ def test_nodes_that_go_down_and_come_back_together_are_one_incident():
     assert spans[2][:4] == (8_000_000, 9_600_000, "down", (1, 4))
 
 
+def test_a_node_that_goes_from_one_downtime_to_the_next_has_not_come_back():
+    downtimes = [Downtime(2, 0, 10, "pause"), Downtime(2, 10, 20, "kill"), Downtime(2, 20, 30, "remove")]
+    assert [each.span.ending for each in list_incidents([], downtimes)] == ["killed", "removed", "added"]
+
+
 def test_manual_actions_are_listed_and_a_pause_lasts_until_unpause():
     rows: list[object] = [
         {"ts": 1000.5, "mono": 500_000, "verb": "pause", "what": "cluster_sync_3"},
