@@ -122,6 +122,7 @@ class ClusterEvent(Event, is_base=True):
 
     severity = "bad"
     is_shared = False  # several nodes may report one occurrence
+    is_always_in_json = False  # `top --json` lists it even if it is routine
 
     @property
     def phrase(self) -> str:
@@ -142,11 +143,6 @@ class ClusterEvent(Event, is_base=True):
     def is_routine(self) -> bool:
         """Whether it is shown only on request."""
         return False
-
-    @property
-    def is_in_snapshot(self) -> bool:
-        """Whether `top --json` lists it among the recent events."""
-        return not self.is_routine
 
     @property
     def is_news(self) -> bool:
@@ -532,7 +528,7 @@ class Members(ClusterEvent):
     learners: tuple[int, ...]
     unchanged: bool = False  # it only records the members' journals, or raises the level
     severity = "event"
-    is_in_snapshot = True  # programs read each list of members from there
+    is_always_in_json = True
 
     @property
     def is_routine(self) -> bool:

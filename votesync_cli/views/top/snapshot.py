@@ -47,7 +47,7 @@ class RoundMeter:
         """Add items. If rounds are sampled, each one represents `every` rounds."""
         for item in items:
             if isinstance(item, ClusterEvent):
-                if item.is_in_snapshot:
+                if item.is_always_in_json or not item.is_routine:
                     self.cluster_events.append(item)
             elif item.state != "replaced":
                 self._finished.append(_FinishedRound(item.ts, every, every * (item.count or 0), item.quorum_us))
