@@ -138,7 +138,7 @@ def test_growing_changes_no_setting_of_the_running_nodes(lab):
 
 @pytest.mark.parametrize("order", list(itertools.permutations(range(3))), ids=str)
 @pytest.mark.parametrize("has_markers", [True, False])
-def test_new_nodes_never_found_a_second_cluster_beside_an_old_node(lab, order, has_markers):
+def test_invariant_75_new_nodes_never_found_a_second_cluster_beside_an_old_node(lab, order, has_markers):
     """As after `git pull`: the file has grown from one node to three, and only the first has a journal."""
     votesync_up(lab, nodes=1)
     teacher = clone(lab)
