@@ -60,14 +60,25 @@ def find_owner(project: Path) -> tuple[int, int]:
 
 
 def _is_owner_unmapped(project: Path) -> bool:
-    """Return whether the container has user IDs of its own, none of which is that of the project's owner."""
+    """Return whether the container has user IDs of its own, and none whose files would belong to the project's owner."""
     try:
         uid_map = Path("/proc/self/uid_map").read_text("ascii")
         overflow_uid = int(Path("/proc/sys/kernel/overflowuid").read_text("ascii"))
         uid = find_owner(project)[0] if os.path.exists(project / "node_runtime") else project.stat().st_uid
     except (FileNotFoundError, PermissionError):  # a kernel without user namespaces, or a `user` in the compose file
         return False
-    return is_unmapped(uid, uid_map, overflow_uid)
+    return is_unmapped(uid, uid_map, overflow_uid) and not gives_new_files_to(project, uid)
+
+
+def gives_new_files_to(directory: Path, uid: int) -> bool:
+    """Return whether a file that this process creates belongs to `uid`. A Windows drive in WSL has one owner for all files."""
+    import tempfile  # imported late: few starts need it
+
+    try:
+        with tempfile.TemporaryFile(dir=directory) as file:
+            return os.fstat(file.fileno()).st_uid == uid
+    except OSError:
+        return False
 
 
 def is_unmapped(uid: int, uid_map: str, overflow_uid: int) -> bool:

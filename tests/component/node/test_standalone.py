@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from node_runtime.standalone import is_unmapped, prepare_first_start
+from node_runtime.standalone import gives_new_files_to, is_unmapped, prepare_first_start
 from tests.support.posix import needs_flock
 
 
@@ -21,6 +21,14 @@ from tests.support.posix import needs_flock
 def test_the_overflow_id_is_no_owner_in_a_user_namespace(uid, uid_map, expected):
     # user_namespaces(7), "Unmapped user and group IDs".
     assert is_unmapped(uid, uid_map, 65534) is expected
+
+
+@needs_flock
+def test_the_owner_of_new_files_is_found_without_leaving_one(tmp_path):
+    assert gives_new_files_to(tmp_path, os.geteuid())
+    assert not gives_new_files_to(tmp_path, os.geteuid() + 1)
+    assert not gives_new_files_to(tmp_path / "missing", os.geteuid())
+    assert os.listdir(tmp_path) == []
 
 
 @needs_flock
