@@ -111,18 +111,29 @@ def give_directories_to_owner(project: Path, mounts: list[Path]) -> None:
     """Change the owner of the directories that Docker has created."""
     for path in _list_created_directories(project, mounts):
         with ignore_refusal():
-            status = path.stat()
-            if status.st_uid != 0 and stat.S_IMODE(status.st_mode) == _OPEN_MODE:  # `_open_directories` has done that
-                os.chown(path, 0, 0)  # only its owner may change the mode
-                path.chmod(0o755)
+            _close_directory(path)
         _give_to_owner(project, path)
 
 
 def _open_directories(project: Path, mounts: list[Path]) -> None:
     """Let everybody write to the directories that Docker has created. The owner could neither use nor delete them otherwise."""
-    for path in _list_created_directories(project, mounts):
-        with ignore_refusal():
+    with ignore_refusal():
+        for path in _list_created_directories(project, mounts):
             path.chmod(_OPEN_MODE)
+
+
+def _close_directory(path: Path) -> None:
+    """Undo `_open_directories`. Only the remapped root, to whom such a directory belongs, may change its mode."""
+    status = path.stat()
+    if status.st_uid == 0 or stat.S_IMODE(status.st_mode) != _OPEN_MODE:
+        return
+    descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW)  # that user cannot enter SETUP_DIR
+    try:
+        os.seteuid(status.st_uid)
+        os.fchmod(descriptor, 0o755)
+    finally:
+        os.seteuid(0)
+        os.close(descriptor)
 
 
 def _list_created_directories(project: Path, mounts: list[Path]) -> list[Path]:

@@ -119,7 +119,7 @@ def test_a_cluster_survives_a_kill_and_a_disconnected_node(project):
     assert "Step 2/" in project.cli(*UP, "--nodes", "3", "--clients", "1", "--messages", "3").stderr
     project.cli("wait", "--timeout", "180")
     project.cli("send", "before the kill", "--timeout", "180")
-    assert "before the kill" in project.cli("tail", "--no-follow").stdout
+    until(lambda: "before the kill" in project.cli("tail", "--no-follow").stdout, "tail shows the message")
 
     project.cli("kill", "2")
     project.cli("send", "after the kill", "--timeout", "180")
@@ -142,7 +142,7 @@ def test_compose_and_votesync_take_turns_on_a_standalone_project(project):
     project.cli("generate", "--standalone", "--nodes", "3", "--clients", "0")
     if ENGINE == "userns":
         project.compose("up", "--build", "--detach")
-        until(lambda: "userns_mode: host" in project.compose("logs"), "a node names the setting")
+        until(lambda: project.compose("logs").count("userns_mode: host") == 3, "each node names the setting")
         project.compose("down")
         assert all(os.access(path, os.W_OK) for path in project.directory.rglob("*")), "the user can delete everything"
         project.edit("compose.yml", "x-service: &service\n", "x-service: &service\n  userns_mode: host\n")
