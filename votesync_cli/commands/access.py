@@ -49,7 +49,7 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
       votesync access --host lab.example.org > team.votesync
     """
     with open_project(_infer_project(global_options) if here else global_options) as (engine, project):
-        is_open = project.exposed_service is not None and engine.name not in selection.LOOPBACK_ENGINES and not here
+        is_open = project.exposed_service is not None and not engine.capabilities.is_loopback_only and not here
         services = engine.observe(project)
         nodes = dict(client_addresses(project, services, host, is_open=is_open))
         if not services:
@@ -84,7 +84,7 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
             facts["token"] = authority.token_file.read_text("ascii").strip()
             facts["read_token"] = authority.read_token_file.read_text("ascii").strip()
         _make_stdout_private()
-    if here and engine.name not in selection.REMOTE_ENGINES:
+    if here and not engine.capabilities.has_remote_files:
         facts |= {"output": str(project.output), "history": str(project.shared_dir / HISTORY_DIR)}
     return CommandResult([FileContent(json.dumps(facts, indent=2))], [facts])
 

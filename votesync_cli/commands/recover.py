@@ -88,7 +88,7 @@ def _read_recoverable(engine: Engine, project: ComposeProject) -> Remains:
     diagnosis.require(Intent.DISCARD)
     if diagnosis.state is ProjectState.RECOVERY_UNFINISHED or diagnosis.is_serving:
         raise _refusal(diagnosis)
-    if not observed and engine.name in selection.REMOTE_ENGINES:
+    if not observed and engine.capabilities.has_remote_files:
         if RecoveryDir(project).uploads.exists():
             raise CheckFailed("The cluster is already recovered.", f"Start it with {format_command('up')}.")
         raise CheckFailed(

@@ -85,7 +85,7 @@ def draft_compose_file(
     Raises: UsageError if that would change a file that the user wrote or edited; ComposeFileError.
     """
     requested = dict(options)
-    if global_options.engine in selection.REMOTE_ENGINES:
+    if selection.find_capabilities(global_options.engine).has_remote_files:
         # Remote hosts share no directory, and their ports must be reachable from other machines.
         requested = {"copies": True, "listen": "0.0.0.0", **options}
     sources = compose_sources(global_options)
@@ -289,7 +289,7 @@ def _find_cluster_name(directory: Path) -> object:
 def warn_of_other_version(engine: Engine, project: ComposeProject) -> None:
     """Print a note if an edited file names another version's image, and the engine has only that name to compare."""
     named = find_shared_name(project.image)
-    if not engine.builds_images and named is not None and named != (current := image_name(project.base_image)):
+    if not engine.capabilities.builds_images and named is not None and named != (current := image_name(project.base_image)):
         print_progress(
             f"note: {project.file.name} names the image of another votesync."
             f" To upgrade running nodes, replace each {named} in it with {current}."

@@ -12,7 +12,6 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from node_runtime.output_lock import is_locked
-from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, ServiceState
 from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.project_files import HISTORY_DIR, MARKERS_DIR, separate_file
@@ -27,7 +26,7 @@ def separate_hard_links(engine: Engine, project: ComposeProject, observed: Seque
 
     Raises: EnvironmentFault.
     """
-    if engine.name in selection.REMOTE_ENGINES or not project.nodes:
+    if engine.capabilities.has_remote_files or not project.nodes:
         return
     running = {service.service for service in observed if service.state in ACTIVE_STATES}
     stopped = [service for service in project.services if service.name not in running]

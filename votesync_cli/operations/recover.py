@@ -88,7 +88,7 @@ def prepare_recovery(engine: Engine, project: ComposeProject, remains: Remains) 
     Raises: VotesyncError.
     """
     staging = RecoveryDir(project)
-    is_remote = engine.name in selection.REMOTE_ENGINES
+    is_remote = engine.capabilities.has_remote_files
     generation = recovery.current_generation(project) + 1
     old_keys = {node.name: authority_of(project).key_fingerprint(node.id) for node in project.nodes if project.is_secured}
     with convert_recovery_errors(project):
@@ -184,7 +184,7 @@ def install_recovery(
     diagnose_project(engine, project).require(Intent.DISCARD)
     recovery.record_generation(project, plan.generation)
     with convert_recovery_errors(project):
-        journals.mark_recovered(project, {} if plan.engine in selection.REMOTE_ENGINES else plan.identities)
+        journals.mark_recovered(project, {} if selection.find_capabilities(plan.engine).has_remote_files else plan.identities)
         _install_journals(project, plan)
         for output in journals.find_outputs(project):
             if not file_starts_with(staging.output, output) and not (is_resumed and _continues(output, staging.output)):
@@ -257,7 +257,8 @@ def _install_histories(project: ComposeProject, plan: RecoveryPlan) -> None:
             _copy_durably(history / staged.name, original)
         _copy_durably(staged, history / staged.name)
         staged.unlink()
-    if plan.engine in selection.REMOTE_ENGINES:  # the clients get new volumes, whose histories would be copied over these
+    # On other hosts, the clients get new volumes, whose histories would be copied over these.
+    if selection.find_capabilities(plan.engine).has_remote_files:
         for path in history.glob("client_*.jsonl"):
             if path.suffixes == [".jsonl"]:
                 _rename(path, path.with_suffix(f".generation-{plan.generation - 1}.jsonl"))

@@ -29,7 +29,6 @@ from votesync_cli.chaos.inject import resolve_role
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.engines.cluster_id import read_cluster_id
 from votesync_cli.cluster.engines.context import running_nodes
-from votesync_cli.cluster.engines.selection import REMOTE_ENGINES
 from votesync_cli.cluster.engines.tunnels import NoTunnel
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, make_directory
 from votesync_cli.cluster.project.services import ComposeProject, Service
@@ -156,7 +155,7 @@ class ProjectRoute:
 
     def _open_route(self) -> Route:
         nodes = self._choose_nodes()
-        if self._engine.name in REMOTE_ENGINES and not self._has_tunnels(nodes):
+        if self._engine.capabilities.has_remote_files and not self._has_tunnels(nodes):
             return CommandRoute(self._engine, self._project, self._choose_nodes, self._job)
         job = self._job
         if self._project.has_custom_nodes and job.is_new:
@@ -207,7 +206,7 @@ class ProjectRoute:
     def _locate_nodes(self, nodes: Sequence[Service]) -> ClusterLocation:
         """Return how this machine reaches these nodes. Raises: EnvironmentFault if their keys cannot be read."""
         project = self._project
-        is_remote = self._engine.name in REMOTE_ENGINES
+        is_remote = self._engine.capabilities.has_remote_files
         states = {} if is_remote else {state.service: state for state in self._engine.observe(project)}
         first = states.get(nodes[0].name)
         credentials = self._read_credentials(nodes[0])
@@ -253,7 +252,7 @@ class ProjectRoute:
     def _read_credentials(self, node: Service) -> Credentials:
         """Return the TLS context and the token that a client of this node needs. Raises: EnvironmentFault, CommandFailed."""
         try:
-            if self._engine.name in REMOTE_ENGINES:
+            if self._engine.capabilities.has_remote_files:
                 from votesync_cli.cluster.project.certificates import authority_of
 
                 authority = authority_of(self._project)

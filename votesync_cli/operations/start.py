@@ -157,7 +157,7 @@ def choose_intent(engine: Engine, *, fresh: bool, wait: bool) -> Intent:
     """Return what `up` does with these options. Journals that are missing here cannot be replaced on other hosts."""
     if fresh:
         return Intent.DISCARD
-    return Intent.WAIT if wait or engine.name in selection.REMOTE_ENGINES else Intent.APPLY
+    return Intent.WAIT if wait or engine.capabilities.has_remote_files else Intent.APPLY
 
 
 def prepare_start(engine: Engine, project: ComposeProject, names: Collection[str], before: Sequence[ServiceState]) -> set[str]:
@@ -420,7 +420,7 @@ def _roll_back(rollout: Rollout, *, is_new_project: bool) -> None:
         rollout.roll_back(is_new_project=is_new_project)
         if is_new_project:
             selection.record_engine(rollout.project, None)
-            if rollout.engine.name not in selection.REMOTE_ENGINES:
+            if not rollout.engine.capabilities.has_remote_files:
                 journals.clear_member_count(rollout.project)
     except KeyboardInterrupt:
         raise Interrupted(

@@ -66,7 +66,7 @@ def warn_of_unfit_journals(project: ComposeProject) -> set[Literal["votesync", "
 
     Returns the programs whose `up` can continue it. No engine is asked, and no journal is read beyond its state file.
     """
-    if selection.recorded_engine(project) in selection.REMOTE_ENGINES:
+    if selection.find_capabilities(selection.recorded_engine(project)).has_remote_files:
         return {"votesync"}
     diagnosis = decide_state(replace(_survey_files(project, ()), available=len(project.nodes)))
     members = journals.count_present_members(project)
@@ -198,7 +198,7 @@ def _survey_journals(
         return survey
     thorough = thorough or remains is not None
     refused = {service.id for service in observed if service.role == "node" and service.exit_code == _REFUSED_DATA}
-    if remains is None and observed and engine.name in selection.REMOTE_ENGINES:
+    if remains is None and observed and engine.capabilities.has_remote_files:
         return replace(survey, file_size=0, lost=(), has_majority=True)  # this machine has only copies, which may be partial
     if remains is None and not can_read_journals(engine, project):
         return survey
@@ -245,7 +245,7 @@ def _looks_incomplete(survey: Survey, project: ComposeProject) -> bool:
 
 def can_read_journals(engine: Engine, project: ComposeProject) -> bool:
     """Return whether the nodes are votesync's, and their journals are on this machine and belong to this user."""
-    if project.has_custom_nodes or engine.name in selection.REMOTE_ENGINES:
+    if project.has_custom_nodes or engine.capabilities.has_remote_files:
         return False
     paths = [node.data_dir for node in project.nodes]
     return all(path is not None and (os.access(path, os.R_OK | os.W_OK) or not os.path.exists(path)) for path in paths)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from node_runtime.protocol.config import find_group_file
-from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
@@ -15,7 +14,7 @@ from votesync_cli.progress import print_progress
 
 def announce_client_group(engine: Engine, project: ComposeProject, names: Collection[str]) -> None:
     """Leave the size of the group in a file for each client among these services, which are about to be started."""
-    if engine.name in selection.REMOTE_ENGINES:
+    if engine.capabilities.has_remote_files:
         return  # clients on several hosts do not wait for each other
     group = [client for client in project.clients if client.name in names and "CLIENTS" in client.environment]
     paths = [find_group_file(client.shared_dir, client.id) for client in group if client.shared_dir is not None]

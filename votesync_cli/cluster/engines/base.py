@@ -13,6 +13,7 @@ from typing import Any, Literal, Protocol
 
 from node_runtime.protocol.config import HISTORY_DIR
 from votesync_cli.advice import format_command
+from votesync_cli.cluster.engines.capabilities import Capabilities
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import CommandFailed, TimedOut
 
@@ -145,7 +146,7 @@ class Engine(Protocol):
 
     name: str
     parallel_limit: int = 1  # how many services may be changed at a time; above 1, the engine needs `create_stopped`
-    builds_images: bool = False  # whether it builds the images that the compose file describes
+    capabilities: Capabilities = Capabilities()
 
     def close(self) -> None:
         """Release connections and locks. Services keep running."""
@@ -158,7 +159,7 @@ class Engine(Protocol):
     def prepare_images(self, project: ComposeProject, *, dry_run: bool = False) -> Mapping[str, str]:
         """Build or pull the images that are not up to date, and return the ID of each image by its name.
 
-        With `dry_run`, change nothing, and return a made-up ID for an image that would be new. Empty unless `builds_images`.
+        With `dry_run`, change nothing, and return a made-up ID for an image that would be new. Empty without any images.
         """
         return {}
 

@@ -115,7 +115,7 @@ def open_project(global_options: GlobalOptions) -> Iterator[tuple[Engine, Compos
 
 def is_remote(global_options: GlobalOptions, project: ComposeProject) -> bool:
     """Return whether the services may keep their files on other machines."""
-    return (global_options.engine or selection.recorded_engine(project)) in selection.REMOTE_ENGINES
+    return selection.find_capabilities(global_options.engine or selection.recorded_engine(project)).has_remote_files
 
 
 def running_nodes(engine: Engine, project: ComposeProject) -> list[Service]:

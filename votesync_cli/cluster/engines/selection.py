@@ -9,10 +9,12 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
+from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from node_runtime import platform
+from votesync_cli.cluster.engines.capabilities import Capabilities
 from votesync_cli.cluster.project.project_files import hold_lock, make_directory, translate_os_errors, write_file
 from votesync_cli.errors import EnvironmentFault, UsageError, VotesyncError, importing
 from votesync_cli.progress import print_progress, report_activity
@@ -53,8 +55,14 @@ def _connect_swarm() -> Engine:
 ENGINES: Mapping[str, Callable[[], Engine]] = {"docker": connect_docker, "local": _connect_local, "swarm": _connect_swarm}
 
 AUTOMATIC = ("docker", "local") if platform.IS_POSIX else ("docker",)  # what `auto` tries, in this order
-REMOTE_ENGINES = frozenset({"swarm"})  # engines whose services may keep their files on other machines
-LOOPBACK_ENGINES = frozenset({"local"})  # engines whose services no other machine can reach, whatever the compose file says
+
+
+def find_capabilities(name: str | None) -> Capabilities:
+    """Return what the engine of this name can do, without connecting to it. For any other name, return the defaults."""
+    if name not in ENGINES:
+        return Capabilities()
+    capabilities: Capabilities = import_module(f"{__package__}.{name}").CAPABILITIES
+    return capabilities
 
 
 def connect_engine(name: str) -> Engine:
@@ -164,7 +172,7 @@ def _may_have_services(project: ComposeProject) -> bool:
     engine_name = recorded_engine(project)
     if engine_name is None:
         return False
-    return engine_name in REMOTE_ENGINES or exists_on_engine(engine_name, project) is not False
+    return find_capabilities(engine_name).has_remote_files or exists_on_engine(engine_name, project) is not False
 
 
 def exists_on_engine(name: str, project: ComposeProject) -> bool | None:

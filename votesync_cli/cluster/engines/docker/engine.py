@@ -24,7 +24,7 @@ from votesync_cli.cluster.engines.base import (
     ServiceState,
     already_exists_error,
 )
-from votesync_cli.cluster.engines.docker import labels
+from votesync_cli.cluster.engines.docker import CAPABILITIES, labels
 from votesync_cli.cluster.engines.docker.config_hash import ComposeHashes
 from votesync_cli.cluster.engines.docker.connection import has_feature, open_api, remote_engine_address
 from votesync_cli.cluster.engines.docker.container_facts import read_container_facts
@@ -68,8 +68,8 @@ class DockerEngine(Engine):
     """`Engine` for a Docker Engine; use `DockerEngine.connect()` to get one."""
 
     name = "docker"
+    capabilities = CAPABILITIES
     parallel_limit = 8
-    builds_images = True
 
     def __init__(self, api: APIClient, isolation: Isolation, *, shares_kernel: bool) -> None:
         """`shares_kernel`: containers run directly on this machine, not in a virtual machine or elsewhere."""

@@ -38,7 +38,7 @@ from votesync_cli.cluster.engines.base import (
     no_response_error,
 )
 from votesync_cli.cluster.engines.kept_logs import find_kept_log, read_log_file
-from votesync_cli.cluster.engines.local import services
+from votesync_cli.cluster.engines.local import CAPABILITIES, services
 from votesync_cli.cluster.engines.local.lifecycle import Lifecycle, as_user
 from votesync_cli.cluster.engines.local.links import separate_links
 from votesync_cli.cluster.engines.local.ports import PortReservations, address_rewriter, check_open_file_limit
@@ -64,6 +64,7 @@ class LocalEngine(Engine):
     """`Engine` for processes on loopback. It keeps the ports that it chose reserved until `close`."""
 
     name = "local"
+    capabilities = CAPABILITIES
 
     def __init__(self) -> None:
         self._reservations = PortReservations()

@@ -27,7 +27,7 @@ from votesync_cli.cluster.engines.base import (
     already_exists_error,
 )
 from votesync_cli.cluster.engines.polling import query_in_parallel
-from votesync_cli.cluster.engines.swarm import labels, mirror, placement, recovery
+from votesync_cli.cluster.engines.swarm import CAPABILITIES, labels, mirror, placement, recovery
 from votesync_cli.cluster.engines.swarm.create import (
     CODE_PATH,
     SECRETS_DIR,
@@ -55,6 +55,7 @@ class SwarmEngine(Engine):
     """`Engine` for the hosts of a Docker Swarm."""
 
     name = "swarm"
+    capabilities = CAPABILITIES
 
     def __init__(self, manager: SwarmManager) -> None:
         self.manager = manager
