@@ -80,5 +80,5 @@ def _describe_changes(service: Service, container: ContainerFacts) -> Iterator[s
 
 
 def _describe_replaced_mounts(container: ContainerFacts) -> Iterator[str]:
-    for source in container.replaced_mounts:
-        yield f"{source} was deleted or replaced"
+    for mount in container.replaced_mounts:
+        yield f"{mount.source} was deleted or replaced"

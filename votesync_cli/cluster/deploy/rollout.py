@@ -16,6 +16,7 @@ from votesync_cli.cluster.deploy.readiness import ClusterProgress, UnmetConditio
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, NodeStatus
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.engines.parallel import change_in_parallel
+from votesync_cli.cluster.engines.polling import poll_until
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import parse_node_service_name
 from votesync_cli.errors import CheckFailed, CommandFailed, TimedOut, VotesyncError
@@ -46,17 +47,8 @@ class Rollout:
     _progress: ClusterProgress = field(default_factory=ClusterProgress)
 
     def poll(self) -> Iterator[None]:
-        """Yield at once, and then repeatedly until the deadline. Use it as the head of a polling loop.
-
-        The pause grows with the time that the loop's body took, so that asking many nodes leaves them time to start.
-        """
-        while True:
-            began = time.monotonic()
-            yield
-            now = time.monotonic()
-            if now >= self.deadline:
-                return
-            time.sleep(min(max(now - began, _SHORTEST_PAUSE), _LONGEST_PAUSE))
+        """Return the head of a polling loop that ends at the deadline."""
+        return poll_until(lambda: self.deadline, _SHORTEST_PAUSE, _LONGEST_PAUSE)
 
     def query_nodes(self) -> Sequence[NodeStatus]:
         """Return the status of every node, and move the deadline if they have made progress."""

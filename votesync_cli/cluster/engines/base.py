@@ -14,7 +14,7 @@ from typing import Any, Literal, Protocol
 from node_runtime.protocol.config import HISTORY_DIR
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.capabilities import Capabilities
-from votesync_cli.cluster.project.services import ComposeProject, Service
+from votesync_cli.cluster.project.services import ComposeProject, Mount, Service
 from votesync_cli.errors import CommandFailed, TimedOut
 
 ACTIVE_STATES = frozenset({"running", "restarting", "paused"})  # states of a service that may hold its files
@@ -29,8 +29,8 @@ class ContainerFacts:
     """What a container is like now, whatever it was created with. The defaults describe a service that is no container.
 
     `replicas` is the number of containers that its service has. `connection` is its relation to the project's `network`, in
-    which it has the names in `aliases`. A limit of 0 is no limit. `replaced_mounts` are the paths that no longer lead to the
-    directories that it has mounted. `is_from_compose` is True if Compose has created it.
+    which it has the names in `aliases`. A limit of 0 is no limit. `replaced_mounts` are those whose source is no longer the
+    directory that it sees. `is_from_compose` is True if Compose has created it.
     """
 
     image_id: str = ""
@@ -40,7 +40,7 @@ class ContainerFacts:
     aliases: tuple[str, ...] = ()
     mem_limit: int = 0
     pids_limit: int = 0
-    replaced_mounts: tuple[Path, ...] = ()
+    replaced_mounts: tuple[Mount, ...] = ()
     is_from_compose: bool = False
 
     @property

@@ -36,10 +36,21 @@ def query_in_parallel(items: Iterable[K], query: Callable[[K], T], limit: int = 
 def poll_for(seconds: float, interval: float = POLL_INTERVAL) -> Iterator[None]:
     """Yield immediately, then once per `interval` until `seconds` have passed. Use it as the head of a polling loop."""
     deadline = time.monotonic() + seconds
-    yield
-    while time.monotonic() < deadline:
-        time.sleep(interval)
+    return poll_until(lambda: deadline, interval, interval)
+
+
+def poll_until(get_deadline: Callable[[], float], shortest_pause: float, longest_pause: float) -> Iterator[None]:
+    """Yield immediately, and then repeatedly until a deadline on the monotonic clock, which may move meanwhile.
+
+    Within its limits, the pause is as long as the loop's body took, so that asking many nodes leaves them time to work.
+    """
+    while True:
+        began = time.monotonic()
         yield
+        now = time.monotonic()
+        if now >= get_deadline():
+            return
+        time.sleep(min(max(now - began, shortest_pause), longest_pause))
 
 
 def wait_until(condition: Callable[[], object], seconds: float, interval: float = POLL_INTERVAL) -> bool:

@@ -44,7 +44,7 @@ def read_container_facts(
         aliases=tuple((endpoint or {}).get("Aliases") or ()),
         mem_limit=host_config.get("Memory") or 0,
         pids_limit=host_config.get("PidsLimit") or 0,
-        replaced_mounts=tuple(mount.source for mount in mounts if is_mounted(mount.source, inspected, mount.target) is False),
+        replaced_mounts=tuple(mount for mount in mounts if is_mounted(mount.source, inspected, mount.target) is False),
         is_from_compose=is_from_compose,
     )
 

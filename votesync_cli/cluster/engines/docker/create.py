@@ -13,7 +13,7 @@ from pathlib import PurePath, PurePosixPath
 from typing import Any
 
 from node_runtime.file_system import is_same_path
-from votesync_cli.cluster.engines.base import EXITED_STATES, ServiceState
+from votesync_cli.cluster.engines.base import EXITED_STATES, ContainerFacts, ServiceState
 from votesync_cli.cluster.engines.cluster_id import cluster_id_variables
 from votesync_cli.cluster.engines.docker import labels
 from votesync_cli.cluster.engines.docker.container_facts import is_mounted
@@ -163,7 +163,12 @@ def _healthcheck_config(check: Healthcheck) -> dict[str, Any]:
 
 
 def parse_container_state(
-    project: ComposeProject, inspected: Mapping[str, Any], *, reachable: bool, compose_hashes: Iterable[str] = ()
+    project: ComposeProject,
+    inspected: Mapping[str, Any],
+    facts: ContainerFacts,
+    *,
+    reachable: bool,
+    compose_hashes: Iterable[str],
 ) -> ServiceState | None:
     """Convert the result of `inspect` to a `ServiceState`. Return None for a container that is not one of votesync's.
 
@@ -191,9 +196,9 @@ def parse_container_state(
         client_address = _client_address(project, inspected, port, reachable)
     has_other_files = False
     is_misplaced = service is not None and _was_created_elsewhere(project, inspected)
-    if service is not None and reachable:
-        has_other_files = has_data_dir(service, inspected) is False
-        is_misplaced |= has_other_files or _has_other_shared_dir(service, inspected)
+    if service is not None:
+        has_other_files = _is_replaced(environment.get("DATA_DIR", "/data"), facts) and os.path.isdir(service.data_dir or "")
+        is_misplaced |= has_other_files or _is_replaced(service.environment.get("SHARED_DIR", "/shared"), facts)
     return ServiceState(
         service=str(container_labels.get(labels.SERVICE, "")),
         role=role,
@@ -209,6 +214,7 @@ def parse_container_state(
         is_misplaced=is_misplaced,
         has_other_files=has_other_files,
         cluster_id=environment.get("CLUSTER_ID"),
+        container_facts=facts,
     )
 
 
@@ -235,11 +241,9 @@ def has_data_dir(service: Service, inspected: Mapping[str, Any]) -> bool | None:
     return is_mounted(service.data_dir, inspected, container_environment(inspected).get("DATA_DIR", "/data"))
 
 
-def _has_other_shared_dir(service: Service, inspected: Mapping[str, Any]) -> bool:
-    """Return whether the directory with the shared file was deleted or replaced after a running container had mounted it."""
-    shared_dir = PurePosixPath(service.environment.get("SHARED_DIR", "/shared"))
-    mounts = [mount for mount in service.volumes if shared_dir.is_relative_to(mount.target)]
-    return any(is_mounted(mount.source, inspected, mount.target) is False for mount in mounts)
+def _is_replaced(directory: str, facts: ContainerFacts) -> bool:
+    """Return whether a directory of a running container is in a mount whose source was deleted or replaced."""
+    return any(PurePosixPath(directory).is_relative_to(mount.target) for mount in facts.replaced_mounts)
 
 
 def container_environment(inspected: Mapping[str, Any]) -> dict[str, str]:

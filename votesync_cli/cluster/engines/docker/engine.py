@@ -9,7 +9,6 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -233,14 +232,11 @@ class DockerEngine(Engine):
         name = labelled_service(summary)
         reachable = self._shares_kernel and not self.rootless
         inspected = self._api.inspect_container(summary["Id"])
-        hashes = self._find_compose_hashes(project, name)
-        state = parse_container_state(project, inspected, reachable=reachable, compose_hashes=hashes)
-        if state is None:
-            return None
         mounts = [mount for service in project.services if service.name == name and reachable for mount in service.volumes]
         network = labels.network_name(project)
         facts = read_container_facts(inspected, replicas=len(replicas), network=network, network_ids=network_ids, mounts=mounts)
-        return replace(state, container_facts=facts)
+        hashes = self._find_compose_hashes(project, name)
+        return parse_container_state(project, inspected, facts, reachable=reachable, compose_hashes=hashes)
 
     def logs(
         self,

@@ -11,6 +11,7 @@ from tests.support.projects import generated
 from votesync_cli.cluster.deploy.plan import Operation, effective_operations, plan, plan_rollback
 from votesync_cli.cluster.deploy.recreation import Cause
 from votesync_cli.cluster.engines.base import ContainerFacts, ServiceState
+from votesync_cli.cluster.project.services import Mount
 
 
 def project(nodes=2, messages=50):
@@ -125,7 +126,7 @@ def test_a_service_is_recreated_if_its_tag_leads_to_another_image():
         (ContainerFacts(network="x", connection="removed"), "its network x was removed"),
         (ContainerFacts(network="x", connection="connected"), "it does not have the name cluster_sync_1 in the network x"),
         (ContainerFacts(pids_limit=9), "its pids_limit is 9 instead of 128"),
-        (ContainerFacts(replaced_mounts=(Path("locks"),)), "locks was deleted or replaced"),
+        (ContainerFacts(replaced_mounts=(Mount(Path("locks"), "/var/lock"),)), "locks was deleted or replaced"),
     ],
 )
 def test_a_changed_container_is_recreated_unless_it_is_a_client_that_has_finished(facts, reason):
